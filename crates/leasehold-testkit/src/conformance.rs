@@ -27,9 +27,9 @@
 //!
 //! * The second handle of [`Subject::new`] should be a connection of its own. If your client reads any clock,
 //!   give the second one a clock that is hours off: it must make no difference (rule 11).
-//! * Give a store whose clock can be replaced a [`ManualClock`](leasehold_core::ManualClock), a driver on a
-//!   real server [`FastForward`], and documents [`Observing`]. [`RealTime`] works for any store. With the
-//!   first three, also run [`real_expiry`].
+//! * The third argument advances the store's time. Use a [`ManualClock`](leasehold_core::ManualClock) if the
+//!   store's clock can be replaced, [`FastForward`] for a driver on a real server, or [`Observing`] for a
+//!   store without a clock. These simulate time, so also run [`real_expiry`]. [`RealTime`] suits any store.
 //! * [`Subject::damaged_by`] says how to damage a record (rule 8), [`Subject::crashed_by`] how to end a
 //!   holder's process.
 //! * [`run_all`] runs all cases in one test, so that they can share a server.
@@ -37,7 +37,7 @@
 //! No case depends on the speed of the machine: a claim that must hold has a ttl of ten minutes.
 //!
 //! Two cases cannot run on every subject: rule 8 needs a way to damage a record, and the age of messages
-//! needs time that is not real. [`run_all`] then fails. The other runners write `not run: CASE: REASON` to
+//! needs simulated time. [`run_all`] then fails. The other runners write `not run: CASE: REASON` to
 //! the standard error, which `cargo test` shows. Shared holds are optional: every runner reports the cases
 //! `sharers_…` in that way if the store refuses to share. A store on a
 //! [`Driver`](leasehold_core::driver::Driver) always has them.
@@ -105,7 +105,7 @@ impl Case {
     /// seconds.
     #[must_use]
     pub fn is_timed(&self) -> bool {
-        const TIMED: [&str; 15] = [
+        const TIMED_NAME_PARTS: [&str; 15] = [
             "rule_02_the_counter_outlives",
             "rule_03_renewing_keeps",
             "rule_03_a_late_",
@@ -122,7 +122,7 @@ impl Case {
             "a_fraction_of_a_millisecond",
             "a_candidacy_ends_by_withdrawal",
         ];
-        TIMED.iter().any(|part| self.name.contains(part))
+        TIMED_NAME_PARTS.iter().any(|part| self.name.contains(part))
     }
 
     /// Returns why this case cannot run on `subject`, or `None` if it can.
@@ -143,6 +143,7 @@ impl std::fmt::Debug for Case {
     }
 }
 
+/// Defines `CASES` from the list in the module `cases`.
 macro_rules! registry {
     ($($group:ident::$case:ident)*) => {
         /// Every case, in the order of the rules.
@@ -160,14 +161,14 @@ __leasehold_cases!([registry]);
 /// # Panics
 /// If the store breaks the case's rule, or hangs.
 pub fn run<F: Future<Output = Subject>>(name: &str, build: impl FnOnce() -> F) {
-    if let Err(why) = run_erased(name, Box::pin(async { build().await })) {
-        report_not_run(name, why);
+    if let Err(reason) = run_erased(name, Box::pin(async { build().await })) {
+        report_not_run(name, reason);
     }
 }
 
-fn report_not_run(name: &str, why: &str) {
+fn report_not_run(name: &str, reason: &str) {
     // The test harness would hide the output of `eprintln!` for a test that passes.
-    let _ = writeln!(std::io::stderr(), "not run: {name}: {why}");
+    let _ = writeln!(std::io::stderr(), "not run: {name}: {reason}");
 }
 
 /// Runs the chosen cases in one test, one after another. `build` gets the number of the case, to give it a
@@ -179,11 +180,16 @@ pub fn run_each<F: Future<Output = Subject>>(
     is_selected: impl Fn(&Case) -> bool,
     build: impl Fn(usize) -> F,
 ) {
-    let fails =
-        |number: usize, name: &str| catch_unwind(AssertUnwindSafe(|| run(name, || build(number)))).is_err();
-    let cases = CASES.iter().enumerate();
-    let failed: Vec<_> =
-        cases.filter(|(number, case)| is_selected(case) && fails(*number, case.name)).collect();
+    let mut failed = Vec::new();
+    for (number, case) in CASES.iter().enumerate() {
+        if !is_selected(case) {
+            continue;
+        }
+        let outcome = catch_unwind(AssertUnwindSafe(|| run(case.name, || build(number))));
+        if outcome.is_err() {
+            failed.push((number, case));
+        }
+    }
     assert!(failed.is_empty(), "{failed:?}");
 }
 
@@ -193,35 +199,40 @@ pub fn run_each<F: Future<Output = Subject>>(
 /// # Panics
 /// After all have ended, with the names of those that failed or could not run on their subject.
 pub fn run_all<F: Future<Output = Subject>>(build: impl Fn(usize) -> F + Sync) {
-    let next = AtomicUsize::new(0);
-    let build = &build;
-    let work = || {
-        let numbers = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-        let cases = numbers.map_while(|number| Some((number, CASES.get(number)?.name)));
-        let failure = |(number, name): (usize, &str)| {
-            // The thread is named after the case, so that the message of a panic shows that name.
-            let outcome = thread::scope(|scope| {
-                let run = || run_erased(name, Box::pin(async { build(number).await }));
-                thread::Builder::new()
-                    .name(name.to_owned())
-                    .spawn_scoped(scope, run)
-                    .expect("a thread")
-                    .join()
-            });
-            match outcome {
-                Ok(Ok(())) => None,
-                Ok(Err(why)) => Some(format!("not run: {name}: {why}")),
-                Err(_) => Some(format!("failed: {name}")),
+    let next_number = AtomicUsize::new(0);
+    let run_remaining_cases = || {
+        let mut failures = Vec::new();
+        loop {
+            let number = next_number.fetch_add(1, Ordering::Relaxed);
+            let Some(case) = CASES.get(number) else { return failures };
+            if let Err(failure) = run_on_named_thread(case.name, || build(number)) {
+                failures.push(failure);
             }
-        };
-        cases.filter_map(failure).collect::<Vec<_>>()
+        }
     };
 
     let failures: Vec<_> = thread::scope(|scope| {
-        let workers = [(); PARALLEL_CASES].map(|()| scope.spawn(work));
+        let workers = [(); PARALLEL_CASES].map(|()| scope.spawn(run_remaining_cases));
         workers.into_iter().flat_map(|worker| worker.join().expect("a thread for each case")).collect()
     });
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+/// Runs a case on a thread that is named after it, so that a panic message shows the name. If the case fails
+/// or cannot run, the error is its line for the final report.
+fn run_on_named_thread<F: Future<Output = Subject>>(
+    name: &str,
+    build: impl FnOnce() -> F + Send,
+) -> Result<(), String> {
+    let outcome = thread::scope(|scope| {
+        let run_case = move || run_erased(name, Box::pin(async move { build().await }));
+        thread::Builder::new().name(name.to_owned()).spawn_scoped(scope, run_case).expect("a thread").join()
+    });
+    match outcome {
+        Ok(Ok(())) => Ok(()),
+        Ok(Err(reason)) => Err(format!("not run: {name}: {reason}")),
+        Err(_) => Err(format!("failed: {name}")),
+    }
 }
 
 /// Runs a case, or returns why it cannot run. This function is not generic, so that the runtime is compiled

@@ -1,5 +1,8 @@
 //! The contract of a fenced resource as tests, for authors of adapters.
 //!
+//! A fenced resource remembers the highest fencing token (*fence*) that it has accepted, and refuses lower
+//! ones. That record is its *mark*, of which there is one for each pair of resource and lease.
+//!
 //! Implement how a number is written and read behind your fence, write a function that returns a fresh
 //! resource, and pass it to [`fenced_resource!`](crate::fenced_resource!). Each case becomes a separate
 //! `#[test]`:
@@ -88,7 +91,7 @@ pub fn term(mark: &Mark, fence: Fence, trusted_for: Duration) -> GrantWriter {
 }
 
 /// The time limit of one case. It is far above what any needs, and only turns a hang into a failure.
-const DEADLINE: Duration = Duration::from_secs(60);
+const CASE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Makes a `#[test]` of each case of the [suite](mod@crate::fenced), over the resource that an `async fn`
 /// builds.
@@ -99,8 +102,9 @@ macro_rules! fenced_resource {
     ($(#[$attribute:meta])* $build:path $(, on $start:path)?) => {
         $crate::fenced_resource! { @all [$(on $start;)? $(#[$attribute])*] $build; }
     };
-    (@all $how:tt $build:path; $($more:ident)*) => {
-        $crate::fenced_resource! { @cases $how $build;
+    // Lists the cases for every resource, followed by `$more`.
+    (@all $options:tt $build:path; $($more:ident)*) => {
+        $crate::fenced_resource! { @cases $options $build;
             an_equal_or_a_higher_fence_is_accepted
             a_lower_fence_is_told_the_highest_and_changes_nothing
             an_absurd_fence_shuts_nobody_out
@@ -125,6 +129,7 @@ macro_rules! fenced_resource {
     ($build:path; $($case:ident)*) => {
         $crate::fenced_resource! { @cases [] $build; $($case)* }
     };
+    // With a shared server, one test runs all cases.
     (@cases [on $start:path; $($attribute:tt)*] $build:path; $($case:ident)*) => {
         #[test]
         $($attribute)*
@@ -138,6 +143,7 @@ macro_rules! fenced_resource {
             }));
         }
     };
+    // Otherwise each case is a test of its own.
     (@cases $attributes:tt $build:path; $($case:ident)*) => {
         $($crate::fenced_resource! { @case $attributes $build; $case })*
     };
@@ -156,10 +162,11 @@ pub fn run(name: &str, case: impl Future<Output = ()>) {
     block_on(std::pin::pin!(in_time(name, case)));
 }
 
+/// Runs a case, and panics with its name if it hangs.
 #[doc(hidden)]
 pub async fn in_time(name: &str, case: impl Future<Output = ()>) {
-    let result = tokio::time::timeout(DEADLINE, case).await;
-    result.unwrap_or_else(|_| panic!("{name} did not end within {DEADLINE:?}"));
+    let result = tokio::time::timeout(CASE_TIMEOUT, case).await;
+    result.unwrap_or_else(|_| panic!("{name} did not end within {CASE_TIMEOUT:?}"));
 }
 
 /// Runs cases on a new runtime. This function is not generic, so that the runtime is compiled only once.

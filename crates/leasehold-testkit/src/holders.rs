@@ -1,5 +1,9 @@
 //! Scenarios for testing drivers: holders renew their leases in real time, as a node does, while the server
 //! or the network fails.
+//!
+//! A holder's *term* lasts as long as it has the lease without a break. [`Tenure`], the state machine that
+//! real nodes use, decides when to renew and when the term is lost. A failure marked I3 breaks the invariant
+//! that at most one term of a lease is alive.
 
 use crate::{
     Proxy,
@@ -33,13 +37,13 @@ struct Holder {
 impl Holder {
     async fn acquire(store: &impl LeaseStore, name: &str, is_shared: bool) -> Self {
         let acquire = async || {
-            let mut request = AcquireRequest { ttl: TTL, ..request(name, "holder") };
+            let mut acquire_request = AcquireRequest { ttl: TTL, ..request(name, "holder") };
             let sent = BootClock.now();
             let answer = if is_shared {
-                request.attempt = request.attempt.into_shared();
-                store.share(&request, ShareMode::JoinOrBegin).await
+                acquire_request.attempt = acquire_request.attempt.into_shared();
+                store.share(&acquire_request, ShareMode::JoinOrBegin).await
             } else {
-                store.acquire(&request).await
+                store.acquire(&acquire_request).await
             };
             match answer {
                 Acquire::Granted(granted) => Ok(Self { claim: granted.claim, sent }),
@@ -52,21 +56,22 @@ impl Holder {
     /// Renews the claim until it is lost.
     async fn run(&self, store: &impl LeaseStore) -> LostCause {
         let timing = Timing::new(TTL).expect("a valid ttl");
-        let (mut tenure, mut actions) = Tenure::begin(timing, self.sent, TTL, BootClock.now(), 0);
+        let backoff_seed = 0;
+        let (mut tenure, mut actions) = Tenure::begin(timing, self.sent, TTL, BootClock.now(), backoff_seed);
         let mut renewals = FuturesUnordered::new();
-        let mut wake = self.sent;
+        let mut wake_at = self.sent;
         loop {
             for action in actions {
                 match action {
                     Action::Renew { sent, .. } => renewals.push(self.renew(store, sent)),
-                    Action::WakeAt(at) => wake = at,
+                    Action::WakeAt(at) => wake_at = at,
                     Action::End(cause) => return cause,
                     _ => {}
                 }
             }
             let event = tokio::select! {
                 Some(answered) = renewals.next() => answered,
-                () = sleep(wake.since(BootClock.now())) => Event::Wake,
+                () = sleep(wake_at.since(BootClock.now())) => Event::Wake,
             };
             actions = tenure.step(BootClock.now(), event);
         }
@@ -95,9 +100,14 @@ pub async fn frozen_leader(
     pause: impl FnOnce(),
     resume: impl FnOnce(),
 ) -> usize {
-    let acquire = async |nth| Holder::acquire(store, &format!("{prefix}-{nth}"), nth % 4 == 0).await;
+    let acquire = async |index| {
+        // Every fourth lease is shared, so that both kinds of hold are covered.
+        let is_shared = index % 4 == 0;
+        Holder::acquire(store, &format!("{prefix}-{index}"), is_shared).await
+    };
     let holders = join_all((0..16).map(acquire)).await;
 
+    // A term may expire, but its holder must notice that before the rival gets the lease.
     let contend = async |holder: &Holder| {
         tokio::select! {
             biased;
@@ -125,9 +135,10 @@ pub async fn frozen_leader(
     }
 }
 
+/// Tries to acquire the lease of `claim` as a rival, and returns once that succeeds.
 async fn take_over(rival: &impl LeaseStore, claim: &Claim) {
-    let request = AcquireRequest { ttl: TTL, ..request(claim.name.as_str(), "rival") };
-    while !matches!(rival.acquire(&request).await, Acquire::Granted(_)) {
+    let acquire_request = AcquireRequest { ttl: TTL, ..request(claim.name.as_str(), "rival") };
+    while !matches!(rival.acquire(&acquire_request).await, Acquire::Granted(_)) {
         sleep(TTL / 10).await;
     }
 }
@@ -150,7 +161,7 @@ pub async fn slow_answers(proxy: &Proxy, store: &impl LeaseStore, is_shared: boo
         proxy.forget();
         sleep(TTL).await;
     };
-    // Other requests share the connections, and reach their shorter limits.
+    // Reads share the connections and have shorter timeouts. Their timing out must not disturb the renewals.
     let reads = async {
         loop {
             store.inspect(&holders[0].claim.name).await.ok();
@@ -214,6 +225,7 @@ pub async fn full_blocking_pool(proxy: &Proxy, store: &impl LeaseStore) {
 pub fn fill_blocking_pool() -> impl Sized {
     /// Tokio's default limit.
     const BLOCKING_THREADS: usize = 512;
+    // Each task blocks until its sender is dropped.
     let occupy = |_| {
         let (release_tx, release_rx) = mpsc::channel::<()>();
         tokio::task::spawn_blocking(move || release_rx.recv());

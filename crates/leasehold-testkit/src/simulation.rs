@@ -36,6 +36,9 @@ pub use sweep::{Sweep, sweep};
 use crate::history::{Event, Traffic, Violation, i10_progress, safety};
 use std::fmt;
 
+/// How many violations the message of a [`Failure`] lists.
+const MAX_SHOWN_VIOLATIONS: usize = 5;
+
 /// One completed run of a world.
 #[derive(Debug)]
 pub struct Run {
@@ -58,13 +61,16 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { seed, violations } = self;
         write!(f, "seed {seed} broke {} invariants; replay it with LEASEHOLD_SEED={seed}", violations.len())?;
-        violations.iter().take(5).try_for_each(|violation| write!(f, "\n{violation}"))
+        for violation in violations.iter().take(MAX_SHOWN_VIOLATIONS) {
+            write!(f, "\n{violation}")?;
+        }
+        Ok(())
     }
 }
 
 impl std::error::Error for Failure {}
 
-/// Runs the world of a seed.
+/// Runs the world of a seed. `mutant` plants a deliberate bug, to test that the checks detect it.
 #[must_use]
 pub fn run(seed: u64, mutant: Option<Mutant>) -> Run {
     let mut world = world::World::new(Setup::drawn(seed, mutant));

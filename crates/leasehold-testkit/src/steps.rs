@@ -1,5 +1,8 @@
 //! Helpers that acquire, renew and release leases, and that wait for conditions. They are for tests of
 //! something else, such as a failing server, and panic if the store refuses a request.
+//!
+//! A *claim* is the store's record that a replica holds a lease, and a *candidacy* is an entry in the
+//! *roster*, the queue of those that wait for it. Waits time out after [`PATIENCE`].
 
 use crate::fixtures::{lease, replica, won};
 use leasehold_core::{
@@ -22,6 +25,8 @@ pub const PATIENCE: Duration = Duration::from_secs(90);
 /// The pause between two checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A slow check is followed by a pause of this many times its duration.
+const PAUSE_FACTOR: u32 = 3;
 
 /// Returns a request for `name` by the replica `by`, as a new attempt, without a crash witness.
 ///
@@ -123,16 +128,16 @@ pub async fn requests_of_a_turn(store: &(impl LeaseStore + Roster), requests: im
     // Above this ttl, etcd needs further requests.
     let ttl = Duration::from_secs(60);
     let name = lease("turns");
-    let watch = async || store.watch(Scope::Names(vec![name.clone()])).await.expect("a watch");
+    let open_watch = async || store.watch(Scope::Names(vec![name.clone()])).await.expect("a watch");
     // A node stays subscribed between its turns.
-    let _subscribed = watch().await;
+    let _subscribed = open_watch().await;
 
     let mut fewest = u64::MAX;
     for _ in 0..10 {
         let before = requests();
         let waiter = candidacy(name.as_str(), "me");
         store.announce(&waiter, ttl).await.expect("an entry in the roster");
-        let mut watch = watch().await;
+        let mut watch = open_watch().await;
         // A node reads the roster for its position, and again as the first in line.
         for _ in 0..2 {
             store.candidates(&name).await.expect("the roster");
@@ -162,7 +167,9 @@ pub async fn expire(driver: &impl Driver, name: &str) {
         let condition = Condition::Unchanged { version: entry.version, live: true };
         let swap_result =
             driver.compare_and_swap(&[Swap::put(key.clone(), condition, entry.value, None)]).await.pop();
-        if !matches!(swap_result.expect("an answer for each swap").expect("a swap"), Swapped::Conflict(_)) {
+        let swapped = swap_result.expect("an answer for each swap").expect("a swap");
+        // A conflict means that the entry has changed since it was read, so it is read again.
+        if !matches!(swapped, Swapped::Conflict(_)) {
             return;
         }
     }
@@ -211,15 +218,16 @@ pub async fn count_down(what: &str, left: impl AsyncFnMut() -> usize) {
 /// If there is no progress within [`PATIENCE`], with the last answer.
 pub async fn until_answer(question: &str, wanted: &str, mut ask: impl AsyncFnMut() -> String) {
     let mut last = None;
-    let left = async || {
+    let distance = async || {
         let answer = last.insert(ask().await);
         match (answer.parse::<isize>(), wanted.parse()) {
             _ if answer == wanted => 0,
-            (Ok(count), Ok(wanted)) => count.abs_diff(wanted).max(1),
+            // Equal numbers that are spelled differently are no match, so the distance is at least 1.
+            (Ok(count), Ok(target)) => count.abs_diff(target).max(1),
             _ => usize::MAX,
         }
     };
-    let result = try_count_down(left).await;
+    let result = try_count_down(distance).await;
     assert!(result.is_ok(), "never: {question} answers {wanted}; the last answer: {last:?}");
 }
 
@@ -238,7 +246,7 @@ async fn try_count_down(mut left: impl AsyncFnMut() -> usize) -> Result<(), usiz
             deadline = Instant::now() + PATIENCE;
         }
         // The pause grows with the cost of the check, to leave most of the machine to the work.
-        tokio::time::sleep((3 * start.elapsed()).clamp(POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
+        tokio::time::sleep((PAUSE_FACTOR * start.elapsed()).clamp(POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
     }
     Err(minimum)
 }
@@ -251,11 +259,11 @@ async fn try_count_down(mut left: impl AsyncFnMut() -> usize) -> Result<(), usiz
 pub async fn eventually_beside(what: &str, mut holds: impl FnMut() -> bool) {
     let check = async || {
         let start = Instant::now();
-        let holds = holds();
-        if !holds {
-            tokio::time::sleep(3 * start.elapsed()).await;
+        let is_met = holds();
+        if !is_met {
+            tokio::time::sleep(PAUSE_FACTOR * start.elapsed()).await;
         }
-        holds
+        is_met
     };
     eventually(what, check).await;
 }
@@ -300,6 +308,7 @@ pub fn blocking_poll<T>(what: &str, ask: impl FnMut() -> Option<T>) -> T {
 pub fn blocking_poll_within<T>(within: Duration, mut ask: impl FnMut() -> Option<T>) -> Option<T> {
     let deadline = BootClock.now().after(within);
     loop {
+        // The clock is read first, so that one check begins after the deadline even if this thread stalls.
         let is_last = BootClock.now() >= deadline;
         let answer = ask();
         if answer.is_some() || is_last {

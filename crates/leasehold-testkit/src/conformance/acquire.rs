@@ -1,5 +1,10 @@
 //! Conformance cases for acquiring a lease. It is atomic (rule 1), the counter of fencing tokens outlives
 //! each term (rule 2), and a repeated attempt gets the same answer (rule 4).
+//!
+//! A *fence* is a fencing token. The *floor* of a request is the highest token that its sender has seen, and
+//! the store must issue a higher one. An *attempt* is identified by a random id, which retries keep.
+//!
+//! The rules are listed in [`leasehold_core::store`], and invariants such as I2 in `docs/invariants.md`.
 
 use super::subject::{Subject, expect_held, fence};
 use crate::fixtures::{lease, replica, won};
@@ -28,7 +33,7 @@ pub(super) async fn rule_01_a_free_lease_is_granted_with_a_fence(s: Subject) {
 
 /// Tokens increase (I2) and only one term is alive (I3), even when requests race through two handles.
 pub(super) async fn rule_01_of_many_requests_at_once_exactly_one_is_granted(s: Subject) {
-    let mut last: Option<Claim> = None;
+    let mut previous_winner: Option<Claim> = None;
     for round in 0..8 {
         let requests = (0..16).map(|n| {
             let store = if n % 2 == 0 { s.store.clone() } else { s.other.clone() };
@@ -48,9 +53,9 @@ pub(super) async fn rule_01_of_many_requests_at_once_exactly_one_is_granted(s: S
         for held in losers {
             assert_eq!((held.by, held.fence), (winner.replica.clone(), winner.fence));
         }
-        assert!(last.is_none_or(|last| winner.fence > last.fence), "I2");
+        assert!(previous_winner.is_none_or(|previous_winner| winner.fence > previous_winner.fence), "I2");
         s.release(&winner).await;
-        last = Some(winner);
+        previous_winner = Some(winner);
     }
 }
 
@@ -113,11 +118,11 @@ pub(super) async fn rule_04_a_repeated_attempt_gets_the_same_answer_and_more_tim
     let request = AcquireRequest { trace: trace(3), ..s.request("feed", "b") };
     let answer = won(s.store.acquire(&request).await);
     s.age().await;
-    let asked = BootClock.now();
+    let requested_at = BootClock.now();
     let again = won(s.other.acquire(&request).await);
     assert_eq!(again.claim, answer.claim, "the same fence, not a second one");
     assert_eq!((&again.predecessor, &again.inherited), (&answer.predecessor, &Some(note)));
-    s.assert_renewed(&answer.claim, asked).await;
+    s.assert_renewed(&answer.claim, requested_at).await;
     s.age().await;
     assert_eq!(s.record("feed").await.claim(), Some(&answer.claim), "extended as by a renewal");
 }
@@ -125,7 +130,7 @@ pub(super) async fn rule_04_a_repeated_attempt_gets_the_same_answer_and_more_tim
 /// A duplicate request can arrive after its term has ended. Granting it would create a claim that no replica
 /// knows of (I7).
 pub(super) async fn rule_04_an_attempt_is_spent_when_its_term_has_ended(s: Subject) {
-    let spent = |answer: Acquire| match answer {
+    let assert_spent = |answer: Acquire| match answer {
         Acquire::Refused(error) => assert_eq!(*error.kind(), StoreErrorKind::SpentAttempt, "{error}"),
         other => panic!("an attempt that is over was answered {other:?}"),
     };
@@ -138,17 +143,17 @@ pub(super) async fn rule_04_an_attempt_is_spent_when_its_term_has_ended(s: Subje
     let expired = s.short_request("expired", "a");
     let _ = won(s.store.acquire(&expired).await);
     s.expire("expired").await;
-    for late in [&released, &forced, &expired] {
-        let before = s.record(late.name.as_str()).await;
-        spent(s.store.acquire(late).await);
-        spent(s.other.acquire(late).await);
-        assert!(s.record(late.name.as_str()).await.same_standing(&before), "nothing has changed");
+    for duplicate in [&released, &forced, &expired] {
+        let before = s.record(duplicate.name.as_str()).await;
+        assert_spent(s.store.acquire(duplicate).await);
+        assert_spent(s.other.acquire(duplicate).await);
+        assert!(s.record(duplicate.name.as_str()).await.same_standing(&before), "nothing has changed");
         // A new attempt of the same replica is granted.
-        let next = won(s.store.acquire(&s.request(late.name.as_str(), "a")).await);
+        let next = won(s.store.acquire(&s.request(duplicate.name.as_str(), "a")).await);
         assert!(Some(next.claim.fence) > before.counter);
         s.release(&next.claim).await;
         // The old attempt is still refused one whole term later.
-        spent(s.store.acquire(late).await);
+        assert_spent(s.store.acquire(duplicate).await);
     }
 }
 

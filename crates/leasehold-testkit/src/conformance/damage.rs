@@ -1,9 +1,14 @@
 //! The conformance case for damaged records: an unreadable record is reported as an error, and is not
 //! overwritten (rule 8).
+//!
+//! The rules are listed in [`leasehold_core::store`].
 
 use super::subject::Subject;
 use crate::fixtures::{lease, replica};
-use leasehold_core::{Acquire, Force, LeaseRecord, Release, Renew, Renewal, StoreError, StoreErrorKind};
+use leasehold_core::{
+    Acquire, Claim, Force, LeaseRecord, Release, ReleaseOptions, Renew, Renewal, SharedStore, StoreError,
+    StoreErrorKind,
+};
 
 pub(super) async fn rule_08_a_damaged_record_is_an_error_and_stays_as_it_is(s: Subject) {
     let damage = s.damage().expect("the runner has checked it");
@@ -21,7 +26,7 @@ pub(super) async fn rule_08_a_damaged_record_is_an_error_and_stays_as_it_is(s: S
             Renew::Refused(error) => assert_corrupt(&error),
             other => panic!("a damaged record renews nothing: {other:?}"),
         }
-        match store.release(&claim, &leasehold_core::ReleaseOptions::default()).await {
+        match store.release(&claim, &ReleaseOptions::default()).await {
             Release::Refused(error) => assert_corrupt(&error),
             other => panic!("a damaged record releases nothing: {other:?}"),
         }
@@ -30,16 +35,21 @@ pub(super) async fn rule_08_a_damaged_record_is_an_error_and_stays_as_it_is(s: S
             other => panic!("a damaged record is not forced: {other:?}"),
         }
         assert_corrupt(&store.inspect(&lease("feed")).await.expect_err("inspect"));
-        let listed = store.list("").await.expect("a damaged record does not hide the others");
-        let sound: Vec<&LeaseRecord> = listed.iter().flatten().collect();
-        assert_eq!(sound.iter().map(|r| r.claim()).collect::<Vec<_>>(), [Some(&healthy)]);
-        let errors: Vec<_> = listed.iter().filter_map(|record| record.as_ref().err()).collect();
-        assert_eq!(errors.len(), 1, "{errors:?}");
-        assert_corrupt(errors[0]);
+        assert_list_isolates_damage(store, &healthy).await;
     }
     // Other leases are unharmed.
     let renewed = s.store.renew(&[Renewal { claim: healthy.clone(), ttl: s.ttl }]).await;
     assert!(matches!(renewed[..], [Renew::Renewed { .. }]), "{renewed:?}");
+}
+
+/// Asserts that a list has the record of `healthy`, and one error in place of the damaged record.
+async fn assert_list_isolates_damage(store: &SharedStore, healthy: &Claim) {
+    let listed = store.list("").await.expect("a damaged record does not hide the others");
+    let claims: Vec<_> = listed.iter().flatten().map(LeaseRecord::claim).collect();
+    assert_eq!(claims, [Some(healthy)]);
+    let errors: Vec<_> = listed.iter().filter_map(|record| record.as_ref().err()).collect();
+    assert_eq!(errors.len(), 1, "{errors:?}");
+    assert_corrupt(errors[0]);
 }
 
 #[track_caller]

@@ -1,4 +1,9 @@
 //! Checks expiry against the store's own clock, for suites that otherwise run on a controlled clock.
+//!
+//! A *claim* is the store's record that a replica holds a lease, and a *candidacy* its record that a replica
+//! waits for one.
+//!
+//! Invariants such as I3 are listed in `docs/invariants.md`.
 
 use super::subject::candidacy;
 use crate::{
@@ -18,8 +23,8 @@ pub async fn real_expiry<S: LeaseStore + Roster>(store: &S, other: &S) {
     let ttl = Duration::from_secs(1).max(store.capabilities().min_ttl);
     store.announce(&candidacy("expiring", "a", 0), ttl).await.expect("announce");
     let requested_at = BootClock.now();
-    let old = won(store.acquire(&AcquireRequest { ttl, ..request("expiring", "a") }).await).claim;
-    let next = poll("the claim expires", async || match other.acquire(&request("expiring", "b")).await {
+    let old_claim = won(store.acquire(&AcquireRequest { ttl, ..request("expiring", "a") }).await).claim;
+    let takeover = poll("the claim expires", async || match other.acquire(&request("expiring", "b")).await {
         Acquire::Held(_) => None,
         answer => Some(won(answer)),
     })
@@ -27,10 +32,10 @@ pub async fn real_expiry<S: LeaseStore + Roster>(store: &S, other: &S) {
     let elapsed = BootClock.now().since(requested_at);
     // The tolerance is needed because servers count in milliseconds, on another clock.
     assert!(elapsed >= ttl * 99 / 100, "I3: a claim for {ttl:?} ended after {elapsed:?}");
-    assert!(next.claim.fence > old.fence, "I2");
-    assert_eq!(next.predecessor.end_reason(), EndReason::Expired);
-    let late = renew(store, &old).await;
-    assert!(matches!(late, Renew::NotHolder(_)), "{late:?}");
-    let is_gone = async || other.candidates(&old.name).await.expect("candidates").is_empty();
+    assert!(takeover.claim.fence > old_claim.fence, "I2");
+    assert_eq!(takeover.predecessor.end_reason(), EndReason::Expired);
+    let late_renewal = renew(store, &old_claim).await;
+    assert!(matches!(late_renewal, Renew::NotHolder(_)), "{late_renewal:?}");
+    let is_gone = async || other.candidates(&old_claim.name).await.expect("candidates").is_empty();
     eventually("the candidacy expires", is_gone).await;
 }

@@ -10,6 +10,8 @@ use std::{fmt, slice::from_ref, time::Duration};
 use tokio::time::sleep;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The ttl given to an entry whose time is used up, so that the server itself expires it.
+const MIN_TTL: Duration = Duration::from_millis(1);
 
 /// Lets time pass on a real server by shortening the ttl of its live entries. Claims can then have a ttl of
 /// minutes, so no stall of the machine ends one.
@@ -28,11 +30,13 @@ impl<D: Driver> FastForward<D> {
         Self { store: store.clone(), other: other.clone() }
     }
 
+    /// Subtracts `by` from the ttl of an entry. If nothing is left, waits until both handles see it as
+    /// expired.
     async fn shorten(&self, key: Key, entry: Entry, by: Duration) {
         let remaining = entry.liveness.left().saturating_sub(by);
-        let swap = Swap::extend(key, entry.version, remaining.max(Duration::from_millis(1)));
-        // A server may refuse a ttl that has ended before the write arrives. These loops are not
-        // `eventually`, whose future is not `Send`.
+        let swap = Swap::extend(key, entry.version, remaining.max(MIN_TTL));
+        // Retry, because a server may refuse a ttl that has run out before the write arrives. The polling
+        // helper `steps::eventually` cannot be used here, since its future is not `Send`.
         while self.other.driver().compare_and_swap(from_ref(&swap)).await[0].is_err() {
             sleep(POLL_INTERVAL).await;
         }

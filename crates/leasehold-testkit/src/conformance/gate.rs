@@ -1,51 +1,68 @@
 //! Conformance cases for gates. A gate is a lock on a resource, at which the store refuses stale fencing
 //! tokens on the resource's behalf.
+//!
+//! `admit` only checks a token (a *fence*) against the highest accepted one, the *mark*. `hold_gate` also
+//! locks the gate until its guard is dropped, and `share_gate` lets in all callers with the same token.
+//!
+//! Invariants such as I1 are listed in `docs/invariants.md`.
 
 use super::subject::{Subject, fence, resource};
 use crate::{fixtures::lease, stepper::Stepper};
-use leasehold_core::{AcquireRequest, Admit, Fence, GateGuard, SharedStore, Stale, StoreErrorKind};
+use leasehold_core::{
+    AcquireRequest, Admit, Fence, GateGuard, LeaseName, ResourceName, SharedStore, Stale, StoreErrorKind,
+};
 use std::time::Duration;
+
+/// How long a request must stay unanswered to count as blocked.
+const BLOCKED_AFTER: Duration = Duration::from_millis(150);
 
 /// A gate gives the guarantee of a fenced resource: it refuses tokens below the highest accepted one (I1).
 pub(super) async fn a_gate_never_accepts_less_than_it_accepted_before(s: Subject) {
     let [old, new] = two_terms(&s, "feed").await;
-    let ask = async |store: &SharedStore, fence| store.admit(&resource("file"), &lease("feed"), fence).await;
-    assert_eq!(ask(&s.store, old).await, Admit::Accepted);
-    assert_eq!(ask(&s.other, old).await, Admit::Accepted, "an equal one is the same term");
-    assert_eq!(ask(&s.other, new).await, Admit::Accepted);
+    let admit =
+        async |store: &SharedStore, token| store.admit(&resource("file"), &lease("feed"), token).await;
+    assert_eq!(admit(&s.store, old).await, Admit::Accepted);
+    assert_eq!(admit(&s.other, old).await, Admit::Accepted, "an equal one is the same term");
+    assert_eq!(admit(&s.other, new).await, Admit::Accepted);
     for store in [&s.store, &s.other] {
-        assert_eq!(ask(store, old).await, Admit::Stale(Stale { presented: old, highest: new }));
+        assert_eq!(admit(store, old).await, Admit::Stale(Stale { presented: old, highest: new }));
     }
-    assert_eq!(ask(&s.store, new).await, Admit::Accepted, "a refusal moves nothing");
+    assert_eq!(admit(&s.store, new).await, Admit::Accepted, "a refusal moves nothing");
 }
 
 pub(super) async fn a_gate_belongs_to_a_pair_of_resource_and_lease(s: Subject) {
     let [old, new] = two_terms(&s, "feed").await;
-    let [other, _] = two_terms(&s, "feed/").await;
-    let ask = async |file: &str, of: &str, fence| s.store.admit(&resource(file), &lease(of), fence).await;
-    assert_eq!(ask("file", "feed", new).await, Admit::Accepted);
+    let [other_lease_token, _] = two_terms(&s, "feed/").await;
+    let admit = async |file: &str, lease_name: &str, token| {
+        s.store.admit(&resource(file), &lease(lease_name), token).await
+    };
+    assert_eq!(admit("file", "feed", new).await, Admit::Accepted);
     // These gates have similar names, but none has seen the higher token.
-    for (file, of, fence) in
-        [("file ", "feed", old), ("fil", "feed", old), ("'%_*", "feed", old), ("file", "feed/", other)]
-    {
-        assert_eq!(ask(file, of, fence).await, Admit::Accepted, "{file:?} of {of:?}");
+    for (file, lease_name, token) in [
+        ("file ", "feed", old),
+        ("fil", "feed", old),
+        ("'%_*", "feed", old),
+        ("file", "feed/", other_lease_token),
+    ] {
+        assert_eq!(admit(file, lease_name, token).await, Admit::Accepted, "{file:?} of {lease_name:?}");
     }
-    assert_ne!(ask("file", "feed", old).await, Admit::Accepted);
+    assert_ne!(admit("file", "feed", old).await, Admit::Accepted);
 }
 
 /// If a gate accepted a token that is far too high, it would refuse all real holders from then on.
 pub(super) async fn a_fence_that_was_never_issued_leaves_no_mark(s: Subject) {
-    let (file, feed) = (resource("file"), lease("feed"));
+    let file = resource("file");
+    let feed = lease("feed");
     let refused = s.store.admit(&file, &feed, Fence::FIRST).await;
     assert!(
         matches!(&refused, Admit::Refused(e) if matches!(e.kind(), StoreErrorKind::NeverIssued { .. })),
         "the lease was never held: {refused:?}"
     );
     let [_, new] = two_terms(&s, "feed").await;
-    for absurd in [fence(new.get() + 1), Fence::MAX] {
-        let refused = s.store.admit(&file, &feed, absurd).await;
+    for unissued in [fence(new.get() + 1), Fence::MAX] {
+        let refused = s.store.admit(&file, &feed, unissued).await;
         assert!(matches!(refused, Admit::Refused(_)), "{refused:?}");
-        match s.store.hold_gate(&file, &feed, absurd).await {
+        match s.store.hold_gate(&file, &feed, unissued).await {
             Err(Admit::Refused(_)) => {}
             other => panic!("{other:?}"),
         }
@@ -55,17 +72,16 @@ pub(super) async fn a_fence_that_was_never_issued_leaves_no_mark(s: Subject) {
 
 pub(super) async fn a_held_gate_keeps_the_others_out_until_its_guard_is_dropped(s: Subject) {
     let [old, new] = two_terms(&s, "feed").await;
-    let (file, feed) = (resource("file"), lease("feed"));
+    let file = resource("file");
+    let feed = lease("feed");
     let guard = s.store.hold_gate(&file, &feed, old).await.expect("a free gate");
     // The waiter uses the other handle, as another process would.
     let mut waiting = std::pin::pin!(s.other.hold_gate(&file, &feed, new));
     assert_blocked(&mut waiting).await;
     // The gates of other pairs are open.
-    for (file, feed) in [(&resource("other"), &feed), (&file, &lease("other duty"))] {
-        let [_, fence] = if *feed == lease("feed") { [old, new] } else { two_terms(&s, "other duty").await };
-        let passing = s.other.hold_gate(file, feed, fence);
-        drop(tokio::time::timeout(s.patience, passing).await.expect("an open gate").expect("its gate"));
-    }
+    assert_open(&s, &resource("other"), &feed, new).await;
+    let [_, other_lease_token] = two_terms(&s, "other duty").await;
+    assert_open(&s, &file, &lease("other duty"), other_lease_token).await;
     // The present holder may write meanwhile.
     assert_eq!(s.store.admit(&file, &feed, old).await, Admit::Accepted);
     drop(guard);
@@ -75,7 +91,8 @@ pub(super) async fn a_held_gate_keeps_the_others_out_until_its_guard_is_dropped(
 
 pub(super) async fn whoever_waited_too_long_at_a_gate_is_stale(s: Subject) {
     let [old, new] = two_terms(&s, "feed").await;
-    let (file, feed) = (resource("file"), lease("feed"));
+    let file = resource("file");
+    let feed = lease("feed");
     let guard = s.store.hold_gate(&file, &feed, old).await.expect("a free gate");
     let mut waiting = std::pin::pin!(s.other.hold_gate(&file, &feed, old));
     assert_blocked(&mut waiting).await;
@@ -91,7 +108,8 @@ pub(super) async fn whoever_waited_too_long_at_a_gate_is_stale(s: Subject) {
 
 pub(super) async fn giving_up_at_a_gate_lets_the_next_one_in(s: Subject) {
     let [old, new] = two_terms(&s, "feed").await;
-    let (file, feed) = (resource("file"), lease("feed"));
+    let file = resource("file");
+    let feed = lease("feed");
     let guard = s.store.hold_gate(&file, &feed, old).await.expect("a free gate");
     assert!(Stepper::allowing(1).run(s.other.hold_gate(&file, &feed, old)).await.is_none(), "it is held");
     // This request is dropped later, when it is already waiting for the gate.
@@ -103,7 +121,8 @@ pub(super) async fn giving_up_at_a_gate_lets_the_next_one_in(s: Subject) {
 
 pub(super) async fn a_shared_gate_opens_for_a_higher_fence_when_all_have_left(s: Subject) {
     let [old, new] = two_terms(&s, "feed").await;
-    let (file, feed) = (resource("file"), lease("feed"));
+    let file = resource("file");
+    let feed = lease("feed");
     let first = s.store.share_gate(&file, &feed, old).await.expect("a free gate");
     // A guard without `highest` comes from the default implementation, which admits one caller at a time.
     let highest = first.highest();
@@ -117,7 +136,7 @@ pub(super) async fn a_shared_gate_opens_for_a_higher_fence_when_all_have_left(s:
     let mut waiting = std::pin::pin!(s.other.share_gate(&file, &feed, new));
     if let Some(mut highest) = highest {
         tokio::select! {
-            told = highest.wait_for(|highest| *highest == new) => drop(told.expect("its holder is told")),
+            seen = highest.wait_for(|token| *token == new) => drop(seen.expect("its holder is told")),
             answer = &mut waiting => panic!("the gate was held: {answer:?}"),
         }
         let late = s.store.share_gate(&file, &feed, old).await;
@@ -131,10 +150,16 @@ pub(super) async fn a_shared_gate_opens_for_a_higher_fence_when_all_have_left(s:
     drop(next.expect("a higher fence"));
 }
 
+/// Asserts that the gate can be locked with `token`, and unlocks it again.
+async fn assert_open(s: &Subject, file: &ResourceName, lease_name: &LeaseName, token: Fence) {
+    let request = s.other.hold_gate(file, lease_name, token);
+    drop(tokio::time::timeout(s.patience, request).await.expect("an open gate").expect("its gate"));
+}
+
 /// Asserts that a request for a held gate still waits after a time in which an open gate would have admitted
 /// it.
 async fn assert_blocked(waiting: impl Future<Output = Result<GateGuard, Admit>>) {
-    if let Ok(answer) = tokio::time::timeout(Duration::from_millis(150), waiting).await {
+    if let Ok(answer) = tokio::time::timeout(BLOCKED_AFTER, waiting).await {
         panic!("the gate was held: {answer:?}");
     }
 }

@@ -1,5 +1,11 @@
 //! Conformance cases for handoffs: a release may reserve the lease for a successor, for a limited time (rule
 //! 5).
+//!
+//! That time is the *window*. A release may also leave a *note*, bytes that the next holder inherits.
+//! [`Subject::part`] releases a claim with such options.
+//!
+//! The rules are listed in [`leasehold_core::store`], invariants such as I2 in `docs/invariants.md`, and bugs
+//! of other projects such as B59 in `docs/contributing/cases.md`.
 
 use super::{
     acquire::trace,
@@ -33,7 +39,8 @@ pub(super) async fn rule_05_until_the_window_ends_only_the_successor_is_granted(
 
     for outsider in ["c", "a"] {
         let refused = expect_held(s.other.acquire(&s.request("feed", outsider)).await);
-        assert_eq!((refused.by, refused.fence, refused.reserved), (replica("b"), old.fence, true));
+        assert_eq!((refused.by, refused.fence), (replica("b"), old.fence));
+        assert!(refused.reserved);
         assert!(!refused.remaining.is_zero() && refused.remaining <= s.ttl);
     }
 
@@ -70,8 +77,11 @@ pub(super) async fn rule_05_a_successor_is_known_by_its_exact_name(s: Subject) {
     let old = s.win("feed", "a").await.claim;
     let successor = replica("dev");
     s.part(&old, &ReleaseOptions { successor: Some((successor, s.ttl)), ..ReleaseOptions::default() }).await;
-    for near in ["dev-server", "dev_", "Dev", "dev ", "de"] {
-        assert!(expect_held(s.store.acquire(&s.request("feed", near)).await).reserved, "{near:?}");
+    for similar_id in ["dev-server", "dev_", "Dev", "dev ", "de"] {
+        assert!(
+            expect_held(s.store.acquire(&s.request("feed", similar_id)).await).reserved,
+            "{similar_id:?}"
+        );
     }
     let _ = won(s.store.acquire(&s.request("feed", "dev")).await);
 }
@@ -82,11 +92,11 @@ pub(super) async fn rule_05_a_repeated_release_does_not_disturb_the_reservation(
     let successor = Some((replica("b"), s.ttl));
     s.part(&old, &ReleaseOptions { successor, note: Some(note.clone()), ..ReleaseOptions::default() }).await;
     // The release is repeated, as after a lost reply, but with other options.
-    let late = ReleaseOptions {
+    let other_successor = ReleaseOptions {
         successor: Some((replica("c"), Duration::from_secs(60))),
         ..ReleaseOptions::default()
     };
-    for options in [ReleaseOptions::default(), late] {
+    for options in [ReleaseOptions::default(), other_successor] {
         let answer = s.store.release(&old, &options).await;
         assert!(matches!(answer, Release::NotHolder(_)), "{answer:?}");
     }

@@ -1,4 +1,9 @@
 //! Conformance cases for renewals and releases, which succeed only if the whole claim matches (rule 3).
+//!
+//! A *claim* names the lease, the replica, the id of the attempt that acquired it, and the fencing token.
+//!
+//! The rules are listed in [`leasehold_core::store`], invariants such as I3 in `docs/invariants.md`, and bugs
+//! of other projects such as B68 in `docs/contributing/cases.md`.
 
 use super::subject::{Subject, expect_held, fence};
 use crate::fixtures::replica;
@@ -11,14 +16,14 @@ pub(super) async fn rule_03_renewing_keeps_a_claim_alive(s: Subject) {
     let claim = s.win("feed", "a").await.claim;
     for _ in 0..4 {
         s.age().await;
-        let asked = BootClock.now();
+        let requested_at = BootClock.now();
         match renew(&s, &s.store, &claim).await {
             Renew::Renewed { remaining } => {
                 assert!(!remaining.is_zero() && remaining <= s.ttl, "{remaining:?}");
             }
             failed => panic!("{failed:?}"),
         }
-        s.assert_renewed(&claim, asked).await;
+        s.assert_renewed(&claim, requested_at).await;
     }
     assert_eq!(expect_held(s.other.acquire(&s.request("feed", "b")).await).fence, claim.fence);
     // A claim is not tied to a connection, so another handle can renew it.
@@ -46,7 +51,7 @@ pub(super) async fn rule_03_only_the_whole_claim_renews_or_releases(s: Subject) 
 
 /// The late release of an old term must not free the lease for a third replica (case B68).
 pub(super) async fn rule_03_a_late_release_leaves_the_next_holder_alone(s: Subject) {
-    let (old, new, before) = expire_and_take_over(&s).await;
+    let Takeover { old, new, record: before } = expire_and_take_over(&s).await;
     assert_release_rejected(s.store.release(&old, &ReleaseOptions::default()).await, &new);
     assert!(s.record("feed").await.same_standing(&before));
     assert_eq!(expect_held(s.store.acquire(&s.request("feed", "c")).await).fence, new.fence);
@@ -56,7 +61,7 @@ pub(super) async fn rule_03_a_late_release_leaves_the_next_holder_alone(s: Subje
 /// A former holder must learn that it has lost the lease, and must not extend its successor's claim (cases
 /// B16 and B30).
 pub(super) async fn rule_03_a_late_renewal_leaves_the_next_holder_alone(s: Subject) {
-    let (old, new, before) = expire_and_take_over(&s).await;
+    let Takeover { old, new, record: before } = expire_and_take_over(&s).await;
     assert_renewal_rejected(renew(&s, &s.store, &old).await, &new);
     let after = s.record("feed").await;
     assert!(after.same_standing(&before) && after.remaining() <= before.remaining(), "{after:?}");
@@ -68,9 +73,13 @@ pub(super) async fn rule_03_a_repeated_release_says_that_it_was_over(s: Subject)
     s.release(&claim).await;
     for store in [&s.store, &s.other] {
         let answer = store.release(&claim, &ReleaseOptions::default()).await;
-        let over = NotHolder { holder: None, highest: Some(claim.fence) };
-        assert_eq!(answer, Release::NotHolder(over.clone()));
-        assert_eq!(renew(&s, store, &claim).await, Renew::NotHolder(over), "a late renewal revives nothing");
+        let expected = NotHolder { holder: None, highest: Some(claim.fence) };
+        assert_eq!(answer, Release::NotHolder(expected.clone()));
+        assert_eq!(
+            renew(&s, store, &claim).await,
+            Renew::NotHolder(expected),
+            "a late renewal revives nothing"
+        );
     }
     assert_eq!(s.record("feed").await.claim(), None);
 }
@@ -78,9 +87,9 @@ pub(super) async fn rule_03_a_repeated_release_says_that_it_was_over(s: Subject)
 /// Candidates rely on an expiry being final. Otherwise two terms could be alive at once (I3).
 pub(super) async fn rule_03_an_expired_claim_is_over_even_if_nobody_took_the_lease(s: Subject) {
     let claim = s.win_and_expire("feed", "a").await.claim;
-    let over = NotHolder { holder: None, highest: Some(claim.fence) };
-    assert_eq!(renew(&s, &s.store, &claim).await, Renew::NotHolder(over.clone()));
-    assert_eq!(s.store.release(&claim, &ReleaseOptions::default()).await, Release::NotHolder(over));
+    let expected = NotHolder { holder: None, highest: Some(claim.fence) };
+    assert_eq!(renew(&s, &s.store, &claim).await, Renew::NotHolder(expected.clone()));
+    assert_eq!(s.store.release(&claim, &ReleaseOptions::default()).await, Release::NotHolder(expected));
     assert_eq!(s.record("feed").await.claim(), None);
 }
 
@@ -90,8 +99,9 @@ pub(super) async fn rule_03_renewals_are_answered_one_by_one_in_their_order(s: S
     for n in 0..40 {
         claims.push(s.win(&format!("duty {n}"), "a").await.claim);
     }
-    for over in claims.iter().step_by(3) {
-        s.release(over).await;
+    // Every third claim is released, so that the batch gets a mix of answers.
+    for claim in claims.iter().step_by(3) {
+        s.release(claim).await;
     }
     // A claim that is listed twice gets two answers.
     claims.push(claims[1].clone());
@@ -99,10 +109,10 @@ pub(super) async fn rule_03_renewals_are_answered_one_by_one_in_their_order(s: S
     let answers = s.store.renew(&renewals).await;
     assert_eq!(answers.len(), renewals.len());
     for (n, answer) in answers.into_iter().enumerate() {
-        let over = NotHolder { holder: None, highest: Some(claims[n].fence) };
+        let expected = NotHolder { holder: None, highest: Some(claims[n].fence) };
         match answer {
             Renew::Renewed { .. } => assert_ne!(n % 3, 0, "duty {n} was released"),
-            Renew::NotHolder(told) => assert_eq!((n % 3, told), (0, over), "duty {n}"),
+            Renew::NotHolder(rejection) => assert_eq!((n % 3, rejection), (0, expected), "duty {n}"),
             failed => panic!("{failed:?}"),
         }
     }
@@ -110,19 +120,27 @@ pub(super) async fn rule_03_renewals_are_answered_one_by_one_in_their_order(s: S
 
 pub(super) async fn rule_03_a_claim_on_a_lease_never_held_is_no_claim(s: Subject) {
     let claim = s.request("never", "a").granted(fence(5));
-    let nobody = NotHolder { holder: None, highest: None };
-    assert_eq!(renew(&s, &s.store, &claim).await, Renew::NotHolder(nobody.clone()));
-    assert_eq!(s.store.release(&claim, &ReleaseOptions::default()).await, Release::NotHolder(nobody));
+    let expected = NotHolder { holder: None, highest: None };
+    assert_eq!(renew(&s, &s.store, &claim).await, Renew::NotHolder(expected.clone()));
+    assert_eq!(s.store.release(&claim, &ReleaseOptions::default()).await, Release::NotHolder(expected));
     assert_eq!(s.record("never").await, LeaseRecord::unknown(claim.name));
 }
 
-/// Lets one replica's claim expire and another acquire the lease. Returns the old claim, the new claim and
-/// the record.
-async fn expire_and_take_over(s: &Subject) -> (Claim, Claim, LeaseRecord) {
+struct Takeover {
+    /// The claim that has expired.
+    old: Claim,
+    /// The claim of the current holder.
+    new: Claim,
+    /// The record of the lease right after the takeover.
+    record: LeaseRecord,
+}
+
+/// Lets one replica's claim expire and another replica acquire the lease.
+async fn expire_and_take_over(s: &Subject) -> Takeover {
     let old = s.win_and_expire("feed", "a").await.claim;
     let new = s.win("feed", "b").await.claim;
     assert!(new.fence > old.fence, "I2");
-    (old, new, s.record("feed").await)
+    Takeover { old, new, record: s.record("feed").await }
 }
 
 async fn renew(s: &Subject, store: &SharedStore, claim: &Claim) -> Renew {
@@ -131,6 +149,7 @@ async fn renew(s: &Subject, store: &SharedStore, claim: &Claim) -> Renew {
     answers.remove(0)
 }
 
+/// Returns the rejection that any other claim must get while `holder` has the lease.
 fn not_holder(holder: &Claim) -> NotHolder {
     NotHolder { holder: Some((holder.replica.clone(), holder.fence)), highest: Some(holder.fence) }
 }

@@ -1,10 +1,13 @@
 //! Conformance cases for ledgers, the records by which each slot of a schedule is claimed only once.
+//!
+//! A *slot* is a time at which the schedule is due. Runs that may overlap use different *lanes*, each of
+//! which has its own lease.
 
 use super::subject::{Subject, fence};
 use crate::fixtures::{lease, replica};
 use futures_util::future::join_all;
 use leasehold_core::{
-    LeaseName, StoreErrorKind,
+    StoreErrorKind,
     schedule::{
         Author, Begun, Definition, Ledger, Missed, Overlap, PastRun, Promise, Slot, SlotOutcome, Timetable,
         WriteLedger, change,
@@ -14,8 +17,12 @@ use std::time::Duration;
 
 /// The start of 2026 in Unix time, which is in the past for every store.
 const START: i64 = 1_767_225_600;
+const CENTURY_SECS: i64 = 3_155_760_000;
+/// How many replicas race for each slot.
+const RACERS: u8 = 8;
 
-fn ledger(begun: i64) -> Ledger {
+/// Returns the ledger of a schedule that is due every minute, beginning at the Unix time `start`.
+fn ledger(start: i64) -> Ledger {
     let definition = Definition {
         revision: 0,
         timetable: Timetable::every(Duration::from_secs(60)).expect("an interval"),
@@ -24,7 +31,7 @@ fn ledger(begun: i64) -> Ledger {
         overlap: Overlap::Allow,
         pause_after: None,
     };
-    Ledger::new(definition, Slot::from_unix(begun))
+    Ledger::new(definition, Slot::from_unix(start))
 }
 
 pub(super) async fn a_ledger_is_written_only_if_it_is_as_it_was_read(s: Subject) {
@@ -57,25 +64,32 @@ pub(super) async fn of_all_who_claim_a_slot_at_once_one_gets_it(s: Subject) {
     let name = lease("every minute");
     for round in 1..=3 {
         let now = Slot::from_unix(START + round * 60);
-        let claims = (0..8_u8).map(|lane| {
-            let store = if lane % 2 == 0 { &s.store } else { &s.other };
+        // The second round uses fresh lanes. The third reuses those of the first, where a run is still open.
+        let first_lane = if round == 2 { RACERS } else { 0 };
+        let claims = (0..RACERS).map(|racer| {
+            let store = if racer % 2 == 0 { &s.store } else { &s.other };
             let author = Author {
-                replica: replica(&format!("r{lane}")),
-                fence: fence(u64::from(lane) + 1),
-                lane: lane + 8 * u8::from(round == 2),
+                replica: replica(&format!("r{racer}")),
+                fence: fence(u64::from(racer) + 1),
+                lane: first_lane + racer,
                 now,
             };
             let name = name.clone();
             async move {
-                let begin = || ledger(START);
-                let claimed = change(&**store, &name, None, begin, |ledger| ledger.begin(&author).0).await;
-                claimed.expect("the store works").0
+                let claim_slot = |current: &mut Ledger| {
+                    let (run, _reports) = current.begin(&author);
+                    run
+                };
+                let result = change(&**store, &name, None, || ledger(START), claim_slot).await;
+                let (run, _stored) = result.expect("the store works");
+                run
             }
         });
         let claimed: Vec<Begun> = join_all(claims).await.into_iter().flatten().collect();
-        assert!(claimed.iter().filter(|begun| begun.slot == now).count() <= 8);
-        let fresh: Vec<_> = claimed.iter().filter(|begun| begun.slot == now && begun.attempt == 1).collect();
-        assert_eq!(fresh.len(), 1, "round {round}: {claimed:?}");
+        assert!(claimed.iter().filter(|begun| begun.slot == now).count() <= usize::from(RACERS));
+        let first_attempts: Vec<_> =
+            claimed.iter().filter(|begun| begun.slot == now && begun.attempt == 1).collect();
+        assert_eq!(first_attempts.len(), 1, "round {round}: {claimed:?}");
     }
 }
 
@@ -84,17 +98,18 @@ pub(super) async fn the_ledgers_are_listed_by_prefix_and_are_no_leases(s: Subjec
         let written = s.store.write_ledger(&lease(name), None, &ledger(START)).await;
         assert!(matches!(written, WriteLedger::Written(_)), "{written:?}");
     }
-    let sound = ledger(START);
-    let named = async |prefix: &str| -> Vec<String> {
+    let expected = ledger(START);
+    let list_names = async |prefix: &str| -> Vec<String> {
         let listed = s.other.ledgers(prefix).await.expect("list");
-        let name = |(name, ledger): (LeaseName, Result<Ledger, _>)| {
-            assert_eq!(ledger.expect("sound"), sound);
-            name.as_str().to_owned()
-        };
-        listed.into_iter().map(name).collect()
+        let mut names = Vec::new();
+        for (name, stored) in listed {
+            assert_eq!(stored.expect("sound"), expected);
+            names.push(name.as_str().to_owned());
+        }
+        names
     };
-    assert_eq!(named("").await, ["%", "a/1", "a/2", "b"]);
-    assert_eq!(named("a/").await, ["a/1", "a/2"]);
+    assert_eq!(list_names("").await, ["%", "a/1", "a/2", "b"]);
+    assert_eq!(list_names("a/").await, ["a/1", "a/2"]);
     assert_eq!(s.store.list("").await.expect("list"), [], "a schedule that never ran holds no lease");
 }
 
@@ -122,8 +137,7 @@ pub(super) async fn a_ledger_may_be_long(s: Subject) {
 /// A host whose clock is years ahead must not claim all the slots of those years.
 pub(super) async fn slots_far_in_the_future_are_claimed_on_no_store_that_knows_the_time(s: Subject) {
     let name = lease("from the future");
-    // A century from now.
-    let written = s.store.write_ledger(&name, None, &ledger(START + 3_155_760_000)).await;
+    let written = s.store.write_ledger(&name, None, &ledger(START + CENTURY_SECS)).await;
     match written {
         WriteLedger::Refused(error) => {
             assert!(matches!(error.kind(), StoreErrorKind::ClockAhead(_)), "{error}");

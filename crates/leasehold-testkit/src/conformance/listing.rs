@@ -1,5 +1,10 @@
 //! Conformance cases for listing and pruning leases. A list is complete, is ordered, and agrees with reading
 //! each lease.
+//!
+//! Pruning deletes the records of unused leases. A lease that is acquired again afterwards must still get a
+//! higher fencing token. [`Subject::part`] is a release with options.
+//!
+//! The rules are listed in [`leasehold_core::store`].
 
 use super::subject::Subject;
 use crate::{fixtures::replica, steps::eventually};
@@ -35,27 +40,29 @@ pub(super) async fn rule_02_leases_that_nobody_uses_go_and_no_fence_comes_again(
     let old = s.win("order 1", "a").await.claim;
     s.release(&old).await;
     s.win("held", "a").await;
-    let reserving = ReleaseOptions { successor: Some((replica("h"), s.ttl)), ..ReleaseOptions::default() };
-    let leaving = |fence| ReleaseOptions {
+    let with_successor =
+        ReleaseOptions { successor: Some((replica("h"), s.ttl)), ..ReleaseOptions::default() };
+    let with_note = |fence| ReleaseOptions {
         note: Some(Note::new(fence, &b"state"[..]).expect("short enough")),
         ..ReleaseOptions::default()
     };
     let reserved = s.win("reserved", "a").await.claim;
-    s.part(&reserved, &reserving).await;
+    s.part(&reserved, &with_successor).await;
     let noted = s.win("noted", "a").await.claim;
-    s.part(&noted, &leaving(noted.fence)).await;
-    // The store's clock counts in milliseconds.
+    s.part(&noted, &with_note(noted.fence)).await;
+    // The store's clock counts in milliseconds, so a few must pass for the released lease to have an age.
     s.pass(Duration::from_millis(5)).await;
 
     match s.other.prune(Duration::from_hours(1)).await {
         Ok(pruned) => {
             assert_eq!(pruned, []);
-            // A store with an inexact clock keeps leases for longer than a test can really wait.
-            let must_go = s.store.capabilities().failover_may_lose;
+            // A store with an inexact clock keeps unused leases for longer than a test can wait. So only a
+            // store that must know the time, because a failover may lose its writes, has to prune here.
+            let must_prune = s.store.capabilities().failover_may_lose;
             eventually("what nobody uses goes", async || {
                 let pruned = s.other.prune(Duration::ZERO).await.expect("prune");
                 assert!(pruned.iter().all(|name| *name == old.name), "{pruned:?}");
-                !pruned.is_empty() || !must_go
+                !pruned.is_empty() || !must_prune
             })
             .await;
         }

@@ -10,91 +10,101 @@ use leasehold_core::{
 use std::collections::BTreeSet;
 
 pub(super) async fn a_message_arrives_whole_wherever_it_was_sent(s: Subject) {
-    let me = replica("reader 🦀 '%_*{}");
-    let mut inbox = s.store.inbox(&me).await.expect("inbox");
+    let reader = replica("reader 🦀 '%_*{}");
+    let mut inbox = s.store.inbox(&reader).await.expect("inbox");
     for (n, store) in [&s.store, &s.other].into_iter().enumerate() {
         for size in [0, 1, MAX_MESSAGE_BYTES] {
             let body: Vec<u8> = (0..size).map(|i| (i % 256) as u8).collect();
             let sent = Message { body: body.into(), trace: trace(n as u8), ..message("propose") };
-            store.send(&me, &sent).await.expect("send");
-            assert!(next(&s, &mut inbox).await == sent, "a message of {size} bytes was changed on its way");
+            store.send(&reader, &sent).await.expect("send");
+            assert!(
+                receive(&s, &mut inbox).await == sent,
+                "a message of {size} bytes was changed on its way"
+            );
         }
     }
 }
 
 pub(super) async fn a_message_waits_for_its_reader(s: Subject) {
-    let me = replica("reader");
+    let reader = replica("reader");
     let sent: BTreeSet<_> = ["one", "two", "three"].into_iter().collect();
     for kind in &sent {
-        s.store.send(&me, &message(kind)).await.expect("send");
+        s.store.send(&reader, &message(kind)).await.expect("send");
     }
-    let mut inbox = s.other.inbox(&me).await.expect("inbox");
-    let mut read = BTreeSet::new();
+    let mut inbox = s.other.inbox(&reader).await.expect("inbox");
+    let mut received = BTreeSet::new();
     for _ in &sent {
-        read.insert(next(&s, &mut inbox).await.kind.to_string());
+        received.insert(receive(&s, &mut inbox).await.kind.to_string());
     }
-    assert_eq!(read, sent.into_iter().map(ToOwned::to_owned).collect());
+    assert_eq!(received, sent.into_iter().map(ToOwned::to_owned).collect());
 }
 
 pub(super) async fn a_message_is_read_once_and_by_its_addressee(s: Subject) {
-    let (me, other, near) = (replica("reader"), replica("other"), replica("reader "));
-    let mut theirs = s.other.inbox(&other).await.expect("inbox");
-    let mut nearly = s.other.inbox(&near).await.expect("inbox");
-    s.store.send(&me, &message("mine")).await.expect("send");
-    let mut inbox = s.store.inbox(&me).await.expect("inbox");
-    assert_eq!(&*next(&s, &mut inbox).await.kind, "mine");
+    let reader = replica("reader");
+    let other = replica("other");
+    let lookalike = replica("reader ");
+    let mut other_inbox = s.other.inbox(&other).await.expect("inbox");
+    let mut lookalike_inbox = s.other.inbox(&lookalike).await.expect("inbox");
+    s.store.send(&reader, &message("mine")).await.expect("send");
+    let mut inbox = s.store.inbox(&reader).await.expect("inbox");
+    assert_eq!(&*receive(&s, &mut inbox).await.kind, "mine");
     drop(inbox);
-    let mut again = s.store.inbox(&me).await.expect("inbox");
+    let mut reopened_inbox = s.store.inbox(&reader).await.expect("inbox");
     // If each inbox yields this new message first, it held no earlier one.
-    for (to, inbox) in [(&me, &mut again), (&other, &mut theirs), (&near, &mut nearly)] {
+    for (to, inbox) in
+        [(&reader, &mut reopened_inbox), (&other, &mut other_inbox), (&lookalike, &mut lookalike_inbox)]
+    {
         s.store.send(to, &message("later")).await.expect("send");
-        assert_eq!(&*next(&s, inbox).await.kind, "later");
+        assert_eq!(&*receive(&s, inbox).await.kind, "later");
     }
 }
 
 pub(super) async fn a_body_above_the_limit_is_refused(s: Subject) {
-    let me = replica("reader");
-    let mut inbox = s.store.inbox(&me).await.expect("inbox");
+    let reader = replica("reader");
+    let mut inbox = s.store.inbox(&reader).await.expect("inbox");
     let large = Message { body: vec![0; MAX_MESSAGE_BYTES + 1].into(), ..message("too large") };
-    let error = s.store.send(&me, &large).await.expect_err("a body above the limit");
+    let error = s.store.send(&reader, &large).await.expect_err("a body above the limit");
     assert!(matches!(error.kind(), StoreErrorKind::Config(_)), "{error}");
-    s.store.send(&me, &message("small")).await.expect("send");
-    assert_eq!(&*next(&s, &mut inbox).await.kind, "small", "what was refused was not sent");
+    s.store.send(&reader, &message("small")).await.expect("send");
+    assert_eq!(&*receive(&s, &mut inbox).await.kind, "small", "what was refused was not sent");
 }
 
 pub(super) async fn a_pile_of_messages_is_bounded_and_keeps_the_newest(s: Subject) {
-    let me = replica("reader");
-    let sent = MAX_MESSAGES + 20;
-    for n in 0..sent {
-        s.store.send(&me, &message(&n.to_string())).await.expect("send");
+    let reader = replica("reader");
+    let sent_count = MAX_MESSAGES + 20;
+    for n in 0..sent_count {
+        s.store.send(&reader, &message(&n.to_string())).await.expect("send");
     }
-    let mut inbox = s.store.inbox(&me).await.expect("inbox");
-    let newest = (sent - 1).to_string();
-    let mut read = Vec::new();
+    let mut inbox = s.store.inbox(&reader).await.expect("inbox");
+    let newest = (sent_count - 1).to_string();
+    let mut received = Vec::new();
     loop {
-        read.push(next(&s, &mut inbox).await.kind);
-        if *read[read.len() - 1] == *newest {
+        let kind = receive(&s, &mut inbox).await.kind;
+        let is_newest = *kind == *newest;
+        received.push(kind);
+        if is_newest {
             break;
         }
     }
-    assert!(read.len() <= MAX_MESSAGES, "{} messages were kept", read.len());
-    assert!(!read.iter().any(|kind| **kind == *"0"), "the oldest makes room");
+    assert!(received.len() <= MAX_MESSAGES, "{} messages were kept", received.len());
+    assert!(!received.iter().any(|kind| **kind == *"0"), "the oldest makes room");
 }
 
 pub(super) async fn an_old_message_is_gone(s: Subject) {
-    let me = replica("reader");
-    s.store.send(&me, &message("old")).await.expect("send");
+    let reader = replica("reader");
+    s.store.send(&reader, &message("old")).await.expect("send");
     s.pass(MAX_MESSAGE_AGE).await;
-    s.store.send(&me, &message("new")).await.expect("send");
-    let mut inbox = s.other.inbox(&me).await.expect("inbox");
-    assert_eq!(&*next(&s, &mut inbox).await.kind, "new");
+    s.store.send(&reader, &message("new")).await.expect("send");
+    let mut inbox = s.other.inbox(&reader).await.expect("inbox");
+    assert_eq!(&*receive(&s, &mut inbox).await.kind, "new");
 }
 
 fn message(kind: &str) -> Message {
     Message { trace: trace(9), ..crate::steps::message(kind) }
 }
 
-async fn next(s: &Subject, inbox: &mut Inbox) -> Message {
-    let message = tokio::time::timeout(s.patience, inbox.next()).await;
-    message.expect("no message came in time").expect("the inbox is open as long as its store")
+/// Waits for the next message, and panics if none arrives within the subject's timeout.
+async fn receive(s: &Subject, inbox: &mut Inbox) -> Message {
+    let result = tokio::time::timeout(s.patience, inbox.next()).await;
+    result.expect("no message came in time").expect("the inbox is open as long as its store")
 }

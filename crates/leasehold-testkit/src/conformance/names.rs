@@ -1,9 +1,12 @@
 //! Conformance cases for names: a store compares them exactly, and gives no character a special meaning (rule
 //! 12).
+//!
+//! The rules are listed in [`leasehold_core::store`], and bugs of other projects such as B52 in
+//! `docs/contributing/cases.md`.
 
 use super::subject::{Subject, expect_held};
 use crate::fixtures::won;
-use leasehold_core::{Claim, LeaseName};
+use leasehold_core::Claim;
 
 /// Names that a store might mistake for a path, a pattern, a hash tag, SQL, or each other (cases B52 and
 /// B54).
@@ -67,10 +70,12 @@ const ODD_NAMES: &[&str] = &[
 ];
 
 pub(super) async fn rule_12_odd_names_are_distinct_leases(s: Subject) {
+    // A name has at most 200 bytes. Two that differ only in the last byte catch a store that truncates keys.
     let long = "x".repeat(200);
-    let almost = format!("{}y", "x".repeat(199));
-    let wide = "🦀".repeat(s.non_ascii_name / "🦀".len());
-    let names: Vec<&str> = ODD_NAMES.iter().copied().chain([&*long, &*almost, &*wide]).collect();
+    let long_with_other_end = format!("{}y", "x".repeat(199));
+    let long_non_ascii = "🦀".repeat(s.max_non_ascii_name_bytes / "🦀".len());
+    let names: Vec<&str> =
+        ODD_NAMES.iter().copied().chain([&*long, &*long_with_other_end, &*long_non_ascii]).collect();
     assert_distinct_leases(&s, &names).await;
 }
 
@@ -85,8 +90,8 @@ pub(super) async fn rule_12_replicas_are_compared_exactly(s: Subject) {
     for holder in ["dev", "dev-server", "dev_", "Dev", "dev ", "'", "%"] {
         let granted = s.win("feed", holder).await;
         assert_eq!(granted.claim.replica.as_str(), holder);
-        let told = expect_held(s.other.acquire(&s.request("feed", "dev")).await).by;
-        assert_eq!(told.as_str(), holder);
+        let reported_holder = expect_held(s.other.acquire(&s.request("feed", "dev")).await).by;
+        assert_eq!(reported_holder.as_str(), holder);
         s.release(&granted.claim).await;
     }
 }
@@ -120,14 +125,13 @@ async fn assert_distinct_leases(s: &Subject, names: &[&str]) {
         s.release(claim).await;
         let next = won(s.other.acquire(&s.request(claim.name.as_str(), "b")).await);
         assert!(next.claim.fence > claim.fence);
-        if let Some(still) = claims.get(n + 1) {
-            assert_eq!(s.record(still.name.as_str()).await.claim(), Some(still));
+        if let Some(still_held) = claims.get(n + 1) {
+            assert_eq!(s.record(still_held.name.as_str()).await.claim(), Some(still_held));
         }
     }
 }
 
 async fn list_names(s: &Subject, prefix: &str) -> Vec<String> {
     let records = s.store.list(prefix).await.expect("list");
-    let name = |record: Result<leasehold_core::LeaseRecord, _>| -> LeaseName { record.expect("sound").name };
-    records.into_iter().map(|record| name(record).to_string()).collect()
+    records.into_iter().map(|record| record.expect("sound").name.to_string()).collect()
 }

@@ -23,6 +23,7 @@ impl<D: Documents> Observing<D> {
         Self { stores: stores.into_iter().collect(), clock }
     }
 
+    /// Makes every store read all entries, so that the coming advance of the clock counts towards their ttls.
     async fn observe_all(&self) {
         for store in &self.stores {
             for collection in Collection::ALL {

@@ -1,5 +1,10 @@
 //! Conformance cases for what a new term learns: how the previous term ended, and which note it left (rule
 //! 6).
+//!
+//! A *term* is the time for which one replica holds a lease under one fencing token, and a *note* is the
+//! bytes that it leaves for the next. [`Subject::part`] is a release with options.
+//!
+//! The rules are listed in [`leasehold_core::store`], and invariants such as I2 in `docs/invariants.md`.
 
 use super::{acquire::trace, subject::Subject};
 use crate::fixtures::{lease, replica, won};
@@ -7,6 +12,9 @@ use leasehold_core::{
     AcquireRequest, Claim, EndReason, Ended, Force, LeaseState, Note, Predecessor, Release, ReleaseOptions,
     StoreErrorKind, TraceContext, WorkEnd,
 };
+
+/// The longest reason that a forced release accepts.
+const MAX_REASON_BYTES: usize = 1_000;
 
 pub(super) async fn rule_06_the_first_term_has_no_predecessor(s: Subject) {
     let granted = s.win("feed", "a").await;
@@ -41,7 +49,8 @@ pub(super) async fn rule_06_every_end_of_a_term_is_told_to_the_next(s: Subject) 
     assert!(matches!(late, Release::NotHolder(_)), "a forced claim is over: {late:?}");
 
     let fourth = s.win("feed", "d").await;
-    let (by, reason) = (replica("ops"), "stuck, see ticket".into());
+    let by = replica("ops");
+    let reason = "stuck, see ticket".into();
     assert_eq!(
         fourth.predecessor,
         Predecessor::Forced { ended: ended(&third.claim, WorkEnd::Unknown), by, reason }
@@ -62,7 +71,7 @@ pub(super) async fn rule_06_how_the_work_ended_is_told_to_the_next(s: Subject) {
         s.part(&worked, &ReleaseOptions { work, successor, ..ReleaseOptions::default() }).await;
         assert_eq!(s.record("job").await.predecessor.work(), work);
         for _ in 0..2 {
-            // A term whose work never began passes on what it was told.
+            // A term whose work never began passes on how its predecessor's work ended.
             let idle = s.win("job", "b").await;
             assert_eq!(idle.predecessor.work(), work);
             s.part(&idle.claim, &ReleaseOptions { unused: true, ..ReleaseOptions::default() }).await;
@@ -70,6 +79,7 @@ pub(super) async fn rule_06_how_the_work_ended_is_told_to_the_next(s: Subject) {
     }
 }
 
+/// A crash witness is a connection or a file lock that closes with its process, and so reveals a crash.
 pub(super) async fn rule_06_a_crash_that_was_seen_is_told_to_the_next(s: Subject) {
     let request = AcquireRequest { crash_witness: true, ..s.request("feed", "a") };
     let old = won(s.store.acquire(&request).await).claim;
@@ -80,7 +90,7 @@ pub(super) async fn rule_06_a_crash_that_was_seen_is_told_to_the_next(s: Subject
         return;
     }
     assert!(matches!(record.state, LeaseState::Held { crash_witness: true, .. }), "{record:?}");
-    let spared = s.win("other duty", "a").await.claim;
+    let unwitnessed = s.win("other duty", "a").await.claim;
     let crash = s.crash().expect("a store that promises a crash witness says how to crash a replica");
     crash(replica("a")).await;
     let granted = won(s.other.acquire(&s.request("feed", "b")).await);
@@ -89,7 +99,11 @@ pub(super) async fn rule_06_a_crash_that_was_seen_is_told_to_the_next(s: Subject
         (EndReason::Crashed, Some(old.fence))
     );
     assert!(granted.claim.fence > old.fence, "I2");
-    assert_eq!(s.record("other duty").await.claim(), Some(&spared), "it did not ask for the crash witness");
+    assert_eq!(
+        s.record("other duty").await.claim(),
+        Some(&unwitnessed),
+        "it did not ask for the crash witness"
+    );
 }
 
 /// No two workers may get the same note (I9).
@@ -143,7 +157,6 @@ pub(super) async fn rule_06_a_note_passed_over_by_an_expiry_is_gone(s: Subject) 
 }
 
 pub(super) async fn rule_06_the_trace_of_the_last_step_is_kept(s: Subject) {
-    let told = async |by: &str| won(s.store.acquire(&s.request("feed", by)).await);
     let request = AcquireRequest { trace: trace(1), ..s.request("feed", "a") };
     let first = won(s.store.acquire(&request).await).claim;
     s.part(&first, &ReleaseOptions { trace: trace(2), ..ReleaseOptions::default() }).await;
@@ -151,25 +164,28 @@ pub(super) async fn rule_06_the_trace_of_the_last_step_is_kept(s: Subject) {
     let granted = won(s.store.acquire(&second).await);
     assert_eq!(granted.predecessor.ended().map(|e| &e.trace), Some(&trace(2)), "released in it");
     s.expire("feed").await;
-    let third = told("c").await;
+    let third = s.win("feed", "c").await;
     assert_eq!(third.predecessor.ended().map(|e| &e.trace), Some(&trace(3)), "a lost term's own");
 }
 
 pub(super) async fn rule_06_force_needs_somebody_and_a_short_reason(s: Subject) {
-    let (feed, ops) = (lease("feed"), replica("ops"));
+    let feed = lease("feed");
+    let ops = replica("ops");
     assert_eq!(s.store.force_release(&feed, &ops, "never held").await, Force::Vacant);
     let claim = s.win("feed", "a").await.claim;
-    let answer = s.store.force_release(&feed, &ops, &"x".repeat(1_001)).await;
+    let answer = s.store.force_release(&feed, &ops, &"x".repeat(MAX_REASON_BYTES + 1)).await;
     match answer {
         Force::Refused(error) => assert!(matches!(error.kind(), StoreErrorKind::Config(_)), "{error}"),
         other => panic!("a reason of 1,001 bytes was to be refused: {other:?}"),
     }
     assert_eq!(s.record("feed").await.claim(), Some(&claim), "refused means that nothing was changed");
-    let reason = "é".repeat(500);
+    let reason = "é".repeat(MAX_REASON_BYTES / "é".len());
     assert!(matches!(s.store.force_release(&feed, &ops, &reason).await, Force::Forced { .. }));
     assert_eq!(s.store.force_release(&feed, &ops, "again").await, Force::Vacant);
     match s.win("feed", "b").await.predecessor {
-        Predecessor::Forced { reason: told, .. } => assert_eq!(*told, *reason, "the second changed nothing"),
+        Predecessor::Forced { reason: stored_reason, .. } => {
+            assert_eq!(*stored_reason, *reason, "the second changed nothing");
+        }
         other => panic!("{other:?}"),
     }
 }

@@ -1,17 +1,21 @@
 //! Conformance cases for the capabilities that a store declares (rule 9), and for running out of fencing
 //! tokens (rule 10).
+//!
+//! The *floor* of a request makes the store issue a higher token, which lets a case jump to the last one.
+//!
+//! The rules are listed in [`leasehold_core::store`].
 
 use super::subject::{Subject, fence};
 use crate::fixtures::won;
-use leasehold_core::{Acquire, AcquireRequest, Fence, StoreError, StoreErrorKind};
+use leasehold_core::{Acquire, AcquireRequest, Fence, StoreErrorKind};
 use std::time::Duration;
 
 pub(super) async fn rule_09_the_promises_make_sense(s: Subject) {
     let capabilities = s.store.capabilities();
     assert_eq!(capabilities, s.other.capabilities(), "two handles promise the same");
-    let label = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+
     assert!(
-        !capabilities.kind.is_empty() && capabilities.kind.chars().all(label),
+        !capabilities.kind.is_empty() && capabilities.kind.chars().all(is_label_char),
         "{:?} is no label",
         capabilities.kind
     );
@@ -24,7 +28,7 @@ pub(super) async fn rule_09_the_promises_make_sense(s: Subject) {
     assert!(!s.store.address().is_empty());
     // A finding has a code for scripts, and a sentence for people.
     for finding in s.store.diagnose().await.expect("diagnose") {
-        assert!(!finding.code.is_empty() && finding.code.chars().all(label), "{finding:?}");
+        assert!(!finding.code.is_empty() && finding.code.chars().all(is_label_char), "{finding:?}");
         assert!(finding.text.ends_with('.'), "a sentence: {finding:?}");
     }
 }
@@ -40,16 +44,20 @@ pub(super) async fn rule_10_at_the_last_fence_a_store_refuses(s: Subject) {
     }
     assert_eq!(s.record("feed").await.counter, Some(Fence::MAX), "never wrapped");
     // A request with the highest floor is refused, but must leave the lease usable.
-    let absurd = AcquireRequest { floor: Some(Fence::MAX), ..s.request("fresh", "a") };
-    assert_exhausted(s.store.acquire(&absurd).await);
+    let highest_floor = AcquireRequest { floor: Some(Fence::MAX), ..s.request("fresh", "a") };
+    assert_exhausted(s.store.acquire(&highest_floor).await);
     assert!(s.win("fresh", "a").await.claim.fence < Fence::MAX);
 }
 
 #[track_caller]
 fn assert_exhausted(answer: Acquire) {
-    let kind = |error: &StoreError| error.kind().clone();
     match answer {
-        Acquire::Refused(error) => assert_eq!(kind(&error), StoreErrorKind::FenceExhausted(Fence::MAX)),
+        Acquire::Refused(error) => assert_eq!(*error.kind(), StoreErrorKind::FenceExhausted(Fence::MAX)),
         other => panic!("there is no fence left: {other:?}"),
     }
+}
+
+/// Returns whether `c` may appear in a machine-readable label, which is in kebab case.
+fn is_label_char(c: char) -> bool {
+    c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-'
 }

@@ -1,5 +1,9 @@
 //! Conformance cases for the roster, the list of a lease's candidates. All replicas must see it in the same
 //! order.
+//!
+//! A *candidacy* is one entry of the roster. `announce` creates or refreshes it, and it expires with its ttl.
+//!
+//! Invariants such as I11 are listed in `docs/invariants.md`.
 
 use super::subject::{Subject, candidacy};
 use crate::{
@@ -9,20 +13,21 @@ use crate::{
 use leasehold_core::Candidacy;
 
 pub(super) async fn candidates_are_ranked_by_priority_then_by_arrival(s: Subject) {
-    let wanted = [("late", 0), ("later", 0), ("preferred", 5), ("last resort", -3)];
-    let [late, later, preferred, last] = wanted.map(|(by, priority)| candidacy("feed", by, priority));
-    for (n, candidate) in [&late, &last, &later, &preferred].into_iter().enumerate() {
+    let priorities = [("late", 0), ("later", 0), ("preferred", 5), ("last resort", -3)];
+    let [late, later, preferred, last_resort] =
+        priorities.map(|(by, priority)| candidacy("feed", by, priority));
+    for (n, candidate) in [&late, &last_resort, &later, &preferred].into_iter().enumerate() {
         let store = if n % 2 == 0 { &s.store } else { &s.other };
         store.announce(candidate, s.ttl).await.expect("announce");
     }
-    let order = [preferred.clone(), late.clone(), later.clone(), last.clone()];
+    let order = [preferred.clone(), late.clone(), later.clone(), last_resort.clone()];
     assert_eq!(ranking(&s).await, order);
     // A refresh keeps the candidate's position.
     s.store.announce(&late, s.ttl).await.expect("announce");
     s.store.announce(&later, s.ttl).await.expect("announce");
     assert_eq!(ranking(&s).await, order);
     // A new priority counts at once.
-    let promoted = Candidacy { priority: 9, ..last };
+    let promoted = Candidacy { priority: 9, ..last_resort };
     s.other.announce(&promoted, s.ttl).await.expect("announce");
     assert_eq!(ranking(&s).await, [promoted, preferred, late, later]);
     assert_eq!(s.store.candidates(&lease("fee")).await.expect("candidates"), [], "another lease");
@@ -58,7 +63,7 @@ pub(super) async fn a_candidacy_ends_by_withdrawal_or_by_silence(s: Subject) {
     let order = poll("the silent candidate is back", async || {
         s.store.announce(&second, s.ttl).await.expect("announce");
         let order = s.other.candidates(&lease("feed")).await.expect("candidates");
-        order.contains(&second).then_some(order)
+        if order.contains(&second) { Some(order) } else { None }
     })
     .await;
     assert_eq!(order, [newcomer, second]);
@@ -75,8 +80,8 @@ pub(super) async fn two_processes_with_one_replica_id_are_two_candidates(s: Subj
 
 /// Returns the candidates in their order, and asserts that both handles agree.
 async fn ranking(s: &Subject) -> Vec<Candidacy> {
-    let here = s.store.candidates(&lease("feed")).await.expect("candidates");
-    let there = s.other.candidates(&lease("feed")).await.expect("candidates");
-    assert_eq!(here, there);
-    here
+    let order = s.store.candidates(&lease("feed")).await.expect("candidates");
+    let other_order = s.other.candidates(&lease("feed")).await.expect("candidates");
+    assert_eq!(order, other_order);
+    order
 }

@@ -1,5 +1,11 @@
 //! Conformance cases for shared terms, in which several holders have one fencing token and one ttl. Support
 //! for them is optional.
+//!
+//! These holders, the *sharers*, are like the readers of a read-write lock, and a *writer* is an exclusive
+//! holder. A *seat* is a sharer's entry in the lease's record. Once the record is full, further sharers join
+//! without a seat.
+//!
+//! Invariants such as I29 are listed in `docs/invariants.md`.
 
 use super::subject::{Subject, expect_held, fence};
 use crate::{
@@ -23,6 +29,7 @@ pub(super) async fn is_supported(s: &Subject) -> bool {
     !matches!(refused(answer), StoreErrorKind::Config(problem) if problem.contains("shared holds"))
 }
 
+/// Returns a request of the replica `by` for a shared hold.
 fn request(by: &str, ttl: Duration) -> AcquireRequest {
     let request = crate::steps::request(NAME, by);
     AcquireRequest { attempt: request.attempt.into_shared(), ttl, ..request }
@@ -85,22 +92,32 @@ pub(super) async fn sharers_that_come_and_go_at_once_are_all_counted(s: Subject)
     assert_eq!(s.record(NAME).await.state, LeaseState::Vacant);
 }
 
+/// The requests of a sharer that write the record of the lease.
+enum Write {
+    Join,
+    RepeatedJoin,
+    Renewal,
+    Leave,
+}
+
 pub(super) async fn sharers_give_the_term_its_longest_ttl_with_every_write(s: Subject) {
     let first = join(&s.store, "a", s.ttl / 2).await;
-    let mut asked = BootClock.now();
+    let mut requested_at = BootClock.now();
     let longest = join(&s.other, "b", s.ttl).await;
     let term = s.record(NAME).await.claim().expect("a holder").clone();
-    s.assert_renewed(&term, asked).await;
+    s.assert_renewed(&term, requested_at).await;
     let short = request("c", s.short_ttl);
-    for write in ["join", "repeated join", "renewal", "leave"] {
+    for write in [Write::Join, Write::RepeatedJoin, Write::Renewal, Write::Leave] {
         s.age().await;
-        asked = BootClock.now();
+        requested_at = BootClock.now();
         match write {
-            "leave" => s.release(&short.granted(first.fence)).await,
-            "renewal" => assert!(try_renew(&s.store, &first, s.short_ttl).await),
-            _ => assert!(won(share(&s.other, &short).await).remaining <= short.ttl),
+            Write::Leave => s.release(&short.granted(first.fence)).await,
+            Write::Renewal => assert!(try_renew(&s.store, &first, s.short_ttl).await),
+            Write::Join | Write::RepeatedJoin => {
+                assert!(won(share(&s.other, &short).await).remaining <= short.ttl);
+            }
         }
-        s.assert_renewed(&term, asked).await;
+        s.assert_renewed(&term, requested_at).await;
     }
     s.release(&longest).await;
     assert_eq!(sharers(&s).await.ttl, (s.ttl / 2).max(s.short_ttl), "the ttl has left with its sharer");
@@ -120,17 +137,18 @@ pub(super) async fn sharers_may_repeat_a_join_and_a_release(s: Subject) {
 
 pub(super) async fn sharers_need_their_seat_and_their_token(s: Subject) {
     let a = join(&s.store, "a", s.ttl).await;
-    let stranger = request("b", s.ttl).granted(a.fence);
+    let never_joined = request("b", s.ttl).granted(a.fence);
     let other_term = Claim { fence: fence(a.fence.get() + 1), ..a.clone() };
     let whole_term = s.record(NAME).await.claim().expect("a holder").clone();
-    for claim in [&stranger, &other_term, &whole_term] {
+    for claim in [&never_joined, &other_term, &whole_term] {
         assert!(matches!(s.store.release(claim, &ReleaseOptions::default()).await, Release::NotHolder(_)));
     }
     let exclusive = s.win("feed", "a").await.claim;
-    let batch = [stranger, exclusive, other_term, a, whole_term].map(|claim| Renewal { claim, ttl: s.ttl });
+    let batch =
+        [never_joined, exclusive, other_term, a, whole_term].map(|claim| Renewal { claim, ttl: s.ttl });
     let answers = s.store.renew(&batch).await;
-    let are_over: Vec<_> = answers.iter().map(|answer| matches!(answer, Renew::NotHolder(_))).collect();
-    assert_eq!(are_over, [true, false, true, false, true], "{answers:?}");
+    let rejected: Vec<_> = answers.iter().map(|answer| matches!(answer, Renew::NotHolder(_))).collect();
+    assert_eq!(rejected, [true, false, true, false, true], "{answers:?}");
     assert!(matches!(answers[..], [_, Renew::Renewed { .. }, _, Renew::Renewed { .. }, _]), "{answers:?}");
 }
 
@@ -159,7 +177,7 @@ pub(super) async fn sharers_lose_their_seats_by_expiry_and_by_force(s: Subject) 
 
 pub(super) async fn sharers_without_a_seat_keep_writers_out(s: Subject) {
     let mut seated = Vec::new();
-    // Long ids fill the entry soon.
+    // Long replica ids fill the record quickly, so that no seat is left for the last sharer.
     for _ in 0..30 {
         seated.push(join(&s.store, &"r".repeat(100), s.ttl).await);
     }
@@ -167,8 +185,9 @@ pub(super) async fn sharers_without_a_seat_keep_writers_out(s: Subject) {
     for claim in &seated {
         s.release(claim).await;
     }
-    let Sharers { fence, seats, has_more, .. } = sharers(&s).await;
-    assert_eq!((fence, seats, has_more), (unseated.fence, Vec::new(), true));
+    let term = sharers(&s).await;
+    assert_eq!((term.fence, term.seats), (unseated.fence, Vec::new()));
+    assert!(term.has_more);
     assert!(try_renew(&s.other, &unseated, s.ttl).await);
     s.release(&unseated).await;
     assert_writers_wait(&s, &unseated).await;
@@ -191,12 +210,13 @@ pub(super) async fn sharers_hand_on_the_note_and_the_failure_of_a_writer(s: Subj
     assert_eq!((next.predecessor.work(), next.inherited), (WorkEnd::Failed, note), "I9");
 }
 
+/// A term is outranked if a higher token than its own is known, which a request states as its floor.
 pub(super) async fn sharers_do_not_join_an_outranked_term(s: Subject) {
     let a = join(&s.store, "a", s.ttl).await;
-    let knowing = |floor| AcquireRequest { floor: Some(floor), ..request("b", s.ttl) };
-    let b = won(share(&s.other, &knowing(a.fence)).await).claim;
+    let with_floor = |floor| AcquireRequest { floor: Some(floor), ..request("b", s.ttl) };
+    let b = won(share(&s.other, &with_floor(a.fence)).await).claim;
     let higher = fence(a.fence.get() + 1_000_000_000);
-    assert_eq!(expect_held(share(&s.other, &knowing(higher)).await).fence, a.fence);
+    assert_eq!(expect_held(share(&s.other, &with_floor(higher)).await).fence, a.fence);
     for claim in [&a, &b] {
         assert_writers_wait(&s, claim).await;
         assert_eq!(s.store.release_above(claim, &ReleaseOptions::default(), higher).await, Release::Released);
@@ -204,6 +224,7 @@ pub(super) async fn sharers_do_not_join_an_outranked_term(s: Subject) {
     assert!(join(&s.other, "c", s.ttl).await.fence > higher);
 }
 
+/// A sharer that overtakes a waiting writer must not prolong a shared term, or it could starve that writer.
 pub(super) async fn sharers_that_overtake_get_only_a_vacant_lease(s: Subject) {
     let first = request("a", s.ttl);
     let a = won(s.store.share(&first, ShareMode::BeginOnly).await).claim;

@@ -1,4 +1,7 @@
 //! [`Subject`]: the store under test, with the hooks and helpers that the conformance cases use.
+//!
+//! A *claim* is the store's record that a replica holds a lease. The cases use two ttls: a long *ordinary*
+//! one for claims that must stay alive, and a short one for claims that they let expire.
 
 use super::Passing;
 use crate::{
@@ -13,11 +16,16 @@ use leasehold_core::{
 };
 use std::{fmt, sync::Arc, time::Duration};
 
-/// A store may round the remaining time down to whole seconds.
+/// The tolerance for a reported remaining time, which a store may round down to whole seconds.
 const ROUNDING: Duration = Duration::from_millis(1_010);
+/// The extra wait for an expiry, because stores count in milliseconds and may round a ttl up.
+const EXPIRY_SLACK: Duration = Duration::from_millis(20);
+/// How many times longer the ordinary ttl is than the short one, at least, if the store allows it.
+const LONG_TTL_FACTOR: u32 = 10;
+const MAX_NAME_BYTES: usize = 200;
 
-type Damage = Arc<dyn Fn(LeaseName) -> BoxFuture<'static, ()> + Send + Sync>;
-type Crash = Arc<dyn Fn(ReplicaId) -> BoxFuture<'static, ()> + Send + Sync>;
+type DamageHook = Arc<dyn Fn(LeaseName) -> BoxFuture<'static, ()> + Send + Sync>;
+type CrashHook = Arc<dyn Fn(ReplicaId) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// A fresh, empty store, seen through two handles.
 pub struct Subject {
@@ -32,16 +40,17 @@ pub struct Subject {
     /// above what the store needs, since it only turns a hang into a failure.
     pub patience: Duration,
     /// The length in bytes of the longest non-ASCII name that the cases try.
-    pub(super) non_ascii_name: usize,
+    pub(super) max_non_ascii_name_bytes: usize,
     /// The ttl of claims that a case lets expire. On a slow machine they may end at any moment, so no case
     /// relies on them being alive.
     pub(super) short_ttl: Duration,
     /// How long after its TTL the store may still keep a claim.
-    pub(super) late: Duration,
+    pub(super) expiry_lag: Duration,
     time: Box<dyn Passing>,
-    damage: Option<Damage>,
-    crash: Option<Crash>,
-    resources: Vec<Box<dyn std::any::Any + Send + Sync>>,
+    damage: Option<DamageHook>,
+    crash: Option<CrashHook>,
+    /// The values given to [`Self::keeping`].
+    kept_alive: Vec<Box<dyn std::any::Any + Send + Sync>>,
 }
 
 impl fmt::Debug for Subject {
@@ -64,20 +73,20 @@ impl Subject {
             other,
             ttl,
             patience: PATIENCE,
-            non_ascii_name: 200,
+            max_non_ascii_name_bytes: MAX_NAME_BYTES,
             short_ttl: ttl,
-            late: Duration::ZERO,
+            expiry_lag: Duration::ZERO,
             time: Box::new(time),
             damage: None,
             crash: None,
-            resources: Vec::new(),
+            kept_alive: Vec::new(),
         }
     }
 
     /// Keeps a value, such as the store's directory or server, alive until the subject is dropped.
     #[must_use]
     pub fn keeping(mut self, value: impl Send + Sync + 'static) -> Self {
-        self.resources.push(Box::new(value));
+        self.kept_alive.push(Box::new(value));
         self
     }
 
@@ -91,7 +100,7 @@ impl Subject {
     /// Declares that the store may end a claim up to `by` after its ttl.
     #[must_use]
     pub fn expiring_late(mut self, by: Duration) -> Self {
-        self.late = by;
+        self.expiry_lag = by;
         self
     }
 
@@ -99,15 +108,17 @@ impl Subject {
     /// it for a server whose keys are too short for the longest names once they are encoded.
     #[must_use]
     pub fn with_longest_non_ascii_name(mut self, bytes: usize) -> Self {
-        self.non_ascii_name = bytes.clamp(8, 200);
+        self.max_non_ascii_name_bytes = bytes.clamp(8, MAX_NAME_BYTES);
         self
     }
 
     /// Lengthens the ordinary ttl before a case runs, so that claims stay alive however slow the machine is.
     pub(super) fn with_long_ttl(mut self) -> Self {
         let max_ttl = self.store.capabilities().max_ttl;
-        self.short_ttl = if self.is_real() { self.ttl } else { self.ttl.max(TTL.min(max_ttl / 10)) };
-        self.ttl = (self.short_ttl.max(TTL) * 10).min(max_ttl);
+        // Waiting costs nothing in simulated time, so there the short ttl is lengthened too.
+        self.short_ttl =
+            if self.is_real() { self.ttl } else { self.ttl.max(TTL.min(max_ttl / LONG_TTL_FACTOR)) };
+        self.ttl = (self.short_ttl.max(TTL) * LONG_TTL_FACTOR).min(max_ttl);
         self
     }
 
@@ -154,14 +165,13 @@ impl Subject {
 
     /// Lets enough time pass for a claim with this `ttl` to expire.
     pub async fn outlive(&self, ttl: Duration) {
-        // Stores count in milliseconds, and may round up.
-        self.pass(ttl + self.late + Duration::from_millis(20)).await;
+        self.pass(ttl + self.expiry_lag + EXPIRY_SLACK).await;
     }
 
     /// Lets the short claim or reservation of a lease expire.
     pub(super) async fn expire(&self, name: &str) {
         self.outlive(self.short_ttl).await;
-        // A real server may expire the entry later than usual.
+        // A real server may expire the entry later than usual, so poll until both handles see the expiry.
         if self.is_real() {
             for store in [&self.store, &self.other] {
                 let is_vacant =
@@ -195,11 +205,11 @@ impl Subject {
         self.time.is_real()
     }
 
-    pub(super) fn damage(&self) -> Option<Damage> {
+    pub(super) fn damage(&self) -> Option<DamageHook> {
         self.damage.clone()
     }
 
-    pub(super) fn crash(&self) -> Option<Crash> {
+    pub(super) fn crash(&self) -> Option<CrashHook> {
         self.crash.clone()
     }
 

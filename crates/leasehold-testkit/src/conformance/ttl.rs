@@ -1,5 +1,8 @@
 //! Conformance cases for ttls: their bounds, their rounding, and that only the store's clock ends them (rule
 //! 11).
+//!
+//! The rules are listed in [`leasehold_core::store`], invariants such as I2 in `docs/invariants.md`, and bugs
+//! of other projects such as B08 in `docs/contributing/cases.md`.
 
 use super::subject::{Subject, expect_held};
 use crate::fixtures::won;
@@ -33,17 +36,17 @@ pub(super) async fn rule_11_only_the_clock_of_the_store_ends_a_claim(s: Subject)
 pub(super) async fn rule_11_what_is_left_shrinks_and_never_exceeds_what_was_asked(s: Subject) {
     let granted = s.win("feed", "a").await;
     assert!(granted.remaining <= s.ttl, "{:?}", granted.remaining);
-    let passed = if s.is_real() { s.short_ttl } else { s.ttl / 2 };
-    s.pass(passed + s.late).await;
-    let told = [
+    let elapsed = if s.is_real() { s.short_ttl } else { s.ttl / 2 };
+    s.pass(elapsed + s.expiry_lag).await;
+    let reported = [
         s.record("feed").await.remaining(),
         expect_held(s.store.acquire(&s.request("feed", "b")).await).remaining,
         expect_held(s.other.acquire(&s.request("feed", "b")).await).remaining,
     ];
-    for remaining in told {
+    for remaining in reported {
         assert!(
-            !remaining.is_zero() && remaining <= s.ttl - passed + MS,
-            "{told:?} after {passed:?} of {:?}",
+            !remaining.is_zero() && remaining <= s.ttl - elapsed + MS,
+            "{reported:?} after {elapsed:?} of {:?}",
             s.ttl
         );
     }
@@ -67,13 +70,14 @@ pub(super) async fn a_ttl_outside_the_bounds_is_refused_and_changes_nothing(s: S
         }
         assert_eq!(s.record(&name).await, LeaseRecord::unknown(request.name));
     }
-    let (min, max) = (s.store.capabilities().min_ttl, s.store.capabilities().max_ttl);
+    let min = s.store.capabilities().min_ttl;
+    let max = s.store.capabilities().max_ttl;
     for (name, ttl) in [("shortest", min), ("longest", max)] {
         let granted = won(s.store.acquire(&AcquireRequest { ttl, ..s.request(name, "a") }).await);
         assert!(!granted.remaining.is_zero() && granted.remaining <= ttl, "{:?}", granted.remaining);
     }
-    let left = s.record("longest").await.remaining();
-    assert!(left <= max && left > max - Duration::from_secs(60), "{left:?}");
+    let remaining = s.record("longest").await.remaining();
+    assert!(remaining <= max && remaining > max - Duration::from_secs(60), "{remaining:?}");
 }
 
 /// On some servers, a renewal with a ttl of zero deletes the lease and looks like a success (case B55).
@@ -90,16 +94,17 @@ pub(super) async fn a_renewal_outside_the_bounds_is_refused_and_changes_nothing(
 
 pub(super) async fn a_fraction_of_a_millisecond_is_never_lost(s: Subject) {
     // This stays below the ordinary ttl, which may be the longest that the store accepts.
-    let whole = s.ttl - MS;
-    let ttl = whole + Duration::from_nanos(1);
+    let whole_millis = s.ttl - MS;
+    let ttl = whole_millis + Duration::from_nanos(1);
     let granted = won(s.store.acquire(&AcquireRequest { ttl, ..s.request("feed", "a") }).await);
-    assert!(granted.remaining <= whole + MS, "{:?}", granted.remaining);
+    assert!(granted.remaining <= whole_millis + MS, "{:?}", granted.remaining);
     s.age().await;
     let answers = s.store.renew(&[Renewal { claim: granted.claim.clone(), ttl }]).await;
     assert!(matches!(answers[..], [Renew::Renewed { .. }]), "{answers:?}");
-    assert!(s.record("feed").await.remaining() <= whole + MS);
+    assert!(s.record("feed").await.remaining() <= whole_millis + MS);
 }
 
+/// Returns ttls just outside the store's bounds, and ones that a conversion may round to zero or overflow on.
 fn invalid_ttls(s: &Subject) -> Vec<Duration> {
     let min = s.store.capabilities().min_ttl;
     let max = s.store.capabilities().max_ttl;

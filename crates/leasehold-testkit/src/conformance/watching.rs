@@ -1,5 +1,7 @@
 //! Conformance cases for watches, which report the states of leases, including that a lease is vacant (rule
 //! 7).
+//!
+//! The rules are listed in [`leasehold_core::store`].
 
 use super::subject::Subject;
 use crate::{
@@ -12,40 +14,43 @@ use leasehold_core::{
 
 pub(super) async fn rule_07_the_present_states_come_first(s: Subject) {
     let claim = s.win("held", "a").await.claim;
-    let gone = s.win("released", "a").await.claim;
-    s.release(&gone).await;
+    let released = s.win("released", "a").await.claim;
+    s.release(&released).await;
     let mut watch = s.other.watch(Scope::All).await.expect("watch");
     let mut seen = [next(&s, &mut watch).await, next(&s, &mut watch).await];
     seen.sort_by(|a, b| a.name.cmp(&b.name));
     assert_eq!(seen[0].claim(), Some(&claim));
-    assert_eq!((seen[1].claim(), seen[1].counter), (None, Some(gone.fence)));
+    assert_eq!((seen[1].claim(), seen[1].counter), (None, Some(released.fence)));
 }
 
 /// The watch uses the other handle, as another process would.
 pub(super) async fn rule_07_every_change_is_told_vacancy_too(s: Subject) {
     let mut watch = s.other.watch(Scope::All).await.expect("watch");
     let first = s.win("feed", "a").await.claim;
-    until(&s, &mut watch, |seen| seen.claim() == Some(&first)).await;
+    wait_for_state(&s, &mut watch, |seen| seen.claim() == Some(&first)).await;
     s.release(&first).await;
-    let vacant = until(&s, &mut watch, |seen| seen.state == LeaseState::Vacant).await;
+    let vacant = wait_for_state(&s, &mut watch, |seen| seen.state == LeaseState::Vacant).await;
     assert_eq!((vacant.counter, vacant.predecessor.end_reason()), (Some(first.fence), EndReason::Released));
 
     let second = s.win("feed", "b").await.claim;
-    until(&s, &mut watch, |seen| seen.claim() == Some(&second)).await;
+    wait_for_state(&s, &mut watch, |seen| seen.claim() == Some(&second)).await;
     let successor = replica("c");
     s.part(
         &second,
         &ReleaseOptions { successor: Some((successor.clone(), s.ttl)), ..ReleaseOptions::default() },
     )
     .await;
-    let for_successor = |seen: &LeaseRecord| matches!(&seen.state, LeaseState::Reserved { successor: told, .. } if *told == successor);
-    until(&s, &mut watch, for_successor).await;
+    let is_reserved_for_successor = |seen: &LeaseRecord| match &seen.state {
+        LeaseState::Reserved { successor: reserved_for, .. } => *reserved_for == successor,
+        _ => false,
+    };
+    wait_for_state(&s, &mut watch, is_reserved_for_successor).await;
 
     let third = won(s.store.acquire(&s.request("feed", "c")).await).claim;
-    until(&s, &mut watch, |seen| seen.claim() == Some(&third)).await;
+    wait_for_state(&s, &mut watch, |seen| seen.claim() == Some(&third)).await;
     let answer = s.store.force_release(&lease("feed"), &replica("ops"), "test").await;
     assert!(matches!(answer, Force::Forced { .. }), "{answer:?}");
-    until(&s, &mut watch, |seen| {
+    wait_for_state(&s, &mut watch, |seen| {
         seen.predecessor.end_reason() == EndReason::Forced && seen.claim().is_none()
     })
     .await;
@@ -56,12 +61,12 @@ pub(super) async fn rule_07_a_watch_sees_its_names_only(s: Subject) {
     let mut watch = s.other.watch(Scope::Names(vec![lease("feed"), lease("other")])).await.expect("watch");
     let _ = s.win("feed/", "a").await;
     let _ = s.win("Feed", "a").await;
-    let wanted = s.win("feed", "a").await.claim;
+    let watched = s.win("feed", "a").await.claim;
     let seen = next(&s, &mut watch).await;
-    assert_eq!(seen.claim(), Some(&wanted), "the first thing seen, since nothing else was to be");
+    assert_eq!(seen.claim(), Some(&watched), "the first thing seen, since nothing else was to be");
     // The watch also covers its second name, which did not exist when the watch began.
     let other = s.win("other", "a").await.claim;
-    until(&s, &mut watch, |seen| seen.claim() == Some(&other)).await;
+    wait_for_state(&s, &mut watch, |seen| seen.claim() == Some(&other)).await;
 }
 
 pub(super) async fn rule_07_a_live_watch_follows_names_that_come_and_go(s: Subject) {
@@ -72,8 +77,8 @@ pub(super) async fn rule_07_a_live_watch_follows_names_that_come_and_go(s: Subje
         names.insert(lease(name));
         let answer = s.store.force_release(&lease(name), &replica("ops"), "test").await;
         assert!(matches!(answer, Force::Forced { .. }), "{answer:?}");
-        let over = |seen: &LeaseRecord| seen.name == lease(name) && seen.claim().is_none();
-        let seen = until(&s, &mut watch, over).await;
+        let has_no_holder = |seen: &LeaseRecord| seen.name == lease(name) && seen.claim().is_none();
+        let seen = wait_for_state(&s, &mut watch, has_no_holder).await;
         assert_eq!((seen.counter, seen.predecessor.end_reason()), (Some(claim.fence), EndReason::Forced));
     }
     // Once the watch reports a name that was added after a removal, it must no longer report the removed
@@ -81,13 +86,14 @@ pub(super) async fn rule_07_a_live_watch_follows_names_that_come_and_go(s: Subje
     names.remove(&lease("one"));
     names.insert(lease("three"));
     let third = s.win("three", "a").await.claim;
-    until(&s, &mut watch, |seen| seen.claim() == Some(&third)).await;
+    wait_for_state(&s, &mut watch, |seen| seen.claim() == Some(&third)).await;
     let _ = s.win("one", "b").await;
-    let (stranger, wanted) = (s.win("four", "b").await.claim, s.win("two", "b").await.claim);
+    let unwatched = s.win("four", "b").await.claim;
+    let watched = s.win("two", "b").await.claim;
     // A store that polls may report again that `two` is vacant.
     let is_new = |seen: &LeaseRecord| seen.name != lease("two") || seen.claim().is_some();
-    let seen = until(&s, &mut watch, |seen| seen.name != lease("three") && is_new(seen)).await;
-    assert_eq!(seen.claim(), Some(&wanted), "and not {stranger}");
+    let seen = wait_for_state(&s, &mut watch, |seen| seen.name != lease("three") && is_new(seen)).await;
+    assert_eq!(seen.claim(), Some(&watched), "and not {unwatched}");
 }
 
 pub(super) async fn rule_07_a_dropped_wait_loses_nothing(s: Subject) {
@@ -102,21 +108,25 @@ pub(super) async fn rule_07_a_dropped_wait_loses_nothing(s: Subject) {
             );
         }
         let claim = s.win("feed", &format!("replica {n}")).await.claim;
-        until(&s, &mut watch, |seen| seen.claim() == Some(&claim)).await;
+        wait_for_state(&s, &mut watch, |seen| seen.claim() == Some(&claim)).await;
         s.release(&claim).await;
-        until(&s, &mut watch, |seen| seen.claim().is_none()).await;
+        wait_for_state(&s, &mut watch, |seen| seen.claim().is_none()).await;
     }
     drop(watch);
     let _ = s.win("feed", "after").await;
 }
 
 async fn next(s: &Subject, watch: &mut Watch) -> LeaseRecord {
-    until(s, watch, |_| true).await
+    wait_for_state(s, watch, |_| true).await
 }
 
 /// Waits for the first state for which `predicate` holds. Earlier states are not checked, because a store may
 /// coalesce them.
-async fn until(s: &Subject, watch: &mut Watch, predicate: impl Fn(&LeaseRecord) -> bool) -> LeaseRecord {
+async fn wait_for_state(
+    s: &Subject,
+    watch: &mut Watch,
+    predicate: impl Fn(&LeaseRecord) -> bool,
+) -> LeaseRecord {
     let mut last = None;
     let search = async {
         loop {

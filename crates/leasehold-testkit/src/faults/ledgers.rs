@@ -1,6 +1,8 @@
 //! Injects faults into the requests for the ledgers of schedules.
+//!
+//! A ledger is the store's record of which runs of a schedule are open, finished or skipped.
 
-use super::FaultyStore;
+use super::{FaultyStore, store::Failure};
 use leasehold_core::{
     BoxFuture, LeaseName, StoreError, StoreErrorKind, Verb,
     schedule::{Ledger, Ledgers, NamedLedgers, StoredLedger, WriteLedger},
@@ -13,7 +15,7 @@ impl Ledgers for FaultyStore {
     ) -> BoxFuture<'a, Result<Option<StoredLedger>, StoreError>> {
         Box::pin(async move {
             let request = || self.store.ledger(schedule);
-            self.with_fault(Verb::ReadSchedule, Some(schedule), request, |error, _| Err(error)).await.0
+            self.try_with_fault(Verb::ReadSchedule, Some(schedule), request).await
         })
     }
 
@@ -23,33 +25,35 @@ impl Ledgers for FaultyStore {
         before: Option<&'a StoredLedger>,
         next: &'a Ledger,
     ) -> BoxFuture<'a, WriteLedger> {
-        let on_failure = |error, is_unknown| {
-            if is_unknown { WriteLedger::Unknown(error) } else { WriteLedger::Refused(error) }
+        let on_failure = |failure| match failure {
+            Failure::Unknown(error) => WriteLedger::Unknown(error),
+            Failure::Refused(error) => WriteLedger::Refused(error),
         };
         Box::pin(async move {
-            if before.is_some_and(|before| next.runs.len() < before.ledger.runs.len())
-                && self.faults.loses_job_end()
-            {
+            // A write that removes an open run records the end of a job. The hook `Faults::on_job_end` can
+            // ask for exactly those writes to be lost.
+            let ends_job = before.is_some_and(|before| next.runs.len() < before.ledger.runs.len());
+            if ends_job && self.faults.loses_job_end() {
                 let error =
                     StoreError::new(StoreErrorKind::Unreachable, Verb::WriteSchedule, self.store.address());
-                return on_failure(error, true);
+                return WriteLedger::Unknown(error);
             }
             let request = || self.store.write_ledger(schedule, before, next);
-            self.with_fault(Verb::WriteSchedule, Some(schedule), request, on_failure).await.0
+            self.with_fault(Verb::WriteSchedule, Some(schedule), request, on_failure).await.answer
         })
     }
 
     fn remove_ledger<'a>(&'a self, schedule: &'a LeaseName) -> BoxFuture<'a, Result<(), StoreError>> {
         Box::pin(async move {
             let request = || self.store.remove_ledger(schedule);
-            self.with_fault(Verb::WriteSchedule, Some(schedule), request, |error, _| Err(error)).await.0
+            self.try_with_fault(Verb::WriteSchedule, Some(schedule), request).await
         })
     }
 
     fn ledgers<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<NamedLedgers, StoreError>> {
         Box::pin(async move {
             let request = || self.store.ledgers(prefix);
-            self.with_fault(Verb::ReadSchedule, None, request, |error, _| Err(error)).await.0
+            self.try_with_fault(Verb::ReadSchedule, None, request).await
         })
     }
 }

@@ -1,4 +1,6 @@
 //! Decides which request gets which fault, and counts the requests.
+//!
+//! A [`Verb`] is a kind of request, such as acquire or renew.
 
 use super::Fault;
 use leasehold_core::{Acquire, Verb, sync::lock};
@@ -31,13 +33,38 @@ pub struct Mix {
 
 #[derive(Debug, Default)]
 struct Plan {
+    /// The faults for the next requests of each verb, one per request.
     scripts: HashMap<Verb, VecDeque<Fault>>,
-    always: HashMap<Verb, Fault>,
+    /// The fault for every request of a verb whose script is empty.
+    permanent: HashMap<Verb, Fault>,
     mix: Option<(Mix, StdRng)>,
+    /// The number of requests, with or without a fault.
     counts: HashMap<Verb, u64>,
-    met: u64,
+    /// The number of requests that got a fault.
+    injected: u64,
+    /// See [`Faults::on_job_end`].
     on_job_end: Option<fn() -> bool>,
+    /// See [`Faults::on_grant`].
     on_grant: Option<fn() -> bool>,
+}
+
+impl Plan {
+    /// Chooses the fault for a request, in the order of precedence that [`Faults`] documents.
+    fn next_fault(&mut self, verb: Verb) -> Fault {
+        if let Some(fault) = self.scripts.get_mut(&verb).and_then(VecDeque::pop_front) {
+            return fault;
+        }
+        if let Some(fault) = self.permanent.get(&verb) {
+            return fault.clone();
+        }
+        if let Some((mix, rng)) = &mut self.mix
+            && !mix.faults.is_empty()
+            && rng.random_bool(mix.chance.clamp(0.0, 1.0))
+        {
+            return mix.faults[rng.random_range(0..mix.faults.len())].clone();
+        }
+        Fault::None
+    }
 }
 
 impl Faults {
@@ -48,7 +75,7 @@ impl Faults {
 
     /// Injects this fault into every request of `verb` from now on.
     pub fn always(&self, verb: Verb, fault: Fault) {
-        lock(&self.plan).always.insert(verb, fault);
+        lock(&self.plan).permanent.insert(verb, fault);
     }
 
     /// Injects this fault into every request of any verb from now on, as if the store were down.
@@ -80,23 +107,23 @@ impl Faults {
 
     /// Delays the answer to a granted request if the `on_grant` hook asks for it.
     pub(super) async fn before_answer(&self, answer: Option<&Acquire>) {
-        let is_late = lock(&self.plan).on_grant;
-        if matches!(answer, Some(Acquire::Granted(_))) && is_late.is_some_and(|is_late| is_late()) {
+        let hook = lock(&self.plan).on_grant;
+        if matches!(answer, Some(Acquire::Granted(_))) && hook.is_some_and(|is_late| is_late()) {
             tokio::time::sleep(std::time::Duration::from_millis(1)).await;
         }
     }
 
     /// Returns whether the `on_job_end` hook asks for the current ledger write to be lost.
     pub(super) fn loses_job_end(&self) -> bool {
-        let is_lost = lock(&self.plan).on_job_end;
-        is_lost.is_some_and(|is_lost| is_lost())
+        let hook = lock(&self.plan).on_job_end;
+        hook.is_some_and(|is_lost| is_lost())
     }
 
     /// Ends all faults. Requests that hang go on hanging.
     pub fn heal(&self) {
         let mut plan = lock(&self.plan);
         plan.scripts.clear();
-        plan.always.clear();
+        plan.permanent.clear();
         plan.mix = None;
     }
 
@@ -116,32 +143,29 @@ impl Faults {
     /// nothing.
     #[must_use]
     pub fn met(&self) -> u64 {
-        lock(&self.plan).met
+        lock(&self.plan).injected
     }
 
     /// Returns whether `verb` has no planned fault, or only the permanent fault that `other` has too.
     pub(super) fn is_covered_by(&self, verb: Verb, other: Verb) -> bool {
         let plan = lock(&self.plan);
         plan.scripts.get(&verb).is_none_or(VecDeque::is_empty)
-            && plan.always.get(&verb).is_none_or(|fault| plan.always.get(&other) == Some(fault))
+            && plan.permanent.get(&verb).is_none_or(|fault| plan.permanent.get(&other) == Some(fault))
     }
 
     /// Counts a request, and decides what happens to it.
     pub(super) fn draw(&self, verb: Verb) -> Fault {
         let mut plan = lock(&self.plan);
         *plan.counts.entry(verb).or_default() += 1;
-        let scripted_fault = plan.scripts.get_mut(&verb).and_then(VecDeque::pop_front);
-        let fault = scripted_fault.or_else(|| plan.always.get(&verb).cloned()).or_else(|| {
-            let (mix, rng) = plan.mix.as_mut()?;
-            let is_hit = !mix.faults.is_empty() && rng.random_bool(mix.chance.clamp(0.0, 1.0));
-            is_hit.then(|| mix.faults[rng.random_range(0..mix.faults.len())].clone())
-        });
-        let fault = fault.unwrap_or(Fault::None);
-        plan.met += u64::from(fault != Fault::None);
+        let fault = plan.next_fault(verb);
+        if fault != Fault::None {
+            plan.injected += 1;
+        }
         fault
     }
 }
 
+/// The verbs that [`Faults::everything`] affects.
 const VERBS: &[Verb] = &[
     Verb::Acquire,
     Verb::Renew,

@@ -9,7 +9,7 @@ pub use framing::Framing;
 pub use settings::Direction;
 
 use leasehold_core::sync::lock;
-use settings::{Counts, Reply, Settings, Trigger};
+use settings::{Counts, ReplyFault, Settings, Trigger};
 use std::{
     io,
     net::{Ipv4Addr, SocketAddr},
@@ -21,6 +21,8 @@ use tokio::{
     sync::watch,
     task::{JoinHandle, JoinSet},
 };
+
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// A proxy between clients and one server, on its own port. It forwards everything until a fault is set.
 /// Dropping it closes all its connections.
@@ -52,15 +54,17 @@ use tokio::{
 pub struct Proxy {
     addr: SocketAddr,
     shared: Arc<Shared>,
-    listening: JoinHandle<()>,
+    accept_task: JoinHandle<()>,
 }
 
+/// The state that a [`Proxy`] shares with the tasks of its connections.
 #[derive(Debug)]
 struct Shared {
     upstream: SocketAddr,
     framing: Framing,
     // This is a watch channel, so that a delayed or held direction notices a change at once.
     settings: watch::Sender<Settings>,
+    /// The fault that waits for a particular command. It is removed when it fires.
     trigger: Mutex<Option<Trigger>>,
     counts: Counts,
 }
@@ -88,8 +92,8 @@ impl Proxy {
             trigger: Mutex::default(),
             counts: Counts::default(),
         });
-        let listening = tokio::spawn(listen(listener, shared.clone()));
-        Ok(Self { addr, shared, listening })
+        let accept_task = tokio::spawn(listen(listener, shared.clone()));
+        Ok(Self { addr, shared, accept_task })
     }
 
     /// Returns the address to which clients connect.
@@ -101,44 +105,46 @@ impl Proxy {
     /// Delays each chunk in this direction. The delays of successive chunks add up, as on a link with little
     /// bandwidth.
     pub fn delay(&self, direction: Direction, by: Duration) {
-        self.update_settings(|settings| direction.each(|way| settings.lane_mut(way).delay = by));
+        self.update_settings(|settings| direction.for_each_way(|way| settings.lane_mut(way).delay = by));
     }
 
     /// Delays each byte in this direction, as on a long link. Unlike those of [`Proxy::delay`], these delays
     /// do not add up. A change also applies to the bytes that are in transit.
     pub fn latency(&self, direction: Direction, by: Duration) {
-        self.update_settings(|settings| direction.each(|way| settings.lane_mut(way).latency = by));
+        self.update_settings(|settings| direction.for_each_way(|way| settings.lane_mut(way).latency = by));
     }
 
     /// Discards everything in this direction, while the TCP connections stay open. Discarded bytes are never
     /// delivered.
     pub fn blackhole(&self, direction: Direction) {
-        self.update_settings(|settings| direction.each(|way| settings.lane_mut(way).swallow = true));
+        self.update_settings(|settings| {
+            direction.for_each_way(|way| settings.lane_mut(way).blackhole = true);
+        });
     }
 
     /// Silences all open connections permanently and in both directions, while they stay open. New
     /// connections work. A firewall that has lost its state has this effect.
     pub fn forget(&self) {
-        self.update_settings(|settings| settings.forgotten += 1);
+        self.update_settings(|settings| settings.forget_epoch += 1);
     }
 
     /// Holds back everything in this direction until [`Proxy::heal`], like a partition that TCP survives.
     pub fn hold(&self, direction: Direction) {
-        self.update_settings(|settings| direction.each(|way| settings.lane_mut(way).hold = true));
+        self.update_settings(|settings| direction.for_each_way(|way| settings.lane_mut(way).hold = true));
     }
 
     /// Closes each connection once it has carried `after` more bytes in this direction, even in the middle of
     /// a message.
     pub fn truncate(&self, direction: Direction, after: usize) {
         self.update_settings(|settings| {
-            direction.each(|way| settings.lane_mut(way).truncate = Some(after));
-            settings.truncation += 1;
+            direction.for_each_way(|way| settings.lane_mut(way).truncate_after = Some(after));
+            settings.truncate_epoch += 1;
         });
     }
 
     /// Resets every open connection.
     pub fn reset(&self) {
-        self.update_settings(|settings| settings.generation += 1);
+        self.update_settings(|settings| settings.reset_epoch += 1);
     }
 
     /// Resets new connections at once, as an overloaded server does.
@@ -150,8 +156,8 @@ impl Proxy {
     /// and is closed gracefully, as by a load balancer without a backend. Replaces an earlier call.
     pub fn turn_away(&self, connections: usize, answer: &[u8]) {
         self.update_settings(|settings| {
-            settings.turn_away = connections;
-            settings.answer = answer.into();
+            settings.rejections_left = connections;
+            settings.rejection = answer.into();
         });
     }
 
@@ -164,7 +170,7 @@ impl Proxy {
     /// As [`Proxy::cut_after_command`], for the `k`th command that contains `word`, such as the name of a
     /// command or a key. Case is ignored. The proxy needs a framing that finds the end of a command.
     pub fn cut_after(&self, k: u64, word: &str) {
-        self.set_trigger(Trigger { left: k, reply: Reply::Cut, word: word.into() });
+        self.set_trigger(Trigger { remaining: k, reply: ReplyFault::Cut, word: word.into() });
     }
 
     /// Forwards the `k`th command from now, counted over all connections, discards its reply, and resets the
@@ -176,13 +182,17 @@ impl Proxy {
     /// As [`Proxy::lose_reply`], for the `k`th command that contains `word`. Case is ignored. Outstanding
     /// replies to earlier commands of that connection are lost too.
     pub fn lose_reply_to(&self, k: u64, word: &str) {
-        self.set_trigger(Trigger { left: k, reply: Reply::Lost, word: word.into() });
+        self.set_trigger(Trigger { remaining: k, reply: ReplyFault::Lost, word: word.into() });
     }
 
     /// As [`Proxy::lose_reply_to`], but the client gets `answer` in place of the reply, and the connection is
     /// closed gracefully. This imitates a pooler that has lost its server.
     pub fn replace_reply_to(&self, k: u64, word: &str, answer: &[u8]) {
-        self.set_trigger(Trigger { left: k, reply: Reply::Replaced(answer.into()), word: word.into() });
+        self.set_trigger(Trigger {
+            remaining: k,
+            reply: ReplyFault::Replaced(answer.into()),
+            word: word.into(),
+        });
     }
 
     /// Ends all faults. Held bytes are delivered, but discarded ones are not.
@@ -227,7 +237,7 @@ impl Proxy {
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        self.listening.abort();
+        self.accept_task.abort();
     }
 }
 
@@ -239,10 +249,11 @@ async fn listen(listener: TcpListener, shared: Arc<Shared>) {
             Ok((client, _)) => {
                 Counts::add(&shared.counts.connections, 1);
                 tasks.spawn(connection::serve(client, shared.clone()));
+                // Reap finished connections, so that the set does not grow without bound.
                 while tasks.try_join_next().is_some() {}
             }
             // The error may be temporary, such as a lack of file descriptors.
-            Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
+            Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
         }
     }
 }

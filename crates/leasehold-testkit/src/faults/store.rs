@@ -42,9 +42,33 @@ pub struct FaultyStore {
     pub(super) store: SharedStore,
     capabilities: Capabilities,
     pub(super) faults: Faults,
-    // The senders of deaf watches and inboxes. Dropping them would end the streams, which the reader would
-    // notice.
-    deaf: Mutex<Vec<Box<dyn std::any::Any + Send>>>,
+    /// The senders of the watches and inboxes that got [`Fault::Deaf`]. They are kept so that those streams
+    /// stay silent instead of ending.
+    deaf_senders: Mutex<Vec<Box<dyn std::any::Any + Send>>>,
+}
+
+/// An injected failure, which each kind of request converts to its own type of answer.
+pub(super) enum Failure {
+    /// The request may have been carried out.
+    Unknown(StoreError),
+    /// The request was certainly not carried out.
+    Refused(StoreError),
+}
+
+/// The answer to a request, and the fault that the request got.
+pub(super) struct Outcome<T> {
+    pub(super) answer: T,
+    /// Lets the caller apply [`Fault::Skew`] and [`Fault::Deaf`], which depend on the type of the answer.
+    fault: Fault,
+}
+
+/// Which method of the wrapped store an acquire request goes to.
+#[derive(Clone, Copy)]
+enum AcquireMethod {
+    /// [`LeaseStore::acquire`], which always answers.
+    Ordinary,
+    /// [`LeaseStore::acquire_new`], which may decline with `None`.
+    NewLeaseOnly,
 }
 
 impl FaultyStore {
@@ -60,20 +84,19 @@ impl FaultyStore {
     #[must_use]
     pub fn with_capabilities(store: SharedStore, capabilities: Capabilities) -> (Arc<Self>, Faults) {
         let faults = Faults::default();
-        let faulty = Self { store, capabilities, faults: faults.clone(), deaf: Mutex::default() };
+        let faulty = Self { store, capabilities, faults: faults.clone(), deaf_senders: Mutex::default() };
         (Arc::new(faulty), faults)
     }
 
     /// Carries out a request under its planned fault. A request that is to be lost is never made.
-    /// `on_failure(error, is_unknown)` builds the answer for a failure, where `is_unknown` means that the request
-    /// may have been carried out.
+    /// `on_failure` builds the answer if the fault makes the request fail.
     pub(super) async fn with_fault<'f, T>(
         &'f self,
         verb: Verb,
         lease: Option<&LeaseName>,
         request: impl FnOnce() -> BoxFuture<'f, T>,
-        on_failure: impl FnOnce(StoreError, bool) -> T,
-    ) -> (T, Fault) {
+        on_failure: impl FnOnce(Failure) -> T,
+    ) -> Outcome<T> {
         self.with_fault_or_straggler(verb, lease, request, std::future::ready(()), on_failure).await
     }
 
@@ -85,10 +108,10 @@ impl FaultyStore {
         lease: Option<&LeaseName>,
         request: impl FnOnce() -> BoxFuture<'f, T>,
         straggler: impl Future<Output = ()> + Send + 'static,
-        on_failure: impl FnOnce(StoreError, bool) -> T,
-    ) -> (T, Fault) {
+        on_failure: impl FnOnce(Failure) -> T,
+    ) -> Outcome<T> {
         let fault = self.faults.draw(verb);
-        let error = |kind| {
+        let new_error = |kind| {
             let error = StoreError::new(kind, verb, self.store.address());
             match lease {
                 Some(lease) => error.on(lease),
@@ -107,10 +130,10 @@ impl FaultyStore {
                 tokio::time::sleep(*delay).await;
                 answer
             }
-            Fault::LoseRequest => on_failure(error(StoreErrorKind::Unreachable), true),
+            Fault::LoseRequest => on_failure(Failure::Unknown(new_error(StoreErrorKind::Unreachable))),
             Fault::LoseReply => {
                 drop(request().await);
-                on_failure(error(StoreErrorKind::Unreachable), true)
+                on_failure(Failure::Unknown(new_error(StoreErrorKind::Unreachable)))
             }
             Fault::Straggle(delay) => {
                 let delay = *delay;
@@ -118,28 +141,28 @@ impl FaultyStore {
                     tokio::time::sleep(delay).await;
                     straggler.await;
                 });
-                on_failure(error(StoreErrorKind::TimedOut(Duration::ZERO)), true)
+                on_failure(Failure::Unknown(new_error(StoreErrorKind::TimedOut(Duration::ZERO))))
             }
             Fault::Hang => std::future::pending().await,
             Fault::HangAfter => {
                 drop(request().await);
                 std::future::pending().await
             }
-            Fault::Error(kind) => on_failure(error(kind.clone()).with_unknown(false), false),
+            Fault::Error(kind) => on_failure(Failure::Refused(new_error(kind.clone()).with_unknown(false))),
             Fault::Panic => {
                 panic!("planned: the client of {} panics at {}", self.store.address(), verb.as_str())
             }
         };
-        (answer, fault)
+        Outcome { answer, fault }
     }
 
-    async fn acquire_with_fault(&self, request: &AcquireRequest, if_new: bool) -> Option<Acquire> {
-        let on_failure = |error, is_unknown| Some(acquire_failed(error, is_unknown));
+    async fn acquire_with_fault(&self, request: &AcquireRequest, method: AcquireMethod) -> Option<Acquire> {
+        let on_failure = |failure| Some(acquire_failed(failure));
         let store = self.store.clone();
         let copy = request.clone();
-        let straggler = async move { drop(acquire_as(&store, &copy, if_new).await) };
-        let acquire = || acquire_as(&self.store, request, if_new);
-        let (mut answer, fault) = self
+        let straggler = async move { drop(acquire_as(&store, &copy, method).await) };
+        let acquire = || acquire_as(&self.store, request, method);
+        let Outcome { mut answer, fault } = self
             .with_fault_or_straggler(Verb::Acquire, Some(&request.name), acquire, straggler, on_failure)
             .await;
         if let Some(answer) = &mut answer {
@@ -148,34 +171,36 @@ impl FaultyStore {
         answer
     }
 
-    async fn try_with_fault<'f, T>(
+    /// Like [`Self::with_fault`], for a request that reports every failure as an `Err`.
+    pub(super) async fn try_with_fault<'f, T>(
         &'f self,
         verb: Verb,
         lease: Option<&LeaseName>,
         request: impl FnOnce() -> BoxFuture<'f, Result<T, StoreError>>,
     ) -> Result<T, StoreError> {
-        self.with_fault(verb, lease, request, |error, _| Err(error)).await.0
+        self.with_fault(verb, lease, request, request_failed).await.answer
     }
 
     async fn open_inbox<'f>(
         &'f self,
         request: impl FnOnce() -> BoxFuture<'f, Result<Inbox, StoreError>>,
     ) -> Result<Inbox, StoreError> {
-        match self.with_fault(Verb::Inbox, None, request, |error, _| Err(error)).await {
-            (Ok(_), Fault::Deaf) => {
-                let (slot, inbox) = Inbox::open();
-                self.keep_sender_alive(slot);
+        match self.with_fault(Verb::Inbox, None, request, request_failed).await {
+            Outcome { answer: Ok(_), fault: Fault::Deaf } => {
+                let (sender, inbox) = Inbox::open();
+                self.keep_sender_alive(sender);
                 Ok(inbox)
             }
-            (answer, _) => answer,
+            Outcome { answer, .. } => answer,
         }
     }
 
-    fn keep_sender_alive(&self, feed: impl Send + 'static) {
-        lock(&self.deaf).push(Box::new(feed));
+    fn keep_sender_alive(&self, sender: impl Send + 'static) {
+        lock(&self.deaf_senders).push(Box::new(sender));
     }
 }
 
+/// Scales `remaining` if the fault is a [`Fault::Skew`].
 fn skew(remaining: &mut Duration, fault: &Fault) {
     if let Fault::Skew(factor) = fault {
         *remaining = Duration::try_from_secs_f64(remaining.as_secs_f64() * factor).unwrap_or(Duration::MAX);
@@ -185,9 +210,12 @@ fn skew(remaining: &mut Duration, fault: &Fault) {
 fn acquire_as<'a>(
     store: &'a SharedStore,
     request: &'a AcquireRequest,
-    if_new: bool,
+    method: AcquireMethod,
 ) -> BoxFuture<'a, Option<Acquire>> {
-    if if_new { store.acquire_new(request) } else { Box::pin(store.acquire(request).map(Some)) }
+    match method {
+        AcquireMethod::Ordinary => Box::pin(store.acquire(request).map(Some)),
+        AcquireMethod::NewLeaseOnly => store.acquire_new(request),
+    }
 }
 
 fn skew_answer(answer: &mut Acquire, fault: &Fault) {
@@ -198,8 +226,38 @@ fn skew_answer(answer: &mut Acquire, fault: &Fault) {
     }
 }
 
-fn acquire_failed(error: StoreError, is_unknown: bool) -> Acquire {
-    if is_unknown { Acquire::Unknown(error) } else { Acquire::Refused(error) }
+fn acquire_failed(failure: Failure) -> Acquire {
+    match failure {
+        Failure::Unknown(error) => Acquire::Unknown(error),
+        Failure::Refused(error) => Acquire::Refused(error),
+    }
+}
+
+fn release_failed(failure: Failure) -> Release {
+    match failure {
+        Failure::Unknown(error) => Release::Unknown(error),
+        Failure::Refused(error) => Release::Refused(error),
+    }
+}
+
+fn force_failed(failure: Failure) -> Force {
+    match failure {
+        Failure::Unknown(error) => Force::Unknown(error),
+        Failure::Refused(error) => Force::Refused(error),
+    }
+}
+
+fn gate_failed(failure: Failure) -> Admit {
+    match failure {
+        Failure::Unknown(error) => Admit::Unknown(error),
+        Failure::Refused(error) => Admit::Refused(error),
+    }
+}
+
+fn request_failed<T>(failure: Failure) -> Result<T, StoreError> {
+    match failure {
+        Failure::Unknown(error) | Failure::Refused(error) => Err(error),
+    }
 }
 
 impl LeaseStore for FaultyStore {
@@ -213,14 +271,14 @@ impl LeaseStore for FaultyStore {
 
     fn acquire<'a>(&'a self, request: &'a AcquireRequest) -> BoxFuture<'a, Acquire> {
         Box::pin(async move {
-            let answer = self.acquire_with_fault(request, false).await;
+            let answer = self.acquire_with_fault(request, AcquireMethod::Ordinary).await;
             self.faults.before_answer(answer.as_ref()).await;
             answer.expect("only a new lease is deferred")
         })
     }
 
     fn acquire_new<'a>(&'a self, request: &'a AcquireRequest) -> BoxFuture<'a, Option<Acquire>> {
-        Box::pin(self.acquire_with_fault(request, true))
+        Box::pin(self.acquire_with_fault(request, AcquireMethod::NewLeaseOnly))
     }
 
     fn share<'a>(&'a self, request: &'a AcquireRequest, mode: ShareMode) -> BoxFuture<'a, Acquire> {
@@ -229,7 +287,7 @@ impl LeaseStore for FaultyStore {
             let copy = request.clone();
             let straggler = async move { drop(store.share(&copy, mode).await) };
             let share = || self.store.share(request, mode);
-            let (mut answer, fault) = self
+            let Outcome { mut answer, fault } = self
                 .with_fault_or_straggler(Verb::Acquire, Some(&request.name), share, straggler, acquire_failed)
                 .await;
             skew_answer(&mut answer, &fault);
@@ -248,10 +306,10 @@ impl LeaseStore for FaultyStore {
 
     fn renew<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Renew>> {
         Box::pin(async move {
-            let on_failure = |error: StoreError, is_unknown| {
-                let answer = |renewal: &Renewal| {
-                    let error = error.clone().on(&renewal.claim.name);
-                    if is_unknown { Renew::Unknown(error) } else { Renew::Refused(error) }
+            let on_failure = |failure: Failure| {
+                let answer = |renewal: &Renewal| match &failure {
+                    Failure::Unknown(error) => Renew::Unknown(error.clone().on(&renewal.claim.name)),
+                    Failure::Refused(error) => Renew::Refused(error.clone().on(&renewal.claim.name)),
                 };
                 renewals.iter().map(answer).collect()
             };
@@ -259,7 +317,7 @@ impl LeaseStore for FaultyStore {
             let store = self.store.clone();
             let copy = renewals.to_vec();
             let straggler = async move { drop(store.renew(&copy).await) };
-            let (mut answers, fault) =
+            let Outcome { answer: mut answers, fault } =
                 self.with_fault_or_straggler(Verb::Renew, None, request, straggler, on_failure).await;
             for answer in &mut answers {
                 if let Renew::Renewed { remaining } = answer {
@@ -272,17 +330,14 @@ impl LeaseStore for FaultyStore {
 
     fn release<'a>(&'a self, claim: &'a Claim, options: &'a ReleaseOptions) -> BoxFuture<'a, Release> {
         Box::pin(async move {
-            let on_failure = |error, is_unknown| {
-                if is_unknown { Release::Unknown(error) } else { Release::Refused(error) }
-            };
             let request = || self.store.release(claim, options);
             let store = self.store.clone();
             let copy = claim.clone();
             let options_copy = options.clone();
             let straggler = async move { drop(store.release(&copy, &options_copy).await) };
-            self.with_fault_or_straggler(Verb::Release, Some(&claim.name), request, straggler, on_failure)
+            self.with_fault_or_straggler(Verb::Release, Some(&claim.name), request, straggler, release_failed)
                 .await
-                .0
+                .answer
         })
     }
 
@@ -298,11 +353,8 @@ impl LeaseStore for FaultyStore {
             return self.release(claim, options);
         }
         Box::pin(async move {
-            let on_failure = |error, is_unknown| {
-                if is_unknown { Release::Unknown(error) } else { Release::Refused(error) }
-            };
             let request = || self.store.release_above(claim, options, floor);
-            self.with_fault(Verb::Release, Some(&claim.name), request, on_failure).await.0
+            self.with_fault(Verb::Release, Some(&claim.name), request, release_failed).await.answer
         })
     }
 
@@ -318,8 +370,10 @@ impl LeaseStore for FaultyStore {
             if !self.faults.is_covered_by(Verb::Acquire, Verb::Release) {
                 return None;
             }
-            let on_failure = |error: StoreError, is_unknown: bool| {
-                is_unknown.then(|| (Release::Unknown(error.clone()), Acquire::Unknown(error)))
+            let on_failure = |failure| match failure {
+                Failure::Unknown(error) => Some((Release::Unknown(error.clone()), Acquire::Unknown(error))),
+                // Nothing has changed, so the caller can send the two requests separately.
+                Failure::Refused(_) => None,
             };
             let request = || self.store.release_and_acquire(claim, options, next);
             let straggler = {
@@ -329,7 +383,7 @@ impl LeaseStore for FaultyStore {
                 let next = next.clone();
                 async move { drop(store.release_and_acquire(&claim, &options, &next).await) }
             };
-            let (mut answers, fault) = self
+            let Outcome { answer: mut answers, fault } = self
                 .with_fault_or_straggler(Verb::Release, Some(&claim.name), request, straggler, on_failure)
                 .await;
             if let Some((_, answer)) = &mut answers {
@@ -346,10 +400,8 @@ impl LeaseStore for FaultyStore {
         reason: &'a str,
     ) -> BoxFuture<'a, Force> {
         Box::pin(async move {
-            let on_failure =
-                |error, is_unknown| if is_unknown { Force::Unknown(error) } else { Force::Refused(error) };
             let request = || self.store.force_release(name, by, reason);
-            self.with_fault(Verb::ForceRelease, Some(name), request, on_failure).await.0
+            self.with_fault(Verb::ForceRelease, Some(name), request, force_failed).await.answer
         })
     }
 
@@ -371,13 +423,13 @@ impl LeaseStore for FaultyStore {
     fn watch(&self, scope: Scope) -> BoxFuture<'_, Result<Watch, StoreError>> {
         Box::pin(async move {
             let request = || self.store.watch(scope);
-            match self.with_fault(Verb::Watch, None, request, |error, _| Err(error)).await {
-                (Ok(_), Fault::Deaf) => {
-                    let (feed, watch) = Watch::open();
-                    self.keep_sender_alive(feed);
+            match self.with_fault(Verb::Watch, None, request, request_failed).await {
+                Outcome { answer: Ok(_), fault: Fault::Deaf } => {
+                    let (sender, watch) = Watch::open();
+                    self.keep_sender_alive(sender);
                     Ok(watch)
                 }
-                (answer, _) => answer,
+                Outcome { answer, .. } => answer,
             }
         })
     }
@@ -443,7 +495,7 @@ impl FenceChecks for FaultyStore {
     ) -> BoxFuture<'a, Admit> {
         Box::pin(async move {
             let request = || self.store.admit(resource, lease, fence);
-            self.with_fault(Verb::CheckFence, Some(lease), request, gate_failed).await.0
+            self.with_fault(Verb::CheckFence, Some(lease), request, gate_failed).await.answer
         })
     }
 
@@ -455,8 +507,8 @@ impl FenceChecks for FaultyStore {
     ) -> BoxFuture<'a, Result<GateGuard, Admit>> {
         Box::pin(async move {
             let request = || self.store.share_gate(resource, lease, fence);
-            let on_failure = |error, is_unknown| Err(gate_failed(error, is_unknown));
-            self.with_fault(Verb::CheckFence, Some(lease), request, on_failure).await.0
+            let on_failure = |failure| Err(gate_failed(failure));
+            self.with_fault(Verb::CheckFence, Some(lease), request, on_failure).await.answer
         })
     }
 
@@ -468,8 +520,8 @@ impl FenceChecks for FaultyStore {
     ) -> BoxFuture<'a, Result<Option<GateGuard>, Admit>> {
         Box::pin(async move {
             let request = || self.store.try_share_gate(resource, lease, fence);
-            let on_failure = |error, is_unknown| Err(gate_failed(error, is_unknown));
-            self.with_fault(Verb::CheckFence, Some(lease), request, on_failure).await.0
+            let on_failure = |failure| Err(gate_failed(failure));
+            self.with_fault(Verb::CheckFence, Some(lease), request, on_failure).await.answer
         })
     }
 
@@ -481,8 +533,8 @@ impl FenceChecks for FaultyStore {
     ) -> BoxFuture<'a, Result<Option<GateGuard>, Admit>> {
         Box::pin(async move {
             let request = || self.store.try_gate(resource, lease, fence);
-            let on_failure = |error, is_unknown| Err(gate_failed(error, is_unknown));
-            self.with_fault(Verb::CheckFence, Some(lease), request, on_failure).await.0
+            let on_failure = |failure| Err(gate_failed(failure));
+            self.with_fault(Verb::CheckFence, Some(lease), request, on_failure).await.answer
         })
     }
 
@@ -494,12 +546,8 @@ impl FenceChecks for FaultyStore {
     ) -> BoxFuture<'a, Result<GateGuard, Admit>> {
         Box::pin(async move {
             let request = || self.store.hold_gate(resource, lease, fence);
-            let on_failure = |error, is_unknown| Err(gate_failed(error, is_unknown));
-            self.with_fault(Verb::CheckFence, Some(lease), request, on_failure).await.0
+            let on_failure = |failure| Err(gate_failed(failure));
+            self.with_fault(Verb::CheckFence, Some(lease), request, on_failure).await.answer
         })
     }
-}
-
-fn gate_failed(error: StoreError, is_unknown: bool) -> Admit {
-    if is_unknown { Admit::Unknown(error) } else { Admit::Refused(error) }
 }

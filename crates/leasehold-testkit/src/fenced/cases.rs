@@ -1,10 +1,20 @@
 //! The conformance cases for fenced resources. [`fenced_resource!`](crate::fenced_resource!) turns them into
 //! tests.
+//!
+//! A *fence* is a fencing token, and a *mark* is where a resource keeps the highest one that it has accepted
+//! for a lease. Invariants such as I1 are listed in `docs/invariants.md`.
 
-use super::{Counter, Resource, halfway::Control, term};
+use super::{CASE_TIMEOUT, Counter, Resource, halfway::Control, term};
 use crate::stepper::Stepper;
 use leasehold_core::{Fence, FencedError, LostCause, Mark, Stale, Writer, fenced::MAX_JUMP};
 use std::{sync::Arc, time::Duration};
+
+/// The value of writes that must be refused or superseded, so that no read may return it.
+const FORBIDDEN_VALUE: u64 = 666;
+/// What a successor writes if it does not increment. No increment in these cases can produce it.
+const SUCCESSOR_VALUE: u64 = 100;
+/// How long the old writer stays paused for the successor's write to finish.
+const SUCCESSOR_HEAD_START: Duration = Duration::from_millis(300);
 
 fn fence(number: u64) -> Fence {
     Fence::new(number).expect("a fence")
@@ -18,15 +28,17 @@ fn invoices() -> Mark {
     mark("invoices", "invoice-run")
 }
 
+/// Writes `number` under the token of the same number, and asserts that it can be read back.
 async fn assert_accepted(resource: &impl Resource, mark: &Mark, number: u64) {
     let result = resource.write(mark, &fence(number), number).await;
     assert!(result.is_ok(), "{mark} was to accept fence {number}: {result:?}");
     assert_eq!(resource.read(mark).await, Some(number), "what {mark} has accepted is there to be read");
 }
 
+/// Asserts that the token `number` is refused as lower than `highest`, and that nothing is written.
 async fn assert_stale(resource: &impl Resource, mark: &Mark, number: u64, highest: u64) {
     let before = resource.read(mark).await;
-    let refused = resource.write(mark, &fence(number), 666).await;
+    let refused = resource.write(mark, &fence(number), FORBIDDEN_VALUE).await;
     let expected = Stale { presented: fence(number), highest: fence(highest) };
     assert!(
         matches!(refused, Err(FencedError::Stale(stale)) if stale == expected),
@@ -56,7 +68,7 @@ pub async fn a_lower_fence_is_told_the_highest_and_changes_nothing(resource: imp
 pub async fn an_absurd_fence_shuts_nobody_out(resource: impl Resource) {
     assert_accepted(&resource, &invoices(), 7).await;
     for absurd in [8 + MAX_JUMP, Fence::MAX.get()] {
-        let refused = resource.write(&invoices(), &fence(absurd), 666).await;
+        let refused = resource.write(&invoices(), &fence(absurd), FORBIDDEN_VALUE).await;
         let is_stray = matches!(refused, Err(FencedError::Stray { presented, highest })
             if presented == fence(absurd) && highest == fence(7));
         assert!(is_stray, "{absurd}: {refused:?}");
@@ -69,18 +81,18 @@ pub async fn an_absurd_fence_shuts_nobody_out(resource: impl Resource) {
 pub async fn the_first_fence_may_be_any(resource: impl Resource) {
     let highest = Fence::MAX.get();
     assert_accepted(&resource, &invoices(), highest).await;
-    // Doubles cannot tell greater numbers apart.
+    // Even a resource that compares doubles must tell the two highest tokens apart.
     assert_stale(&resource, &invoices(), highest - 1, highest).await;
 }
 
 /// Work must stop once its lease can no longer be trusted (I4), even if the resource has seen no higher
 /// token.
 pub async fn a_writer_whose_term_is_over_writes_nothing(resource: impl Resource) {
-    let term = term(&invoices(), fence(7), super::DEADLINE);
-    let written = resource.write(&invoices(), term.grant(), 1).await;
+    let writer_term = term(&invoices(), fence(7), CASE_TIMEOUT);
+    let written = resource.write(&invoices(), writer_term.grant(), 1).await;
     assert!(written.is_ok(), "its term has just begun: {written:?}");
-    term.end(LostCause::Expired);
-    let refused = resource.write(&invoices(), term.grant(), 666).await;
+    writer_term.end(LostCause::Expired);
+    let refused = resource.write(&invoices(), writer_term.grant(), FORBIDDEN_VALUE).await;
     assert!(matches!(&refused, Err(FencedError::Lost(lost)) if lost.fence == fence(7)), "{refused:?}");
     assert_eq!(resource.read(&invoices()).await, Some(1));
 }
@@ -118,11 +130,15 @@ pub async fn marks_with_odd_names_are_apart(resource: impl Resource) {
     ];
     // The tokens decrease, so if two names shared a mark, the later write would be refused.
     let numbered = || names.iter().zip((1..=names.len() as u64).rev());
-    for ((of, lease), number) in numbered() {
-        assert_accepted(&resource, &mark(of, lease), number).await;
+    for ((resource_name, lease), number) in numbered() {
+        assert_accepted(&resource, &mark(resource_name, lease), number).await;
     }
-    for ((of, lease), number) in numbered() {
-        assert_eq!(resource.read(&mark(of, lease)).await, Some(number), "{of:?} for {lease:?}");
+    for ((resource_name, lease), number) in numbered() {
+        assert_eq!(
+            resource.read(&mark(resource_name, lease)).await,
+            Some(number),
+            "{resource_name:?} for {lease:?}"
+        );
     }
 }
 
@@ -133,7 +149,7 @@ pub async fn writers_at_once_leave_what_the_highest_fence_wrote(resource: impl R
     let writers: Vec<_> = (0..HIGHEST)
         .map(|n| {
             let resource = resource.clone();
-            // This permutes the tokens.
+            // 7 and `HIGHEST` are coprime, so this yields each token once, out of order.
             let number = 1 + (n * 7) % HIGHEST;
             tokio::spawn(async move {
                 match resource.write(&invoices(), &fence(number), number).await {
@@ -160,10 +176,10 @@ pub async fn writers_at_once_leave_what_the_highest_fence_wrote(resource: impl R
 
 pub async fn a_term_of_another_lease_writes_nothing(resource: impl Resource) {
     assert_accepted(&resource, &invoices(), 7).await;
-    let other = term(&mark("invoices", "corrections"), fence(9), super::DEADLINE);
+    let other = term(&mark("invoices", "corrections"), fence(9), CASE_TIMEOUT);
     let permit = other.grant().check().expect("its term has just begun");
     for writer in [other.grant() as &dyn Writer, &permit] {
-        let refused = resource.write(&invoices(), writer, 666).await;
+        let refused = resource.write(&invoices(), writer, FORBIDDEN_VALUE).await;
         assert!(matches!(refused, Err(FencedError::OtherLease { .. })), "{refused:?}: call `Mark::present`");
         assert_eq!(resource.read(&invoices()).await, Some(7));
     }
@@ -175,7 +191,7 @@ pub async fn a_writer_that_is_dropped_at_any_await_overwrites_no_successor(resou
     let mut number = 0;
     Stepper::at_every_await(async |stepper| {
         number += 2;
-        let ended = stepper.run(resource.write(&invoices(), &fence(number - 1), 666)).await;
+        let ended = stepper.run(resource.write(&invoices(), &fence(number - 1), FORBIDDEN_VALUE)).await;
         assert_accepted(&resource, &invoices(), number).await;
         assert_stale(&resource, &invoices(), number - 1, number).await;
         ended.is_some()
@@ -183,13 +199,17 @@ pub async fn a_writer_that_is_dropped_at_any_await_overwrites_no_successor(resou
     .await;
 }
 
+/// What happens to the old writer between its read and its write.
 #[derive(Clone, Copy, PartialEq)]
 enum Interruption {
+    /// It pauses, and then continues.
     Stall,
+    /// Its task is aborted.
     Drop,
+    /// Its term ends, and it loses the session or lock that excluded other writers.
     LostGuard,
     /// A stall, and a successor that reads before it writes.
-    Reader,
+    StallWithReadingSuccessor,
 }
 
 /// Interrupts a writer with token 7 between its read and its write, while a successor writes with token 8.
@@ -197,44 +217,52 @@ enum Interruption {
 async fn interrupt_halfway(counter: impl Counter, interruption: Interruption) {
     assert_accepted(&counter, &invoices(), 7).await;
     let counter = Arc::new(counter);
-    let term = term(&invoices(), fence(7), super::DEADLINE);
+    let writer_term = term(&invoices(), fence(7), CASE_TIMEOUT);
     let (mut control, halfway) = Control::new();
     let task_counter = counter.clone();
-    let grant = term.grant().clone();
+    let grant = writer_term.grant().clone();
     let old_writer = tokio::spawn(async move { task_counter.increment(&invoices(), &grant, halfway).await });
     control.wait_until_halfway().await;
 
     match interruption {
-        Interruption::Stall | Interruption::Reader => {}
+        Interruption::Stall | Interruption::StallWithReadingSuccessor => {}
         Interruption::Drop => old_writer.abort(),
         Interruption::LostGuard => {
-            term.end(LostCause::Expired);
+            writer_term.end(LostCause::Expired);
             counter.lose_guard(&invoices()).await;
         }
     }
 
     let task_counter = counter.clone();
-    let (_, at_once) = Control::new();
-    let mut new = tokio::spawn(async move {
+    // The control is dropped at once, so the successor does not pause.
+    let (_, no_pause) = Control::new();
+    let mut successor = tokio::spawn(async move {
         match interruption {
-            Interruption::Reader => task_counter.increment(&invoices(), &fence(8), at_once).await,
-            _ => task_counter.write(&invoices(), &fence(8), 100).await,
+            Interruption::StallWithReadingSuccessor => {
+                task_counter.increment(&invoices(), &fence(8), no_pause).await
+            }
+            _ => task_counter.write(&invoices(), &fence(8), SUCCESSOR_VALUE).await,
         }
     });
 
-    // The successor may pass or wait. This time only gives a faulty adapter the chance to show its fault.
-    let early_result = tokio::time::timeout(Duration::from_millis(300), &mut new).await;
+    // An adapter may let the successor write now, or block it until the old writer is done. So a timeout is
+    // no failure.
+    let early_result = tokio::time::timeout(SUCCESSOR_HEAD_START, &mut successor).await;
     control.finish().await;
-    let old_writer = old_writer.await;
-    let new = if let Ok(new) = early_result { new } else { new.await };
-    assert!(matches!(new, Ok(Ok(()))), "the successor was to write: {new:?}");
-
-    let expected = match (interruption, &old_writer) {
-        (Interruption::Reader, Ok(Ok(()))) => 9,
-        (Interruption::Reader, _) => 8,
-        _ => 100,
+    let old_result = old_writer.await;
+    let successor_result = match early_result {
+        Ok(result) => result,
+        Err(_) => successor.await,
     };
-    assert_eq!(counter.read(&invoices()).await, Some(expected), "the old writer was told {old_writer:?}");
+    assert!(matches!(successor_result, Ok(Ok(()))), "the successor was to write: {successor_result:?}");
+
+    // The counter began at 7, and each accepted increment must have added one.
+    let expected = match (interruption, &old_result) {
+        (Interruption::StallWithReadingSuccessor, Ok(Ok(()))) => 9,
+        (Interruption::StallWithReadingSuccessor, _) => 8,
+        _ => SUCCESSOR_VALUE,
+    };
+    assert_eq!(counter.read(&invoices()).await, Some(expected), "the old writer was told {old_result:?}");
 }
 
 pub async fn a_writer_that_stalls_halfway_overwrites_no_successor(counter: impl Counter) {
@@ -250,5 +278,5 @@ pub async fn a_writer_that_loses_its_guard_halfway_overwrites_no_successor(count
 }
 
 pub async fn a_successor_reads_what_was_accepted_before_it(counter: impl Counter) {
-    interrupt_halfway(counter, Interruption::Reader).await;
+    interrupt_halfway(counter, Interruption::StallWithReadingSuccessor).await;
 }

@@ -6,8 +6,8 @@ use tokio::{runtime::Handle, sync::watch, task::block_in_place};
 
 /// A [`Resource`] whose number can be read and written back under one fence check.
 pub trait Counter: Resource {
-    /// Reads the number, waits at `halfway`, and writes the number plus one. If both are one request, it
-    /// waits before that.
+    /// Reads the number, waits at `halfway`, and writes the number plus one. If the read and the write are
+    /// a single request, wait before sending it.
     ///
     /// Keep `halfway` for as long as the write can still take effect.
     fn increment(
@@ -35,6 +35,7 @@ impl Halfway {
     /// Waits until the test lets the write go on.
     pub async fn wait(&self) {
         self.reached.send_replace(());
+        // An error means that the test has dropped its `Control`, which also resumes the write.
         let _ = self.resumed.clone().wait_for(|resumed| *resumed).await;
     }
 
@@ -63,7 +64,8 @@ impl Control {
         self.reached.changed().await.expect("the write gets halfway");
     }
 
-    /// Lets the write go on, and waits until it can have no more effect.
+    /// Resumes the write, and waits until every clone of its [`Halfway`] is dropped. After that, the write
+    /// can have no more effect.
     pub(super) async fn finish(self) {
         self.resumed.send_replace(true);
         self.resumed.closed().await;

@@ -1,4 +1,9 @@
 //! The events that replicas, stores and resources record, and that the checkers of invariants read.
+//!
+//! A *term* is the time for which one replica holds a lease under one fencing token. The *claim* is the
+//! store's record of it, and *trust* is the shorter time for which the replica relies on that claim. During a
+//! term, a *renewer* extends the claim and a *worker* runs the user's code. A *note* is the bytes that a term
+//! leaves for the next.
 
 use serde::{Deserialize, Serialize};
 

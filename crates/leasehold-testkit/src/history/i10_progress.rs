@@ -5,7 +5,7 @@ use super::{
     Event, Violation, What,
     terms::{by_lease, claims},
 };
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeSet, ops::Range, time::Duration};
 
 /// Checks every vacancy after all faults have ended ([`What::Healed`]). It must not last longer than `bound`
 /// while at least one replica wants the lease and is able to ask for it. `until` is the end of the
@@ -17,40 +17,66 @@ pub fn check(history: &[Event], bound: Duration, until: u64) -> Vec<Violation> {
     };
     let mut violations = Vec::new();
     for events in by_lease(history).into_values() {
-        // `demand` collects the intervals in which at least one replica wanted the lease.
-        let mut wants_by_replica: BTreeMap<&str, bool> = BTreeMap::new();
-        let mut demand: Vec<(u64, u64)> = Vec::new();
-        for event in &events {
-            let was_wanted = wants_by_replica.values().any(|wants| *wants);
-            match event.what {
-                What::Wanted => wants_by_replica.insert(&event.replica, true),
-                What::Unwanted => wants_by_replica.insert(&event.replica, false),
-                _ => continue,
-            };
-            match (was_wanted, wants_by_replica.values().any(|wants| *wants)) {
-                (false, true) => demand.push((event.at, until)),
-                (true, false) => demand.last_mut().expect("demand began before").1 = event.at,
-                _ => {}
-            }
-        }
-
-        // Intersect each gap between two claims with those intervals.
-        let claims = claims(&events);
-        let ends = claims.iter().map(|claim| (claim.end, Some(claim.last)));
-        for (n, (end, last)) in std::iter::once((0, None)).chain(ends).enumerate() {
-            let vacant_from = end.max(healed.at);
-            let vacant_to = claims.get(n).map_or(until, |next| next.grant.at);
-            for &(wanted_from, wanted_to) in &demand {
-                let from = vacant_from.max(wanted_from);
-                let to = vacant_to.min(wanted_to);
+        let demand = demand_intervals(&events, until);
+        for vacancy in vacancies(&events, until) {
+            for interval in &demand {
+                let from = vacancy.span.start.max(healed.at).max(interval.start);
+                let to = vacancy.span.end.min(interval.end);
                 if to.saturating_sub(from) > bound.as_nanos() as u64 {
                     let duration = Duration::from_nanos(to - from);
                     let problem = format!("wanted and vacant for {duration:?}, longer than {bound:?}");
-                    let evidence = last.into_iter().chain(claims.get(n).map(|next| next.grant));
+                    let evidence = [vacancy.preceded_by, vacancy.ended_by].into_iter().flatten();
                     violations.push(Violation::new("I10", problem, evidence));
                 }
             }
         }
     }
     violations
+}
+
+/// A time in which the store had no claim, that is, no holder, on record for a lease.
+struct Vacancy<'a> {
+    span: Range<u64>,
+    /// The last event of the previous claim, if there was one.
+    preceded_by: Option<&'a Event>,
+    /// The grant of the next claim, if there was one.
+    ended_by: Option<&'a Event>,
+}
+
+/// Returns the gaps before, between and after the claims of one lease.
+fn vacancies<'a>(events: &[&'a Event], until: u64) -> Vec<Vacancy<'a>> {
+    let mut gaps = Vec::new();
+    let mut start = 0;
+    let mut preceded_by = None;
+    for claim in claims(events) {
+        gaps.push(Vacancy { span: start..claim.grant.at, preceded_by, ended_by: Some(claim.grant) });
+        start = claim.end;
+        preceded_by = Some(claim.last);
+    }
+    gaps.push(Vacancy { span: start..until, preceded_by, ended_by: None });
+    gaps
+}
+
+/// Returns the intervals in which at least one replica wanted the lease.
+fn demand_intervals(events: &[&Event], until: u64) -> Vec<Range<u64>> {
+    let mut candidates = BTreeSet::new();
+    let mut intervals: Vec<Range<u64>> = Vec::new();
+    for event in events {
+        match event.what {
+            What::Wanted => {
+                if candidates.is_empty() {
+                    intervals.push(event.at..until);
+                }
+                candidates.insert(event.replica.as_str());
+            }
+            What::Unwanted => {
+                let was_candidate = candidates.remove(event.replica.as_str());
+                if was_candidate && candidates.is_empty() {
+                    intervals.last_mut().expect("demand began before").end = event.at;
+                }
+            }
+            _ => {}
+        }
+    }
+    intervals
 }

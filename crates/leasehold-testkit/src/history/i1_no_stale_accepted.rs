@@ -6,22 +6,23 @@ use std::collections::BTreeMap;
 /// Checks the accepted writes of each resource, in the order in which that resource decided them.
 #[must_use]
 pub fn check(history: &[Event]) -> Vec<Violation> {
-    let mut writes: BTreeMap<(&str, &str), Vec<(u64, &Event)>> = BTreeMap::new();
+    // Tokens of different leases are not comparable, so the key is the lease and the resource.
+    let mut accepted_writes: BTreeMap<(&str, &str), Vec<(u64, &Event)>> = BTreeMap::new();
     for event in history {
         if let What::Wrote { resource, seq, accepted: true } = &event.what {
-            writes.entry((&event.lease, resource)).or_default().push((*seq, event));
+            accepted_writes.entry((&event.lease, resource)).or_default().push((*seq, event));
         }
     }
 
     let mut violations = Vec::new();
-    for ((_, resource), mut writes) in writes {
+    for ((_, resource), mut writes) in accepted_writes {
         writes.sort_by_key(|(seq, _)| *seq);
         let mut highest: Option<&Event> = None;
         for (_, write) in writes {
             match highest {
-                Some(high) if write.fence < high.fence => {
-                    let problem = format!("{resource} accepted {} after {}", write.fence, high.fence);
-                    violations.push(Violation::new("I1", problem, [high, write]));
+                Some(earlier) if write.fence < earlier.fence => {
+                    let problem = format!("{resource} accepted {} after {}", write.fence, earlier.fence);
+                    violations.push(Violation::new("I1", problem, [earlier, write]));
                 }
                 _ => highest = Some(write),
             }

@@ -6,51 +6,64 @@ use leasehold_core::ReplicaId;
 /// Checks the grants in the store's order. Grants that replicas report are compared only if their order is
 /// certain, because one was requested after the other was answered.
 ///
-/// Sharers report their grants as the replica `(shared)`, which is the holder that the store shows. Only they
-/// may have equal tokens.
+/// Sharers, the joint holders of a shared term, report their grants as the replica `(shared)`, which is the
+/// holder that the store shows. Only they may have equal tokens.
 #[must_use]
 pub fn check(history: &[Event]) -> Vec<Violation> {
     let mut violations = Vec::new();
     for events in by_lease(history).into_values() {
-        let mut last: Option<&Event> = None;
-        for event in &events {
-            if matches!(event.what, What::Held { by: Step::Grant, .. }) {
-                if let Some(last) = last
-                    && event.fence <= last.fence
-                {
-                    let problem = format!("the store issued {} after {}", event.fence, last.fence);
-                    violations.push(Violation::new("I2", problem, [last, event]));
-                }
-                last = Some(event);
-            }
-        }
+        violations.extend(check_store_grants(&events));
         violations.extend(check_replica_grants(&events));
     }
     violations
 }
 
-fn check_replica_grants(events: &[&Event]) -> Vec<Violation> {
-    let sent = |event: &Event| if let What::Granted { sent, .. } = event.what { Some(sent) } else { None };
-    // `answers` has the grants in the order of their answers, and `requests` in the order of their requests.
-    let answers: Vec<&Event> = events.iter().copied().filter(|event| sent(event).is_some()).collect();
-    let mut requests = answers.clone();
-    requests.sort_by_key(|event| sent(event));
+/// Checks that the tokens of one lease increase in the order in which the store issued them.
+fn check_store_grants(events: &[&Event]) -> Vec<Violation> {
+    let mut violations = Vec::new();
+    let mut previous: Option<&Event> = None;
+    for &event in events {
+        if !matches!(event.what, What::Held { by: Step::Grant, .. }) {
+            continue;
+        }
+        if let Some(previous) = previous
+            && event.fence <= previous.fence
+        {
+            let problem = format!("the store issued {} after {}", event.fence, previous.fence);
+            violations.push(Violation::new("I2", problem, [previous, event]));
+        }
+        previous = Some(event);
+    }
+    violations
+}
 
-    let mut answered = answers.into_iter().peekable();
+/// Checks each grant that a replica reported against the highest one answered before it was requested.
+fn check_replica_grants(events: &[&Event]) -> Vec<Violation> {
+    let mut by_answer_time = Vec::new();
+    let mut by_request_time = Vec::new();
+    for &event in events {
+        if let What::Granted { sent, .. } = event.what {
+            by_answer_time.push(event);
+            by_request_time.push((sent, event));
+        }
+    }
+    by_request_time.sort_by_key(|(sent, _)| *sent);
+
+    let mut answers = by_answer_time.into_iter().peekable();
     let mut highest: Option<&Event> = None;
     let mut violations = Vec::new();
-    for request in requests {
-        while let Some(answer) = answered.next_if(|answer| Some(answer.at) < sent(request)) {
-            if highest.is_none_or(|high| high.fence < answer.fence) {
+    for (sent, grant) in by_request_time {
+        while let Some(answer) = answers.next_if(|answer| answer.at < sent) {
+            if highest.is_none_or(|earlier| earlier.fence < answer.fence) {
                 highest = Some(answer);
             }
         }
-        if let Some(high) = highest
-            && request.fence <= high.fence
-            && !are_sharers_of_one_term(high, request)
+        if let Some(earlier) = highest
+            && grant.fence <= earlier.fence
+            && !are_sharers_of_one_term(earlier, grant)
         {
-            let problem = format!("{} was granted after {}", request.fence, high.fence);
-            violations.push(Violation::new("I2", problem, [high, request]));
+            let problem = format!("{} was granted after {}", grant.fence, earlier.fence);
+            violations.push(Violation::new("I2", problem, [earlier, grant]));
         }
     }
     violations

@@ -1,6 +1,9 @@
 //! Checks invariant I5: if the actor that renews a lease ends, for any reason, the worker ends too.
 
-use super::{Event, Violation, What, terms::Pauses};
+use super::{
+    Event, Violation, What,
+    terms::{Pauses, TermId},
+};
 use std::{collections::HashMap, time::Duration};
 
 /// How long a worker may still run after its renewer has ended. The operating system needs this time to
@@ -12,10 +15,10 @@ pub const SLACK: Duration = Duration::from_millis(50);
 pub fn check(history: &[Event]) -> Vec<Violation> {
     let pauses = Pauses::of(history);
     let slack = SLACK.as_nanos() as u64;
-    let mut ended_renewers: HashMap<(&str, &str, u64), &Event> = HashMap::new();
+    let mut ended_renewers: HashMap<TermId<'_>, &Event> = HashMap::new();
     let mut violations = Vec::new();
     for event in history {
-        let term = (&*event.lease, &*event.replica, event.fence);
+        let term = TermId::of(event);
         match event.what {
             What::RenewerEnded => {
                 ended_renewers.entry(term).or_insert(event);

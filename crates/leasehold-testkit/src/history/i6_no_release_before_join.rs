@@ -1,16 +1,16 @@
 //! Checks invariant I6: a lease is released only after its worker has ended.
 
-use super::{Event, Violation, What};
+use super::{Event, Violation, What, terms::TermId};
 use std::collections::HashMap;
 
 /// Checks that a release comes after the end of the worker, and no work after the release.
 #[must_use]
 pub fn check(history: &[Event]) -> Vec<Violation> {
-    let mut running_workers: HashMap<(&str, &str, u64), &Event> = HashMap::new();
-    let mut releases: HashMap<(&str, &str, u64), &Event> = HashMap::new();
+    let mut running_workers: HashMap<TermId<'_>, &Event> = HashMap::new();
+    let mut releases: HashMap<TermId<'_>, &Event> = HashMap::new();
     let mut violations = Vec::new();
     for event in history {
-        let term = (&*event.lease, &*event.replica, event.fence);
+        let term = TermId::of(event);
         match event.what {
             What::WorkerBegan => {
                 running_workers.insert(term, event);

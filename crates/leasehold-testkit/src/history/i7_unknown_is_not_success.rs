@@ -1,17 +1,20 @@
 //! Checks invariant I7: an unknown outcome never counts as a success, and a claim that its replica does not
 //! know of is not kept alive.
+//!
+//! A *claim* is the store's record that a replica holds a lease. If the answer to a request is lost, the
+//! store may have a claim for which the replica never reported [`What::Granted`].
 
-use super::{Event, Step, Violation, What};
+use super::{Event, Step, Violation, What, terms::TermId};
 use std::collections::HashSet;
 
 /// Checks that no replica works or renews under a fencing token that it never received. Also checks that the
 /// store begins no second term for an attempt, because no replica waits for such a late request.
 #[must_use]
 pub fn check(history: &[Event]) -> Vec<Violation> {
-    let mut granted_terms: HashSet<(&str, &str, u64)> = HashSet::new();
+    let mut granted_terms: HashSet<TermId<'_>> = HashSet::new();
     let mut violations = Vec::new();
     for event in history {
-        let term = (&*event.lease, &*event.replica, event.fence);
+        let term = TermId::of(event);
         let problem = match event.what {
             What::Granted { .. } => {
                 granted_terms.insert(term);

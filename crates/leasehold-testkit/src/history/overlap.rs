@@ -1,10 +1,12 @@
 //! Finds work of two terms that ran at the same time.
+//!
+//! A *term* is the time for which one replica holds a lease under one fencing token.
 
 use super::{
     Event, Violation, What,
     terms::{Pauses, by_lease},
 };
-use std::collections::BTreeSet;
+use std::{cmp::Ordering, collections::BTreeSet};
 
 /// Two overlapping intervals of work, in different terms of one lease.
 #[derive(Debug, Clone, Copy)]
@@ -20,34 +22,44 @@ pub struct Overlap<'a> {
 pub fn overlaps(history: &[Event]) -> Vec<Overlap<'_>> {
     let mut pairs = Vec::new();
     for events in by_lease(history).into_values() {
-        let span = |event: &Event| match event.what {
-            What::Worked { from } => Some((from, event.at)),
-            _ => None,
-        };
-        let mut work: Vec<_> = events.into_iter().filter_map(|event| Some((span(event)?, event))).collect();
-        work.sort_by_key(|((from, _), _)| *from);
-
         // The intervals that have not ended when the next begins. A correct history has few.
-        let mut open: Vec<((u64, u64), &Event)> = Vec::new();
-        for (span, event) in work {
-            open.retain(|((_, to), _)| *to > span.0);
-            for (_, other) in &open {
+        let mut open: Vec<&Event> = Vec::new();
+        for Work { start, event } in work_by_start(&events) {
+            open.retain(|other| other.at > start);
+            for &other in &open {
                 match other.fence.cmp(&event.fence) {
-                    std::cmp::Ordering::Less => pairs.push(Overlap { old: other, new: event }),
-                    std::cmp::Ordering::Greater => pairs.push(Overlap { old: event, new: other }),
-                    std::cmp::Ordering::Equal => {}
+                    Ordering::Less => pairs.push(Overlap { old: other, new: event }),
+                    Ordering::Greater => pairs.push(Overlap { old: event, new: other }),
+                    Ordering::Equal => {}
                 }
             }
-            open.push((span, event));
+            open.push(event);
         }
     }
     pairs
 }
 
+/// An interval of work, from `start` until the time of the event that reports it.
+struct Work<'a> {
+    start: u64,
+    event: &'a Event,
+}
+
+fn work_by_start<'a>(events: &[&'a Event]) -> Vec<Work<'a>> {
+    let mut intervals = Vec::new();
+    for &event in events {
+        if let What::Worked { from } = event.what {
+            intervals.push(Work { start: from, event });
+        }
+    }
+    intervals.sort_by_key(|work| work.start);
+    intervals
+}
+
 /// Returns the overlaps that are violations.
 ///
-/// An overlap is a violation unless the old holder's process was paused, or its claim was revoked and it has
-/// not heard of that yet. Then only the fencing token protects the resource, which
+/// An overlap is excused if the old holder's process was paused or its lease was revoked, because the holder
+/// cannot stop in time in either case. Then only the fencing token protects the resource, which
 /// [`super::i1_no_stale_accepted`] checks.
 #[must_use]
 pub fn check(history: &[Event]) -> Vec<Violation> {

@@ -1,8 +1,10 @@
 //! Counts the events of a history, so that a test cannot pass only because too little happened.
+//!
+//! A *term* is the time for which one replica holds a lease under one fencing token.
 
 use super::{
     Event, What,
-    terms::{by_lease, claims},
+    terms::{ClaimSpan, by_lease, claims},
 };
 use std::collections::BTreeSet;
 
@@ -41,25 +43,11 @@ impl Traffic {
     pub fn of(history: &[Event]) -> Self {
         let mut traffic = Self::default();
         for events in by_lease(history).into_values() {
-            let claims = claims(&events);
-            traffic.grants += claims.len();
-            let released: BTreeSet<u64> = events
-                .iter()
-                .filter(|event| matches!(event.what, What::Releasing { .. }))
-                .map(|event| event.fence)
-                .collect();
-            for pair in claims.windows(2) {
-                traffic.takeovers += usize::from(pair[0].grant.replica != pair[1].grant.replica);
-                traffic.expiries += usize::from(!released.contains(&pair[0].fence));
-            }
-
-            // Without events of the store, the events of the replicas are counted.
-            if claims.is_empty() {
-                let is_grant = |event: &&&Event| matches!(event.what, What::Granted { .. });
-                let terms: Vec<_> = events.iter().filter(is_grant).collect();
-                traffic.grants += terms.len();
-                traffic.takeovers +=
-                    terms.windows(2).filter(|pair| pair[0].replica != pair[1].replica).count();
+            let spans = claims(&events);
+            if spans.is_empty() {
+                traffic.count_replica_terms(&events);
+            } else {
+                traffic.count_store_terms(&spans, &events);
             }
 
             for event in events {
@@ -72,6 +60,34 @@ impl Traffic {
             }
         }
         traffic
+    }
+
+    /// Counts the terms of one lease as the store recorded them.
+    fn count_store_terms(&mut self, spans: &[ClaimSpan<'_>], events: &[&Event]) {
+        self.grants += spans.len();
+        let released: BTreeSet<u64> = events
+            .iter()
+            .filter(|event| matches!(event.what, What::Releasing { .. }))
+            .map(|event| event.fence)
+            .collect();
+        for pair in spans.windows(2) {
+            let previous = &pair[0];
+            let next = &pair[1];
+            if previous.grant.replica != next.grant.replica {
+                self.takeovers += 1;
+            }
+            if !released.contains(&previous.fence) {
+                self.expiries += 1;
+            }
+        }
+    }
+
+    /// Counts the terms of one lease as the replicas reported them, for a history without the store's events.
+    fn count_replica_terms(&mut self, events: &[&Event]) {
+        let grants: Vec<_> =
+            events.iter().filter(|event| matches!(event.what, What::Granted { .. })).collect();
+        self.grants += grants.len();
+        self.takeovers += grants.windows(2).filter(|pair| pair[0].replica != pair[1].replica).count();
     }
 
     /// Fails if any count of the history is below that in `self`.
@@ -89,19 +105,17 @@ impl Traffic {
     /// # Errors
     /// [`Vacuous`] names the first count that is too low.
     pub fn reached_by(self, found: Self) -> Result<(), Vacuous> {
-        let pairs = [
-            ("grants", found.grants, self.grants),
-            ("takeovers", found.takeovers, self.takeovers),
-            ("expiries", found.expiries, self.expiries),
-            ("handovers", found.handovers, self.handovers),
-            ("accepted writes", found.accepted, self.accepted),
-            ("refused writes", found.refused, self.refused),
-        ];
-        match pairs.into_iter().find(|(_, found, needed)| found < needed) {
-            Some((what, found, needed)) => Err(Vacuous { what, found, needed }),
-            None => Ok(()),
-        }
+        require_at_least("grants", found.grants, self.grants)?;
+        require_at_least("takeovers", found.takeovers, self.takeovers)?;
+        require_at_least("expiries", found.expiries, self.expiries)?;
+        require_at_least("handovers", found.handovers, self.handovers)?;
+        require_at_least("accepted writes", found.accepted, self.accepted)?;
+        require_at_least("refused writes", found.refused, self.refused)
     }
+}
+
+fn require_at_least(what: &'static str, found: usize, needed: usize) -> Result<(), Vacuous> {
+    if found < needed { Err(Vacuous { what, found, needed }) } else { Ok(()) }
 }
 
 impl std::ops::AddAssign for Traffic {

@@ -4,10 +4,12 @@ use leasehold_core::Moment;
 
 const MILLION: u128 = 1_000_000;
 
-/// A clock whose rate is given in millionths of the store's rate.
+/// A clock that is offset from the simulation's time, and runs slightly faster or slower.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SkewedClock {
+    /// What the clock shows at the start of the simulation, in nanoseconds.
     pub(super) origin: u64,
+    /// Its speed in millionths of the simulation's, so that 1,000,000 means no drift.
     pub(super) rate: u64,
 }
 

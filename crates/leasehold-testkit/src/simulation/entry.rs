@@ -13,7 +13,9 @@ use std::sync::Arc;
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct Entry {
     lease: Lease,
-    until: Option<Moment>,
+    /// `None` if the lease is neither held nor reserved.
+    expires_at: Option<Moment>,
+    /// The bytes that a holder has left for its successor.
     note: Option<Arc<[u8]>>,
     /// Whether the store sees that the holder's process has ended.
     is_orphaned: bool,
@@ -21,13 +23,14 @@ pub(super) struct Entry {
 
 impl Entry {
     fn liveness(&self, now: Moment) -> Liveness {
-        match self.until.filter(|until| *until > now) {
+        match self.expires_at.filter(|expires_at| *expires_at > now) {
             Some(_) if self.is_orphaned => Liveness::Orphaned,
-            Some(until) => Liveness::Live(until.since(now)),
+            Some(expires_at) => Liveness::Live(expires_at.since(now)),
             None => Liveness::Expired,
         }
     }
 
+    /// Makes the change that the lease rules have decided on, and returns their answer or refusal.
     fn apply<A>(&mut self, now: Moment, decision: Decision<A>) -> Result<A, StoreErrorKind> {
         let (ttl, answer) = match decision {
             Decision::Answer(answer) => return Ok(answer),
@@ -44,7 +47,7 @@ impl Entry {
                 (next.ttl, answer)
             }
         };
-        self.until = ttl.map(|ttl| now.after(ttl));
+        self.expires_at = ttl.map(|ttl| now.after(ttl));
         Ok(answer)
     }
 
@@ -53,30 +56,36 @@ impl Entry {
             .and_then(|()| self.apply(now, self.lease.acquire(self.liveness(now), None, request)));
         match answer {
             Ok(Acquire::Granted(mut granted)) => {
-                let from = self.lease.holder().and_then(|holder| holder.inherited);
-                let note = from.zip(self.note.clone());
-                granted.inherited = note.and_then(|(from, bytes)| Note::new(from, bytes).ok());
+                granted.inherited = self.inherited_note();
                 Acquire::Granted(granted)
             }
             Ok(answer) => answer,
-            Err(kind) => Acquire::Refused(failure(kind, Verb::Acquire, &request.name)),
+            Err(kind) => Acquire::Refused(store_error(kind, Verb::Acquire, &request.name)),
         }
+    }
+
+    /// Returns the note that an earlier holder left for the current one, if any.
+    fn inherited_note(&self) -> Option<Note> {
+        let author = self.lease.holder()?.inherited?;
+        Note::new(author, self.note.clone()?).ok()
     }
 
     pub(super) fn renew(&mut self, now: Moment, Renewal { claim, ttl }: &Renewal) -> Renew {
         let answer = self.apply(now, self.lease.renew(self.liveness(now), claim, *ttl));
-        answer.unwrap_or_else(|kind| Renew::Refused(failure(kind, Verb::Renew, &claim.name)))
+        answer.unwrap_or_else(|kind| Renew::Refused(store_error(kind, Verb::Renew, &claim.name)))
     }
 
     pub(super) fn release(&mut self, now: Moment, claim: &Claim, options: &ReleaseOptions) -> Release {
         let answer = self.apply(now, self.lease.release(self.liveness(now), claim, options));
-        answer.unwrap_or_else(|kind| Release::Refused(failure(kind, Verb::Release, &claim.name)))
+        answer.unwrap_or_else(|kind| Release::Refused(store_error(kind, Verb::Release, &claim.name)))
     }
 
-    /// Handles the crash of a replica's process. Returns whether that ended a claim with a crash witness.
+    /// Handles the crash of a replica's process. Returns whether that ended its hold on the lease, which
+    /// happens only if it asked for a crash witness, the means by which a store detects the crash.
     pub(super) fn crash(&mut self, now: Moment, replica: &ReplicaId) -> bool {
-        let holder = self.lease.holder().filter(|holder| holder.crash_witness && holder.replica == *replica);
-        let ends_claim = holder.is_some() && self.liveness(now).is_live();
+        let is_witnessed =
+            self.lease.holder().is_some_and(|holder| holder.crash_witness && holder.replica == *replica);
+        let ends_claim = is_witnessed && self.liveness(now).is_live();
         self.is_orphaned |= ends_claim;
         ends_claim
     }
@@ -86,6 +95,6 @@ impl Entry {
     }
 }
 
-fn failure(kind: StoreErrorKind, verb: Verb, name: &LeaseName) -> StoreError {
+fn store_error(kind: StoreErrorKind, verb: Verb, name: &LeaseName) -> StoreError {
     StoreError::new(kind, verb, "simulation:").on(name)
 }

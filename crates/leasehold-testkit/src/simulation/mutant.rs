@@ -1,4 +1,7 @@
 //! Deliberate bugs that the simulation must detect. They show that its checks can fail.
+//!
+//! A *claim* is the store's record of who holds the lease. A replica's *trust* is the time for which it
+//! relies on its claim.
 
 /// A bug that is planted in the simulated store, resource or replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,5 +1,9 @@
 //! The state of one simulated replica: its process, its clock and its state machines. The module `world`
 //! drives it.
+//!
+//! A replica *campaigns* for the lease, and then leads for one *term*. Meanwhile its *tenure* renews the
+//! store's record of that, the *claim*, and a *worker* does units of work. Times of type `u64` are
+//! nanoseconds of the simulation.
 
 use super::{
     clock::SkewedClock,
@@ -25,15 +29,18 @@ pub(super) struct Node {
     pub(super) paused: bool,
     pub(super) deferred: Vec<Input>,
     /// The time until which the replica is cut off from the network.
-    pub(super) cut_until: u64,
-    /// The id of the current timer of the campaign or the tenure. Older timers are ignored. The next two
-    /// fields do the same for the other machines.
+    pub(super) partitioned_until: u64,
+    /// The id of the latest [`Input::Wake`]. Queued inputs cannot be cancelled, so older ids are ignored.
     pub(super) timer: u64,
+    /// The id of the latest [`Input::HandoffWake`].
     pub(super) handoff_timer: u64,
+    /// The id of the latest [`Input::SuccessionWake`].
     pub(super) succession_timer: u64,
+    /// The state machine with which this replica takes over in a handoff.
     pub(super) successor: Successor,
     /// The highest fencing token that this process has seen.
     pub(super) floor: Option<Fence>,
+    /// The unanswered requests, by id.
     pub(super) pending: BTreeMap<u64, Pending>,
 }
 
@@ -52,6 +59,7 @@ pub(super) enum Role {
 #[derive(Debug)]
 pub(super) struct Campaigning {
     pub(super) campaign: Campaign,
+    /// The id of the current attempt to acquire the lease, which retries reuse.
     pub(super) attempt: Option<AttemptId>,
 }
 
@@ -59,11 +67,12 @@ pub(super) struct Campaigning {
 pub(super) struct Leading {
     pub(super) tenure: Tenure,
     pub(super) claim: Claim,
+    /// The unit of work in progress.
     pub(super) unit: Option<WorkUnit>,
     /// Whether the worker ends after the present unit of work.
-    pub(super) leaving: bool,
+    pub(super) worker_stopping: bool,
     /// Whether the worker has ended.
-    pub(super) ended: bool,
+    pub(super) worker_ended: bool,
     pub(super) end: TermEnd,
 }
 
@@ -71,10 +80,17 @@ pub(super) struct Leading {
 pub(super) struct Releasing {
     pub(super) end: TermEnd,
     pub(super) claim: Claim,
-    /// Whether the lease was lost, and not given up.
-    pub(super) lost: bool,
+    pub(super) cause: EndCause,
     /// What the release leaves for the next term, once it was sent.
     pub(super) options: Option<ReleaseOptions>,
+}
+
+/// Why a term is ending.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum EndCause {
+    /// The leader has stepped down, or is handing over.
+    Voluntary,
+    LeaseLost,
 }
 
 /// One unit of work, and when it began by the world's time.
@@ -87,6 +103,7 @@ pub(super) struct WorkUnit {
 /// The inputs of a replica's process.
 #[derive(Debug, Clone)]
 pub(super) enum Input {
+    /// The timer of the campaign or the tenure has fired.
     Wake {
         timer: u64,
     },
@@ -98,7 +115,9 @@ pub(super) enum Input {
     Unanswered {
         request: u64,
     },
+    /// A watch reports the state of the lease.
     Observed(LeaseRecord),
+    /// The replica's position among the candidates, from 0.
     Ranked(usize),
     BeginWork {
         fence: Fence,
@@ -108,23 +127,28 @@ pub(super) enum Input {
     },
     StepDown,
     HandOff,
+    /// The pause after a term is over.
     Rested,
     Message {
         from: ReplicaId,
         message: HandoffMessage,
     },
+    /// The list of candidates, or `None` if reading it failed.
     Roster(Option<Vec<ReplicaId>>),
     /// The worker has ended, with all that it started.
     Joined,
     /// The worker has resumed.
     Resumed,
+    /// The preparation for taking over has ended.
     Warmed {
         handoff: HandoffId,
-        warm: bool,
+        is_ready: bool,
     },
+    /// The timer of [`TermEnd`] has fired.
     HandoffWake {
         timer: u64,
     },
+    /// The timer of [`Successor`] has fired.
     SuccessionWake {
         timer: u64,
     },

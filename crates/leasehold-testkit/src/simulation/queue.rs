@@ -9,6 +9,7 @@ pub(super) struct Queue<T> {
     last_sequence: u64,
 }
 
+/// An event, ordered only by its time and its insertion, so that `T` need not be `Ord`.
 #[derive(Debug)]
 struct Entry<T> {
     at: u64,
@@ -48,7 +49,8 @@ impl<T> Queue<T> {
 
     /// Removes and returns the next event with its time, if it is due by `until`.
     pub(super) fn next(&mut self, until: u64) -> Option<(u64, T)> {
-        if self.heap.peek()?.0.at > until {
+        let Reverse(earliest) = self.heap.peek()?;
+        if earliest.at > until {
             return None;
         }
         self.heap.pop().map(|Reverse(entry)| (entry.at, entry.event))

@@ -1,4 +1,4 @@
-//! The simulated fenced resource.
+//! The simulated fenced resource, which refuses a write if it has seen a higher fencing token.
 
 use super::Mutant;
 use crate::history::{Event, What};
@@ -6,8 +6,11 @@ use leasehold_core::Claim;
 
 #[derive(Debug)]
 pub(super) struct Resource {
+    /// The highest token so far, or 0 before the first write.
     highest: u64,
+    /// The number of writes so far, by which the history orders the decisions.
     seq: u64,
+    /// False only with the deliberate bug [`Mutant::FenceUnchecked`].
     checks_tokens: bool,
 }
 

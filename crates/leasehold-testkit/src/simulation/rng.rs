@@ -6,16 +6,18 @@ use std::time::Duration;
 /// A SplitMix64 generator (Steele, Lea, Flood 2014). It is implemented here, so that no update of a
 /// dependency changes what a seed does.
 #[derive(Debug, Clone)]
-pub(super) struct SplitMix64(u64);
+pub(super) struct SplitMix64 {
+    state: u64,
+}
 
 impl SplitMix64 {
     pub(super) const fn new(seed: u64) -> Self {
-        Self(seed)
+        Self { state: seed }
     }
 
-    pub(super) const fn number(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut z = self.0;
+    pub(super) const fn next_u64(&mut self) -> u64 {
+        self.state = self.state.wrapping_add(0x9E37_79B9_7F4A_7C15);
+        let mut z = self.state;
         z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
         z ^ (z >> 31)
@@ -23,7 +25,12 @@ impl SplitMix64 {
 
     /// Returns a number below `bound`, which must not be zero. The modulo bias is too small to matter here.
     pub(super) const fn below(&mut self, bound: u64) -> u64 {
-        self.number() % bound
+        self.next_u64() % bound
+    }
+
+    /// Returns one of `choices`, which must not be empty.
+    pub(super) fn choose<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.below(choices.len() as u64) as usize]
     }
 
     /// Returns true with a probability of `chance` in a thousand.
@@ -37,10 +44,10 @@ impl SplitMix64 {
         min + Duration::from_nanos(self.below(span + 1))
     }
 
-    pub(super) fn attempt(&mut self) -> AttemptId {
+    pub(super) fn attempt_id(&mut self) -> AttemptId {
         let mut bytes = [0; 16];
-        bytes[..8].copy_from_slice(&self.number().to_le_bytes());
-        bytes[8..].copy_from_slice(&self.number().to_le_bytes());
+        bytes[..8].copy_from_slice(&self.next_u64().to_le_bytes());
+        bytes[8..].copy_from_slice(&self.next_u64().to_le_bytes());
         AttemptId::from_bytes(bytes)
     }
 }

@@ -5,6 +5,17 @@ use leasehold_core::Timing;
 use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
+const MAX_CAMPAIGN_BACKOFF: Duration = Duration::from_secs(5);
+
+const TTLS_MS: [u32; 3] = [500, 2000, 5000];
+const DRIFTS_PPM: [u64; 3] = [0, 1_000, 20_000];
+
+// The rates of network faults per thousand messages, by severity. A world first draws its maximum severity,
+// and then each rate up to that.
+const SEVERITIES: usize = 4;
+const LOSS_RATES: [u64; SEVERITIES] = [0, 20, 80, 250];
+const DUPLICATE_RATES: [u64; SEVERITIES] = [0, 20, 100, 200];
+const STRAGGLE_RATES: [u64; SEVERITIES] = [0, 20, 100, 200];
 
 /// The parameters of one world. They are drawn from its seed, so that a few thousand seeds cover calm and
 /// rough, small and large worlds.
@@ -39,6 +50,7 @@ pub struct Setup {
 pub(super) struct NetworkProfile {
     pub(super) loss: u64,
     pub(super) duplicate: u64,
+    /// The chance that a message is a straggler, delayed by up to `longest` instead of `usual`.
     pub(super) straggle: u64,
     /// The maximum delay of an ordinary message.
     pub(super) usual: Duration,
@@ -47,6 +59,7 @@ pub(super) struct NetworkProfile {
 }
 
 impl NetworkProfile {
+    /// A network without faults.
     pub(super) const CALM: Self = Self {
         loss: 0,
         duplicate: 0,
@@ -62,13 +75,13 @@ impl Setup {
     pub fn drawn(seed: u64, mutant: Option<Mutant>) -> Self {
         // The seed is inverted, so that these numbers differ from those that the world itself draws.
         let mut rng = SplitMix64::new(!seed);
-        let ttl = [500, 2000, 5000][rng.below(3) as usize] * MS;
+        let ttl = rng.choose(&TTLS_MS) * MS;
         let timing = Timing::new(ttl).expect("a valid ttl");
-        let severity = rng.below(4);
+        let max_severity = rng.below(SEVERITIES as u64) as usize;
         let network = NetworkProfile {
-            loss: [0, 20, 80, 250][rng.below(1 + severity) as usize],
-            duplicate: [0, 20, 100, 200][rng.below(1 + severity) as usize],
-            straggle: [0, 20, 100, 200][rng.below(1 + severity) as usize],
+            loss: rng.choose(&LOSS_RATES[..=max_severity]),
+            duplicate: rng.choose(&DUPLICATE_RATES[..=max_severity]),
+            straggle: rng.choose(&STRAGGLE_RATES[..=max_severity]),
             usual: rng.between(MS, ttl / 20),
             longest: rng.between(ttl / 10, ttl * 2),
         };
@@ -80,7 +93,7 @@ impl Setup {
             calm: progress_bound(&timing) + ttl * 4,
             mutant,
             network,
-            drift: [0, 1_000, 20_000][rng.below(3) as usize],
+            drift: rng.choose(&DRIFTS_PPM),
             crash_witness: rng.per_mille(300),
             fault_every: rng.between(ttl / 2, ttl * 3),
             step_down_every: rng.between(ttl, ttl * 6),
@@ -96,5 +109,5 @@ impl Setup {
 }
 
 fn progress_bound(timing: &Timing) -> Duration {
-    timing.ttl() + Duration::from_secs(5)
+    timing.ttl() + MAX_CAMPAIGN_BACKOFF
 }

@@ -1,4 +1,7 @@
 //! The simulated store: it decides on a lease by the real rules, and records what it did.
+//!
+//! A *claim* is the store's record of who holds the lease. If the run has a [`Mutant`], a deliberate bug, the
+//! store breaks the corresponding rule, so that the checks of the history can be shown to fail.
 
 use super::{Mutant, entry::Entry};
 use crate::history::{Event, Step, What};
@@ -6,6 +9,9 @@ use leasehold_core::{
     Acquire, AcquireRequest, AttemptId, Claim, LeaseName, LeaseRecord, LeaseState, Moment, Release,
     ReleaseOptions, Renew, Renewal, ReplicaId, StoreErrorKind,
 };
+
+/// A store must refuse a repeated attempt until this many further terms have begun.
+const REMEMBERED_ATTEMPTS: usize = 2;
 
 /// A request from a replica to the store.
 #[derive(Debug, Clone)]
@@ -58,7 +64,7 @@ impl Store {
             }
             Request::Inspect => Answer::Inspect(before.clone()),
         };
-        self.record_changes(now, &before, request, history);
+        self.log_changes(now, &before, Some(request), history);
         answer
     }
 
@@ -66,7 +72,7 @@ impl Store {
     pub(super) fn crash(&mut self, now: Moment, replica: &ReplicaId, history: &mut Vec<Event>) {
         let before = self.record(now);
         if self.entry.crash(now, replica) {
-            self.record_changes(now, &before, &Request::Inspect, history);
+            self.log_changes(now, &before, None, history);
         }
     }
 
@@ -89,6 +95,7 @@ impl Store {
             }
             Some(Mutant::SpentIsForgotten) => match self.entry.acquire(now, request) {
                 Acquire::Refused(error) if *error.kind() == StoreErrorKind::SpentAttempt => {
+                    // Disguise the attempt under another id, so that the real rules grant it.
                     let attempt = AttemptId::from_bytes(request.attempt.as_bytes().map(|byte| !byte));
                     self.entry.acquire(now, &AcquireRequest { attempt, ..request.clone() })
                 }
@@ -107,11 +114,17 @@ impl Store {
         }
     }
 
-    fn record_changes(
+    fn was_recently_granted(&self, attempt: AttemptId) -> bool {
+        self.granted.iter().rev().take(REMEMBERED_ATTEMPTS).any(|granted| *granted == attempt)
+    }
+
+    /// Appends an event for each claim that has ended, begun or been extended since `before`. `request` is
+    /// the cause, or `None` for a crash.
+    fn log_changes(
         &mut self,
         now: Moment,
         before: &LeaseRecord,
-        request: &Request,
+        request: Option<&Request>,
         history: &mut Vec<Event>,
     ) {
         let after = self.record(now);
@@ -130,14 +143,13 @@ impl Store {
         let Some(claim) = after.claim() else { return };
         let remaining = after.remaining();
         let by = match request {
-            Request::Acquire(request) if before.claim() != Some(claim) => {
-                // The store must remember an attempt until two further terms have begun.
-                let is_revival = self.granted.iter().rev().take(2).any(|attempt| *attempt == request.attempt);
+            Some(Request::Acquire(request)) if before.claim() != Some(claim) => {
+                let is_revival = self.was_recently_granted(request.attempt);
                 self.granted.push(request.attempt);
                 if is_revival { Step::Revival } else { Step::Grant }
             }
-            Request::Acquire(_) if remaining != before.remaining() => Step::Repeat,
-            Request::Renew(_) if remaining != before.remaining() => Step::Renewal,
+            Some(Request::Acquire(_)) if remaining != before.remaining() => Step::Repeat,
+            Some(Request::Renew(_)) if remaining != before.remaining() => Step::Renewal,
             _ => return,
         };
         push_event(claim, What::Held { until: now.after(remaining).as_nanos(), by });

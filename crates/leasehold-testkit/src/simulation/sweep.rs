@@ -23,35 +23,37 @@ pub struct Sweep {
     pub failures: Vec<Failure>,
 }
 
-/// Runs every seed of a range, on all cores, and stops soon after the first failure.
+/// Runs every seed of a range, on all cores, and stops soon after the first failure. `mutant` plants a
+/// deliberate bug in each run.
 #[must_use]
 pub fn sweep(seeds: Range<u64>, mutant: Option<Mutant>) -> Sweep {
-    let next = AtomicU64::new(seeds.start);
-    let result = Mutex::new(Sweep::default());
+    let next_seed = AtomicU64::new(seeds.start);
+    let shared_result = Mutex::new(Sweep::default());
     let workers = thread::available_parallelism().map_or(1, Into::into);
     thread::scope(|scope| {
         for _ in 0..workers {
             scope.spawn(|| {
                 loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
+                    let seed = next_seed.fetch_add(1, Ordering::Relaxed);
                     if seed >= seeds.end {
                         break;
                     }
                     let outcome = run(seed, mutant).check();
-                    let mut result = lock(&result);
+                    let mut result = lock(&shared_result);
                     result.seeds += 1;
                     match outcome {
                         Ok(traffic) => result.traffic += traffic,
                         Err(failure) => {
                             result.failures.push(failure);
-                            next.store(seeds.end, Ordering::Relaxed);
+                            // Skip the remaining seeds. The other threads finish their current ones.
+                            next_seed.store(seeds.end, Ordering::Relaxed);
                         }
                     }
                 }
             });
         }
     });
-    let mut result = result.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let mut result = shared_result.into_inner().unwrap_or_else(PoisonError::into_inner);
     result.failures.sort_by_key(|failure| failure.seed);
     result
 }

@@ -1,5 +1,8 @@
 //! The event loop of the simulation, with its network and its faults. The behaviour of the replicas is in
 //! [`replica`].
+//!
+//! A `node` is the index of a replica. Its *epoch* counts its crashes, so that events for an earlier process
+//! can be dropped. A *claim* is the store's record of who holds the lease.
 
 mod replica;
 
@@ -17,6 +20,9 @@ use crate::history::{Event, What};
 use leasehold_core::{Claim, LeaseName, LeaseState, Moment, ReplicaId, handoff::Successor};
 use std::{collections::BTreeMap, time::Duration};
 
+/// The fencing token of history events that belong to no term.
+const NO_FENCE: u64 = 0;
+
 /// The whole state of a simulation. Times are in nanoseconds since its start.
 pub(super) struct World {
     pub(super) setup: Setup,
@@ -33,8 +39,8 @@ pub(super) struct World {
     /// Whether a store that is down says so, as a closed port does, or is silent.
     store_refuses: bool,
     resource: Resource,
-    requests: u64,
-    units: u64,
+    last_request_id: u64,
+    last_unit_id: u64,
     pub(super) history: Vec<Event>,
 }
 
@@ -51,7 +57,7 @@ enum Scheduled {
     Request {
         node: usize,
         epoch: u64,
-        number: u64,
+        request_id: u64,
         request: Request,
     },
     /// A write reaches the resource.
@@ -59,6 +65,7 @@ enum Scheduled {
     Fault(Fault),
 }
 
+/// An intervention in the run: a fault, the recovery from one, or a request to the leader.
 #[derive(Debug, Clone, Copy)]
 enum Fault {
     Start {
@@ -76,7 +83,7 @@ enum Fault {
         node: usize,
         duration: u64,
     },
-    Cut {
+    Partition {
         node: usize,
         duration: u64,
     },
@@ -100,15 +107,12 @@ impl World {
             replica,
             handoff_timer: 0,
             succession_timer: 0,
-            clock: SkewedClock {
-                origin: 1_000_000_000 * (1 + rng.below(1000)),
-                rate: 1_000_000 - setup.drift + rng.below(2 * setup.drift + 1),
-            },
+            clock: draw_clock(&mut rng, setup.drift),
             epoch: 0,
             role: Role::Down,
             paused: false,
             deferred: Vec::new(),
-            cut_until: 0,
+            partitioned_until: 0,
             timer: 0,
             floor: None,
             pending: BTreeMap::new(),
@@ -124,8 +128,8 @@ impl World {
             store_down_until: 0,
             store_refuses: false,
             resource: Resource::new(setup.mutant),
-            requests: 0,
-            units: 0,
+            last_request_id: 0,
+            last_unit_id: 0,
             history: Vec::new(),
             name,
             rng,
@@ -141,8 +145,8 @@ impl World {
             self.now = at;
             match scheduled {
                 Scheduled::Input { node, epoch, input } => self.on_input(node, epoch, input),
-                Scheduled::Request { node, epoch, number, request } => {
-                    self.serve(node, epoch, number, &request);
+                Scheduled::Request { node, epoch, request_id, request } => {
+                    self.serve(node, epoch, request_id, &request);
                 }
                 Scheduled::Write(claim) => {
                     let event = self.resource.write(at, &claim);
@@ -159,6 +163,7 @@ impl World {
         self.nodes[node].clock.local_time(self.now)
     }
 
+    /// Schedules an input for the replica's current process. A time in the past means now.
     fn deliver_at(&mut self, node: usize, at: u64, input: Input) {
         let epoch = self.nodes[node].epoch;
         self.queue.add(at.max(self.now), Scheduled::Input { node, epoch, input });
@@ -182,12 +187,12 @@ impl World {
 // The network between replicas, store and resource, which delays, loses and duplicates messages.
 impl World {
     /// Draws the arrival times of a message: none if it is lost, and two if it is duplicated.
-    fn arrivals(&mut self, node: usize) -> Vec<u64> {
+    fn draw_arrivals(&mut self, node: usize) -> Vec<u64> {
         let network = self.network;
-        if self.nodes[node].cut_until > self.now || self.rng.per_mille(network.loss) {
+        if self.nodes[node].partitioned_until > self.now || self.rng.per_mille(network.loss) {
             return Vec::new();
         }
-        let copies = 1 + usize::from(self.rng.per_mille(network.duplicate));
+        let copies = if self.rng.per_mille(network.duplicate) { 2 } else { 1 };
         (0..copies)
             .map(|copy| {
                 let straggles = copy > 0 || self.rng.per_mille(network.straggle);
@@ -198,40 +203,41 @@ impl World {
     }
 
     /// Sends a request. If it has a time limit, the replica is notified when that has passed on its clock.
-    fn send(&mut self, node: usize, request: Request, pending: Pending, within: Option<Duration>) {
-        self.requests += 1;
-        let number = self.requests;
-        self.nodes[node].pending.insert(number, pending);
+    fn send(&mut self, node: usize, request: Request, pending: Pending, timeout: Option<Duration>) {
+        self.last_request_id += 1;
+        let request_id = self.last_request_id;
+        self.nodes[node].pending.insert(request_id, pending);
         let epoch = self.nodes[node].epoch;
-        for at in self.arrivals(node) {
+        for at in self.draw_arrivals(node) {
             let request = request.clone();
-            self.queue.add(at, Scheduled::Request { node, epoch, number, request });
+            self.queue.add(at, Scheduled::Request { node, epoch, request_id, request });
         }
-        if let Some(within) = within {
-            let at = self.nodes[node].clock.world_time(self.local_now(node).after(within));
-            self.deliver_at(node, at, Input::Unanswered { request: number });
+        if let Some(timeout) = timeout {
+            let at = self.nodes[node].clock.world_time(self.local_now(node).after(timeout));
+            self.deliver_at(node, at, Input::Unanswered { request: request_id });
         }
     }
 
     /// Sends a worker's write to the resource, without waiting for an answer.
     fn write(&mut self, node: usize, claim: &Claim) {
-        for at in self.arrivals(node) {
+        for at in self.draw_arrivals(node) {
             self.queue.add(at, Scheduled::Write(claim.clone()));
         }
     }
 
     /// Handles a request that has reached the store.
-    fn serve(&mut self, node: usize, epoch: u64, number: u64, request: &Request) {
+    fn serve(&mut self, node: usize, epoch: u64, request_id: u64, request: &Request) {
         let events_before = self.history.len();
-        let is_down = self.store_down_until > self.now;
-        let answer = match is_down {
-            true if !self.store_refuses => return,
-            true => Answer::Refused,
-            false => self.store.serve(Moment::from_nanos(self.now), request, &mut self.history),
+        let answer = if self.now >= self.store_down_until {
+            self.store.serve(Moment::from_nanos(self.now), request, &mut self.history)
+        } else if self.store_refuses {
+            Answer::Refused
+        } else {
+            return;
         };
 
-        for at in self.arrivals(node) {
-            let input = Input::Answered { request: number, answer: answer.clone() };
+        for at in self.draw_arrivals(node) {
+            let input = Input::Answered { request: request_id, answer: answer.clone() };
             self.queue.add(at, Scheduled::Input { node, epoch, input });
         }
 
@@ -250,7 +256,7 @@ impl World {
         let leaders = (0..self.nodes.len())
             .filter(|node| matches!(self.nodes[*node].role, Role::Leading(_) | Role::Releasing(_)));
         for node in self.roster.iter().copied().chain(leaders).collect::<Vec<_>>() {
-            for at in self.arrivals(node) {
+            for at in self.draw_arrivals(node) {
                 self.deliver_at(node, at, Input::Observed(record.clone()));
             }
         }
@@ -259,12 +265,13 @@ impl World {
     /// Sends each candidate its rank.
     fn send_ranks(&mut self) {
         for (rank, node) in self.roster.clone().into_iter().enumerate() {
-            for at in self.arrivals(node) {
+            for at in self.draw_arrivals(node) {
                 self.deliver_at(node, at, Input::Ranked(rank));
             }
         }
     }
 
+    /// Adds a replica to the candidates.
     fn enlist(&mut self, node: usize) {
         if !self.roster.contains(&node) {
             self.roster.push(node);
@@ -282,8 +289,8 @@ impl World {
     /// Finds and releases the claim that an attempt may have got, until the outcome is known or the claim has
     /// expired.
     fn undo(&mut self, node: usize, pending: Pending) {
-        let within = self.setup.timing.ttl() / 4;
-        self.send(node, Request::Inspect, pending, Some(within));
+        let timeout = self.setup.timing.ttl() / 4;
+        self.send(node, Request::Inspect, pending, Some(timeout));
     }
 }
 
@@ -300,14 +307,7 @@ impl World {
         let chaos = self.setup.chaos.as_nanos() as u64;
         let mut at = self.draw_interval(self.setup.fault_every);
         while at < chaos {
-            let node = self.rng.below(self.nodes.len() as u64) as usize;
-            let duration = self.rng.between(ttl / 20, ttl * 3).as_nanos() as u64;
-            let fault = match self.rng.below(8) {
-                0..3 => Fault::Pause { node, duration },
-                3..5 => Fault::Crash { node, duration },
-                5..7 => Fault::Cut { node, duration },
-                _ => Fault::StoreDown { duration: duration / 2, refuses: self.rng.per_mille(500) },
-            };
+            let fault = self.draw_fault();
             self.queue.add(at, Scheduled::Fault(fault));
             at += self.draw_interval(self.setup.fault_every);
         }
@@ -320,6 +320,19 @@ impl World {
             let fault = if self.rng.per_mille(600) { Fault::HandOff } else { Fault::StepDown };
             self.queue.add(at, Scheduled::Fault(fault));
             at += self.draw_interval(self.setup.step_down_every);
+        }
+    }
+
+    /// Draws a pause, a crash, a partition or an outage of the store, with weights of 3, 2, 2 and 1.
+    fn draw_fault(&mut self) -> Fault {
+        let ttl = self.setup.timing.ttl();
+        let node = self.rng.below(self.nodes.len() as u64) as usize;
+        let duration = self.rng.between(ttl / 20, ttl * 3).as_nanos() as u64;
+        match self.rng.below(8) {
+            0..3 => Fault::Pause { node, duration },
+            3..5 => Fault::Crash { node, duration },
+            5..7 => Fault::Partition { node, duration },
+            _ => Fault::StoreDown { duration: duration / 2, refuses: self.rng.per_mille(500) },
         }
     }
 
@@ -336,7 +349,7 @@ impl World {
                 if target.is_up() && !target.paused {
                     target.paused = true;
                     let epoch = target.epoch;
-                    self.log(node, 0, What::Paused);
+                    self.log(node, NO_FENCE, What::Paused);
                     self.queue.add(self.now + duration, Scheduled::Fault(Fault::Resume { node, epoch }));
                 }
             }
@@ -347,7 +360,7 @@ impl World {
                     self.queue.add(self.now + duration, Scheduled::Fault(Fault::Start { node }));
                 }
             }
-            Fault::Cut { node, duration } => self.nodes[node].cut_until = self.now + duration,
+            Fault::Partition { node, duration } => self.nodes[node].partitioned_until = self.now + duration,
             Fault::StoreDown { duration, refuses } => {
                 self.store_down_until = self.now + duration;
                 self.store_refuses = refuses;
@@ -379,7 +392,7 @@ impl World {
             return;
         }
         self.nodes[node].paused = false;
-        self.log(node, 0, What::Resumed);
+        self.log(node, NO_FENCE, What::Resumed);
 
         let mut deferred = std::mem::take(&mut self.nodes[node].deferred);
         while !deferred.is_empty() {
@@ -388,6 +401,7 @@ impl World {
         }
     }
 
+    /// Ends a replica's process, records the end of whatever it was doing, and discards its memory.
     fn crash(&mut self, node: usize) {
         let now = Moment::from_nanos(self.now);
         if let Role::Leading(term) = std::mem::replace(&mut self.nodes[node].role, Role::Down) {
@@ -396,14 +410,14 @@ impl World {
             if let Some(unit) = term.unit {
                 self.log(node, fence, What::Worked { from: unit.from });
             }
-            if !term.ended {
+            if !term.worker_ended {
                 self.log(node, fence, What::WorkerEnded);
             }
         }
         if self.nodes[node].paused {
-            self.log(node, 0, What::Resumed);
+            self.log(node, NO_FENCE, What::Resumed);
         }
-        self.log(node, 0, What::Unwanted);
+        self.log(node, NO_FENCE, What::Unwanted);
 
         let crashed = &mut self.nodes[node];
         crashed.epoch += 1;
@@ -421,15 +435,25 @@ impl World {
         }
     }
 
+    /// Ends all faults, and brings every replica back.
     fn heal(&mut self) {
         self.network = NetworkProfile { usual: self.setup.network.usual, ..NetworkProfile::CALM };
         self.store_down_until = 0;
         for node in 0..self.nodes.len() {
-            self.nodes[node].cut_until = 0;
+            self.nodes[node].partitioned_until = 0;
             let epoch = self.nodes[node].epoch;
             self.resume(node, epoch);
             self.start(node);
         }
-        self.log(0, 0, What::Healed);
+        // The event concerns all replicas, but must name one.
+        self.log(0, NO_FENCE, What::Healed);
+    }
+}
+
+/// Draws a clock that starts 1 to 1,000 seconds ahead, and whose rate is off by at most `drift` millionths.
+fn draw_clock(rng: &mut SplitMix64, drift: u64) -> SkewedClock {
+    SkewedClock {
+        origin: 1_000_000_000 * (1 + rng.below(1000)),
+        rate: 1_000_000 - drift + rng.below(2 * drift + 1),
     }
 }

@@ -1,9 +1,12 @@
 //! Forwards one connection of a [`Proxy`](super::Proxy), and applies the faults to both directions.
+//!
+//! `Up` is the direction from the client to the server, and a *lane* is the faults of one direction. Upward
+//! bytes are split into commands, so that a *trigger* can break the connection at a chosen command.
 
 use super::{
     Shared,
     line::DelayedReader,
-    settings::{Counts, Reply, Settings, Way},
+    settings::{Counts, ReplyFault, Settings, Way},
 };
 use leasehold_core::sync::lock;
 use std::{
@@ -34,23 +37,17 @@ enum End {
 /// Serves one client until either side is done, or a fault breaks the connection.
 pub(super) async fn serve(mut client: TcpStream, shared: Arc<Shared>) {
     let mut settings = shared.settings.subscribe();
-    let generation = settings.borrow_and_update().generation;
+    let reset_epoch = settings.borrow_and_update().reset_epoch;
     if settings.borrow().refuse {
         Counts::add(&shared.counts.broken, 1);
         return reset(&client);
     }
 
-    let mut answer = None;
-    shared.settings.send_if_modified(|settings| {
-        answer = settings.take_answer();
-        // Open connections need not wake up for this.
-        false
-    });
-    if let Some(answer) = answer {
+    if let Some(answer) = take_rejection(&shared) {
         Counts::add(&shared.counts.broken, 1);
         return tokio::select! {
             _ = reject(&mut client, &answer) => {}
-            _ = settings.wait_for(|settings| settings.generation != generation) => reset(&client),
+            _ = settings.wait_for(|settings| settings.reset_epoch != reset_epoch) => reset(&client),
         };
     }
 
@@ -68,29 +65,16 @@ pub(super) async fn serve(mut client: TcpStream, shared: Arc<Shared>) {
             shared: &shared,
             settings: shared.settings.subscribe(),
             reply_fault: &reply_fault,
-            forgotten: shared.settings.borrow().forgotten,
-            truncation: shared.settings.borrow().truncation,
+            forget_epoch: shared.settings.borrow().forget_epoch,
+            truncate_epoch: shared.settings.borrow().truncate_epoch,
             bytes_forwarded: 0,
         };
         let up = forwarder(Way::Up).run(from_client, to_server);
         let down = forwarder(Way::Down).run(from_server, to_client);
 
-        let both = async {
-            // After one side has closed, the other may finish, as on a half-closed connection.
-            tokio::pin!(up, down);
-            let (first, up_ended) = tokio::select! {
-                end = &mut up => (end, true),
-                end = &mut down => (end, false),
-            };
-            match (first, up_ended) {
-                (End::Closed, true) => down.await,
-                (End::Closed, false) => up.await,
-                (broken, _) => broken,
-            }
-        };
         tokio::select! {
-            end = both => end,
-            _ = settings.wait_for(|settings| settings.generation != generation) => End::Reset,
+            end = run_both_directions(up, down) => end,
+            _ = settings.wait_for(|settings| settings.reset_epoch != reset_epoch) => End::Reset,
         }
     };
 
@@ -103,6 +87,32 @@ pub(super) async fn serve(mut client: TcpStream, shared: Arc<Shared>) {
     if matches!(end, End::Reset) {
         reset(&server);
     }
+}
+
+/// Runs both directions until a fault ends one, or both have closed. After one side has closed, the other may
+/// finish, as on a half-closed connection.
+async fn run_both_directions(up: impl Future<Output = End>, down: impl Future<Output = End>) -> End {
+    tokio::pin!(up, down);
+    let (end, way) = tokio::select! {
+        end = &mut up => (end, Way::Up),
+        end = &mut down => (end, Way::Down),
+    };
+    match (end, way) {
+        (End::Closed, Way::Up) => down.await,
+        (End::Closed, Way::Down) => up.await,
+        (broken, _) => broken,
+    }
+}
+
+/// Returns the answer for a new connection if `Proxy::turn_away` applies to it.
+fn take_rejection(shared: &Shared) -> Option<Vec<u8>> {
+    let mut answer = None;
+    shared.settings.send_if_modified(|settings| {
+        answer = settings.take_rejection();
+        // Report no change, because open connections need not wake up for this.
+        false
+    });
+    answer
 }
 
 /// Waits for the client's first byte, sends `answer`, and closes the connection gracefully.
@@ -124,12 +134,12 @@ struct Forwarder<'a> {
     way: Way,
     shared: &'a Shared,
     settings: watch::Receiver<Settings>,
-    reply_fault: &'a OnceLock<Reply>,
-    /// The value of `Settings::forgotten` when the connection was opened. If it changes, the connection goes
-    /// silent.
-    forgotten: u64,
-    /// The value of `Settings::truncation` when `bytes_forwarded` was last reset.
-    truncation: u64,
+    /// Set by the upward forwarder when the trigger fires, and applied by the downward one to its next chunk.
+    reply_fault: &'a OnceLock<ReplyFault>,
+    /// The value of `Settings::forget_epoch` when the connection was opened.
+    forget_epoch: u64,
+    /// The value of `Settings::truncate_epoch` when `bytes_forwarded` was last reset.
+    truncate_epoch: u64,
     bytes_forwarded: usize,
 }
 
@@ -143,7 +153,7 @@ impl Forwarder<'_> {
             let result = match self.way {
                 Way::Down if self.reply_fault.get().is_some() => {
                     Counts::add(&self.shared.counts.swallowed, chunk.len());
-                    let Some(Reply::Replaced(answer)) = self.reply_fault.get() else { return End::Cut };
+                    let Some(ReplyFault::Replaced(answer)) = self.reply_fault.get() else { return End::Cut };
                     let _ = to.write_all(answer).await;
                     return End::Truncated;
                 }
@@ -161,14 +171,22 @@ impl Forwarder<'_> {
         }
     }
 
-    /// Forwards the end of the stream, unless there is a black hole.
+    /// Returns whether `Proxy::forget` was called since the connection was opened.
+    fn is_silenced(&self) -> bool {
+        self.settings.borrow().forget_epoch != self.forget_epoch
+    }
+
+    /// Forwards the incomplete command in `pending` and the end of the stream, once no fault blocks this
+    /// direction. On a silenced connection it never returns, so that the peer does not see the close.
     async fn close(mut self, mut to: WriteHalf<'_>, pending: &[u8]) -> End {
         let way = self.way;
-        if self.settings.borrow().forgotten != self.forgotten {
+        if self.is_silenced() {
             return std::future::pending().await;
         }
-        let open =
-            self.settings.wait_for(|settings| !settings.lane(way).swallow && !settings.lane(way).hold).await;
+        let open = self
+            .settings
+            .wait_for(|settings| !settings.lane(way).blackhole && !settings.lane(way).hold)
+            .await;
         drop(open);
         let _ = to.write_all(pending).await;
         let _ = to.shutdown().await;
@@ -181,10 +199,10 @@ impl Forwarder<'_> {
         pending: &mut Vec<u8>,
         to: &mut WriteHalf<'_>,
     ) -> io::Result<Option<End>> {
-        while let Some(len) = self.shared.framing.first(pending) {
+        while let Some(len) = self.shared.framing.first_command_len(pending) {
             let command: Vec<u8> = pending.drain(..len).collect();
             let reply = self.count_command(&command);
-            let is_cut = matches!(reply, Some(Reply::Cut));
+            let is_cut = matches!(reply, Some(ReplyFault::Cut));
             if !is_cut && let Some(reply) = reply {
                 // Set before the command is sent, because its reply may come back at once.
                 let _ = self.reply_fault.set(reply);
@@ -202,12 +220,15 @@ impl Forwarder<'_> {
     }
 
     /// Counts a command. If it is the one that the trigger waits for, returns what to do with its reply.
-    fn count_command(&self, command: &[u8]) -> Option<Reply> {
+    fn count_command(&self, command: &[u8]) -> Option<ReplyFault> {
         Counts::add(&self.shared.counts.commands, 1);
         let mut trigger = lock(&self.shared.trigger);
-        let active_trigger = trigger.as_mut().filter(|active_trigger| active_trigger.waits_for(command))?;
-        active_trigger.left = active_trigger.left.saturating_sub(1);
-        if active_trigger.left > 0 {
+        let active_trigger = trigger.as_mut()?;
+        if !active_trigger.matches(command) {
+            return None;
+        }
+        active_trigger.remaining = active_trigger.remaining.saturating_sub(1);
+        if active_trigger.remaining > 0 {
             return None;
         }
         trigger.take().map(|fired| fired.reply)
@@ -223,8 +244,8 @@ impl Forwarder<'_> {
 
         let lane = match self.settings.wait_for(|settings| !settings.lane(way).hold).await {
             Ok(settings) => {
-                if settings.truncation != self.truncation {
-                    self.truncation = settings.truncation;
+                if settings.truncate_epoch != self.truncate_epoch {
+                    self.truncate_epoch = settings.truncate_epoch;
                     self.bytes_forwarded = 0;
                 }
                 settings.lane(way).clone()
@@ -233,18 +254,19 @@ impl Forwarder<'_> {
             Err(_) => return Ok(Some(End::Reset)),
         };
 
-        if lane.swallow || self.settings.borrow().forgotten != self.forgotten {
+        if lane.blackhole || self.is_silenced() {
             Counts::add(&self.shared.counts.swallowed, bytes.len());
             return Ok(None);
         }
 
-        let room = lane.truncate.map_or(usize::MAX, |after| after.saturating_sub(self.bytes_forwarded));
-        let prefix = &bytes[..bytes.len().min(room)];
+        let allowed_len =
+            lane.truncate_after.map_or(usize::MAX, |after| after.saturating_sub(self.bytes_forwarded));
+        let prefix = &bytes[..bytes.len().min(allowed_len)];
         to.write_all(prefix).await?;
         self.bytes_forwarded += prefix.len();
         // Cut exactly at the limit, so that a test can cut after every byte of a message, the last one
         // included.
-        let is_at_limit = lane.truncate.is_some_and(|after| self.bytes_forwarded >= after);
-        Ok(is_at_limit.then_some(End::Truncated))
+        let is_at_limit = lane.truncate_after.is_some_and(|after| self.bytes_forwarded >= after);
+        if is_at_limit { Ok(Some(End::Truncated)) } else { Ok(None) }
     }
 }

@@ -17,13 +17,14 @@ pub enum Framing {
 }
 
 impl Framing {
-    /// Returns the length of the first whole command.
-    pub(super) fn first(self, bytes: &[u8]) -> Option<usize> {
+    /// Returns the length of the first command, or `None` if it is incomplete.
+    pub(super) fn first_command_len(self, bytes: &[u8]) -> Option<usize> {
         match self {
-            Self::Chunks => (!bytes.is_empty()).then_some(bytes.len()),
-            Self::Lines => bytes.iter().position(|byte| *byte == b'\n').map(|at| at + 1),
+            Self::Chunks if bytes.is_empty() => None,
+            Self::Chunks => Some(bytes.len()),
+            Self::Lines => line_end(bytes, 0),
             Self::Resp => resp_length(bytes),
-            Self::Custom(first) => first(bytes).filter(|len| (1..=bytes.len()).contains(len)),
+            Self::Custom(command_len) => command_len(bytes).filter(|len| (1..=bytes.len()).contains(len)),
         }
     }
 }
@@ -31,19 +32,29 @@ impl Framing {
 /// Returns the length of the first RESP command: `*N`, then N times `$LEN` and that many bytes, each followed
 /// by a line break. Anything else counts as one line.
 fn resp_length(bytes: &[u8]) -> Option<usize> {
-    let (count, mut at) = parse_header(bytes, 0, b'*').or_else(|| Some((0, line_end(bytes, 0)?)))?;
-    for _ in 0..count {
-        let (len, from) = parse_header(bytes, at, b'$')?;
-        at = from.checked_add(len)?.checked_add(2)?;
+    let Some(array) = parse_header(bytes, 0, b'*') else { return line_end(bytes, 0) };
+    let mut end = array.body_start;
+    for _ in 0..array.len {
+        let string = parse_header(bytes, end, b'$')?;
+        end = string.body_start.checked_add(string.len)?.checked_add(b"\r\n".len())?;
     }
-    (at <= bytes.len()).then_some(at)
+    if end <= bytes.len() { Some(end) } else { None }
 }
 
-/// Parses a line that consists of `kind` and a number. Returns the number, and the offset after the line.
-fn parse_header(bytes: &[u8], from: usize, kind: u8) -> Option<(usize, usize)> {
+/// The first line of a RESP array or bulk string.
+struct Header {
+    /// The number of elements of the array, or of bytes of the string.
+    len: usize,
+    /// The offset after the line.
+    body_start: usize,
+}
+
+/// Parses the line at `from` as `kind` followed by a number. Returns `None` if it is incomplete or malformed.
+fn parse_header(bytes: &[u8], from: usize, kind: u8) -> Option<Header> {
     let end = line_end(bytes, from)?;
     let number = bytes[from..end - 1].strip_prefix(&[kind])?.strip_suffix(b"\r")?;
-    Some((std::str::from_utf8(number).ok()?.parse().ok()?, end))
+    let len = std::str::from_utf8(number).ok()?.parse().ok()?;
+    Some(Header { len, body_start: end })
 }
 
 /// Returns the offset after the newline of the line that begins at `from`.
@@ -60,10 +71,10 @@ mod tests {
         let both = b"*2\r\n$3\r\nGET\r\n$5\r\n*1\r\n\n\r\nPING\r\n";
         let first = both.len() - 6;
         for len in 0..first {
-            assert_eq!(Framing::Resp.first(&both[..len]), None, "{len}");
+            assert_eq!(Framing::Resp.first_command_len(&both[..len]), None, "{len}");
         }
-        assert_eq!(Framing::Resp.first(both), Some(first), "its value looks like a command");
-        assert_eq!(Framing::Resp.first(&both[first..]), Some(6), "a command in a line");
-        assert_eq!(Framing::Resp.first(b"*1\r\n$99999999999999999999\r\n"), None);
+        assert_eq!(Framing::Resp.first_command_len(both), Some(first), "its value looks like a command");
+        assert_eq!(Framing::Resp.first_command_len(&both[first..]), Some(6), "a command in a line");
+        assert_eq!(Framing::Resp.first_command_len(b"*1\r\n$99999999999999999999\r\n"), None);
     }
 }

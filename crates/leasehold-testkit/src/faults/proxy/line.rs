@@ -9,20 +9,30 @@ use tokio::{
     time::{Instant, sleep},
 };
 
+const READ_BUFFER_BYTES: usize = 16 * 1024;
+
+/// The result of one read, waiting for the latency to pass.
+struct InTransit {
+    read_at: Instant,
+    /// `None` is the end of the stream, which is delayed like data.
+    chunk: Option<Vec<u8>>,
+}
+
 /// A reader that delays each chunk. It keeps reading while earlier chunks wait, so that their delays overlap.
 /// Without latency, it does not read ahead.
 pub(super) struct DelayedReader<'a> {
-    from: ReadHalf<'a>,
+    socket: ReadHalf<'a>,
+    /// The direction whose latency applies.
     way: Way,
     settings: watch::Receiver<Settings>,
     buffer: Vec<u8>,
-    /// Each chunk with the time at which it was read. An empty one is the end of the stream.
-    in_transit: VecDeque<(Instant, Vec<u8>)>,
+    /// The reads that are not yet delivered, oldest first.
+    in_transit: VecDeque<InTransit>,
 }
 
 impl<'a> DelayedReader<'a> {
-    pub(super) fn new(from: ReadHalf<'a>, way: Way, settings: watch::Receiver<Settings>) -> Self {
-        Self { from, way, settings, buffer: vec![0; 16 * 1024], in_transit: VecDeque::new() }
+    pub(super) fn new(socket: ReadHalf<'a>, way: Way, settings: watch::Receiver<Settings>) -> Self {
+        Self { socket, way, settings, buffer: vec![0; READ_BUFFER_BYTES], in_transit: VecDeque::new() }
     }
 
     /// Returns the next chunk when it is due, or `None` at the end of the stream.
@@ -34,16 +44,22 @@ impl<'a> DelayedReader<'a> {
         loop {
             let latency = self.settings.borrow_and_update().lane(self.way).latency;
             let remaining =
-                self.in_transit.front().map(|(read_at, _)| latency.saturating_sub(read_at.elapsed()));
+                self.in_transit.front().map(|oldest| latency.saturating_sub(oldest.read_at.elapsed()));
             if remaining.is_some_and(|remaining| remaining.is_zero()) {
-                return self.in_transit.pop_front().map(|(_, chunk)| chunk).filter(|chunk| !chunk.is_empty());
+                return self.in_transit.pop_front()?.chunk;
             }
-            let has_ended = self.in_transit.back().is_some_and(|(_, chunk)| chunk.is_empty());
+            let has_ended = self.in_transit.back().is_some_and(|newest| newest.chunk.is_none());
             tokio::select! {
-                read = self.from.read(&mut self.buffer), if !has_ended => {
-                    self.in_transit.push_back((Instant::now(), self.buffer[..read.unwrap_or(0)].to_vec()));
+                read = self.socket.read(&mut self.buffer), if !has_ended => {
+                    let read_at = Instant::now();
+                    let chunk = match read {
+                        Ok(0) | Err(_) => None,
+                        Ok(len) => Some(self.buffer[..len].to_vec()),
+                    };
+                    self.in_transit.push_back(InTransit { read_at, chunk });
                 }
                 () = sleep(remaining.unwrap_or_default()), if remaining.is_some() => {}
+                // A new latency also applies to the chunks in transit, so recompute the wait.
                 Ok(()) = self.settings.changed() => {}
             }
         }

@@ -24,7 +24,7 @@ pub(super) enum Way {
 }
 
 impl Direction {
-    pub(super) fn each(self, mut apply: impl FnMut(Way)) {
+    pub(super) fn for_each_way(self, mut apply: impl FnMut(Way)) {
         if self != Self::Down {
             apply(Way::Up);
         }
@@ -37,44 +37,53 @@ impl Direction {
 /// The faults of one direction.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Lane {
+    /// The pause before each chunk is forwarded. These pauses add up.
     pub(super) delay: Duration,
+    /// The transit time of each chunk. The transit times of successive chunks overlap.
     pub(super) latency: Duration,
-    pub(super) swallow: bool,
+    /// Whether bytes are discarded.
+    pub(super) blackhole: bool,
+    /// Whether bytes are held back, to be delivered later.
     pub(super) hold: bool,
-    pub(super) truncate: Option<usize>,
+    /// The number of bytes after which a connection is closed.
+    pub(super) truncate_after: Option<usize>,
 }
 
+/// The current faults, which every connection watches.
+///
+/// One-off actions are published as *epochs*: a connection remembers the counter, and acts when it changes.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Settings {
     up: Lane,
     down: Lane,
+    /// Whether new connections are reset at once.
     pub(super) refuse: bool,
-    /// How many more connections get `answer` instead of the server.
-    pub(super) turn_away: usize,
-    pub(super) answer: Vec<u8>,
-    /// Connections of an older generation are reset.
-    pub(super) generation: u64,
+    /// How many more connections are answered with `rejection`, and never reach the server.
+    pub(super) rejections_left: usize,
+    pub(super) rejection: Vec<u8>,
+    /// Counts the calls of `Proxy::reset`. Connections that were opened before the latest call are reset.
+    pub(super) reset_epoch: u64,
     /// Counts the calls of `Proxy::forget`. Connections that were opened before the latest call are silent.
-    pub(super) forgotten: u64,
-    /// Counts the calls of `truncate`, so that each connection restarts its byte count at each call.
-    pub(super) truncation: u64,
+    pub(super) forget_epoch: u64,
+    /// Changes whenever `truncate_after` is set or cleared, so that each connection restarts its byte count.
+    pub(super) truncate_epoch: u64,
 }
 
 impl Settings {
     /// Clears all faults. Open connections stay open.
     pub(super) fn heal(&mut self) {
         *self = Self {
-            generation: self.generation,
-            forgotten: self.forgotten,
-            truncation: self.truncation + 1,
+            reset_epoch: self.reset_epoch,
+            forget_epoch: self.forget_epoch,
+            truncate_epoch: self.truncate_epoch + 1,
             ..Self::default()
         };
     }
 
     /// Returns the answer for a new connection, if it is to be turned away.
-    pub(super) fn take_answer(&mut self) -> Option<Vec<u8>> {
-        self.turn_away = self.turn_away.checked_sub(1)?;
-        Some(self.answer.clone())
+    pub(super) fn take_rejection(&mut self) -> Option<Vec<u8>> {
+        self.rejections_left = self.rejections_left.checked_sub(1)?;
+        Some(self.rejection.clone())
     }
 
     pub(super) const fn lane_mut(&mut self, way: Way) -> &mut Lane {
@@ -96,23 +105,26 @@ impl Settings {
 #[derive(Debug, Clone)]
 pub(super) struct Trigger {
     /// The number of matching commands until the trigger fires.
-    pub(super) left: u64,
-    pub(super) reply: Reply,
+    pub(super) remaining: u64,
+    pub(super) reply: ReplyFault,
     /// The bytes that the command must contain. If empty, any command matches.
     pub(super) word: Vec<u8>,
 }
 
 /// What happens to the reply to the command that fires a [`Trigger`].
 #[derive(Debug, Clone)]
-pub(super) enum Reply {
+pub(super) enum ReplyFault {
     /// The connection is cut without waiting for the reply.
     Cut,
+    /// The connection is cut when the reply arrives, and the reply is discarded.
     Lost,
+    /// The client gets these bytes instead, and the connection is closed gracefully.
     Replaced(Vec<u8>),
 }
 
 impl Trigger {
-    pub(super) fn waits_for(&self, command: &[u8]) -> bool {
+    /// Returns whether `command` contains the word, ignoring ASCII case.
+    pub(super) fn matches(&self, command: &[u8]) -> bool {
         self.word.is_empty()
             || command.windows(self.word.len()).any(|part| part.eq_ignore_ascii_case(&self.word))
     }
@@ -122,7 +134,9 @@ impl Trigger {
 pub(super) struct Counts {
     pub(super) connections: AtomicU64,
     pub(super) commands: AtomicU64,
+    /// Bytes that were discarded.
     pub(super) swallowed: AtomicU64,
+    /// Connections that a fault has ended.
     pub(super) broken: AtomicU64,
 }
 

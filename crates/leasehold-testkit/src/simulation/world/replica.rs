@@ -1,12 +1,17 @@
 //! The behaviour of a simulated replica. It drives the real state machines, [`Campaign`], [`Tenure`],
 //! [`TermEnd`] and [`Successor`], and works while it leads.
+//!
+//! A *term* is the time for which a replica holds the lease, and its *claim* is the store's record of that.
+//! `Campaign` acquires the lease, `Tenure` renews it, `TermEnd` stops the worker and releases or hands over,
+//! and `Successor` takes over in a handoff. The machines do no I/O: each `step_*` method feeds one an event,
+//! and carries out the actions that it returns. A [`Mutant`] is a deliberate bug that the checks must detect.
 
-use super::World;
+use super::{NO_FENCE, World};
 use crate::{
     history::What,
     simulation::{
         Mutant,
-        node::{Campaigning, Input, Leading, Pending, Releasing, Role, WorkUnit},
+        node::{Campaigning, EndCause, Input, Leading, Pending, Releasing, Role, WorkUnit},
         store::{Answer, Request},
     },
 };
@@ -22,12 +27,24 @@ use std::time::Duration;
 
 const ADDRESS: &str = "simulation:";
 
+const MIN_READ_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_READ_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
+
+// The probabilities of random choices, per thousand.
+const ROSTER_FAILURE_CHANCE: u64 = 50;
+const WARM_UP_FAILURE_CHANCE: u64 = 100;
+const RANDOM_SUCCESSOR_CHANCE: u64 = 300;
+const MUST_LEAVE_CHANCE: u64 = 400;
+const NOTE_CHANCE: u64 = 500;
+const CUT_OFF_CHANCE: u64 = 500;
+
 fn unreachable_error(verb: Verb) -> StoreError {
     StoreError::new(StoreErrorKind::Unreachable, verb, ADDRESS)
 }
 
-fn release_timeout() -> StoreError {
-    StoreError::new(StoreErrorKind::TimedOut(Duration::ZERO), Verb::Release, "simulation:")
+fn timeout_error(verb: Verb) -> StoreError {
+    StoreError::new(StoreErrorKind::TimedOut(Duration::ZERO), verb, ADDRESS)
 }
 
 // Inputs.
@@ -70,10 +87,10 @@ impl World {
                 self.step_term_end(node, term_end::Event::WorkerJoined);
             }
             Input::Resumed => self.step_term_end(node, term_end::Event::Resumed),
-            Input::Warmed { handoff, warm: true } => {
+            Input::Warmed { handoff, is_ready: true } => {
                 self.step_successor(node, successor::Event::WarmedUp(handoff));
             }
-            Input::Warmed { handoff, warm: false } => {
+            Input::Warmed { handoff, is_ready: false } => {
                 self.step_successor(node, successor::Event::Unfit { handoff, why: "cold".into() });
             }
         }
@@ -84,14 +101,14 @@ impl World {
 impl World {
     /// Starts a campaign for the lease.
     pub(super) fn begin_campaign(&mut self, node: usize) {
-        self.log(node, 0, What::Wanted);
+        self.log(node, NO_FENCE, What::Wanted);
         let config = Config {
             me: self.nodes[node].replica.clone(),
             timing: self.setup.timing,
             patience: Patience::Forever,
             stride: self.setup.network.usual * 2,
             floor: self.nodes[node].floor,
-            seed: self.rng.number(),
+            seed: self.rng.next_u64(),
         };
         let (campaign, actions) = Campaign::begin(config);
         self.nodes[node].role = Role::Campaigning(Box::new(Campaigning { campaign, attempt: None }));
@@ -113,13 +130,8 @@ impl World {
             match action {
                 campaign::Action::Acquire { fresh, floor } => self.send_acquire(node, fresh, floor),
                 campaign::Action::ReadRecord => {
-                    let within = self.setup.timing.ttl().max(Duration::from_secs(1));
-                    self.send(
-                        node,
-                        Request::Inspect,
-                        Pending::Inspect,
-                        Some(within.min(Duration::from_secs(5))),
-                    );
+                    let within = self.setup.timing.ttl().clamp(MIN_READ_TIMEOUT, MAX_READ_TIMEOUT);
+                    self.send(node, Request::Inspect, Pending::Inspect, Some(within));
                 }
                 campaign::Action::Enlist => self.enlist(node),
                 campaign::Action::WakeAt(moment) => self.wake_at(node, moment),
@@ -136,14 +148,15 @@ impl World {
         }
     }
 
+    /// Requests the lease, as a new attempt if `fresh`, and otherwise as a retry of the current one.
     fn send_acquire(&mut self, node: usize, fresh: bool, floor: Option<Fence>) {
         let sent = self.local_now(node);
-        let fresh_attempt = self.rng.attempt();
+        let fresh_attempt = self.rng.attempt_id();
         let Role::Campaigning(state) = &mut self.nodes[node].role else { return };
-        let attempt = *match (&mut state.attempt, fresh) {
-            (Some(attempt), false) => attempt,
-            (attempt, _) => attempt.insert(fresh_attempt),
-        };
+        if fresh {
+            state.attempt = None;
+        }
+        let attempt = *state.attempt.get_or_insert(fresh_attempt);
 
         let timing = self.setup.timing;
         let request = AcquireRequest {
@@ -159,7 +172,7 @@ impl World {
         let within = match self.setup.mutant {
             // This mutant times out early, while the claim that it assumes would still be alive.
             Some(Mutant::UnknownIsSuccess) => timing.ttl() / 4,
-            _ => timing.trust().min(Duration::from_secs(10)),
+            _ => timing.trust().min(MAX_ACQUIRE_TIMEOUT),
         };
         let request = Request::Acquire(request);
         self.send(node, request.clone(), Pending::Acquire { sent, request }, Some(within));
@@ -186,7 +199,7 @@ impl World {
                 self.on_renewal_answer(node, sent, fence, answer);
             }
             (Pending::Release, Answer::Release(_)) => {}
-            (Pending::Releasing, Answer::Release(answer)) => self.on_released(node, Some(answer)),
+            (Pending::Releasing, Answer::Release(answer)) => self.on_released(node, answer),
             (Pending::ReadRecord, Answer::Inspect(record)) => self.on_record_in_handoff(node, &record),
             (Pending::Undo { attempt, until }, Answer::Inspect(record)) => {
                 if let Some(claim) = record.claim()
@@ -202,29 +215,36 @@ impl World {
                 }
             }
             (Pending::Undo { .. }, Answer::Release(_)) => {}
-            (Pending::Acquire { sent, .. }, Answer::Refused) => {
+            (pending, Answer::Refused) => self.on_refused(node, pending),
+            (pending, answer) => panic!("{answer:?} answers nothing that waits as {pending:?}"),
+        }
+    }
+
+    /// Handles a request that has failed without effect, because the store is down.
+    fn on_refused(&mut self, node: usize, pending: Pending) {
+        match pending {
+            Pending::Acquire { sent, .. } => {
                 let answer = Acquire::Refused(unreachable_error(Verb::Acquire));
                 self.step_campaign(node, campaign::Event::Answered { sent, answer });
             }
-            (Pending::Inspect, Answer::Refused) => {
+            Pending::Inspect => {
                 self.step_campaign(node, campaign::Event::ReadFailed(unreachable_error(Verb::Inspect)));
             }
-            (Pending::Renewal { sent, fence }, Answer::Refused) => {
+            Pending::Renewal { sent, fence } => {
                 self.on_renewal_answer(node, sent, fence, Renew::Refused(unreachable_error(Verb::Renew)));
             }
-            (Pending::Release | Pending::ReadRecord, Answer::Refused) => {}
-            (Pending::Releasing, Answer::Refused) => {
-                self.on_released(node, Some(Release::Refused(unreachable_error(Verb::Release))));
+            Pending::Release | Pending::ReadRecord => {}
+            Pending::Releasing => {
+                self.on_released(node, Release::Refused(unreachable_error(Verb::Release)));
             }
-            (undo @ Pending::Undo { .. }, Answer::Refused) => self.retry_undo(node, undo),
-            (pending, answer) => panic!("{answer:?} answers nothing that waits as {pending:?}"),
+            undo @ Pending::Undo { .. } => self.retry_undo(node, undo),
         }
     }
 
     /// Handles the timeout of a request, if it is still pending.
     fn on_timeout(&mut self, node: usize, request: u64) {
         let Some(pending) = self.nodes[node].pending.remove(&request) else { return };
-        let timeout_error = |verb| StoreError::new(StoreErrorKind::TimedOut(Duration::ZERO), verb, ADDRESS);
+
         match pending {
             Pending::Acquire { sent, request: Request::Acquire(request) } => {
                 let answer = if self.setup.mutant == Some(Mutant::UnknownIsSuccess) {
@@ -244,7 +264,7 @@ impl World {
                 self.step_campaign(node, campaign::Event::ReadFailed(timeout_error(Verb::Inspect)));
             }
             undo @ Pending::Undo { .. } => self.retry_undo(node, undo),
-            Pending::Releasing => self.on_released(node, None),
+            Pending::Releasing => self.on_released(node, Release::Unknown(timeout_error(Verb::Release))),
             Pending::Acquire { .. } | Pending::Renewal { .. } | Pending::Release | Pending::ReadRecord => {}
         }
     }
@@ -268,13 +288,13 @@ impl World {
         let now = self.local_now(node);
         let counts_from = if self.setup.mutant == Some(Mutant::DeadlineFromReply) { now } else { sent };
         let Granted { claim, remaining, .. } = granted;
-        let seed = self.rng.number();
+        let seed = self.rng.next_u64();
         let (tenure, actions) = Tenure::begin(self.setup.timing, counts_from, remaining, now, seed);
 
         let fence = claim.fence;
         let is_over = tenure.is_over();
-        let end = self.new_term(&claim);
-        let term = Leading { tenure, claim, unit: None, leaving: false, ended: false, end };
+        let end = self.new_term_end(&claim);
+        let term = Leading { tenure, claim, unit: None, worker_stopping: false, worker_ended: false, end };
         self.nodes[node].role = Role::Leading(Box::new(term));
 
         if !is_over {
@@ -339,12 +359,12 @@ impl World {
         let ttl = self.setup.timing.ttl();
         let duration = self.rng.between(ttl / 100, ttl / 8).as_nanos() as u64;
         let Role::Leading(term) = &mut self.nodes[node].role else { return };
-        if term.claim.fence != fence || term.leaving || now >= term.tenure.trusted_until() {
+        if term.claim.fence != fence || term.worker_stopping || now >= term.tenure.trusted_until() {
             return;
         }
 
-        self.units += 1;
-        let unit = self.units;
+        self.last_unit_id += 1;
+        let unit = self.last_unit_id;
         term.unit = Some(WorkUnit { number: unit, from: self.now });
         self.deliver_at(node, self.now + duration, Input::EndWork { unit });
     }
@@ -357,10 +377,10 @@ impl World {
         let Role::Leading(term) = &mut self.nodes[node].role else { return };
         let Some(finished_unit) = term.unit.take_if(|running| running.number == unit) else { return };
         let claim = term.claim.clone();
-        let leaving = term.leaving;
+        let worker_stopping = term.worker_stopping;
         self.log(node, claim.fence.get(), What::Worked { from: finished_unit.from });
         self.write(node, &claim);
-        if leaving {
+        if worker_stopping {
             self.end_worker(node);
         } else {
             self.deliver_at(node, self.now + pause, Input::BeginWork { fence: claim.fence });
@@ -387,7 +407,7 @@ impl World {
 
 // The end of a term.
 impl World {
-    fn new_term(&self, claim: &Claim) -> TermEnd {
+    fn new_term_end(&self, claim: &Claim) -> TermEnd {
         let ttl = self.setup.timing.ttl();
         let plan = Plan {
             enlist: ttl / 4,
@@ -413,7 +433,9 @@ impl World {
                 Role::Down | Role::Campaigning(_) | Role::Resting => return,
             };
             for action in actions {
-                next = self.apply_term_end_action(node, action).or(next);
+                if let Some(follow_up) = self.apply_term_end_action(node, action) {
+                    next = Some(follow_up);
+                }
             }
         }
     }
@@ -421,17 +443,11 @@ impl World {
     /// Carries out an action. Returns the event that results from it at once, if any.
     fn apply_term_end_action(&mut self, node: usize, action: term_end::Action) -> Option<term_end::Event> {
         match action {
-            term_end::Action::ReadCandidates => {
-                let roster = self.roster.iter().map(|n| self.nodes[*n].replica.clone()).collect::<Vec<_>>();
-                let roster = (!self.rng.per_mille(50)).then_some(roster);
-                for at in self.arrivals(node) {
-                    self.deliver_at(node, at, Input::Roster(roster.clone()));
-                }
-            }
+            term_end::Action::ReadCandidates => self.read_candidates(node),
             term_end::Action::Send { to, message } => self.send_message(node, &to, &message),
             term_end::Action::Quiesce { .. } => {
                 if let Role::Leading(term) = &mut self.nodes[node].role {
-                    term.leaving = true;
+                    term.worker_stopping = true;
                     if term.unit.is_none() {
                         self.end_worker(node);
                     }
@@ -440,15 +456,15 @@ impl World {
             term_end::Action::Resume => {
                 // A worker that has ended meanwhile cannot resume, and is joined instead.
                 if let Role::Leading(term) = &mut self.nodes[node].role
-                    && !term.ended
+                    && !term.worker_ended
                 {
-                    term.leaving = false;
+                    term.worker_stopping = false;
                     self.deliver_at(node, self.now, Input::Resumed);
                 }
             }
             term_end::Action::KillWorker => self.end_worker(node),
             term_end::Action::StopRenewer => {
-                self.end_renewer(node, false);
+                self.end_renewer(node, EndCause::Voluntary);
                 return Some(term_end::Event::RenewerEnded);
             }
             term_end::Action::Release { successor } => return self.release(node, successor),
@@ -475,13 +491,22 @@ impl World {
         None
     }
 
+    /// Sends the replica the list of candidates, or occasionally a failure to read it.
+    fn read_candidates(&mut self, node: usize) {
+        let candidates: Vec<_> = self.roster.iter().map(|n| self.nodes[*n].replica.clone()).collect();
+        let roster = if self.rng.per_mille(ROSTER_FAILURE_CHANCE) { None } else { Some(candidates) };
+        for at in self.draw_arrivals(node) {
+            self.deliver_at(node, at, Input::Roster(roster.clone()));
+        }
+    }
+
     /// Ends the worker, for any cause, and schedules its join.
     fn end_worker(&mut self, node: usize) {
         let Role::Leading(term) = &mut self.nodes[node].role else { return };
-        if std::mem::replace(&mut term.ended, true) {
+        if std::mem::replace(&mut term.worker_ended, true) {
             return;
         }
-        term.leaving = true;
+        term.worker_stopping = true;
         let unit = term.unit.take();
         let fence = term.claim.fence.get();
         if let Some(unit) = unit {
@@ -493,12 +518,12 @@ impl World {
     }
 
     /// Ends the renewer, after which only the release is left of the term.
-    fn end_renewer(&mut self, node: usize, lost: bool) {
+    fn end_renewer(&mut self, node: usize, cause: EndCause) {
         let Role::Leading(term) = std::mem::replace(&mut self.nodes[node].role, Role::Resting) else {
             return;
         };
         self.log(node, term.claim.fence.get(), What::RenewerEnded);
-        let releasing = Releasing { end: term.end, claim: term.claim, lost, options: None };
+        let releasing = Releasing { end: term.end, claim: term.claim, cause, options: None };
         self.nodes[node].role = Role::Releasing(Box::new(releasing));
     }
 
@@ -507,26 +532,29 @@ impl World {
         let Role::Leading(term) = &self.nodes[node].role else { return };
         let fence = term.claim.fence.get();
         self.end_worker(node);
-        self.end_renewer(node, true);
+        self.end_renewer(node, EndCause::LeaseLost);
         self.log(node, fence, What::Lost);
         self.step_term_end(node, term_end::Event::RenewerEnded);
     }
 
+    /// Sends the release, with the same options at each retry. Returns an event only if it fails at once.
     fn release(&mut self, node: usize, successor: Option<(ReplicaId, Duration)>) -> Option<term_end::Event> {
         // Without a successor, the lease is sometimes reserved for a replica that does not know of it.
-        let random_successor =
-            self.rng.per_mille(300).then(|| self.rng.below(self.nodes.len() as u64) as usize);
-        let random_successor =
-            random_successor.map(|n| (self.nodes[n].replica.clone(), self.setup.timing.ttl() / 2));
-        let with_note = self.rng.per_mille(500);
-        let is_cut_off = self.rng.per_mille(500);
+        let random_successor = if self.rng.per_mille(RANDOM_SUCCESSOR_CHANCE) {
+            let index = self.rng.below(self.nodes.len() as u64) as usize;
+            Some((self.nodes[index].replica.clone(), self.setup.timing.ttl() / 2))
+        } else {
+            None
+        };
+        let with_note = self.rng.per_mille(NOTE_CHANCE);
+        let is_cut_off = self.rng.per_mille(CUT_OFF_CHANCE);
 
         let Role::Releasing(releasing) = &mut self.nodes[node].role else { return None };
         let claim = releasing.claim.clone();
-        let lost = releasing.lost;
+        let lost = releasing.cause == EndCause::LeaseLost;
         if lost && is_cut_off {
             // The fault that prevented the renewal also prevents the release, so the claim expires.
-            return Some(term_end::Event::Released(Release::Unknown(release_timeout())));
+            return Some(term_end::Event::Released(Release::Unknown(timeout_error(Verb::Release))));
         }
 
         let fence = claim.fence.get();
@@ -540,7 +568,7 @@ impl World {
         if !is_retry {
             self.log(node, fence, What::Releasing { note: options.note.is_some() });
             if !lost {
-                self.log(node, 0, What::Unwanted);
+                self.log(node, NO_FENCE, What::Unwanted);
             }
         }
 
@@ -550,8 +578,7 @@ impl World {
     }
 
     /// Handles the store's answer to the release, or its timeout.
-    fn on_released(&mut self, node: usize, answer: Option<Release>) {
-        let answer = answer.unwrap_or_else(|| Release::Unknown(release_timeout()));
+    fn on_released(&mut self, node: usize, answer: Release) {
         self.step_term_end(node, term_end::Event::Released(answer));
     }
 
@@ -589,25 +616,30 @@ impl World {
     /// must leave in any case.
     fn hand_off(&mut self, node: usize) {
         let ttl = self.setup.timing.ttl();
+        // Half of the indices are out of range, and stand for any candidate.
         let index = self.rng.below(self.nodes.len() as u64 * 2) as usize;
         let to = self.nodes.get(index).map_or(To::Anyone, |target| To::Replica(target.replica.clone()));
         let ask = Ask {
             to,
             within: self.rng.between(Duration::ZERO, ttl),
-            otherwise: if self.rng.per_mille(400) { Otherwise::Leave } else { Otherwise::LeadOn },
+            otherwise: if self.rng.per_mille(MUST_LEAVE_CHANCE) {
+                Otherwise::Leave
+            } else {
+                Otherwise::LeadOn
+            },
             stay: Duration::ZERO,
             by: "the simulation".into(),
             reason: "a deploy".into(),
             trace: TraceContext::NONE,
         };
-        let id = HandoffId::from_u128(u128::from(self.rng.number()));
+        let id = HandoffId::from_u128(u128::from(self.rng.next_u64()));
         self.step_term_end(node, term_end::Event::HandOff { id, ask });
     }
 
     fn send_message(&mut self, node: usize, to: &ReplicaId, message: &HandoffMessage) {
         let from = self.nodes[node].replica.clone();
         let Some(reader) = self.nodes.iter().position(|node| node.replica == *to) else { return };
-        for at in self.arrivals(node) {
+        for at in self.draw_arrivals(node) {
             self.deliver_at(reader, at, Input::Message { from: from.clone(), message: message.clone() });
         }
     }
@@ -629,8 +661,8 @@ impl World {
                 successor::Action::WarmUp { handoff, .. } => {
                     let ttl = self.setup.timing.ttl();
                     let duration = self.rng.between(Duration::ZERO, ttl / 4).as_nanos() as u64;
-                    let warm = !self.rng.per_mille(100);
-                    self.deliver_at(node, self.now + duration, Input::Warmed { handoff, warm });
+                    let is_ready = !self.rng.per_mille(WARM_UP_FAILURE_CHANCE);
+                    self.deliver_at(node, self.now + duration, Input::Warmed { handoff, is_ready });
                 }
                 successor::Action::Acquire => match self.nodes[node].role {
                     Role::Campaigning(_) => self.step_campaign(node, campaign::Event::Invited),
