@@ -19,6 +19,7 @@ impl HostClock {
     /// The clock of this host.
     #[must_use]
     pub fn new() -> Self {
+        // Kernels without time namespaces have no such file, and no shift.
         let offsets = std::fs::read_to_string("/proc/self/timens_offsets").unwrap_or_default();
         Self { ahead: parse_boottime_offset(&offsets) }
     }
@@ -37,16 +38,15 @@ impl Clock for HostClock {
     }
 }
 
-/// Parses the line `boottime SECONDS NANOSECONDS`. Kernels without time namespaces have no such file, and no
-/// shift.
+/// Returns the offset in nanoseconds from the line `boottime SECONDS NANOSECONDS`, or 0 without a valid line.
 fn parse_boottime_offset(offsets: &str) -> i128 {
-    let shift = |line: &str| {
+    let parse_line = |line: &str| {
         let mut words = line.split_whitespace().skip(1).map(str::parse::<i64>);
         let seconds = words.next()?.ok()?;
         let nanos = words.next()?.ok()?;
         Some(i128::from(seconds) * 1_000_000_000 + i128::from(nanos))
     };
-    offsets.lines().find(|line| line.starts_with("boottime")).and_then(shift).unwrap_or(0)
+    offsets.lines().find(|line| line.starts_with("boottime")).and_then(parse_line).unwrap_or(0)
 }
 
 /// The id of this boot. The boot clock restarts with each boot, so stored times are meaningful only together

@@ -1,4 +1,7 @@
 //! How long a request waits for other processes.
+//!
+//! Requests run on a blocking thread, which dropping a future cannot interrupt. So each caller's future holds
+//! a [`CallerGuard`], and the thread checks between retries whether that guard still exists.
 
 use leasehold_core::{BootClock, Clock, Moment};
 use std::{
@@ -6,35 +9,62 @@ use std::{
     time::Duration,
 };
 
-/// Waits at most for the busy timeout, and only while the caller waits for the answer.
+const RETRY_INTERVAL: Duration = Duration::from_millis(1);
+
+/// Held by a future while it waits for an answer. Dropping it tells the thread that the caller has given up.
+#[derive(Debug, Default)]
+pub(crate) struct CallerGuard {
+    alive: Arc<()>,
+}
+
+impl CallerGuard {
+    pub(crate) fn caller(&self) -> Caller {
+        Caller { guard: Arc::downgrade(&self.alive) }
+    }
+}
+
+/// The thread's view of a [`CallerGuard`].
+#[derive(Debug, Clone)]
+pub(crate) struct Caller {
+    guard: Weak<()>,
+}
+
+impl Caller {
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.guard.strong_count() > 0
+    }
+}
+
+/// Limits the retries on a locked file: at most for the busy timeout, and only while a caller still waits.
 #[derive(Debug, Clone)]
 pub(crate) struct BusyWait {
-    since: Moment,
+    started_at: Moment,
     pub(crate) timeout: Duration,
-    // One pointer for each caller, which can no longer be upgraded once that caller has stopped waiting.
-    callers: Arc<[Weak<()>]>,
+    /// There are several if their requests share a transaction.
+    callers: Arc<[Caller]>,
 }
 
 impl BusyWait {
-    pub(crate) fn new(timeout: Duration, callers: Arc<[Weak<()>]>) -> Self {
-        Self { since: BootClock.now(), timeout, callers }
+    pub(crate) fn new(timeout: Duration, callers: Arc<[Caller]>) -> Self {
+        Self { started_at: BootClock.now(), timeout, callers }
     }
 
     /// Whether no caller waits for the answer any more.
     pub(crate) fn is_abandoned(&self) -> bool {
-        self.callers.iter().all(|caller| caller.strong_count() == 0)
+        self.callers.iter().all(|caller| !caller.is_waiting())
     }
 
     /// Whether one of the callers has stopped waiting.
     pub(crate) fn has_lost_a_caller(&self) -> bool {
-        self.callers.iter().any(|caller| caller.strong_count() == 0)
+        self.callers.iter().any(|caller| !caller.is_waiting())
     }
 
-    /// Sleeps for a moment. Returns false if the time is over.
+    /// Sleeps before a retry, and returns `true`. Returns `false` at once if the timeout has passed or all
+    /// callers have given up.
     pub(crate) fn wait(&self) -> bool {
-        let may_wait = !self.is_abandoned() && BootClock.now().since(self.since) < self.timeout;
+        let may_wait = !self.is_abandoned() && BootClock.now().since(self.started_at) < self.timeout;
         if may_wait {
-            std::thread::sleep(Duration::from_millis(1));
+            std::thread::sleep(RETRY_INTERVAL);
         }
         may_wait
     }

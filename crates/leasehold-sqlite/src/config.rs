@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-/// The shortest safety poll.
+/// The shortest interval of the safety poll, the periodic check for changes whose file event was lost.
 pub const MIN_SAFETY_POLL: Duration = Duration::from_millis(10);
 
 /// The settings of a store.
@@ -25,6 +25,7 @@ pub struct Config {
     pub(crate) busy_timeout: Duration,
     pub(crate) safety_poll: Duration,
     pub(crate) clock: Arc<dyn Clock>,
+    /// Replaces the system's boot id in tests.
     pub(crate) boot: Option<Arc<str>>,
 }
 
@@ -54,43 +55,7 @@ impl Config {
             return Self::from_literal_path(address);
         };
         let (path, query) = platform::split_query(rest);
-        let path = match path.strip_prefix("//") {
-            None => path,
-            Some(path) if path.starts_with('/') => path,
-            Some(_) => {
-                return refuse(
-                    "what follows sqlite:// is read as a host; write sqlite:PATH for a relative path, or \
-                     sqlite:///PATH for an absolute one",
-                );
-            }
-        };
-        check_literal("path", path)?;
-        if path.starts_with('~') {
-            return refuse("the path begins with a ~ that no shell has expanded: write the full path");
-        }
-        if path.starts_with("file:") || path.starts_with("sqlite:") || path.contains("://") {
-            return refuse(
-                "the path has a scheme of its own, such as file: remove it, and write sqlite:PATH",
-            );
-        }
-        let path = platform::decode_path(path)?;
-        let mut config = Self::at(path)?;
-        let mut parameters = Parameters::read("a sqlite store", query)?;
-        // Rails, Prisma and Go drivers have these parameters for their own connections.
-        parameters.ignore("cache pool timeout connection_limit socket_timeout _busy_timeout _journal_mode _foreign_keys _txlock");
-        if parameters.take("mode").is_some_and(|mode| mode != "rwc") {
-            return refuse(
-                "mode must be rwc: the store is a file that is read, written, and created if it is missing",
-            );
-        }
-        if let Some(timeout) = parameters.duration("busy_timeout")? {
-            config = config.with_busy_timeout(timeout)?;
-        }
-        if let Some(poll) = parameters.duration("safety_poll")? {
-            config = config.with_safety_poll(poll)?;
-        }
-        parameters.finish()?;
-        Ok(config)
+        Self::from_checked_path(parse_url_path(path)?)?.with_query(query)
     }
 
     /// The path of the database file, for `leasehold-entity`.
@@ -107,10 +72,31 @@ impl Config {
         if path.starts_with("file:") {
             return refuse("file: addresses of SQLite are not supported: write sqlite:PATH");
         }
-        Self::at(PathBuf::from(path))
+        Self::from_checked_path(PathBuf::from(path))
     }
 
-    fn at(path: PathBuf) -> Result<Self, StoreErrorKind> {
+    /// Applies the parameters of an address.
+    fn with_query(mut self, query: &str) -> Result<Self, StoreErrorKind> {
+        let mut parameters = Parameters::read("a sqlite store", query)?;
+        // Rails, Prisma and Go drivers have these parameters for their own connections. They are ignored, so
+        // that an application's address can be used as it is.
+        parameters.ignore("cache pool timeout connection_limit socket_timeout _busy_timeout _journal_mode _foreign_keys _txlock");
+        if parameters.take("mode").is_some_and(|mode| mode != "rwc") {
+            return refuse(
+                "mode must be rwc: the store is a file that is read, written, and created if it is missing",
+            );
+        }
+        if let Some(timeout) = parameters.duration("busy_timeout")? {
+            self = self.with_busy_timeout(timeout)?;
+        }
+        if let Some(poll) = parameters.duration("safety_poll")? {
+            self = self.with_safety_poll(poll)?;
+        }
+        parameters.finish()?;
+        Ok(self)
+    }
+
+    fn from_checked_path(path: PathBuf) -> Result<Self, StoreErrorKind> {
         check_path(&path)?;
         Ok(Self::new(path))
     }
@@ -159,6 +145,28 @@ impl Config {
     pub(crate) fn boot_id(&self) -> Result<Arc<str>, StoreErrorKind> {
         self.boot.clone().map_or_else(boot::boot_id, Ok)
     }
+}
+
+/// Validates and decodes what stands between `sqlite:` and the query.
+fn parse_url_path(path: &str) -> Result<PathBuf, StoreErrorKind> {
+    let path = match path.strip_prefix("//") {
+        None => path,
+        Some(path) if path.starts_with('/') => path,
+        Some(_) => {
+            return refuse(
+                "what follows sqlite:// is read as a host; write sqlite:PATH for a relative path, or \
+                 sqlite:///PATH for an absolute one",
+            );
+        }
+    };
+    check_literal("path", path)?;
+    if path.starts_with('~') {
+        return refuse("the path begins with a ~ that no shell has expanded: write the full path");
+    }
+    if path.starts_with("file:") || path.starts_with("sqlite:") || path.contains("://") {
+        return refuse("the path has a scheme of its own, such as file: remove it, and write sqlite:PATH");
+    }
+    platform::decode_path(path)
 }
 
 /// Refuses paths for which SQLite would open a database that only this process sees.

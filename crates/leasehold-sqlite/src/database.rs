@@ -1,9 +1,12 @@
 //! One thread's access to the database: a single connection, and one transaction per request.
+//!
+//! A *session* is a file that a process keeps locked. Ephemeral entries name their writer's session, and end
+//! early once that file is found unlocked.
 
 use crate::{
     busy_wait::BusyWait,
     entries::{Changes, Entries},
-    error::{Fault, of_entry},
+    error::{Fault, isolate_entry_fault},
     open,
     platform::{self, FileId},
     session::{self, Session},
@@ -20,9 +23,10 @@ pub(crate) struct Database {
     pub(crate) shared: Arc<Shared>,
     /// How long the present request waits for other processes.
     pub(crate) busy_wait: BusyWait,
-    open: Option<OpenConnection>,
+    connection: Option<OpenConnection>,
     /// How often the file was opened. Progress in an earlier file is meaningless.
     generation: u64,
+    /// Opened at the first write of an ephemeral entry.
     session: Option<Session>,
     notifier: Notifier,
 }
@@ -30,7 +34,9 @@ pub(crate) struct Database {
 #[derive(Debug)]
 struct OpenConnection {
     conn: Connection,
+    /// The identity of the file when it was opened, to detect its replacement.
     file: Option<FileId>,
+    /// Whether `PRAGMA synchronous` is currently `FULL`.
     is_durable: bool,
 }
 
@@ -38,41 +44,58 @@ struct OpenConnection {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Progress {
     generation: u64,
+    /// The highest row number read. Each write of a watched entry gives it a new, higher number.
     number: i64,
+}
+
+/// The result of [`Database::compare_and_swap`].
+pub(crate) enum BatchOutcome {
+    /// One answer for each swap, in order.
+    Answered(Vec<Result<Swapped, DriverError>>),
+    /// A caller gave up before the commit, so nothing was changed.
+    Cancelled,
 }
 
 impl Database {
     /// Creates the handle without opening the file.
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
         let busy_wait = BusyWait::new(Duration::ZERO, Arc::default());
-        Self { shared, busy_wait, open: None, generation: 0, session: None, notifier: Notifier::default() }
+        Self {
+            shared,
+            busy_wait,
+            connection: None,
+            generation: 0,
+            session: None,
+            notifier: Notifier::default(),
+        }
     }
 
     /// Opens the database, creates it if it is missing, and removes the files of ended processes.
     pub(crate) fn open(&mut self) -> Result<(), Fault> {
         self.conn()?;
         self.shared.init_boot_id(&self.busy_wait)?;
-        self.sweep(&session::list_ended(&self.shared.files));
+        self.remove_unused_sessions(&session::list_ended(&self.shared.files));
         Ok(())
     }
 
     /// Closes the connection. The next request opens a new one.
     pub(crate) fn close(&mut self) {
-        self.open = None;
+        self.connection = None;
     }
 
     /// Returns the connection, and opens it first if there is none or its file was removed or replaced.
     fn conn(&mut self) -> Result<&mut OpenConnection, Fault> {
         let Shared { files, address, .. } = &*self.shared;
         // SQLite would continue to use a removed file, and grant leases that no other process sees.
-        if self.open.as_ref().is_some_and(|open| open.file != platform::file_id(&files.db)) {
+        if self.connection.as_ref().is_some_and(|connection| connection.file != platform::file_id(&files.db))
+        {
             tracing::warn!(store = %address, "the store's file was removed or replaced; reopening it");
-            self.open = None;
+            self.connection = None;
         }
-        let open = match self.open.take() {
-            Some(mut open) => {
-                open::set_busy_handler(&mut open.conn, &self.busy_wait)?;
-                open
+        let connection = match self.connection.take() {
+            Some(mut connection) => {
+                open::set_busy_handler(&mut connection.conn, &self.busy_wait)?;
+                connection
             }
             None => {
                 let conn = open::connect(files, &self.busy_wait)?;
@@ -80,7 +103,7 @@ impl Database {
                 OpenConnection { conn, file: platform::file_id(&files.db), is_durable: true }
             }
         };
-        Ok(self.open.insert(open))
+        Ok(self.connection.insert(connection))
     }
 
     /// Runs one consistent read.
@@ -99,21 +122,20 @@ impl Database {
 
     /// Reads entries: one answer for each.
     pub(crate) fn get<'k>(&mut self, keys: impl Iterator<Item = &'k Key>) -> Result<Vec<Found>, Fault> {
-        self.read(|entries| keys.map(|key| of_entry(entries.get(key))).collect())
+        self.read(|entries| keys.map(|key| isolate_entry_fault(entries.get(key))).collect())
     }
 
-    /// Changes each entry whose condition holds: one answer for each. Returns `None` if a caller gave up
-    /// before the commit. Then nothing was changed.
-    pub(crate) fn compare_and_swap(
-        &mut self,
-        swaps: &[&Swap],
-    ) -> Result<Option<Vec<Result<Swapped, DriverError>>>, Fault> {
-        // A request for an unknown entry usually finds that it exists. Checking that first needs no write
-        // lock, and so does not delay the renewals of holders.
+    /// Applies each swap whose condition holds, all in one transaction.
+    pub(crate) fn compare_and_swap(&mut self, swaps: &[&Swap]) -> Result<BatchOutcome, Fault> {
+        // A request to create an entry usually finds that it exists already. Checking that first needs no
+        // write lock, and so does not delay the renewals of holders.
         if swaps.iter().all(|swap| swap.condition == Condition::Absent) {
             let lookups = self.get(swaps.iter().map(|swap| &swap.key))?;
-            if !lookups.iter().any(|lookup| matches!(lookup, Ok(None))) {
-                return Ok(Some(lookups.into_iter().map(|lookup| lookup.map(Swapped::Conflict)).collect()));
+            let is_any_absent = lookups.iter().any(|lookup| matches!(lookup, Ok(None)));
+            if !is_any_absent {
+                return Ok(BatchOutcome::Answered(
+                    lookups.into_iter().map(|lookup| lookup.map(Swapped::Conflict)).collect(),
+                ));
             }
         }
 
@@ -124,35 +146,29 @@ impl Database {
         let shared = self.shared.clone();
         let busy_wait = self.busy_wait.clone();
 
-        let open = self.conn()?;
-        open.set_durable(swaps.iter().copied().any(must_be_durable))?;
-        let tx = open.conn.transaction_with_behavior(TransactionBehavior::Immediate)?;
+        let connection = self.conn()?;
+        connection.set_durable(swaps.iter().copied().any(must_be_durable))?;
+        let tx = connection.conn.transaction_with_behavior(TransactionBehavior::Immediate)?;
         // The time is read under the write lock, so it never runs backwards from one change to the next.
         let entries = Entries::new(&tx, &shared, session);
         let answers = entries.swap_all(swaps)?;
         let ended_sessions = entries.ended_sessions();
         if busy_wait.has_lost_a_caller() {
             // Rolls back, because an acquired lease would have no holder.
-            return Ok(None);
+            return Ok(BatchOutcome::Cancelled);
         }
         tx.commit().map_err(Fault::Commit)?;
 
-        let wakes_watchers =
-            |swap: &Swap| matches!(swap.write, Write::Put(_)) && swap.key.collection.is_watched();
-        if swaps
-            .iter()
-            .zip(&answers)
-            .any(|(swap, done)| matches!(done, Ok(Swapped::Done(_))) && wakes_watchers(swap))
-        {
+        if swaps.iter().zip(&answers).any(|(swap, answer)| wakes_watchers(swap, answer)) {
             self.notifier.notify(&shared.files);
         }
-        self.sweep(&ended_sessions);
-        Ok(Some(answers))
+        self.remove_unused_sessions(&ended_sessions);
+        Ok(BatchOutcome::Answered(answers))
     }
 
     /// Removes the files of ended sessions that no entry needs as proof any more. If this fails, it is tried
     /// again later.
-    fn sweep(&mut self, ended_sessions: &[SessionId]) {
+    fn remove_unused_sessions(&mut self, ended_sessions: &[SessionId]) {
         // The process has ended, so no entry can start to need its file after the check.
         for session in ended_sessions {
             if matches!(self.read(|entries| entries.references_session(session)), Ok(false)) {
@@ -178,8 +194,15 @@ impl Database {
     }
 }
 
-/// Whether a change must survive a power loss: it changes a fence or a mark, or begins or ends a term.
-/// Everything else (the time of claims, candidates, messages) is obsolete after a reboot anyway.
+/// Whether a swap has written a value that subscriptions must learn of. A renewal writes no value.
+fn wakes_watchers(swap: &Swap, answer: &Result<Swapped, DriverError>) -> bool {
+    matches!(answer, Ok(Swapped::Done(_)))
+        && matches!(swap.write, Write::Put(_))
+        && swap.key.collection.is_watched()
+}
+
+/// Whether a change must survive a power loss, as fencing tokens and changes of holder must. Renewals,
+/// candidates and messages are obsolete after a reboot anyway.
 fn must_be_durable(swap: &Swap) -> bool {
     swap.key.collection.is_permanent() && swap.write != Write::Extend
 }
@@ -201,7 +224,7 @@ impl Drop for OpenConnection {
     fn drop(&mut self) {
         if platform::has_moved(&self.conn) {
             // The last connection to a file removes its write-ahead log by name. That name may belong to a
-            // new database now.
+            // new database now, so the cleanup on close is turned off.
             drop(self.conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true));
         }
     }

@@ -4,14 +4,19 @@ use crate::platform;
 use leasehold_core::StoreErrorKind;
 use std::path::Path;
 
+/// With less free space, a disk counts as full: its last pages may be reserved for root, or may not suffice
+/// for SQLite's next step.
+const MIN_FREE_BYTES: u64 = 64 * 1024;
+/// The database itself, its write-ahead log, and the index of that log.
+const FILES_PER_DATABASE: usize = 3;
+
 /// Why a file could not be opened, read or written, derived from its filesystem and permissions, because
 /// SQLite reports most of these errors alike.
 pub(crate) fn diagnose_io_error(db: &Path) -> StoreErrorKind {
     let directory = db.parent().unwrap_or(db);
     match platform::disk(directory) {
         Some(disk) if disk.read_only => return StoreErrorKind::ReadOnly,
-        // The last pages may be reserved for root, or may not suffice for SQLite's next step.
-        Some(disk) if disk.free < 64 * 1024 => return StoreErrorKind::Full,
+        Some(disk) if disk.free < MIN_FREE_BYTES => return StoreErrorKind::Full,
         _ => {}
     }
     if platform::is_access_denied(db, directory) {
@@ -23,8 +28,9 @@ pub(crate) fn diagnose_io_error(db: &Path) -> StoreErrorKind {
     }
 }
 
-/// The error if this process cannot open as many files as a database has.
+/// Tests whether this process is out of file descriptors, by opening a pipe for each file of a database.
+/// Returns the error if so.
 pub(crate) fn descriptor_limit_error() -> Option<std::io::Error> {
-    let pipes: Result<Vec<_>, _> = (0..3).map(|_| std::io::pipe()).collect();
+    let pipes: Result<Vec<_>, _> = (0..FILES_PER_DATABASE).map(|_| std::io::pipe()).collect();
     pipes.err()
 }

@@ -36,6 +36,7 @@ pub struct SqliteDriver {
 }
 
 impl SqliteDriver {
+    /// Resolves the path and starts both threads, without opening the database. Blocks on the filesystem.
     fn start(config: Config) -> Result<Self, Fault> {
         let shared = Arc::new(Shared::new(config)?);
         let reader = Arc::new(Worker::start("leasehold-read", &shared)?);
@@ -69,8 +70,8 @@ impl Connect for SqliteDriver {
         let owned_config = config.clone();
         let path = &config.path;
         let busy_timeout = config.busy_timeout;
-        let result = tokio::task::spawn_blocking(|| Self::start(owned_config)).await;
-        let result = result.map_err(|error| DriverError::refused(StoreErrorKind::Other).because(error))?;
+        let joined = tokio::task::spawn_blocking(|| Self::start(owned_config)).await;
+        let result = joined.map_err(|error| DriverError::refused(StoreErrorKind::Other).because(error))?;
         let driver = result.map_err(|fault| fault.into_error(path, busy_timeout))?;
         driver.writer.open().await?;
         Ok(driver)
@@ -109,12 +110,14 @@ impl Driver for SqliteDriver {
     }
 
     async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
+        // The job must own its data to move to the reader thread, so the selection is taken apart and
+        // rebuilt.
         let (Selection::Prefix(text) | Selection::Group(text)) = selection;
         let text = text.to_owned();
         let is_group = matches!(selection, Selection::Group(_));
         let list = move |entries: &Entries<'_>| {
-            entries
-                .list(collection, if is_group { Selection::Group(&text) } else { Selection::Prefix(&text) })
+            let selection = if is_group { Selection::Group(&text) } else { Selection::Prefix(&text) };
+            entries.list(collection, selection)
         };
         self.reader.run(|database| database.read(list)).await
     }

@@ -1,7 +1,14 @@
-//! Entries: the rows of the table, judged at one moment.
+//! Reads and writes the rows of the table `entry` within one transaction.
+//!
+//! Whether an entry is live is decided against one reading of the clock. It has expired if its time is over
+//! or belongs to an earlier boot of the host. It is orphaned if its *session*, a file lock that its writer
+//! held, has ended with that process.
+//!
+//! A key consists of a collection, a group (the column `name`) and an item. In a watched collection, each
+//! write gives the row a new, higher `number`, by which subscriptions find the changes.
 
 use crate::{
-    error::{Fault, of_entry},
+    error::{Fault, isolate_entry_fault},
     platform::SessionState,
     session,
     shared::Shared,
@@ -50,7 +57,40 @@ const DETACH: &str = "DELETE FROM attachment WHERE collection = ?1 AND name = ?2
 pub(crate) const STATEMENTS: [&str; 13] =
     [GET, LIST, SINCE, LAST, COUNT_OF_SESSION, PUT, EXTEND, RENEW, DELETE, PURGE, ATTACHMENT, ATTACH, DETACH];
 
-/// Changed entries with their present state, or `None` if they must be read.
+/// The positions of the columns that `select!` returns.
+mod column {
+    pub(super) const COLLECTION: usize = 0;
+    pub(super) const NAME: usize = 1;
+    pub(super) const ITEM: usize = 2;
+    pub(super) const NUMBER: usize = 3;
+    pub(super) const CREATED: usize = 4;
+    pub(super) const VERSION: usize = 5;
+    pub(super) const VALUE: usize = 6;
+    pub(super) const BOOT: usize = 7;
+    pub(super) const UNTIL: usize = 8;
+    pub(super) const SESSION: usize = 9;
+}
+
+/// The positions of the parameters of [`RENEW`].
+mod renew_param {
+    pub(super) const COLLECTION: usize = 1;
+    pub(super) const NAME: usize = 2;
+    pub(super) const ITEM: usize = 3;
+    pub(super) const VERSION: usize = 4;
+    pub(super) const BOOT: usize = 5;
+    pub(super) const NOW: usize = 6;
+    pub(super) const MAX_UNTIL: usize = 7;
+    pub(super) const SESSION: usize = 8;
+    pub(super) const NEW_UNTIL: usize = 9;
+}
+
+/// The collection in which a trigger leaves a tombstone for each deleted lease.
+const REMOVED: &str = "removed";
+
+/// The version in the answer to a deletion, which leaves no row to take one from.
+const DELETED_VERSION: i64 = 0;
+
+/// Changed keys with their current entries. `None` stands for a deleted or unreadable row.
 pub(crate) type Changes = Vec<(Key, Option<Entry>)>;
 
 /// The entries of one transaction.
@@ -59,13 +99,14 @@ pub(crate) struct Entries<'c> {
     shared: &'c Shared,
     now: Moment,
     /// The session of this process.
-    own: Option<SessionId>,
+    own_session: Option<SessionId>,
     /// Whether other sessions have ended. Cached, because a process may hold thousands of leases.
-    others: RefCell<BTreeMap<SessionId, bool>>,
+    ended_by_session: RefCell<BTreeMap<SessionId, bool>>,
 }
 
 struct StoredEntry {
     number: i64,
+    /// The number that the row had when it was first written.
     created: i64,
     entry: Entry,
 }
@@ -78,9 +119,30 @@ impl StoredEntry {
     }
 }
 
+/// A row of a listing, before it is sorted.
+struct ListedRow {
+    /// The sort key within a group.
+    created: i64,
+    key: Key,
+    entry: Result<Entry, DriverError>,
+}
+
+impl ListedRow {
+    /// A row that cannot be read. Row numbers begin at 1, so it sorts first in its group.
+    fn unreadable(key: Key, error: StoreErrorKind) -> Self {
+        Self { created: 0, key, entry: Err(error.into()) }
+    }
+}
+
 impl<'c> Entries<'c> {
-    pub(crate) fn new(conn: &'c Connection, shared: &'c Shared, own: Option<SessionId>) -> Self {
-        Self { conn, shared, now: shared.config.clock.now(), own, others: RefCell::default() }
+    pub(crate) fn new(conn: &'c Connection, shared: &'c Shared, own_session: Option<SessionId>) -> Self {
+        Self {
+            conn,
+            shared,
+            now: shared.config.clock.now(),
+            own_session,
+            ended_by_session: RefCell::default(),
+        }
     }
 
     pub(crate) fn get(&self, key: &Key) -> Result<Option<Entry>, Fault> {
@@ -103,50 +165,58 @@ impl<'c> Entries<'c> {
     /// The entries of a collection, by group, and within a group in the order of their creation.
     pub(crate) fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, Fault> {
         let (Selection::Prefix(first) | Selection::Group(first)) = selection;
-        Ok(self.page(collection, selection, first, usize::MAX)?.0)
+        let (listed, _next_group) = self.page(collection, selection, first, usize::MAX)?;
+        Ok(listed)
     }
 
-    /// Reads whole groups from `first` on, until there are `enough` entries. Also returns the name of the
-    /// next group.
+    /// Reads whole groups from `first` on, until there are at least `min_entries`. Also returns the name of
+    /// the next group, if there is one.
     pub(crate) fn page(
         &self,
         collection: Collection,
         selection: Selection<'_>,
         first: &str,
-        enough: usize,
+        min_entries: usize,
     ) -> Result<(Listed, Option<String>), Fault> {
         let mut select = self.conn.prepare_cached(LIST)?;
         let mut rows = select.query((collection.as_str(), first))?;
-        let mut listing = Vec::<(i64, Key, _)>::new();
+        let mut listing = Vec::<ListedRow>::new();
         let mut next = None;
         while let Some(row) = rows.next()? {
-            let name = row.get_ref(1)?.as_bytes().map(String::from_utf8_lossy).unwrap_or_default();
+            let name = row.get_ref(column::NAME)?.as_bytes().map(String::from_utf8_lossy).unwrap_or_default();
             // Names are sorted by bytes, so the selected ones are adjacent.
             if !selection.covers(&name) {
                 break;
             }
-            let mut key = Key { collection, group: (*name).into(), item: row.get(2).unwrap_or_default() };
-            if matches!(name, Cow::Owned(_)) || LeaseName::from_stored(key.group.clone()).is_err() {
+            let mut key =
+                Key { collection, group: (*name).into(), item: row.get(column::ITEM).unwrap_or_default() };
+            // The lossy conversion allocates only if it had to replace bytes.
+            let is_invalid_utf8 = matches!(name, Cow::Owned(_));
+            if is_invalid_utf8 || LeaseName::from_stored(key.group.clone()).is_err() {
                 // An invalid name is shown in quoted form.
                 key.group = format!("{name:?}").into();
                 let problem = "leasehold does not write such names";
-                listing.push((0, key.clone(), Err(corrupt_error(&key, problem.into()).into())));
+                let error = corrupt_error(&key, problem.into());
+                listing.push(ListedRow::unreadable(key, error));
                 continue;
             }
-            if listing.len() >= enough && listing.last().is_some_and(|(_, last, _)| last.group != key.group) {
+            if listing.len() >= min_entries && listing.last().is_some_and(|last| last.key.group != key.group)
+            {
                 next = Some(name.into_owned());
                 break;
             }
             match self.read_row(&key, row) {
                 Ok(stored) if !stored.exists(collection) => {}
-                Ok(stored) => listing.push((stored.created, key, Ok(stored.entry))),
-                Err(kind) => listing.push((0, key, Err(kind.into()))),
+                Ok(stored) => {
+                    listing.push(ListedRow { created: stored.created, key, entry: Ok(stored.entry) });
+                }
+                Err(kind) => listing.push(ListedRow::unreadable(key, kind)),
             }
         }
-        for group in listing.chunk_by_mut(|(_, a, _), (_, b, _)| a.group == b.group) {
-            group.sort_by_key(|(created, ..)| *created);
+        for group in listing.chunk_by_mut(|a, b| a.key.group == b.key.group) {
+            group.sort_by_key(|row| row.created);
         }
-        Ok((listing.into_iter().map(|(_, key, entry)| (key, entry)).collect(), next))
+        Ok((listing.into_iter().map(|row| (row.key, row.entry)).collect(), next))
     }
 
     /// The highest number in use.
@@ -160,14 +230,16 @@ impl<'c> Entries<'c> {
         let mut rows = select.query([number])?;
         let mut changes = Vec::new();
         while let Some(row) = rows.next()? {
-            number = row.get(3)?;
+            number = row.get(column::NUMBER)?;
             // Invalid names are skipped here. `list` reports them.
-            let (Ok(collection), Ok(name), Ok(item)) =
-                (row.get::<_, Arc<str>>(0), row.get::<_, Arc<str>>(1), row.get::<_, Arc<str>>(2))
-            else {
+            let (Ok(collection), Ok(name), Ok(item)) = (
+                row.get::<_, Arc<str>>(column::COLLECTION),
+                row.get::<_, Arc<str>>(column::NAME),
+                row.get::<_, Arc<str>>(column::ITEM),
+            ) else {
                 continue;
             };
-            if &*collection == "removed" {
+            if &*collection == REMOVED {
                 changes.push((Key::new(Collection::Lease, &name, ""), None));
             } else if let Some(collection) = Collection::named(&collection) {
                 let key = Key { collection, group: name, item };
@@ -182,13 +254,14 @@ impl<'c> Entries<'c> {
     pub(crate) fn swap_all(&self, swaps: &[&Swap]) -> Result<Vec<Result<Swapped, DriverError>>, Fault> {
         // A transaction may have thousands of renewals, so what they have in common is bound once.
         let mut renew = self.conn.prepare_cached(RENEW)?;
-        renew.raw_bind_parameter(5, self.shared.boot())?;
-        renew.raw_bind_parameter(6, nanos(self.now))?;
-        renew.raw_bind_parameter(7, self.expiry(MAX_TTL))?;
-        renew.raw_bind_parameter(8, self.own.as_deref())?;
-        swaps.iter().map(|swap| of_entry(self.swap(swap, &mut renew))).collect()
+        renew.raw_bind_parameter(renew_param::BOOT, self.shared.boot())?;
+        renew.raw_bind_parameter(renew_param::NOW, nanos(self.now))?;
+        renew.raw_bind_parameter(renew_param::MAX_UNTIL, self.expiry(MAX_TTL))?;
+        renew.raw_bind_parameter(renew_param::SESSION, self.own_session.as_deref())?;
+        swaps.iter().map(|swap| isolate_entry_fault(self.swap(swap, &mut renew))).collect()
     }
 
+    /// Applies one swap if its condition holds. A renewal first tries the prepared statement `renew`.
     fn swap(&self, swap: &Swap, renew: &mut Statement<'_>) -> Result<Swapped, Fault> {
         let key = &swap.key;
         if swap.write == Write::Extend
@@ -198,49 +271,69 @@ impl<'c> Entries<'c> {
         {
             return Ok(Swapped::Done(version.clone()));
         }
-        let present = self.find(key)?;
-        if !swap.condition.holds(present.as_ref().map(|stored| &stored.entry)) {
-            return Ok(Swapped::Conflict(present.map(|stored| stored.entry)));
+        let existing = self.find(key)?;
+        if !swap.condition.holds(existing.as_ref().map(|stored| &stored.entry)) {
+            return Ok(Swapped::Conflict(existing.map(|stored| stored.entry)));
         }
+        self.write(swap, existing)
+    }
+
+    /// Applies a swap whose condition holds for `existing`.
+    fn write(&self, swap: &Swap, existing: Option<StoredEntry>) -> Result<Swapped, Fault> {
+        let key = &swap.key;
         let until = swap.ttl.map(|ttl| self.expiry(ttl));
-        let boot = until.map(|_| self.shared.boot());
-        let is_attached = present.is_some();
-        let version: i64 = match (&swap.write, present) {
-            (Write::Extend, None) => return Ok(Swapped::Conflict(None)),
-            (Write::Extend, Some(StoredEntry { number, entry, .. })) => {
-                self.conn.prepare_cached(EXTEND)?.execute((number, boot, until))?;
-                return Ok(Swapped::Done(entry.version));
+        let boot = if until.is_some() { Some(self.shared.boot()) } else { None };
+        match &swap.write {
+            Write::Extend => {
+                let Some(stored) = existing else { return Ok(Swapped::Conflict(None)) };
+                self.conn.prepare_cached(EXTEND)?.execute((stored.number, boot, until))?;
+                Ok(Swapped::Done(stored.entry.version))
             }
-            (Write::Delete, _) => {
-                self.conn.prepare_cached(DELETE)?.execute(key_params(key))?;
-                if key.collection == Collection::Lease {
-                    // The trigger's row tells watchers of a removal by hand. A pruned lease was vacant
-                    // already.
-                    self.conn.prepare_cached(DELETE)?.execute(("removed", &*key.group, ""))?;
-                }
-                0
+            Write::Delete => {
+                self.delete(key)?;
+                Ok(Swapped::Done(DELETED_VERSION.to_string().into()))
             }
-            (Write::Put(value), present) => {
-                if present.is_none() && !key.collection.is_permanent() {
+            Write::Put(value) => {
+                if existing.is_none() && !key.collection.is_permanent() {
                     self.conn.prepare_cached(PURGE)?.execute([nanos(self.now)])?;
                 }
-                let created = present.as_ref().map(|stored| stored.created);
-                let number = present.map(|stored| stored.number).filter(|_| !key.collection.is_watched());
-                let session = self.own.as_deref().filter(|_| swap.ephemeral);
+                let created = existing.as_ref().map(|stored| stored.created);
+                // For NULL, SQLite assigns a new number, which makes subscriptions see the write.
+                let number = match &existing {
+                    Some(stored) if !key.collection.is_watched() => Some(stored.number),
+                    _ => None,
+                };
+                let session = if swap.ephemeral { self.own_session.as_deref() } else { None };
                 let (collection, name, item) = key_params(key);
-                let row = (number, created, collection, name, item, &**value, boot, until, session);
-                self.conn.prepare_cached(PUT)?.query_row(row, |row| row.get(0))?
+                let params = (number, created, collection, name, item, &**value, boot, until, session);
+                let version: i64 = self.conn.prepare_cached(PUT)?.query_row(params, |row| row.get(0))?;
+                match &swap.attachment {
+                    Attachment::Put(bytes) => {
+                        self.conn.prepare_cached(ATTACH)?.execute((collection, name, item, &**bytes))?;
+                    }
+                    Attachment::Keep if existing.is_some() => {}
+                    // A new entry must not inherit the attachment of an earlier one with the same key.
+                    Attachment::Keep | Attachment::Delete => self.detach(key)?,
+                }
+                Ok(Swapped::Done(version.to_string().into()))
             }
-        };
-        match &swap.attachment {
-            Attachment::Put(bytes) if swap.write != Write::Delete => {
-                let (collection, name, item) = key_params(key);
-                self.conn.prepare_cached(ATTACH)?.execute((collection, name, item, &**bytes))?;
-            }
-            Attachment::Keep if swap.write != Write::Delete && is_attached => {}
-            _ => _ = self.conn.prepare_cached(DETACH)?.execute(key_params(key))?,
         }
-        Ok(Swapped::Done(version.to_string().into()))
+    }
+
+    /// Deletes an entry and its attachment.
+    fn delete(&self, key: &Key) -> Result<(), Fault> {
+        self.conn.prepare_cached(DELETE)?.execute(key_params(key))?;
+        if key.collection == Collection::Lease {
+            // The tombstone exists to tell watchers of a manual deletion. A pruned lease was vacant already,
+            // so its tombstone is deleted too.
+            self.conn.prepare_cached(DELETE)?.execute((REMOVED, &*key.group, ""))?;
+        }
+        self.detach(key)
+    }
+
+    fn detach(&self, key: &Key) -> Result<(), Fault> {
+        self.conn.prepare_cached(DETACH)?.execute(key_params(key))?;
+        Ok(())
     }
 
     /// Extends a live entry without reading it. Returns false if the row must be read to decide.
@@ -253,11 +346,11 @@ impl<'c> Entries<'c> {
     ) -> Result<bool, Fault> {
         let Ok(version) = version.parse::<i64>() else { return Ok(false) };
         let (collection, name, item) = key_params(key);
-        statement.raw_bind_parameter(1, collection)?;
-        statement.raw_bind_parameter(2, name)?;
-        statement.raw_bind_parameter(3, item)?;
-        statement.raw_bind_parameter(4, version)?;
-        statement.raw_bind_parameter(9, self.expiry(ttl))?;
+        statement.raw_bind_parameter(renew_param::COLLECTION, collection)?;
+        statement.raw_bind_parameter(renew_param::NAME, name)?;
+        statement.raw_bind_parameter(renew_param::ITEM, item)?;
+        statement.raw_bind_parameter(renew_param::VERSION, version)?;
+        statement.raw_bind_parameter(renew_param::NEW_UNTIL, self.expiry(ttl))?;
         Ok(statement.raw_execute()? == 1)
     }
 
@@ -276,19 +369,29 @@ impl<'c> Entries<'c> {
 
     /// The sessions that were found to have ended.
     pub(crate) fn ended_sessions(&self) -> Vec<SessionId> {
-        let others = self.others.borrow();
-        others.iter().filter(|(_, has_ended)| **has_ended).map(|(session, _)| session.clone()).collect()
+        let ended_by_session = self.ended_by_session.borrow();
+        ended_by_session
+            .iter()
+            .filter(|(_, has_ended)| **has_ended)
+            .map(|(session, _)| session.clone())
+            .collect()
     }
 
     fn read_row(&self, key: &Key, row: &Row<'_>) -> Result<StoredEntry, StoreErrorKind> {
         let read = || -> rusqlite::Result<_> {
-            let boot: Option<Arc<str>> = row.get(7)?;
-            let until: Option<i64> = row.get(8)?;
-            let version = row.get::<_, i64>(5)?.to_string().into();
+            let boot: Option<Arc<str>> = row.get(column::BOOT)?;
+            let until: Option<i64> = row.get(column::UNTIL)?;
+            let version = row.get::<_, i64>(column::VERSION)?.to_string().into();
             // The liveness is a placeholder, and is computed below.
-            let entry =
-                Entry { version, value: row.get(6)?, liveness: Liveness::Expired, session: row.get(9)? };
-            Ok((StoredEntry { number: row.get(3)?, created: row.get(4)?, entry }, boot, until))
+            let entry = Entry {
+                version,
+                value: row.get(column::VALUE)?,
+                liveness: Liveness::Expired,
+                session: row.get(column::SESSION)?,
+            };
+            let stored =
+                StoredEntry { number: row.get(column::NUMBER)?, created: row.get(column::CREATED)?, entry };
+            Ok((stored, boot, until))
         };
         let (mut stored, boot, until) = read().map_err(|error| corrupt_error(key, error.to_string()))?;
         let liveness = self.liveness(boot.as_deref(), until, stored.entry.session.as_ref());
@@ -296,6 +399,7 @@ impl<'c> Entries<'c> {
         Ok(stored)
     }
 
+    /// Decides whether a row is live. The error describes a value that no correct writer stores.
     fn liveness(
         &self,
         boot: Option<&str>,
@@ -308,30 +412,33 @@ impl<'c> Entries<'c> {
             return Err(format!("{session:?} is not a session id"));
         }
         // The boot clock restarts with each boot, and the holders of an earlier boot have ended with it.
-        let Some(until) = until.filter(|_| boot == Some(self.shared.boot())) else {
+        if boot != Some(self.shared.boot()) {
+            return Ok(Liveness::Expired);
+        }
+        let Some(until) = until else {
             return Ok(Liveness::Expired);
         };
         let until = u64::try_from(until).map_err(|_| format!("{until} is not a valid time"))?;
-        let left = Moment::from_nanos(until).since(self.now);
+        let remaining = Moment::from_nanos(until).since(self.now);
         // No ttl is that long, so the value is wrong, and must not block the lease for years.
-        if left > MAX_TTL {
+        if remaining > MAX_TTL {
             return Err(format!(
-                "it expires in {left:?}, longer than any ttl: it was written with another clock"
+                "it expires in {remaining:?}, longer than any ttl: it was written with another clock"
             ));
         }
         Ok(match session {
-            _ if left.is_zero() => Liveness::Expired,
+            _ if remaining.is_zero() => Liveness::Expired,
             Some(session) if self.has_ended(session) => Liveness::Orphaned,
-            _ => Liveness::Live(left),
+            _ => Liveness::Live(remaining),
         })
     }
 
     fn has_ended(&self, session: &SessionId) -> bool {
-        if self.own.as_ref() == Some(session) {
+        if self.own_session.as_ref() == Some(session) {
             return false;
         }
         let has_ended = || session::state(&self.shared.files, session) == SessionState::Ended;
-        *self.others.borrow_mut().entry(session.clone()).or_insert_with(has_ended)
+        *self.ended_by_session.borrow_mut().entry(session.clone()).or_insert_with(has_ended)
     }
 }
 

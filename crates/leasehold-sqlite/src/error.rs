@@ -35,7 +35,7 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    /// An error of one file.
+    /// Returns a function for `map_err` that attaches `path` to an I/O error.
     pub(crate) fn file(path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
         let path = path.into();
         move |cause| Self::File { path, cause }
@@ -48,7 +48,7 @@ impl Fault {
 
     /// Whether the transaction might succeed without one of its changes. False if the file is locked: each
     /// change would wait again.
-    pub(crate) fn may_concern_one(&self) -> bool {
+    pub(crate) fn may_be_caused_by_one_change(&self) -> bool {
         match self {
             Self::Sqlite(error) => !matches!(error.sqlite_error_code(), Some(ErrorCode::DatabaseBusy)),
             Self::Entry(_) => true,
@@ -63,33 +63,36 @@ impl Fault {
             Self::File { cause, .. } => file_kind(cause),
             Self::Sqlite(error) | Self::Commit(error) => sqlite_kind(error, db, busy_timeout),
         };
-        // SQLite says only that it cannot open a file.
+        // SQLite does not say why it cannot open a file. If descriptors have run out, report that as the
+        // cause.
         if let Self::Sqlite(error) = &self
             && error.sqlite_error_code() == Some(ErrorCode::CannotOpen)
             && let Some(cause) = disk::descriptor_limit_error()
         {
             return DriverError::refused(kind).because(cause);
         }
+        // A failed commit may have reached the log, so the caller cannot assume that nothing was changed.
         let is_unknown = matches!(self, Self::Commit(_));
-        let whose = if kind == StoreErrorKind::Denied { platform::describe_owners(db) } else { None };
+        let ownership = if kind == StoreErrorKind::Denied { platform::describe_owners(db) } else { None };
         let error = DriverError::refused(kind).with_unknown(is_unknown);
-        match whose {
-            Some(whose) => error.because(NotOurs { fault: self, whose }),
+        match ownership {
+            Some(ownership) => error.because(AccessDenied { fault: self, ownership }),
             None => error.because(self),
         }
     }
 }
 
-/// An error that is fixed by changing permissions.
+/// A fault with a description of who owns the file, so that the user can fix the permissions.
 #[derive(Debug, thiserror::Error)]
-#[error("{fault}; {whose}")]
-struct NotOurs {
+#[error("{fault}; {ownership}")]
+struct AccessDenied {
     fault: Fault,
-    whose: String,
+    ownership: String,
 }
 
-/// Returns a fault of a single entry as that entry's answer. Other faults end the request.
-pub(crate) fn of_entry<T>(answer: Result<T, Fault>) -> Result<Result<T, DriverError>, Fault> {
+/// Moves the fault of a single entry into the inner result, so that the rest of a batch is still answered.
+/// Any other fault stays in the outer result, and fails the whole request.
+pub(crate) fn isolate_entry_fault<T>(answer: Result<T, Fault>) -> Result<Result<T, DriverError>, Fault> {
     match answer {
         Ok(answer) => Ok(Ok(answer)),
         Err(Fault::Entry(kind)) => Ok(Err(kind.into())),

@@ -14,7 +14,7 @@ pub(crate) struct Files {
     pub(crate) db: PathBuf,
     /// The file that is written to after each change that other processes may be waiting for.
     pub(crate) wake: PathBuf,
-    /// The directory with one locked file for each open session.
+    /// The directory of sessions: files that processes keep locked, so that others can detect their crash.
     pub(crate) sessions: PathBuf,
     /// The file with the boot id that all processes share.
     pub(crate) boot: PathBuf,
@@ -36,7 +36,7 @@ impl Files {
         // The file itself may be a link.
         let db = match platform::canonicalize(&db) {
             Ok(target) => target,
-            Err(missing) if missing.kind() == io::ErrorKind::NotFound => db,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => db,
             Err(cause) => return Err(Fault::file(db)(cause)),
         };
         let [wake, sessions, boot] = ["-wake", "-sessions", "-boot"].map(|suffix| sibling_path(&db, suffix));
@@ -44,16 +44,16 @@ impl Files {
     }
 
     /// The write-ahead log of SQLite, and its index.
-    pub(crate) fn log(&self) -> [PathBuf; 2] {
+    pub(crate) fn wal_files(&self) -> [PathBuf; 2] {
         ["-wal", "-shm"].map(|suffix| sibling_path(&self.db, suffix))
     }
 
-    /// The metadata of the database file. This never opens the file, because closing any descriptor of it
-    /// would silently release SQLite's locks in this process.
+    /// The metadata of the database file, or `None` if it is missing. This never opens the file, because
+    /// closing any descriptor of it would silently release SQLite's locks in this process.
     pub(crate) fn metadata(&self) -> Result<Option<Metadata>, Fault> {
         match std::fs::metadata(&self.db) {
             Ok(metadata) => Ok(Some(metadata)),
-            Err(missing) if missing.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(cause) => Err(Fault::file(&self.db)(cause)),
         }
     }
@@ -74,6 +74,7 @@ impl Files {
     }
 }
 
+/// Appends `suffix` to the file name of the database, as SQLite does for its own files.
 pub(crate) fn sibling_path(db: &Path, suffix: &str) -> PathBuf {
     let mut name = db.as_os_str().to_owned();
     name.push(suffix);

@@ -1,10 +1,13 @@
 //! The migration of layout 1 to layout 2.
+//!
+//! A *layout* is a version of the schema. The migration refuses to run while a program of the earlier version
+//! holds a lease, or a *gate*, which is a lock on a resource.
 
 use crate::{
     Config, SqliteDriver, SqliteStore,
     error::Fault,
     files::{Files, sibling_path},
-    open::{APPLICATION, SCHEMA},
+    open::{APPLICATION_ID, PREVIOUS_LAYOUT, SCHEMA},
     platform::SessionState,
     session,
     shared::Shared,
@@ -38,11 +41,11 @@ pub async fn migrate(config: &Config) -> Result<(), StoreError> {
         opened => return opened.map(drop),
     }
     let owned_config = config.clone();
-    let done = match tokio::task::spawn_blocking(|| convert(&Shared::new(owned_config)?)).await {
-        Ok(done) => done.map_err(|fault| fault.into_error(&config.path, BUSY_TIMEOUT)),
+    let result = match tokio::task::spawn_blocking(|| convert(&Shared::new(owned_config)?)).await {
+        Ok(result) => result.map_err(|fault| fault.into_error(&config.path, BUSY_TIMEOUT)),
         Err(error) => Err(DriverError::unknown(StoreErrorKind::Other).because(error)),
     };
-    done.map_err(|error| error.into_store_error(Verb::Connect, &SqliteDriver::shown(config), None))
+    result.map_err(|error| error.into_store_error(Verb::Connect, &SqliteDriver::shown(config), None))
 }
 
 fn convert(shared: &Shared) -> Result<(), Fault> {
@@ -50,8 +53,10 @@ fn convert(shared: &Shared) -> Result<(), Fault> {
     conn.busy_timeout(BUSY_TIMEOUT)?;
     conn.execute_batch("PRAGMA trusted_schema = OFF; PRAGMA fullfsync = ON; PRAGMA synchronous = FULL")?;
     let tx = conn.transaction_with_behavior(TransactionBehavior::Immediate)?;
-    let number = |sql| tx.query_row(sql, (), |row| row.get::<_, i64>(0));
-    if (number("PRAGMA application_id")?, number("PRAGMA user_version")?) != (APPLICATION, 1) {
+    let query_integer = |sql| tx.query_row(sql, (), |row| row.get::<_, i64>(0));
+    let application = query_integer("PRAGMA application_id")?;
+    let layout = query_integer("PRAGMA user_version")?;
+    if application != APPLICATION_ID || layout != PREVIOUS_LAYOUT {
         return Ok(()); // Another migration came first.
     }
     end_terms(&tx, shared)?;
@@ -62,22 +67,34 @@ fn convert(shared: &Shared) -> Result<(), Fault> {
     tx.commit().map_err(Fault::Commit)
 }
 
-/// Records the end of each term whose holder is gone, and refuses any other.
+/// A lease of layout 1 that still names a holder.
+struct OpenTerm {
+    name: String,
+    /// Whether its ttl is still running.
+    is_live: bool,
+    /// The file that the holder keeps locked while its process lives, if it has one.
+    witness: Option<String>,
+}
+
+/// Records the end of each term that has expired or whose holder has crashed. Fails if any other is open.
 fn end_terms(conn: &Connection, shared: &Shared) -> Result<(), Fault> {
+    // Witness files work like the session files of layout 2, but are in another directory.
     let witnesses = Files { sessions: sibling_path(&shared.files.db, "-witness"), ..shared.files.clone() };
     let now = shared.config.clock.now().as_nanos().cast_signed();
-    let terms: Vec<(String, bool, Option<String>)> = conn
+    let terms: Vec<OpenTerm> = conn
         .prepare("SELECT name, boot = ?1 AND until > ?2, witness FROM lease WHERE replica IS NOT NULL")?
-        .query_map((shared.boot(), now), |row| row.try_into())?
+        .query_map((shared.boot(), now), |row| {
+            Ok(OpenTerm { name: row.get(0)?, is_live: row.get(1)?, witness: row.get(2)? })
+        })?
         .collect::<Result<_, _>>()?;
-    for (name, is_live, witness) in terms {
-        let fate = match witness {
+    for OpenTerm { name, is_live, witness } in terms {
+        let end_reason = match witness {
             _ if !is_live => "expired",
             Some(witness) if session::state(&witnesses, &witness) == SessionState::Ended => "crashed",
             _ => return Err(still_held(format_args!("lease {name:?}")).into()),
         };
         let end = "UPDATE lease SET fate = ?2, past_fence = counter, past_replica = replica, past_trace = trace WHERE name = ?1";
-        conn.execute(end, (name, fate))?;
+        conn.execute(end, (name, end_reason))?;
     }
     Ok(())
 }

@@ -7,28 +7,32 @@ use std::fs::{File, TryLockError};
 
 pub(crate) const SCHEMA: &str = include_str!("schema.sql");
 /// `PRAGMA application_id` of leasehold's files: "Leas".
-pub(crate) const APPLICATION: i64 = 0x4C65_6173;
+pub(crate) const APPLICATION_ID: i64 = 0x4C65_6173;
 /// The `PRAGMA user_version` that this program writes and supports.
 const LAYOUT: i64 = 2;
+/// The version that `migrate` converts from.
+pub(crate) const PREVIOUS_LAYOUT: i64 = 1;
 
 /// Opens a connection to the store, and creates the schema if there is none.
 pub(crate) fn connect(files: &Files, busy_wait: &BusyWait) -> Result<Connection, Fault> {
-    // SQLite must not open an empty file before this lock is held, because another thread may still have that
-    // file open.
+    // SQLite must not open an empty file before the creation lock is held. The thread that creates the file
+    // may still have it open, and closing that descriptor would release SQLite's locks in this process.
     if is_blank(files)? {
-        let _lock = lock_creation(files, busy_wait)?;
+        let lock = lock_creation(files, busy_wait)?;
         if is_blank(files)? {
             make_file(files)?;
         }
-        return open_and_configure(files, busy_wait, true);
+        return open_and_configure(files, busy_wait, Some(&lock));
     }
-    open_and_configure(files, busy_wait, false)
+    open_and_configure(files, busy_wait, None)
 }
 
+/// Opens the existing file. A missing schema is created only under the lock from [`lock_creation`]: without
+/// `creation_lock`, this takes the lock and starts over.
 fn open_and_configure(
     files: &Files,
     busy_wait: &BusyWait,
-    holds_creation_lock: bool,
+    creation_lock: Option<&File>,
 ) -> Result<Connection, Fault> {
     // SQLITE_OPEN_URI is left out, so that a path is never read as a URI. CREATE is left out, because
     // `make_file` creates the file with the right permissions.
@@ -40,11 +44,11 @@ fn open_and_configure(
     }
 
     if !has_schema(&mut conn)? {
-        if !holds_creation_lock {
+        if creation_lock.is_none() {
             // Another process is creating the schema at this moment, or has ended before it was done.
             drop(conn);
-            let _lock = lock_creation(files, busy_wait)?;
-            return open_and_configure(files, busy_wait, true);
+            let lock = lock_creation(files, busy_wait)?;
+            return open_and_configure(files, busy_wait, Some(&lock));
         }
         enable_wal(&conn, busy_wait)?;
         let tx = conn.transaction_with_behavior(TransactionBehavior::Immediate)?;
@@ -53,6 +57,12 @@ fn open_and_configure(
     }
     enable_wal(&conn, busy_wait)?;
 
+    configure(&conn)?;
+    Ok(conn)
+}
+
+/// Sets the options of a connection, and prepares all statements.
+fn configure(conn: &Connection) -> Result<(), Fault> {
     // fullfsync: on macOS, an ordinary fsync does not reach the disk. trusted_schema, cell_size_check: a
     // damaged or hostile file must cause an error, and must not run code. The cache is small, because a store
     // has few rows, and a process may open many stores.
@@ -67,7 +77,7 @@ fn open_and_configure(
     for statement in entries::STATEMENTS {
         conn.prepare_cached(statement)?;
     }
-    Ok(conn)
+    Ok(())
 }
 
 /// Whether the file is missing or empty.
@@ -100,7 +110,7 @@ fn make_file(files: &Files) -> Result<(), Fault> {
     // Removes the log and its index of a database that was deleted while it was open. Processes that still
     // have them open continue to use the deleted files; sharing the index with them would damage the new
     // database.
-    for leftover in files.log() {
+    for leftover in files.wal_files() {
         drop(std::fs::remove_file(leftover));
     }
     files.make_db()
@@ -113,7 +123,7 @@ pub(crate) fn set_busy_handler(conn: &mut Connection, busy_wait: &BusyWait) -> R
     Ok(conn.busy_handler(Some(move |_| busy_wait.wait()))?)
 }
 
-/// Whether the schema exists. False if the database is empty.
+/// Returns `true` for the current schema and `false` for an empty database. Anything else is an error.
 fn has_schema(conn: &mut Connection) -> Result<bool, Fault> {
     // Read in one transaction, because another process may be creating the schema at this moment.
     let tx = conn.transaction()?;
@@ -123,12 +133,12 @@ fn has_schema(conn: &mut Connection) -> Result<bool, Fault> {
     let objects = query_integer("SELECT count(*) FROM sqlite_schema")?;
 
     match (application, layout) {
-        (APPLICATION, LAYOUT) => Ok(true),
-        (APPLICATION, found) if found > LAYOUT => {
+        (APPLICATION_ID, LAYOUT) => Ok(true),
+        (APPLICATION_ID, found) if found > LAYOUT => {
             Err(StoreErrorKind::NewerSchema { found, known: LAYOUT }.into())
         }
-        (APPLICATION, 1) => Err(not_migrated("the file").into()),
-        (APPLICATION, found) => {
+        (APPLICATION_ID, PREVIOUS_LAYOUT) => Err(not_migrated("the file").into()),
+        (APPLICATION_ID, found) => {
             let problem = format!("layout version {found} does not exist; this program supports {LAYOUT}");
             Err(StoreErrorKind::Corrupt { key: "PRAGMA user_version".into(), problem: problem.into() }.into())
         }

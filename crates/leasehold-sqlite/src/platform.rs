@@ -43,7 +43,8 @@ pub(crate) enum DiskKind {
     Remote(&'static str),
 }
 
-/// What the lock of a session file proves.
+/// What the lock of a session file proves. A process keeps such a file locked, so that others can detect its
+/// crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(windows, allow(dead_code, reason = "Windows has no crash witness"))]
 pub(crate) enum SessionState {

@@ -17,6 +17,7 @@ use crate::{
 use leasehold_core::{AttemptId, driver::SessionId};
 use std::{fs::File, io, path::PathBuf};
 
+/// Marks a file that may not be locked yet, and so must not be taken for an ended session.
 const UNFINISHED_PREFIX: &str = ".new-";
 
 /// The locked file of one store. Dropping it removes the file without leaving a proof, so its entries live
@@ -74,15 +75,21 @@ pub(crate) fn is_id(id: &str) -> bool {
     parse_inode(id).is_some()
 }
 
+/// Returns the inode of an id of the form `HEX.INODE`, or `None` for any other text.
 fn parse_inode(id: &str) -> Option<u64> {
     let (nonce, inode) = id.split_once('.')?;
+    // `parse` alone would also accept a leading `+`.
     let is_decimal = !inode.is_empty() && inode.bytes().all(|b| b.is_ascii_digit());
-    (AttemptId::from_hex(nonce).is_some() && is_decimal).then(|| inode.parse().ok())?
+    if AttemptId::from_hex(nonce).is_none() || !is_decimal {
+        return None;
+    }
+    inode.parse().ok()
 }
 
+/// Probes the lock of a session's file. An invalid id or an I/O error proves nothing, and gives `Unknown`.
 pub(crate) fn state(files: &Files, id: &str) -> SessionState {
-    let state = parse_inode(id).map(|inode| platform::probe_session(&files.sessions.join(id), inode));
-    state.and_then(Result::ok).unwrap_or(SessionState::Unknown)
+    let Some(inode) = parse_inode(id) else { return SessionState::Unknown };
+    platform::probe_session(&files.sessions.join(id), inode).unwrap_or(SessionState::Unknown)
 }
 
 /// Removes the file of a session that has ended.

@@ -11,6 +11,8 @@ pub(crate) struct Shared {
     pub(crate) address: String,
     /// The kernel's id of this boot.
     kernel_id: Arc<str>,
+    /// The id that all processes with this store open agree on. In a container, `kernel_id` may differ from
+    /// it.
     shared_boot_id: OnceLock<SharedBootId>,
     pub(crate) config: Config,
 }
@@ -33,7 +35,8 @@ impl Shared {
         Ok(())
     }
 
-    /// The boot whose clock the stored times belong to.
+    /// Returns the id of the boot whose clock the stored times belong to. Until [`Self::init_boot_id`] has
+    /// run, that is the kernel's id.
     pub(crate) fn boot(&self) -> &str {
         self.shared_boot_id.get().map_or(&*self.kernel_id, |shared_boot_id| &*shared_boot_id.id)
     }

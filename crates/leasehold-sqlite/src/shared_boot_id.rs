@@ -39,7 +39,8 @@ impl SharedBootId {
             // Between unlocking and locking again, another process may write the id. So it is read only under
             // the shared lock.
             if file.try_lock_shared().is_ok() {
-                let id = read(&mut file).map_err(Fault::file(path))?;
+                let id = read_id(&mut file).map_err(Fault::file(path))?;
+                // An empty file means that a writer has not completed, so unlock it and start over.
                 if !id.is_empty() {
                     return Ok(Self { id: id.into(), _open: file });
                 }
@@ -52,15 +53,16 @@ impl SharedBootId {
     }
 }
 
-fn read(file: &mut File) -> std::io::Result<String> {
+fn read_id(file: &mut File) -> std::io::Result<String> {
     let mut id = String::new();
     file.rewind()?;
     file.read_to_string(&mut id)?;
     Ok(id.trim().to_owned())
 }
 
+/// Replaces the stored id, unless it is `kernel_id` already. The caller must hold the exclusive lock.
 fn write_id(file: &mut File, kernel_id: &str) -> std::io::Result<()> {
-    if read(file).ok().as_deref() != Some(kernel_id) {
+    if read_id(file).ok().as_deref() != Some(kernel_id) {
         file.set_len(0)?;
         file.rewind()?;
         file.write_all(format!("{kernel_id}\n").as_bytes())?;
@@ -71,14 +73,15 @@ fn write_id(file: &mut File, kernel_id: &str) -> std::io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::busy_wait::CallerGuard;
     use std::time::Duration;
 
     #[test]
     fn whoever_comes_while_it_is_open_is_in_the_same_boot_whatever_he_was_told() {
         let dir = tempfile::tempdir().unwrap();
         let files = Files::resolve(&dir.path().join("leases.db")).unwrap();
-        let caller = Arc::new(());
-        let busy_wait = BusyWait::new(Duration::from_secs(5), Arc::new([Arc::downgrade(&caller)]));
+        let guard = CallerGuard::default();
+        let busy_wait = BusyWait::new(Duration::from_secs(5), Arc::new([guard.caller()]));
         let find = |kernel_id| SharedBootId::find(&files, kernel_id, &busy_wait).unwrap();
         let first = find("host");
         let second = find("container");

@@ -5,7 +5,10 @@
 //!                                safety poll ──────────┴─► read rows with a higher number, check the sessions ──► events
 //! ```
 //!
-//! File events only reduce latency. The safety poll finds every change, even if its event is lost.
+//! File events only reduce latency. The periodic *safety poll* finds every change, even if its event is lost.
+//!
+//! A *session* is a file that a process keeps locked. Once it is unlocked, that process has ended, and so
+//! have its ephemeral entries.
 
 use crate::{
     database::Progress,
@@ -83,6 +86,7 @@ impl SqliteSubscription {
             Ok(_) => config.safety_poll.min(POLL_WITHOUT_CLOSES),
             Err(_) => config.safety_poll.min(POLL_WITHOUT_EVENTS),
         };
+        // Each poll tries to listen again, so warn only when the period changes.
         if let Err(cause) = &file_events
             && self.polls.period() != period
         {
@@ -91,6 +95,7 @@ impl SqliteSubscription {
 
         self.polls = interval(period);
         self.polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // Skip the first tick, which would be immediate.
         self.polls.reset();
         self.file_events = file_events.ok();
         Ok(())
@@ -117,7 +122,7 @@ impl SqliteSubscription {
                     self.listen().await?;
                 }
                 self.read_changes().await?;
-                // Each held lease is a topic too, so only the range of the sessions is visited.
+                // There may be thousands of lease topics, so skip ahead to the sessions in the ordered set.
                 let sessions = self.topics.range(Topic::Session(SessionId::default())..);
                 self.events.extend(session_end_events(&self.reader.shared.files, sessions));
                 Ok(())
@@ -129,20 +134,23 @@ impl SqliteSubscription {
         let since = self.progress;
         let (progress, changes) = self.reader.run(move |database| database.changes_since(since)).await?;
         self.progress = progress;
-        match changes {
-            Some(changes) => {
-                for (key, entry) in changes.into_iter().filter(|(key, _)| covers(&self.topics, key)) {
-                    self.events.push_back(match entry {
-                        Some(entry) => Event::Changed(key, entry),
-                        None => Event::Touched(key),
-                    });
-                }
+        let Some(changes) = changes else {
+            // The file was replaced, so it is unknown what has changed.
+            self.events.push_back(Event::Missed);
+            return Ok(());
+        };
+        for (key, entry) in changes {
+            if covers(&self.topics, &key) {
+                self.events.push_back(match entry {
+                    Some(entry) => Event::Changed(key, entry),
+                    None => Event::Touched(key),
+                });
             }
-            None => self.events.push_back(Event::Missed),
         }
         Ok(())
     }
 
+    /// Queues an event if a subscribed session, whose file was just closed, has ended.
     async fn check_closed(&mut self, session: &SessionId) {
         if !self.topics.contains(&Topic::Session(session.clone())) {
             return;
@@ -189,8 +197,8 @@ impl Subscription for SqliteSubscription {
         }
     }
 
-    /// Handles one signal to its end. Each check interrupts `next`, which would otherwise never finish a read
-    /// from a slow disk.
+    /// Handles one pending signal to completion. The caller drops `next` for each periodic check, so on a
+    /// slow disk `next` alone might never finish a read.
     async fn check(&mut self) -> Result<(), DriverError> {
         self.handle_next_signal().await
     }
@@ -217,9 +225,8 @@ fn covers(topics: &BTreeSet<Topic>, key: &Key) -> bool {
         Collection::Lease => {
             LeaseName::from_stored(group()).is_ok_and(|name| topics.contains(&Topic::Lease(name)))
         }
-        Collection::Message => {
-            ReplicaId::from_stored(group()).is_ok_and(|me| topics.contains(&Topic::Messages(me)))
-        }
+        Collection::Message => ReplicaId::from_stored(group())
+            .is_ok_and(|recipient| topics.contains(&Topic::Messages(recipient))),
         _ => false,
     }
 }

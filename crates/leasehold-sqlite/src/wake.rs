@@ -2,6 +2,8 @@
 //! be waiting for.
 //!
 //! The database itself would not do, because every renewal writes to it, and must not wake other processes.
+//!
+//! Subscriptions also listen to the *session* files, which processes keep open and locked until they end.
 
 use crate::{
     error::Fault,
@@ -29,18 +31,22 @@ pub(crate) struct Notifier {
 
 impl Notifier {
     /// Wakes the waiting subscriptions in all processes. If this fails, they find the change with their
-    /// safety poll.
+    /// periodic poll.
     pub(crate) fn notify(&mut self, files: &Files) {
-        // Writing to a removed file would not wake any process.
-        let file =
-            self.file.take().filter(platform::is_linked).map_or_else(|| files.open_beside(&files.wake), Ok);
-        let result = file.and_then(|file| {
-            self.file = platform::write_wake_file(file).map_err(Fault::file(&files.wake))?;
-            Ok(())
-        });
-        if let Err(cause) = result {
+        if let Err(cause) = self.write_wake_file(files) {
             tracing::debug!(%cause, "cannot notify other processes; they will find the change by polling");
         }
+    }
+
+    fn write_wake_file(&mut self, files: &Files) -> Result<(), Fault> {
+        // Writing to a removed file would not wake any process, so such a file is opened anew.
+        let open_file = self.file.take().filter(platform::is_linked);
+        let file = match open_file {
+            Some(file) => file,
+            None => files.open_beside(&files.wake)?,
+        };
+        self.file = platform::write_wake_file(file).map_err(Fault::file(&files.wake))?;
+        Ok(())
     }
 }
 
@@ -69,7 +75,7 @@ impl Signals {
         self.arrived.notify_one();
     }
 
-    /// Waits for signals. Cancel safe.
+    /// Waits for signals, and moves them into `received`. Cancel safe.
     pub(crate) async fn receive(&self, received: &mut BTreeSet<Signal>) {
         self.arrived.notified().await;
         received.append(&mut lock(&self.waiting));
@@ -80,7 +86,8 @@ impl Signals {
 #[derive(Debug)]
 pub(crate) struct FileEvents {
     _watcher: RecommendedWatcher,
-    // If these files are removed and created again, the events of the new ones are not received.
+    /// The identities of the watched paths. A watch does not follow a path that is removed and created again,
+    /// so [`Self::is_current`] compares these with the present ones.
     watched: [Option<FileId>; 2],
 }
 
@@ -88,6 +95,7 @@ impl FileEvents {
     /// Listens to the wake file and to the session files.
     pub(crate) fn new(files: &Files, signals: Arc<Signals>) -> notify::Result<Self> {
         let to_notify_error = |fault: Fault| notify::Error::generic(&fault.to_string());
+        // Only existing paths can be watched, so create both.
         drop(files.open_beside(&files.wake).map_err(to_notify_error)?);
         files.make_dir(&files.sessions).map_err(to_notify_error)?;
         let watched_files = files.clone();
@@ -112,6 +120,7 @@ impl FileEvents {
     }
 }
 
+/// Translates a file event, or returns `None` if it is irrelevant. If events may be lost, asks for a poll.
 fn signal_for_event(files: &Files, event: notify::Result<Event>) -> Option<Signal> {
     let Ok(event) = event else { return Some(Signal::Poll) };
     if event.need_rescan() {

@@ -3,7 +3,12 @@
 //! It does not use the runtime's pool for blocking tasks: an application that fills the pool would lose its
 //! leases.
 
-use crate::{busy_wait::BusyWait, database::Database, error::Fault, shared::Shared};
+use crate::{
+    busy_wait::{BusyWait, CallerGuard},
+    database::Database,
+    error::Fault,
+    shared::Shared,
+};
 use leasehold_core::{StoreErrorKind, driver::DriverError};
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -55,22 +60,22 @@ impl Worker {
         &self,
         work: impl FnOnce(&mut Database) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, DriverError> {
-        let (answer, answered) = oneshot::channel();
-        // `caller` is dropped with this future, which tells the thread that nobody waits any more.
-        let caller = Arc::new(());
-        let waiting = Arc::downgrade(&caller);
+        let (reply_tx, reply_rx) = oneshot::channel();
+        // The guard is dropped with this future, which tells the thread that nobody waits any more.
+        let guard = CallerGuard::default();
+        let caller = guard.caller();
         let job: Job = Box::new(move |database| {
-            database.busy_wait = BusyWait::new(database.shared.config.busy_timeout, Arc::new([waiting]));
+            database.busy_wait = BusyWait::new(database.shared.config.busy_timeout, Arc::new([caller]));
             if !database.busy_wait.is_abandoned() {
-                drop(answer.send(work(database)));
+                drop(reply_tx.send(work(database)));
             }
         });
         self.send(job);
-        let answer = answered.await;
-        drop(caller);
+        let reply = reply_rx.await;
+        drop(guard);
         let Shared { files, config, .. } = &*self.shared;
-        match answer {
-            Ok(answer) => answer.map_err(|fault| fault.into_error(&files.db, config.busy_timeout)),
+        match reply {
+            Ok(result) => result.map_err(|fault| fault.into_error(&files.db, config.busy_timeout)),
             Err(_panicked) => Err(DriverError::unknown(StoreErrorKind::Other)),
         }
     }
@@ -78,6 +83,7 @@ impl Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
+        // Closing the channel ends the loop of the thread.
         self.jobs = None;
         if let Some(thread) = self.thread.take() {
             // The thread catches all panics.

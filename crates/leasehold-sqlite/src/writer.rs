@@ -1,7 +1,13 @@
 //! The thread that writes. Changes that wait for it together share one transaction, and so one commit to the
 //! disk.
 
-use crate::{busy_wait::BusyWait, database::Database, error::Fault, shared::Shared, worker::Worker};
+use crate::{
+    busy_wait::{BusyWait, Caller, CallerGuard},
+    database::{BatchOutcome, Database},
+    error::Fault,
+    shared::Shared,
+    worker::Worker,
+};
 use leasehold_core::{
     StoreErrorKind,
     driver::{DriverError, Swap, Swapped},
@@ -9,10 +15,11 @@ use leasehold_core::{
 };
 use std::{
     mem,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Mutex},
 };
 use tokio::sync::oneshot;
 
+/// One result for each swap of a request, in order.
 type Answers = Vec<Result<Swapped, DriverError>>;
 
 /// The handle of the thread.
@@ -20,27 +27,20 @@ type Answers = Vec<Result<Swapped, DriverError>>;
 pub(crate) struct Writer {
     worker: Worker,
     // The queued requests. A std mutex is enough, because it is never held across an await.
-    waiting: Arc<Mutex<Vec<Request>>>,
+    queue: Arc<Mutex<Vec<Request>>>,
 }
 
-/// Changes that one caller wants, each if its condition holds.
+/// The compare-and-swap operations of one caller.
 #[derive(Debug)]
 struct Request {
     swaps: Vec<Swap>,
-    /// A pointer that can no longer be upgraded once the caller has given up.
-    caller: Weak<()>,
-    answer: oneshot::Sender<Answers>,
-}
-
-impl Request {
-    fn is_wanted(&self) -> bool {
-        self.caller.strong_count() > 0
-    }
+    caller: Caller,
+    reply_tx: oneshot::Sender<Answers>,
 }
 
 impl Writer {
     pub(crate) fn start(shared: &Arc<Shared>) -> Result<Self, Fault> {
-        Ok(Self { worker: Worker::start("leasehold-write", shared)?, waiting: Arc::default() })
+        Ok(Self { worker: Worker::start("leasehold-write", shared)?, queue: Arc::default() })
     }
 
     /// Opens the database, which is made if it is missing.
@@ -50,22 +50,22 @@ impl Writer {
 
     /// Changes entries. If the future is dropped before the commit, nothing is changed.
     pub(crate) async fn compare_and_swap(&self, swaps: &[Swap]) -> Answers {
-        let (answer, answered) = oneshot::channel();
-        // `caller` is dropped with this future, which tells the thread that nobody waits any more.
-        let caller = Arc::new(());
-        let request = Request { swaps: swaps.to_vec(), caller: Arc::downgrade(&caller), answer };
-        lock(&self.waiting).push(request);
-        let waiting = self.waiting.clone();
+        let (reply_tx, reply_rx) = oneshot::channel();
+        // The guard is dropped with this future, which tells the thread that nobody waits any more.
+        let guard = CallerGuard::default();
+        let request = Request { swaps: swaps.to_vec(), caller: guard.caller(), reply_tx };
+        lock(&self.queue).push(request);
+        let queue = self.queue.clone();
         // Each request queues a job. The first job takes all requests that have arrived, and the later jobs
         // mostly find none.
         self.worker.send(Box::new(move |database| {
             // The lock must not be held while the requests are carried out: callers take it on the threads of
             // their runtime.
-            let requests = mem::take(&mut *lock(&waiting));
+            let requests = mem::take(&mut *lock(&queue));
             commit_requests(database, requests);
         }));
-        let answers = answered.await;
-        drop(caller);
+        let answers = reply_rx.await;
+        drop(guard);
         // The answer is missing only if the job has panicked.
         answers.unwrap_or_else(|_| vec![Err(DriverError::unknown(StoreErrorKind::Other)); swaps.len()])
     }
@@ -76,7 +76,7 @@ fn commit_requests(database: &mut Database, mut requests: Vec<Request>) {
     let shared = database.shared.clone();
     let busy_timeout = shared.config.busy_timeout;
     loop {
-        requests.retain(Request::is_wanted);
+        requests.retain(|request| request.caller.is_waiting());
         if requests.is_empty() {
             return;
         }
@@ -84,24 +84,27 @@ fn commit_requests(database: &mut Database, mut requests: Vec<Request>) {
         database.busy_wait = BusyWait::new(busy_timeout, callers);
         let swaps: Vec<&Swap> = requests.iter().flat_map(|request| &request.swaps).collect();
         let fault = match database.compare_and_swap(&swaps) {
-            Ok(Some(answers)) => {
+            Ok(BatchOutcome::Answered(answers)) => {
                 let mut answers = answers.into_iter();
                 for request in requests {
-                    drop(request.answer.send(answers.by_ref().take(request.swaps.len()).collect()));
+                    drop(request.reply_tx.send(answers.by_ref().take(request.swaps.len()).collect()));
                 }
                 return;
             }
             // A caller gave up, and nothing was changed. Try again without its request.
-            Ok(None) => continue,
+            Ok(BatchOutcome::Cancelled) => continue,
             Err(fault) => fault,
         };
-        if requests.len() > 1 && fault.may_concern_one() {
+        if requests.len() > 1 && fault.may_be_caused_by_one_change() {
             // Commit each request alone, so that a bad one does not fail the others.
-            return requests.into_iter().for_each(|request| commit_requests(database, vec![request]));
+            for request in requests {
+                commit_requests(database, vec![request]);
+            }
+            return;
         }
         let error = fault.into_error(&shared.files.db, busy_timeout);
         for request in requests {
-            drop(request.answer.send(vec![Err(error.clone()); request.swaps.len()]));
+            drop(request.reply_tx.send(vec![Err(error.clone()); request.swaps.len()]));
         }
         return;
     }

@@ -20,8 +20,10 @@ use std::{
 
 pub(crate) use std::fs::canonicalize;
 
+/// Whether a crash can be detected at once. It can, because the kernel releases the lock that the process
+/// held on its *session* file.
 pub(crate) const HAS_CRASH_WITNESS: bool = true;
-/// An event and a read take 1 ms. This value leaves room for a busy host.
+/// How soon a waiter learns of a change. An event and a read take 1 ms; the rest allows for a busy host.
 pub(crate) const WAKE_UP: Duration = Duration::from_millis(5);
 
 /// Only the owner has access, because write access allows taking, ending or forging any lease.
@@ -52,7 +54,8 @@ pub(crate) fn decode_path(path: &str) -> Result<PathBuf, StoreErrorKind> {
     Ok(OsString::from_vec(percent_decode_str(path).collect()).into())
 }
 
-/// Unix refuses a network filesystem only if SQLite cannot keep its log there. The others are findings.
+/// Always `false`: on Unix, a network filesystem is not refused by its path. Opening fails if SQLite cannot
+/// keep its log there, and otherwise `diagnose` reports it.
 pub(crate) fn is_refused_share(_: &Path) -> bool {
     false
 }
@@ -74,13 +77,14 @@ pub(crate) fn open_beside(db: &Path, path: &Path) -> io::Result<File> {
     options.read(true).write(true).mode(mode);
     match options.create_new(true).open(path) {
         // The process's umask may have removed permissions that the database has on purpose.
-        Ok(fresh) => {
+        Ok(file) => {
             inherit_owner(db, path);
-            fresh.set_permissions(Permissions::from_mode(mode)).map(|()| fresh)
+            file.set_permissions(Permissions::from_mode(mode))?;
+            Ok(file)
         }
-        Err(there) if there.kind() == io::ErrorKind::AlreadyExists => {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             // If it was removed meanwhile, it is created again, with the umask's permissions.
-            options.create_new(false).create(true).open(path).inspect(|old| apply_mode(old, mode))
+            options.create_new(false).create(true).open(path).inspect(|existing| apply_mode(existing, mode))
         }
         Err(cause) => Err(cause),
     }
@@ -89,14 +93,14 @@ pub(crate) fn open_beside(db: &Path, path: &Path) -> io::Result<File> {
 /// Creates a directory beside the database, unless it exists.
 pub(crate) fn make_dir(db: &Path, path: &Path) -> io::Result<()> {
     let mode = mode_of(db);
-    // Users who may read files may also enter their directory.
+    // Users who may read files may also enter their directory: copy each read bit to its execute bit.
     let mode = mode | ((mode & 0o444) >> 2);
     match DirBuilder::new().mode(mode).create(path) {
         Ok(()) => {
             inherit_owner(db, path);
             std::fs::set_permissions(path, Permissions::from_mode(mode))
         }
-        Err(there) if there.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         Err(cause) => Err(cause),
     }
 }
@@ -111,9 +115,9 @@ pub(crate) fn make_db(db: &Path) -> io::Result<()> {
 /// If root creates a file, it gets the owner of the store, or else of its directory. Otherwise an
 /// administrator who only looks at a store could lock out the service.
 fn inherit_owner(db: &Path, path: &Path) {
-    let store = std::fs::metadata(db).ok().filter(|_| path != db);
-    let owner = store.or_else(|| std::fs::metadata(db.parent()?).ok());
-    if let Some(owner) = owner.filter(|owner| owner.uid() != 0 && rustix::process::geteuid().is_root()) {
+    let db_metadata = if path == db { None } else { std::fs::metadata(db).ok() };
+    let Some(owner) = db_metadata.or_else(|| std::fs::metadata(db.parent()?).ok()) else { return };
+    if owner.uid() != 0 && rustix::process::geteuid().is_root() {
         // If this is not permitted, the owner stays the same.
         drop(std::os::unix::fs::lchown(path, Some(owner.uid()), Some(owner.gid())));
     }
@@ -156,6 +160,7 @@ pub(crate) fn link_count(path: &Path) -> Option<u64> {
     Some(std::fs::metadata(path).ok()?.nlink())
 }
 
+/// Whether an open file still has a name, that is, has not been deleted.
 pub(crate) fn is_linked(file: &File) -> bool {
     file.metadata().is_ok_and(|metadata| metadata.nlink() > 0)
 }
@@ -205,8 +210,8 @@ fn kind(path: &Path) -> DiskKind {
     let Ok(stat) = rustix::fs::statfs(path) else { return DiskKind::Ordinary };
     // The magic numbers of statfs(2). Their type depends on the architecture, but 32 bits suffice.
     match stat.f_type as u32 {
-        0x0102_1994 | 0x8584_58F6 => DiskKind::Memory,
-        0x794C_7630 => DiskKind::Layer,
+        0x0102_1994 | 0x8584_58F6 => DiskKind::Memory, // tmpfs, ramfs
+        0x794C_7630 => DiskKind::Layer,                // overlayfs
         0x0000_6969 => DiskKind::Remote("NFS"),
         0xFF53_4D42 | 0xFE53_4D42 | 0x0000_517B => DiskKind::Remote("SMB"),
         0x6573_5546 => DiskKind::Remote("FUSE"),
@@ -229,23 +234,28 @@ fn kind(_: &Path) -> DiskKind {
 
 /// The owner of the file or directory that denies access, and the user of this process.
 pub(crate) fn describe_owners(db: &Path) -> Option<String> {
-    let all = Access::READ_OK | Access::WRITE_OK;
+    let read_write = Access::READ_OK | Access::WRITE_OK;
     // A file inside an inaccessible directory cannot be seen, so the directories are checked too.
-    db.ancestors().filter(|path| rustix::fs::access(*path, all) == Err(rustix::io::Errno::ACCESS)).find_map(
-        |path| {
-            let metadata = std::fs::metadata(path).ok()?;
-            let mode = metadata.mode() & 0o7777;
-            let us = rustix::process::geteuid().as_raw();
-            Some(format!(
-                "{} belongs to user {} (mode {mode:04o}), but this process runs as user {us}",
-                path.display(),
-                metadata.uid()
-            ))
-        },
-    )
+    for path in db.ancestors() {
+        if !is_denied(path, read_write) {
+            continue;
+        }
+        let Ok(metadata) = std::fs::metadata(path) else { continue };
+        let mode = metadata.mode() & 0o7777;
+        let current_user = rustix::process::geteuid().as_raw();
+        return Some(format!(
+            "{} belongs to user {} (mode {mode:04o}), but this process runs as user {current_user}",
+            path.display(),
+            metadata.uid()
+        ));
+    }
+    None
 }
 
 pub(crate) fn is_access_denied(db: &Path, directory: &Path) -> bool {
-    let denied = |path, access| rustix::fs::access(path, access) == Err(rustix::io::Errno::ACCESS);
-    denied(db, Access::READ_OK) || denied(directory, Access::WRITE_OK | Access::EXEC_OK)
+    is_denied(db, Access::READ_OK) || is_denied(directory, Access::WRITE_OK | Access::EXEC_OK)
+}
+
+fn is_denied(path: &Path, access: Access) -> bool {
+    rustix::fs::access(path, access) == Err(rustix::io::Errno::ACCESS)
 }

@@ -19,9 +19,10 @@ use winsafe::{FILETIME, HKEY, co};
 // The standard library returns `\\?\C:\…`, which SQLite may take for a network path.
 pub(crate) use dunce::canonicalize;
 
-/// Windows does not report that a file was closed, and may release the locks of an ended process late.
+/// Whether a crash can be detected at once by a released file lock. It cannot, because Windows does not
+/// report that a file was closed, and may release the locks of an ended process late.
 pub(crate) const HAS_CRASH_WITNESS: bool = false;
-/// Windows may delay a file event, so this value is the mean wait for the next poll.
+/// How soon a waiter learns of a change. Windows may delay a file event, so this is the mean wait for a poll.
 pub(crate) const WAKE_UP: Duration = Duration::from_millis(50);
 
 /// Windows has no documented boot id. But the kernel builds this registry key anew at each boot, and every
@@ -136,8 +137,8 @@ pub(crate) fn has_moved(_: &rusqlite::Connection) -> bool {
     false
 }
 
-/// The standard library unlocks twice, and ignores the error that Windows gives to the second call. Wine
-/// gives another one.
+/// Unlocks a file. The standard library unlocks twice, and ignores the error that Windows gives to the second
+/// call. Wine gives `ERROR_LOCK_VIOLATION` instead, so that is ignored here.
 pub(crate) fn unlock(file: &File) -> io::Result<()> {
     const ERROR_LOCK_VIOLATION: i32 = 33;
     match file.unlock() {
@@ -164,12 +165,13 @@ pub(crate) fn write_wake_file(mut file: File) -> io::Result<Option<File>> {
     Ok(None)
 }
 
-/// Windows does not say what has changed in a file.
+/// Whether a file event may be a write. Windows does not say what has changed, and reports `Any`.
 pub(crate) fn is_write(kind: ModifyKind) -> bool {
     kind == ModifyKind::Any
 }
 
-/// A session file can only have been copied from another system, so it proves nothing.
+/// Always `Unknown`. Session files, whose locks reveal crashes on Unix, are never created on Windows. So this
+/// one was copied from another system, and proves nothing.
 pub(crate) fn probe_session(_: &Path, _inode: u64) -> io::Result<SessionState> {
     Ok(SessionState::Unknown)
 }
