@@ -45,14 +45,16 @@ impl Budget {
         Arc::new(Self { parent: Some(self.clone()), limit: self.limit, used: AtomicUsize::new(0) })
     }
 
-    /// Charges a request, if there is room for it.
+    /// Charges a request of `bytes`, or fails with [`Reason::Overloaded`] if it does not fit.
     pub(crate) fn reserve(self: &Arc<Self>, bytes: usize) -> Result<Charge, Reason> {
         let bytes = bytes.max(MIN_REQUEST_CHARGE);
         if self.has_room(bytes) { Ok(self.charge(bytes)) } else { Err(Reason::Overloaded) }
     }
 
+    /// Returns whether `bytes` more would fit into this share. It reserves nothing, so concurrent callers can
+    /// together exceed the limit.
     pub(crate) fn has_room(&self, bytes: usize) -> bool {
-        let own_used = self.used.load(Relaxed);
+        let share_used = self.used.load(Relaxed);
         let mut path_used = 0;
         let mut root_used = 0;
         for budget in self.path() {
@@ -62,13 +64,14 @@ impl Budget {
             root_used = used;
         }
 
-        // A share's bytes count once on each level, so it leaves as much as it holds. An empty share may take
-        // all that is left.
-        let effective_used = if own_used == 0 { root_used } else { path_used };
-        own_used + bytes <= GUARANTEED_BYTES || bytes + effective_used <= self.limit
+        // `path_used` counts this share's bytes once for the share and again for each ancestor. Comparing
+        // that sum with the limit makes the share leave at least as much free as it holds. An empty share is
+        // exempt, so that a single large request can use all that is left.
+        let effective_used = if share_used == 0 { root_used } else { path_used };
+        share_used + bytes <= GUARANTEED_BYTES || bytes + effective_used <= self.limit
     }
 
-    /// Charges bytes that exist already, even beyond the limit.
+    /// Charges `bytes` without checking the limit. This is for memory that is already allocated.
     pub(crate) fn charge(self: &Arc<Self>, bytes: usize) -> Charge {
         for budget in self.path() {
             budget.used.fetch_add(bytes, Relaxed);
@@ -101,12 +104,14 @@ pub(crate) struct KeyShares {
     usage: Mutex<KeyUsage>,
 }
 
+/// The unfinished calls of a shard. Only keys with at least one call have an entry.
 #[derive(Default)]
 struct KeyUsage {
     all_calls: usize,
     by_key: HashMap<Arc<str>, Usage>,
 }
 
+/// The number and the total size of one key's unfinished calls.
 #[derive(Clone, Copy, Default)]
 struct Usage {
     calls: usize,
@@ -134,10 +139,13 @@ impl KeyShares {
         let bytes = key_usage.bytes + charge.bytes;
 
         let guaranteed_calls = (GUARANTEED_BYTES / MIN_REQUEST_CHARGE).min(self.max_calls / 2);
-        let may_call = calls <= guaranteed_calls || calls + *all_calls <= self.max_calls;
+        let is_within_call_limit = calls <= guaranteed_calls || calls + *all_calls <= self.max_calls;
         let required_free_bytes =
             if bytes <= GUARANTEED_BYTES { budget.limit / 4 } else { budget.limit / 2 + key_usage.bytes };
-        if key_usage.calls > 0 && !(may_call && budget.has_room(required_free_bytes)) {
+        // The first call of a key is always admitted, so that busy keys cannot starve an idle one.
+        let is_first_call = key_usage.calls == 0;
+        let is_admitted = is_first_call || (is_within_call_limit && budget.has_room(required_free_bytes));
+        if !is_admitted {
             return Err(Reason::Overloaded);
         }
 
@@ -155,7 +163,9 @@ impl Drop for KeyPermit {
             Some(key_usage) if key_usage.calls > 1 => {
                 *key_usage = Usage { calls: key_usage.calls - 1, bytes: key_usage.bytes - self.bytes }
             }
-            _ => drop(by_key.remove(&self.key)),
+            _ => {
+                by_key.remove(&self.key);
+            }
         }
     }
 }

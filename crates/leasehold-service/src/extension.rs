@@ -1,4 +1,7 @@
 //! Internal API for `leasehold-entity` and `leasehold-test-cluster`. It may change in any release.
+//!
+//! An *entity* is a virtual actor with a key, and a *kind* is all entities of one type. The keys are spread
+//! over a *group* of shards, each of which has a lease. A *keyed call* is addressed to one entity.
 
 pub use crate::{
     keyed::{Attempt, Header, HeldReply, KeyedCall, KeyedHandler, Position, check_name},
@@ -73,7 +76,7 @@ pub async fn call<P: Protocol, T: DeserializeOwned>(
     request: P::Request,
     header: &Header,
 ) -> Result<T, CallError> {
-    let read = |json: &[u8]| {
+    let decode_reply = |json: &[u8]| {
         decode(json).map_err(|reason| match reason {
             Reason::Malformed(why) => Reason::Malformed(format!(
                 "the reply is committed, but is {why}; its call id may have been used for another request"
@@ -81,7 +84,7 @@ pub async fn call<P: Protocol, T: DeserializeOwned>(
             other => other,
         })
     };
-    proxy.send(request, RequestKind::Keyed(header), read).await
+    proxy.send(request, RequestKind::Keyed(header), decode_reply).await
 }
 
 /// Makes a keyed call whose header asks for the [position](Outlet::with_position) of the reply.
@@ -112,24 +115,26 @@ pub async fn subscribe<P: Protocol>(proxy: &Proxy<P>, key: &str) -> Result<Subsc
     proxy.subscribe_to_key(key).await
 }
 
-/// Fails if `network` could not serve on `node`.
+/// Fails if `network` cannot serve on `node`: it does not listen, belongs to another replica, or has a limit
+/// that is out of range.
 pub fn check(network: &Network, node: &Node) -> Result<(), NetworkError> {
-    network.server(node)?;
+    network.serving(node)?;
     network.limits.validate().map(drop)
 }
 
-/// Joins a group of shards, and serves keyed calls with the handler that `make` creates for each term.
+/// Joins a group of shards, and serves keyed calls with the handler that `make` creates for each term. While
+/// `unfit` has a value, this replica leads a shard only if no other replica can.
 pub async fn serve<P: Protocol>(
     network: &Network,
     shards: ShardsBuilder,
     unfit: watch::Receiver<Option<Unfit>>,
     make: impl Fn(u32, Term, Outlet) -> Arc<dyn KeyedHandler> + Send + Sync + 'static,
 ) -> Result<Shards, NetworkError> {
-    let make = move |shard, term, events| {
+    let make_worker = move |shard, term, events| {
         let outlet = Outlet::new::<P>(events);
         let handler = make(shard, term, outlet.clone());
         outlet.deliver_to(&handler);
         (HandlerActor(handler), ())
     };
-    network.lead_shards(shards, Adapter::of_handler(), Some(unfit), make).await
+    network.lead_shards(shards, Adapter::of_handler(), Some(unfit), make_worker).await
 }

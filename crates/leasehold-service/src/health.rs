@@ -7,7 +7,7 @@
 
 use crate::{
     REMIND_EVERY, Reason, TARGET, Transport, lock,
-    proxy::{Client, probe_listener},
+    proxy::{Client, ListenerOwner, probe_listener},
     server::Server,
 };
 use futures_util::{
@@ -41,6 +41,7 @@ const UNFIT_WARNING: &str = "this replica cannot be called; it leads only if no 
 /// The interval between two warnings of a certificate that expires soon.
 const WARN_EVERY: Duration = Duration::from_secs(3600);
 
+/// A check of another replica, which fails with the reason why that replica cannot be called.
 type PeerProbe = BoxFuture<'static, Result<(), Arc<str>>>;
 
 /// Returns the health of a network that listens at `url`, and the future that keeps it up to date. That
@@ -54,7 +55,7 @@ pub(crate) fn monitor(
 ) -> (Health, impl Future<Output = ()> + Send + use<>) {
     let (unfit, unfit_rx) = watch::channel(None);
     let peer_probes = PeerProbes { client, transport: transport.clone(), in_flight: Mutex::default() };
-    let health = Health::new(unfit_rx, move |replica| peer_probes.probe_replica(replica));
+    let health = Health::new(unfit_rx, move |replica| peer_probes.join_or_start(replica));
     if transport.is_in_process() {
         return (health, pending().left_future());
     }
@@ -67,13 +68,15 @@ pub(crate) fn monitor(
         replica: node.replica().clone(),
         url: url.clone(),
     });
+    // Record the initial metrics, without waiting for the first check.
     monitor.update_findings(|_| {});
 
     let process = server.process;
     let reporter = monitor.clone();
-    let dial = move |at: Address| {
+    let dial = move |address: Address| {
         let transport = transport.clone();
-        async move { check_listener(&transport, &at.url, at.process, at.process == process).await }.boxed()
+        let owner = if address.process == process { ListenerOwner::ThisProcess } else { ListenerOwner::Peer };
+        async move { check_listener(&transport, &address.url, address.process, owner).await }.boxed()
     };
     let report = move |why: Option<String>| {
         reporter.update_findings(|findings| {
@@ -81,8 +84,9 @@ pub(crate) fn monitor(
         });
     };
     let check_reachability = server.witnesses.run(node, Address { process, url }, dial, report);
-    let run =
-        async move { tokio::join!(check_reachability, monitor.watch_certificate(), monitor.remind()).0 };
+    let run = async move {
+        tokio::join!(check_reachability, monitor.watch_certificate(), monitor.repeat_unfit_warning());
+    };
     (health.witnessed_by(server.witnesses.clone()), run.right_future())
 }
 
@@ -103,10 +107,12 @@ struct Findings {
     certificate: Option<String>,
     /// Why the advertised address cannot be reached, if it cannot.
     address: Option<String>,
+    /// Whether the certificate is close enough to its expiry to warn about it.
     expires_soon: bool,
 }
 
 impl Monitor {
+    /// Checks the certificate periodically, and warns before it expires. Returns at once without TLS.
     async fn watch_certificate(&self) {
         let mut warned_at: Option<Instant> = None;
         while let Some(certificate) = self.transport.check_certificate().await {
@@ -131,7 +137,7 @@ impl Monitor {
     }
 
     /// Repeats the warning while this replica is unfit, so that the end of the log shows the fault.
-    async fn remind(&self) {
+    async fn repeat_unfit_warning(&self) {
         let mut unfit = self.unfit.subscribe();
         while unfit.wait_for(Option::is_some).await.is_ok() {
             if timeout(REMIND_EVERY, unfit.changed()).await.is_err()
@@ -142,6 +148,7 @@ impl Monitor {
         }
     }
 
+    /// Applies `change` and updates the metrics. If the replica's health has changed, logs and publishes it.
     fn update_findings(&self, change: impl FnOnce(&mut Findings)) {
         let mut findings = lock(&self.findings);
         change(&mut findings);
@@ -191,8 +198,10 @@ struct PeerProbes {
 }
 
 impl PeerProbes {
-    fn probe_replica(&self, replica: &ReplicaId) -> PeerProbe {
+    /// Returns the running probe of `replica`, or starts one.
+    fn join_or_start(&self, replica: &ReplicaId) -> PeerProbe {
         let mut in_flight = lock(&self.in_flight);
+        // Remove the probes that were dropped or have finished, so that no stale result is reused.
         in_flight.retain(|_, other| other.upgrade().is_some_and(|other| other.peek().is_none()));
         if let Some(shared) = in_flight.get(replica).and_then(WeakShared::upgrade) {
             return shared.boxed();
@@ -206,11 +215,13 @@ impl PeerProbes {
     }
 }
 
+/// Checks that `replica` answers at one of the addresses that it has announced.
 async fn probe_replica(
     client: Arc<Client>,
     transport: Transport,
     replica: ReplicaId,
 ) -> Result<(), Arc<str>> {
+    // A failure of the store says nothing about the replica, so the check passes.
     let Ok(addresses) = client.addresses(&replica).await else { return Ok(()) };
     if addresses.is_empty() {
         return Err("it has announced no address; it must start its actor with `serve_actor`".into());
@@ -218,10 +229,11 @@ async fn probe_replica(
     if transport.is_in_process() {
         return Ok(());
     }
-    // The address of a process that has crashed stays until it expires.
-    let tries =
-        addresses.iter().map(|(process, url)| check_listener(&transport, url, *process, false).boxed());
-    select_ok(tries).await.map(drop).map_err(Arc::from)
+    // One answer is enough, because the list may still contain the addresses of crashed processes.
+    let checks = addresses.iter().map(|address| {
+        check_listener(&transport, &address.url, address.process, ListenerOwner::Peer).boxed()
+    });
+    select_ok(checks).await.map(drop).map_err(Arc::from)
 }
 
 /// Checks on a new connection that `process` answers at `url`.
@@ -229,10 +241,10 @@ async fn check_listener(
     transport: &Transport,
     url: &str,
     process: AttemptId,
-    is_own: bool,
+    owner: ListenerOwner,
 ) -> Result<(), String> {
     let timeout_error = |_| Err(Reason::Unreachable(format!("{url} does not answer")));
-    let probe = Box::pin(probe_listener(transport, url, process, is_own));
+    let probe = Box::pin(probe_listener(transport, url, process, owner));
     let Err(reason) = timeout(PROBE_TIMEOUT, probe).await.unwrap_or_else(timeout_error) else {
         return Ok(());
     };

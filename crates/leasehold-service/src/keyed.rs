@@ -4,6 +4,10 @@
 //! string, and then the JSON of the event. A *mark* is an event whose key ends with a NUL, which an entity's
 //! key cannot contain. The reply to a watch is followed by a line feed and a [`Position`]. Replicas of
 //! different releases exchange these formats, so changes must be backward compatible.
+//!
+//! An *entity* is a virtual actor, and a *turn* is one run of its handler. A *receipt* is the stored reply to
+//! a call, which is returned if the call is repeated. A *watch* is a call whose caller then reads exactly the
+//! events that follow the reply.
 
 use crate::{
     CallError, Event, Protocol, Reason,
@@ -23,6 +27,9 @@ use leasehold::{
 use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
 use std::{borrow::Cow, fmt, sync::Arc};
 use tokio::{sync::oneshot, time::Instant};
+
+/// The capacity to reserve for the JSON of a header, in addition to its key and call id.
+const HEADER_OVERHEAD: usize = 64;
 
 /// The header that follows the request of a keyed call.
 #[derive(Clone, Serialize, Deserialize)]
@@ -70,10 +77,15 @@ impl Header {
     /// attempt is unknown.
     pub(crate) fn append_to(&self, request: &[u8], is_repeated: bool) -> Result<Bytes, Reason> {
         if is_repeated && self.attempt == Attempt::First {
-            return Self { attempt: Attempt::Repeated, ..self.clone() }.append_to(request, false);
+            Self { attempt: Attempt::Repeated, ..self.clone() }.encode_call(request)
+        } else {
+            self.encode_call(request)
         }
+    }
+
+    fn encode_call(&self, request: &[u8]) -> Result<Bytes, Reason> {
         self.check()?;
-        let mut call = Vec::with_capacity(request.len() + self.key.len() + self.id.len() + 64);
+        let mut call = Vec::with_capacity(request.len() + self.key.len() + self.id.len() + HEADER_OVERHEAD);
         call.extend_from_slice(request);
         call.push(b'\n');
         serde_json::to_writer(&mut call, self).map_err(|error| Reason::Malformed(error.to_string()))?;
@@ -107,13 +119,15 @@ pub trait KeyedHandler: Handler {
     fn on_close(&self) {}
 }
 
+/// Returns the bytes with which each event of `key` begins: the key as a JSON string.
 pub(crate) fn key_prefix(key: &str) -> Vec<u8> {
     serde_json::to_vec(key).unwrap_or_default()
 }
 
 /// Returns the JSON of `event` if it is a mark of the key whose events begin with `prefix`.
 pub(crate) fn strip_mark<'a>(event: &'a [u8], prefix: &[u8]) -> Option<&'a [u8]> {
-    event.strip_prefix(prefix.split_last()?.1)?.strip_prefix(br#"\u0000""#)
+    let (_closing_quote, unclosed_key) = prefix.split_last()?;
+    event.strip_prefix(unclosed_key)?.strip_prefix(br#"\u0000""#)
 }
 
 /// The position of a reply in the event sequence of its lease.
@@ -124,8 +138,10 @@ pub struct Position {
 }
 
 impl Position {
-    /// Returns whether `event` was published after the reply. If the store issues tokens again, subscribers
-    /// get a gap.
+    /// Returns whether `event` was published after the reply.
+    ///
+    /// This relies on fencing tokens that only grow. If a restored store issues old tokens again, subscribers
+    /// are warned by a [`Gap`](crate::Gap).
     #[must_use]
     pub fn precedes<T>(self, event: &Event<T>) -> bool {
         (event.fence, event.sequence) >= (self.fence, self.next_event)
@@ -135,6 +151,7 @@ impl Position {
         [reply, b"\n", &serde_json::to_vec(&self).unwrap_or_default()].concat().into()
     }
 
+    /// Decodes the answer to a watch into its reply and its position.
     pub(crate) fn split<T: DeserializeOwned>(answer: &[u8]) -> Result<(T, Self), Reason> {
         let why = "the owner has answered a watch like a call; watches need a release after 0.1.4 there";
         let lacks_position = || Reason::Malformed(why.into());
@@ -149,12 +166,14 @@ pub struct KeyedCall {
     request: Vec<u8>,
     port: Port,
     deadline: Instant,
+    /// Measures the wait until the call is admitted or refused.
     wait: Option<KeyedWait>,
     /// The charge of a reply that waits for its commit.
-    reply: Option<Charge>,
+    reply_charge: Option<Charge>,
 }
 
 impl KeyedCall {
+    /// Splits `body` into header and request, and counts the call against the limits of its key.
     pub(crate) fn new(body: &[u8], mut port: Port) -> Result<(Header, Self), Reason> {
         let why = "the leader serves entities; call them through `Entities`";
         let not_keyed = || Reason::Malformed(why.into());
@@ -171,7 +190,10 @@ impl KeyedCall {
         drop(permits);
 
         port.has_no_effect = true;
-        Ok((header, Self { request: body[..separator].to_vec(), port, deadline, wait: None, reply: None }))
+        Ok((
+            header,
+            Self { request: body[..separator].to_vec(), port, deadline, wait: None, reply_charge: None },
+        ))
     }
 
     pub(crate) fn with_wait(self, wait: KeyedWait) -> Self {
@@ -198,7 +220,7 @@ impl KeyedCall {
             permits: std::sync::Mutex::default(),
         };
         let (port, _) = Port::new(Arc::new(call));
-        Ok(Self { request, port, deadline, wait: None, reply: None })
+        Ok(Self { request, port, deadline, wait: None, reply_charge: None })
     }
 
     /// Returns the name of the request's variant, if its JSON begins with one.
@@ -248,6 +270,7 @@ impl KeyedCall {
         self.end_wait(None);
     }
 
+    /// Records the end of the wait in the metrics, by dropping the [`KeyedWait`]. Only the first call counts.
     fn end_wait(&mut self, refusal: Option<&'static str>) {
         if let Some(mut wait) = self.wait.take() {
             wait.refusal = refusal;
@@ -262,7 +285,7 @@ impl KeyedCall {
 
     /// Counts a reply as unread, although it is not sent yet.
     pub fn hold_reply(&mut self, bytes: usize) {
-        self.reply = self.port.call.replies.as_ref().map(|replies| replies.charge(bytes));
+        self.reply_charge = self.port.call.replies.as_ref().map(|replies| replies.charge(bytes));
     }
 
     /// Records that the call may have an effect from now on.
@@ -298,14 +321,16 @@ pub(crate) struct Metrics {
 /// A keyed call whose turn has not begun. It is counted as admitted or refused when this is dropped.
 pub(crate) struct KeyedWait {
     metrics: Arc<Metrics>,
-    arrived: Instant,
+    arrived_at: Instant,
     is_queued: bool,
+    /// The `error.type` to record, or `None` if the call was admitted. It starts as that of `NotReady`, so
+    /// that a call which is dropped while it waits counts as refused.
     refusal: Option<&'static str>,
 }
 
 impl KeyedWait {
-    pub(crate) const fn new(metrics: Arc<Metrics>, arrived: Instant) -> Self {
-        Self { metrics, arrived, is_queued: false, refusal: Some(Reason::NotReady.kind()) }
+    pub(crate) const fn new(metrics: Arc<Metrics>, arrived_at: Instant) -> Self {
+        Self { metrics, arrived_at, is_queued: false, refusal: Some(Reason::NotReady.kind()) }
     }
 
     /// Counts the call as waiting.
@@ -323,7 +348,7 @@ impl Drop for KeyedWait {
         if self.is_queued {
             instruments.calls_waiting(label, -1);
         }
-        instruments.call_admission(label, self.refusal, self.arrived.elapsed());
+        instruments.call_admission(label, self.refusal, self.arrived_at.elapsed());
     }
 }
 

@@ -1,10 +1,17 @@
 //! The configurable limits of a network and its services, with their defaults, ranges and setters.
 
 use crate::{NetworkError, wire::LARGEST_MESSAGE};
-use std::time::Duration;
+use std::{ops::RangeInclusive, time::Duration};
 
-/// The timeout of a call. It outlasts a takeover at the default ttl.
+/// The default timeout of a call. It is long enough to wait for a failover at the default ttl of a lease.
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The highest value of each limit that counts calls.
+const MAX_CALLS: usize = 16_384;
+/// The highest value of each limit on a buffer: 1 GiB.
+const MAX_BUFFER_BYTES: usize = 1 << 30;
+/// The highest value of `max_connections`.
+const MAX_CONNECTIONS: usize = 65_536;
 
 /// The values of all limits. Each is documented at its setter.
 #[derive(Debug, Clone, Copy)]
@@ -34,24 +41,25 @@ impl Limits {
         connections: 512,
     };
 
+    /// Returns the limits unchanged, or an error that names the setter of the first one that is out of range.
     pub(crate) fn validate(self) -> Result<Self, NetworkError> {
-        for (name, value, min, max) in [
-            ("max_message_bytes", self.message_bytes, 1, LARGEST_MESSAGE),
-            ("max_pending_calls", self.pending_calls, 1, 1 << 14),
-            ("max_queued_calls", self.queued_calls, 1, 1 << 14),
-            ("max_admitted_calls", self.admitted_calls, 1, 1 << 14),
-            ("event_buffer_bytes", self.event_bytes, 1, 1 << 30),
-            ("max_buffered_bytes", self.buffered_bytes, self.message_bytes, 1 << 30),
-            ("max_connections", self.connections, 1, 1 << 16),
-        ] {
-            if !(min..=max).contains(&value) {
-                return Err(NetworkError::Config(format!(
-                    "`{name}` is {value}, but must be from {min} to {max}"
-                )));
-            }
-        }
+        check_range("max_message_bytes", self.message_bytes, 1..=LARGEST_MESSAGE)?;
+        check_range("max_pending_calls", self.pending_calls, 1..=MAX_CALLS)?;
+        check_range("max_queued_calls", self.queued_calls, 1..=MAX_CALLS)?;
+        check_range("max_admitted_calls", self.admitted_calls, 1..=MAX_CALLS)?;
+        check_range("event_buffer_bytes", self.event_bytes, 1..=MAX_BUFFER_BYTES)?;
+        check_range("max_buffered_bytes", self.buffered_bytes, self.message_bytes..=MAX_BUFFER_BYTES)?;
+        check_range("max_connections", self.connections, 1..=MAX_CONNECTIONS)?;
         Ok(self)
     }
+}
+
+fn check_range(name: &str, value: usize, allowed: RangeInclusive<usize>) -> Result<(), NetworkError> {
+    if allowed.contains(&value) {
+        return Ok(());
+    }
+    let (min, max) = allowed.into_inner();
+    Err(NetworkError::Config(format!("`{name}` is {value}, but must be from {min} to {max}")))
 }
 
 /// Gives each limit two setters: one for a network's default, and one for single services.

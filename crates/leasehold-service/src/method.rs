@@ -13,6 +13,7 @@ use std::fmt;
 pub(crate) struct Descriptor {
     pub(crate) name: Option<&'static str>,
     pub(crate) version: u32,
+    /// Returns whether the leader serves callers of the given version.
     pub(crate) accepts: fn(u32) -> bool,
     /// The variants of the request, if it is an enum. Only these become names, so no data of a request is
     /// exported.
@@ -23,37 +24,36 @@ pub(crate) struct Descriptor {
 #[derive(Clone, Copy)]
 pub(crate) struct Method {
     protocol: Option<&'static str>,
+    /// The name of the request's variant, or `None` if it is not a known variant.
     pub(crate) name: Option<&'static str>,
-    /// The index of the variant, which is less than [`Descriptor::methods`]. The last index is for unknown
-    /// variants.
+    /// The index of the variant, which is less than [`Descriptor::method_count`]. The last index is for
+    /// unknown variants.
     pub(crate) index: usize,
 }
 
 impl Descriptor {
     pub(crate) fn of<P: Protocol>() -> Self {
         let mut variants: &[&str] = &[];
+        // Serde reveals the variants of an enum only to a deserializer. This one records them and then fails,
+        // so the error is expected.
         let _ = P::Request::deserialize(VariantsOf(&mut variants));
-        let name = Some(P::NAME).filter(|name| !name.is_empty());
+        let name = if P::NAME.is_empty() { None } else { Some(P::NAME) };
         Self { name, version: P::VERSION, accepts: P::accepts, variants }
     }
 
     /// Returns the number of method indices: one for each variant, and one for unknown variants.
-    pub(crate) const fn methods(&self) -> usize {
+    pub(crate) const fn method_count(&self) -> usize {
         self.variants.len() + 1
     }
 
     /// Finds the variant of a request without decoding it: its JSON begins with `"Name"` or `{"Name"`.
     pub(crate) fn method(&self, json: &[u8]) -> Method {
-        // A message from SQL may have white space.
+        // Messages to entities can also be sent from SQL, whose JSON may contain white space.
         let json = json.trim_ascii_start();
-        let rest = json
-            .strip_prefix(b"{")
-            .unwrap_or(json)
-            .trim_ascii_start()
-            .strip_prefix(b"\"")
-            .unwrap_or_default();
+        let from_quote = json.strip_prefix(b"{").unwrap_or(json).trim_ascii_start();
+        let from_name = from_quote.strip_prefix(b"\"").unwrap_or_default();
         let matches_variant =
-            |name: &&str| rest.strip_prefix(name.as_bytes()).is_some_and(|end| end.starts_with(b"\""));
+            |name: &&str| from_name.strip_prefix(name.as_bytes()).is_some_and(|end| end.starts_with(b"\""));
         let index = self.variants.iter().position(matches_variant).unwrap_or(self.variants.len());
         Method { protocol: self.name, name: self.variants.get(index).copied(), index }
     }
@@ -63,7 +63,7 @@ impl Method {
     /// Returns the exported name of a call's spans. `None` if the protocol has no name: the spans then keep
     /// their default names.
     pub(crate) fn span_name(self) -> Option<impl tracing::Value> {
-        self.protocol.map(|_| tracing::field::display(self))
+        if self.protocol.is_some() { Some(tracing::field::display(self)) } else { None }
     }
 }
 
@@ -72,7 +72,9 @@ impl fmt::Display for Method {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.protocol, self.name) {
             (Some(protocol), Some(name)) => write!(f, "{protocol}/{name}"),
-            (protocol, name) => f.write_str(protocol.or(name).unwrap_or("_OTHER")),
+            (Some(name), None) | (None, Some(name)) => f.write_str(name),
+            // This is OpenTelemetry's placeholder for an unknown method.
+            (None, None) => f.write_str("_OTHER"),
         }
     }
 }

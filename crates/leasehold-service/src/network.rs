@@ -6,7 +6,7 @@ use crate::{
     proxy::Client,
     server::{Adapter, ServedGroup, Server, ServiceSettings, ServiceWorker, listener},
 };
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 use leasehold::{
     Election, ElectionBuilder, LeaseName, Node, RosterEntry, Term, WorkResult, Worker,
     extension::{self, Health, Unfit},
@@ -15,9 +15,21 @@ use leasehold::{
     shards::{Layout, Shards, ShardsBuilder},
 };
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
-use tokio::sync::watch;
+use tokio::{sync::watch, task::JoinHandle};
 
-type PreparedShards<K> = (ShardsBuilder<K>, Arc<Server>, Arc<ServiceSettings>);
+/// An election or a group of shards that is ready to start, and what its terms need to serve calls.
+struct PreparedService<B> {
+    builder: B,
+    server: Arc<Server>,
+    settings: Arc<ServiceSettings>,
+}
+
+/// The parts that only a listening network has.
+pub(crate) struct ServingParts {
+    pub(crate) server: Arc<Server>,
+    /// Whether other replicas can call the server.
+    pub(crate) health: Health,
+}
 
 /// How long the store keeps the address of a process that has crashed.
 const ADDRESS_TTL: Duration = Duration::from_secs(30);
@@ -212,8 +224,9 @@ impl Network {
         F: Fn(Term, Publisher<P>) -> Fut + Send + Sync + 'static,
         Fut: Future<Output: WorkResult<Output = ()>> + Send + 'static,
     {
-        let (election, server, settings) = self.prepare::<P>(election, Adapter::without_actor())?;
-        Ok(election.lead(move |term| work(term.clone(), server.begin(&term, &settings))).await?)
+        let PreparedService { builder, server, settings } =
+            self.prepare::<P>(election, Adapter::without_actor())?;
+        Ok(builder.lead(move |term| work(term.clone(), server.begin(&term, &settings))).await?)
     }
 
     /// Like [`serve_events`](Self::serve_events), for each shard or partition that this replica leads.
@@ -231,9 +244,9 @@ impl Network {
         F: Fn(K, Term, Publisher<P>) -> Fut + Send + Sync + 'static,
         Fut: Future<Output: WorkResult<Output = ()>> + Send + 'static,
     {
-        let (shards, server, settings) =
+        let PreparedService { builder, server, settings } =
             self.prepare_shards::<P, K>(shards, Adapter::without_actor(), None)?;
-        Ok(shards.lead(move |shard, term| work(shard, term.clone(), server.begin(&term, &settings))).await?)
+        Ok(builder.lead(move |shard, term| work(shard, term.clone(), server.begin(&term, &settings))).await?)
     }
 
     /// Creates a proxy for the actor that holds the lease `name`, now or later. Each new proxy watches the
@@ -259,24 +272,27 @@ impl Network {
         Ok(Sharded::new(&self.client, Layout::new(name, count)?, self.limits.validate()?))
     }
 
+    /// Starts the election, and registers each of its terms with the server before `make` creates the worker.
     async fn lead<P: Protocol, W: Worker>(
         &self,
         election: ElectionBuilder,
         adapter: Adapter,
         make: impl Fn(Term, Publisher<P>) -> (W, W::Arguments) + Send + Sync + 'static,
     ) -> Result<Election, NetworkError> {
-        let (election, server, settings) = self.prepare::<P>(election, adapter)?;
-        Ok(election.lead_actor(move |term| make(term.clone(), server.begin(&term, &settings))).await?)
+        let PreparedService { builder, server, settings } = self.prepare::<P>(election, adapter)?;
+        Ok(builder.lead_actor(move |term| make(term.clone(), server.begin(&term, &settings))).await?)
     }
 
+    /// Validates the limits, and ties the election to the listener's health, so that a replica which cannot
+    /// be called leads only if no other can.
     fn prepare<P: Protocol>(
         &self,
         election: ElectionBuilder,
         adapter: Adapter,
-    ) -> Result<(ElectionBuilder, Arc<Server>, Arc<ServiceSettings>), NetworkError> {
-        let (server, health) = self.server(extension::node_of(&election))?;
+    ) -> Result<PreparedService<ElectionBuilder>, NetworkError> {
+        let ServingParts { server, health } = self.serving(extension::node_of(&election))?;
         let settings = server.settings::<P>(adapter, self.limits.validate()?, None);
-        Ok((election.health(health), server, settings))
+        Ok(PreparedService { builder: election.health(health), server, settings })
     }
 
     /// Serves a group of shards. While `unfit` has a value, this replica leads only if no other can.
@@ -287,35 +303,39 @@ impl Network {
         unfit: Option<watch::Receiver<Option<Unfit>>>,
         make: impl Fn(K, Term, Publisher<P>) -> (W, W::Arguments) + Send + Sync + 'static,
     ) -> Result<Shards<K>, NetworkError> {
-        let (shards, server, settings) = self.prepare_shards::<P, K>(shards, adapter, unfit)?;
-        Ok(shards
+        let PreparedService { builder, server, settings } =
+            self.prepare_shards::<P, K>(shards, adapter, unfit)?;
+        Ok(builder
             .lead_actor(move |shard, term| make(shard, term.clone(), server.begin(&term, &settings)))
             .await?)
     }
 
+    /// Like [`prepare`](Self::prepare), for a group. `unfit` is a further input to the health.
     fn prepare_shards<P: Protocol, K: Clone + Send + Sync + 'static>(
         &self,
         shards: ShardsBuilder<K>,
         adapter: Adapter,
         unfit: Option<watch::Receiver<Option<Unfit>>>,
-    ) -> Result<PreparedShards<K>, NetworkError> {
-        let (server, mut health) = self.server(shards.node())?;
+    ) -> Result<PreparedService<ShardsBuilder<K>>, NetworkError> {
+        let ServingParts { server, mut health } = self.serving(shards.node())?;
         if let Some(unfit) = unfit {
+            // The future that `and` also returns does nothing, and exists only for earlier releases.
             (health, _) = health.and(unfit);
         }
         // An invalid name is ignored here, because `lead_actor` refuses it later.
         let group =
             LeaseName::new(shards.group()).ok().map(|name| ServedGroup { name, shards: shards.count() });
         let settings = server.settings::<P>(adapter, self.limits.validate()?, group);
-        Ok((shards.health(health), server, settings))
+        Ok(PreparedService { builder: shards.health(health), server, settings })
     }
 
     /// Returns the server and its health. Fails if this network does not listen, or belongs to another
     /// replica than `node`.
-    pub(crate) fn server(&self, node: &Node) -> Result<(Arc<Server>, Health), NetworkError> {
-        let why = "this network cannot serve, because it does not listen: call `listen` on its builder";
-        let listener = self.client.local.clone().zip(self.health.clone());
-        let (server, health) = listener.ok_or_else(|| NetworkError::Config(why.into()))?;
+    pub(crate) fn serving(&self, node: &Node) -> Result<ServingParts, NetworkError> {
+        let (Some(server), Some(health)) = (self.client.local.clone(), self.health.clone()) else {
+            let why = "this network cannot serve, because it does not listen: call `listen` on its builder";
+            return Err(NetworkError::Config(why.into()));
+        };
         if server.replica != *node.replica() {
             return Err(NetworkError::Config(format!(
                 "this network is of replica {}, so callers would not find an actor of replica {}: use one node for both",
@@ -323,7 +343,7 @@ impl Network {
                 node.replica()
             )));
         }
-        Ok((server, health))
+        Ok(ServingParts { server, health })
     }
 }
 
@@ -382,11 +402,15 @@ impl NetworkBuilder {
     async fn launch(self) -> Result<Network, NetworkError> {
         self.limits.validate()?;
         let Self { node, transport, listen, advertise, limits } = self;
-        let (socket, local_addr, url) = match listen {
-            _ if transport.is_in_process() => (None, None, transport.scheme().to_owned()),
+        let mut socket = None;
+        let mut local_addr = None;
+        let url = match listen {
+            _ if transport.is_in_process() => transport.scheme().to_owned(),
             Some(address) => {
-                let (socket, bound_addr) = transport.bind(&address).await?;
-                (Some(socket), Some(bound_addr), transport.url(bound_addr, advertise.as_deref())?)
+                let (bound_socket, bound_addr) = transport.bind(&address).await?;
+                socket = Some(bound_socket);
+                local_addr = Some(bound_addr);
+                transport.url(bound_addr, advertise.as_deref())?
             }
             None if advertise.is_some() => {
                 return Err(NetworkError::Config("`advertise` needs `listen`".into()));
@@ -402,43 +426,55 @@ impl NetworkBuilder {
         };
 
         let server = Server::new(&node, limits, &transport);
-        let entry = Address { process: server.process, url: url.clone() }
+        let announcement = Address { process: server.process, url: url.clone() }
             .entry(node.replica())
             .map_err(|_| NetworkError::Config(format!("cannot advertise {url:?}: it exceeds 200 bytes")))?;
-        let entry = RosterEntry::announce(&node, entry, ADDRESS_TTL).await?;
+        let entry = RosterEntry::announce(&node, announcement, ADDRESS_TTL).await?;
 
         let client = Client::new(&node, transport.clone(), limits, Some(server.clone()));
         let (health, monitor) = health::monitor(&node, client.clone(), transport.clone(), &server, url);
         let listener_task =
             socket.map(|socket| tokio::spawn(listener::run(socket, transport, server.clone())));
 
-        // Keep the address announced and the health checked until the node stops. Then close the listener.
-        let mut shutdown = extension::shutdown_hook(&node);
-        let stopped = node.stopped();
-        tokio::spawn(async move {
-            let announce_again = async {
-                loop {
-                    server.recovered.notified().await;
-                    entry.refresh();
-                }
-            };
-            tokio::select! {
-                _ = announce_again => {}
-                () = monitor => {}
-                _ = shutdown.wait_for(Option::is_some) => {}
-                () = stopped => {}
-            }
-
-            let deadline = *shutdown.borrow();
-            if let Some(deadline) = deadline {
-                server.wait_for_subscribers(deadline).await;
-            }
-            server.close();
-            tokio::join!(entry.withdraw(), futures_util::future::OptionFuture::from(listener_task));
-            drop(shutdown);
-        });
+        spawn_supervisor(&node, server, entry, monitor, listener_task);
         Ok(Network { client, local_addr, health: Some(health), limits })
     }
+}
+
+/// Spawns the task that keeps the address `entry` in the store and runs the health `monitor` until the node
+/// stops. The task then closes the listener, and withdraws the address.
+fn spawn_supervisor(
+    node: &Node,
+    server: Arc<Server>,
+    entry: RosterEntry,
+    monitor: impl Future<Output = ()> + Send + 'static,
+    listener_task: Option<JoinHandle<()>>,
+) {
+    let mut shutdown = extension::shutdown_hook(node);
+    let stopped = node.stopped();
+    tokio::spawn(async move {
+        let announce_again = async {
+            loop {
+                server.recovered.notified().await;
+                entry.refresh();
+            }
+        };
+        tokio::select! {
+            _ = announce_again => {}
+            () = monitor => {}
+            _ = shutdown.wait_for(Option::is_some) => {}
+            () = stopped => {}
+        }
+
+        let deadline = *shutdown.borrow();
+        if let Some(deadline) = deadline {
+            server.wait_for_subscribers(deadline).await;
+        }
+        server.close();
+        tokio::join!(entry.withdraw(), OptionFuture::from(listener_task));
+        // The node's shutdown waits until the hook is dropped.
+        drop(shutdown);
+    });
 }
 
 impl fmt::Debug for Network {

@@ -26,7 +26,7 @@ impl Peer {
     /// Returns whether `name` is exactly one of the [`names`](Self::names). Wildcards are not expanded.
     #[must_use]
     pub fn is(&self, name: &str) -> bool {
-        self.names().iter().any(|own| own == name)
+        self.names().iter().any(|known_name| known_name == name)
     }
 
     /// Returns the certificate, as DER.
@@ -36,6 +36,7 @@ impl Peer {
     }
 }
 
+/// Returns the DNS names and URIs of a DER certificate, or none if it cannot be parsed.
 #[cfg(feature = "tls")]
 fn names_in(certificate: &[u8]) -> Vec<String> {
     let der = certificate.into();

@@ -22,7 +22,7 @@ mod target;
 
 pub(crate) use client::Client;
 pub use hints::{Hints, Listening};
-pub(crate) use link::probe_listener;
+pub(crate) use link::{ListenerOwner, probe_listener};
 pub use sharded::Sharded;
 pub use subscription::{Credit, Event, Subscription};
 
@@ -35,6 +35,7 @@ use crate::{
     wire::{self, Envelope, Metadata},
 };
 use bytes::Bytes;
+use http::Uri;
 use leasehold::LeaseName;
 use leases::Leases;
 use locator::KeyLocator;
@@ -208,18 +209,18 @@ impl<P: Protocol> Proxy<P> {
         Self { hub: Hub::new(subscription.target().clone(), None), ..self.clone() }
     }
 
-    /// Encodes and sends a request within the proxy's limits, and decodes the reply with `read`.
+    /// Encodes and sends a request within the proxy's limits, and decodes the reply with `decode_reply`.
     pub(crate) async fn send<T>(
         &self,
         request: P::Request,
         request_kind: RequestKind<'_>,
-        read: fn(&[u8]) -> Result<T, Reason>,
+        decode_reply: fn(&[u8]) -> Result<T, Reason>,
     ) -> Result<T, CallError> {
         let target = &*self.hub.target;
         let started_at = Instant::now();
         // The braces move the request, so that it is freed before the call waits.
-        let request = wire::encode(&{ request }, target.limits.message_bytes);
-        let method = target.protocol.method(request.as_deref().unwrap_or_default());
+        let encode_result = wire::encode(&{ request }, target.limits.message_bytes);
+        let method = target.protocol.method(encode_result.as_deref().unwrap_or_default());
 
         let span = tracing::info_span!(
             target: TARGET, "service.call",
@@ -228,7 +229,7 @@ impl<P: Protocol> Proxy<P> {
             server.address = Empty, server.port = Empty,
             otel.status_code = Empty, otel.status_description = Empty, "error.type" = Empty,
         );
-        let mut report = OutcomeGuard {
+        let mut outcome_guard = OutcomeGuard {
             leases: &target.leases,
             span: &span,
             method: method.name,
@@ -237,12 +238,14 @@ impl<P: Protocol> Proxy<P> {
         };
         let trace = target.leases.client.instruments.context_of(&span);
         let is_cast = matches!(request_kind, RequestKind::Cast);
+        // `deliver` sets `wait` for each attempt, from the time that is left.
         let envelope = Envelope { is_cast, wait: Duration::ZERO, trace, metadata: self.metadata.clone() };
 
         let delivery = async {
-            let request = request.map_err(NotDelivered)?;
-            let charge = target.budget.reserve(request.len()).map_err(NotDelivered)?;
-            // A keyed call counts for its key, and any other for the proxy.
+            let json = encode_result.map_err(NotDelivered)?;
+            let charge = target.budget.reserve(json.len()).map_err(NotDelivered)?;
+            // A keyed call counts against the limit of its key, and any other against that of the proxy. The
+            // permits are declared here so that they are held until the reply has arrived.
             let _key_permit;
             let _pending_permit;
             match request_kind {
@@ -257,24 +260,28 @@ impl<P: Protocol> Proxy<P> {
             let reply = deliver(
                 &self.hub,
                 self.is_idempotent,
-                request,
+                json,
                 request_kind,
                 envelope,
                 started_at + self.timeout,
                 &span,
             )
             .await?;
-            read(&reply).map_err(Unknown)
+            decode_reply(&reply).map_err(Unknown)
         };
 
         // The future is boxed, so that the handlers of callers stay small.
         let result = Box::pin(delivery.instrument(span.clone())).await;
-        report.result = Some(result.as_ref().map(drop).map_err(CallError::clone));
+        outcome_guard.result = Some(result.as_ref().map(drop).map_err(CallError::clone));
         result
     }
 }
 
 /// Sends a request to the current leader, and retries until `deadline` for as long as that is safe.
+///
+/// An attempt that was not delivered is always safe to repeat. One whose outcome is unknown is repeated only
+/// if the call is idempotent, or if it is keyed, since entities deduplicate calls by their id. After such an
+/// attempt, any final error is `Unknown`, because that attempt may have had an effect.
 async fn deliver(
     hub: &Arc<Hub>,
     is_idempotent: bool,
@@ -302,16 +309,14 @@ async fn deliver(
             Ok(Ok(route)) if Instant::now() < deadline => route,
             Ok(Err(reason)) if locator.follow(&reason, deadline).await => continue,
             Ok(Err(reason)) => break reason,
+            // The deadline has passed before the request could be sent.
             _ => break locator.hub().target.wait_reason(),
         };
 
         let target = &locator.hub().target;
         envelope.set_timeout(deadline - Instant::now());
-        if let Some(address) = route.link.address()
-            && !span.is_disabled()
-        {
-            span.record("server.address", address.host().map(|host| host.trim_matches(['[', ']'])));
-            span.record("server.port", address.port_u16().map(i64::from));
+        if let Some(address) = route.link.address() {
+            record_server_address(span, address);
         }
 
         let error = tokio::select! {
@@ -329,7 +334,7 @@ async fn deliver(
             unknown_outcomes += 1;
         }
         let reason = error.reason();
-        if reason.is_transient() && !matches!(reason, Reason::Timeout | Reason::NoReply) {
+        if is_route_failure(reason) {
             target.on_route_failed(&route, reason.clone());
         } else if key.is_some() && matches!(reason, Reason::Timeout) {
             target.on_keyed_timeout();
@@ -344,6 +349,19 @@ async fn deliver(
     Err(if unknown_outcomes > 0 { Unknown(reason) } else { CallError::without_effect(reason) })
 }
 
+fn record_server_address(span: &Span, address: &Uri) {
+    if !span.is_disabled() {
+        span.record("server.address", address.host().map(|host| host.trim_matches(['[', ']'])));
+        span.record("server.port", address.port_u16().map(i64::from));
+    }
+}
+
+/// Returns whether a failed attempt calls for a new route to the leader. A timeout or a dropped reply does
+/// not, because it may concern only this one call.
+const fn is_route_failure(reason: &Reason) -> bool {
+    reason.is_transient() && !matches!(reason, Reason::Timeout | Reason::NoReply)
+}
+
 /// Records the outcome of a call in its span and in the metrics. This happens on drop, so that cancelled
 /// calls count too.
 struct OutcomeGuard<'a> {
@@ -351,6 +369,7 @@ struct OutcomeGuard<'a> {
     span: &'a Span,
     method: Option<&'static str>,
     started_at: Instant,
+    /// `None` until the call has ended. If it is still `None` on drop, the call was cancelled.
     result: Option<Result<(), CallError>>,
 }
 

@@ -18,7 +18,9 @@ pub struct Unready(Readiness);
 /// The state behind `/readyz`, which is served even before the network exists.
 #[derive(Debug, Default)]
 pub(crate) struct Probe {
+    /// Whether `Replica::run` has been called, and has not begun to shut down.
     pub(crate) is_running: AtomicBool,
+    /// The readiness of the network, which is set when the network has started.
     pub(crate) network: OnceLock<Readiness>,
 }
 

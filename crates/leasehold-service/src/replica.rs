@@ -31,6 +31,9 @@ pub use environment::variable;
 
 /// The default time to stop. It is within the 30 s that Kubernetes gives a pod by default.
 const STOP_WITHIN: Duration = Duration::from_secs(20);
+/// How long telemetry may take to flush, after everything else has stopped.
+#[cfg(feature = "telemetry")]
+const TELEMETRY_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the server may finish open requests before the handoff begins. On the last replica, those
 /// requests would find no leader afterwards.
 const HANDOFF_DELAY: Duration = Duration::from_secs(1);
@@ -122,7 +125,8 @@ impl Replica {
     /// If a variable is empty or invalid, or needs another variable that is not set; if the store cannot be
     /// opened; or if the network cannot start.
     pub async fn from_env(service: &str) -> Result<Self, BoxError> {
-        Ok(Self::from_env_with(service, async { Ok(()) }).await?.0)
+        let (replica, ()) = Self::from_env_with(service, async { Ok(()) }).await?;
+        Ok(replica)
     }
 
     /// Like [`from_env`](Self::from_env), but `install` sets the `tracing` subscriber, before anything is logged. Add
@@ -150,7 +154,8 @@ impl Replica {
         service: &str,
         install: impl FnOnce(&leasehold_otel::Telemetry) -> Result<(), E>,
     ) -> Result<Self, BoxError> {
-        Ok(Self::from_env_with_subscriber_and(service, install, async { Ok(()) }).await?.0)
+        let (replica, ()) = Self::from_env_with_subscriber_and(service, install, async { Ok(()) }).await?;
+        Ok(replica)
     }
 
     /// Like [`from_env`](Self::from_env), with telemetry that you have started, for example with
@@ -164,7 +169,8 @@ impl Replica {
         service: &str,
         telemetry: leasehold_otel::Telemetry,
     ) -> Result<Self, BoxError> {
-        Ok(Self::from_env_with_telemetry_and(service, telemetry, async { Ok(()) }).await?.0)
+        let (replica, ()) = Self::from_env_with_telemetry_and(service, telemetry, async { Ok(()) }).await?;
+        Ok(replica)
     }
 
     /// Combines `from_env_with_telemetry` and `from_env_with`, for `leasehold-entity`.
@@ -200,6 +206,8 @@ impl Replica {
         Self::start(service, startup, open).await
     }
 
+    /// Connects to the store, awaits `open`, and starts the node and the network. Returns the replica and the
+    /// output of `open`.
     async fn start<T>(
         service: &str,
         startup: Startup,
@@ -209,24 +217,24 @@ impl Replica {
         #[cfg(feature = "telemetry")]
         let telemetry = startup.telemetry;
         let environment = Environment::read(service)?;
-        let mut node = if environment.has_renewal_thread {
+        let mut node_builder = if environment.has_renewal_thread {
             Box::pin(Node::with_renewal_thread(&environment.store)).await?
         } else {
             Node::builder(Box::pin(leasehold::connect(&environment.store)).await?)
         };
         let resource = open.await?;
         if let Some(id) = environment.replica {
-            node = node.replica(id.as_str());
+            node_builder = node_builder.replica(id.as_str());
         }
         #[cfg(feature = "telemetry")]
-        let node = telemetry.observe(node);
-        let node = node.start().await?;
+        let node_builder = telemetry.observe(node_builder);
+        let node = node_builder.start().await?;
 
-        let mut network = Network::builder(&node, environment.transport).listen(environment.listen);
+        let mut network_builder = Network::builder(&node, environment.transport).listen(environment.listen);
         if let Some(address) = environment.advertise {
-            network = network.advertise(address);
+            network_builder = network_builder.advertise(address);
         }
-        let network = network.start().await?;
+        let network = network_builder.start().await?;
         probe.network.get_or_init(|| network.client.readiness.clone());
 
         let owned = Arc::new(Mutex::new(Owned {
@@ -258,8 +266,8 @@ impl Replica {
     #[doc(hidden)]
     pub async fn in_memory_with(wall_clock: Arc<dyn WallClock>) -> Result<Self, BoxError> {
         let clock = Arc::new(TokioClock::new());
-        let node = Node::builder(Arc::new(MemoryStore::new(clock.clone()))).clock(clock);
-        let node = node.wall_clock(wall_clock).start().await?;
+        let node_builder = Node::builder(Arc::new(MemoryStore::new(clock.clone()))).clock(clock);
+        let node = node_builder.wall_clock(wall_clock).start().await?;
         let network = Network::builder(&node, Transport::in_process()).start().await?;
         Ok(Self::new(node, network))
     }
@@ -360,19 +368,19 @@ impl Replica {
         let mut signals = signals.map_or_else(Signals::install, Ok)?;
         let within = self.stop_within;
         let (stop_tx, stop_rx) = oneshot::channel();
-        let server = AssertUnwindSafe(async { server(Stopping(stop_rx.shared())).await.into_result() });
-        let mut server = pin!(server.catch_unwind());
+        let serve = AssertUnwindSafe(async { server(Stopping(stop_rx.shared())).await.into_result() });
+        let mut serve = pin!(serve.catch_unwind());
 
         self.probe.is_running.store(true, Relaxed);
-        let (server_result, failure) = tokio::select! {
+        let (early_exit, failure) = tokio::select! {
             // Signals are polled first, because `on_signal` would hand over at once. It is only used here to
             // learn of failures.
             biased;
             () = signals.wait_to_stop(&self.node) => (None, None),
             result = on_signal(&self.node, within) => (None, result.err()),
-            server_result = &mut server => {
+            exit = &mut serve => {
                 leasehold::extension::set_shutdown_trigger(&self.node, "its server has ended");
-                (Some(server_result), None)
+                (Some(exit), None)
             }
         };
         self.probe.is_running.store(false, Relaxed);
@@ -382,35 +390,46 @@ impl Replica {
         // Let the server finish its requests while the node hands its leases over.
         let (drain_tx, drain_rx) = oneshot::channel::<()>();
         let drain = async {
+            // Dropping the sender at the end of this block tells `hand_over` that the server has ended.
             let _drain_tx = drain_tx;
-            if server_result.is_some() { server_result } else { timeout(within, server).await.ok() }
+            if early_exit.is_some() { early_exit } else { timeout(within, serve).await.ok() }
         };
         let hand_over = async {
+            // Leave most of a short timeout for the handoff itself.
             let handoff_delay = HANDOFF_DELAY.min(within / 4);
-            let drain_rx = drain_rx.map(drop).shared();
-            let _ = timeout(handoff_delay, drain_rx.clone()).await;
-            leasehold::extension::shutdown_beside(&self.node, within - handoff_delay, drain_rx).await
+            let server_ended = drain_rx.map(drop).shared();
+            let _ = timeout(handoff_delay, server_ended.clone()).await;
+            leasehold::extension::shutdown_beside(&self.node, within - handoff_delay, server_ended).await
         };
-        let (server_result, stopped) = tokio::join!(drain, hand_over);
-        if server_result.is_none() {
+        let (server_exit, stopped) = tokio::join!(drain, hand_over);
+        if server_exit.is_none() {
             tracing::warn!(target: TARGET, ?within, "requests or streams are still open at the limit of the stop");
         }
 
         #[cfg(feature = "telemetry")]
-        let telemetry = lock(&self.owned).telemetry.take();
-        #[cfg(feature = "telemetry")]
-        if let Some(telemetry) = telemetry
-            && let Err(error) = telemetry.shutdown(Duration::from_secs(2)).await
-        {
-            tracing::warn!(target: TARGET, %error, "telemetry is incomplete");
-        }
+        self.flush_telemetry().await;
 
-        let server_result = server_result.transpose().unwrap_or_else(|panic| resume_unwind(panic));
+        let server_result = match server_exit {
+            Some(Ok(result)) => result,
+            Some(Err(panic)) => resume_unwind(panic),
+            // The server was dropped at the timeout, which was logged above.
+            None => Ok(()),
+        };
         if let Some(failure) = failure {
             return Err(failure.to_string().into());
         }
-        server_result.transpose()?;
+        server_result?;
         Ok(stopped)
+    }
+
+    #[cfg(feature = "telemetry")]
+    async fn flush_telemetry(&self) {
+        let telemetry = lock(&self.owned).telemetry.take();
+        if let Some(telemetry) = telemetry
+            && let Err(error) = telemetry.shutdown(TELEMETRY_FLUSH_TIMEOUT).await
+        {
+            tracing::warn!(target: TARGET, %error, "telemetry is incomplete");
+        }
     }
 }
 

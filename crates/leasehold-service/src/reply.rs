@@ -2,6 +2,9 @@
 //!
 //! A [`Reply`] can be a field of a request. It travels as `null`. Serde passes no context to a field, so the
 //! leader offers the call's port in a thread-local variable while it reads the request.
+//!
+//! The *port* is the untyped channel that carries the answer. A *cast* is a request that expects no answer,
+//! and the *line* is the queue in which requests wait for the actor.
 
 use crate::{
     CallError::{self, NotDelivered, Unknown},
@@ -125,21 +128,10 @@ impl<T> Reply<T> {
         // The turn of an entity keeps its permits, even if its handler declares it a long poll.
         if permits.key.is_none() {
             permits.leave_line();
-            // The charge moves from the term's requests to its polls. A call whose caller has gone needs
-            // none.
-            let bytes = match permits.request.take() {
-                Some(charge) if !port.is_closed() => Some(charge.bytes),
-                _ => None,
-            };
-            if let Some(bytes) = bytes {
-                match port.call.term.polls.reserve(bytes) {
-                    Ok(charge) => permits.request = Some(charge),
-                    Err(reason) => {
-                        if let Some(answer) = port.answer.take() {
-                            let _ = answer.send(Err(NotDelivered(reason)));
-                        }
-                    }
-                }
+            if let Err(reason) = port.charge_as_long_poll(&mut permits)
+                && let Some(answer) = port.answer.take()
+            {
+                let _ = answer.send(Err(NotDelivered(reason)));
             }
         }
         drop(permits);
@@ -160,6 +152,7 @@ impl<T> fmt::Debug for Reply<T> {
 /// What the calls of one term share.
 pub(crate) struct TermState {
     pub(crate) grant: Grant,
+    /// The size limit of a request, a reply or an event.
     pub(crate) max_bytes: usize,
     pub(crate) keys: Arc<KeyShares>,
     /// The long polls' share of the term's requests.
@@ -206,19 +199,20 @@ pub(crate) struct Call {
 /// The permits and the memory that a call holds.
 #[derive(Default)]
 pub(crate) struct Permits {
-    /// A stop waits for the call while it holds this.
-    pub(crate) awaited: Option<OwnedSemaphorePermit>,
+    /// The permit that makes a graceful stop wait for this call.
+    pub(crate) drain: Option<OwnedSemaphorePermit>,
     /// The permit that counts against `max_admitted_calls`.
     pub(crate) admission: Option<OwnedSemaphorePermit>,
     /// The permit of a keyed call, which does not use `admission`.
     pub(crate) key: Option<KeyPermit>,
+    /// The memory that is reserved for the request.
     pub(crate) request: Option<Charge>,
 }
 
 impl Permits {
     /// Releases the permits that make the call count as admitted.
     pub(crate) fn leave_line(&mut self) {
-        self.awaited = None;
+        self.drain = None;
         self.admission = None;
     }
 
@@ -260,6 +254,20 @@ impl Port {
         self.answer.as_ref().is_none_or(oneshot::Sender::is_closed)
     }
 
+    /// Moves the memory charge of the call to the term's budget for long polls, and fails if that is full. If
+    /// the caller has gone, the charge is only released.
+    fn charge_as_long_poll(&self, permits: &mut Permits) -> Result<(), Reason> {
+        let Some(charge) = permits.request.take() else { return Ok(()) };
+        if self.is_closed() {
+            return Ok(());
+        }
+        let bytes = charge.bytes;
+        // Release the old charge first, so that the request does not count twice.
+        drop(charge);
+        permits.request = Some(self.call.term.polls.reserve(bytes)?);
+        Ok(())
+    }
+
     /// Sends the answer, or an error if the lease is lost. `encode` is given the size limit of a message.
     pub(crate) fn answer(mut self, encode: impl FnOnce(usize) -> Result<Bytes, Reason>) {
         if let Some(answered_at) = &self.call.answered_at {
@@ -280,6 +288,7 @@ impl Port {
         });
     }
 
+    /// Tells the caller that the call has failed without an effect.
     pub(crate) fn refuse(mut self, reason: Reason) {
         if let Some(answer) = self.answer.take() {
             let _ = answer.send(Err(CallError::without_effect(reason)));
@@ -299,17 +308,27 @@ impl Drop for Port {
         } else {
             Unknown(Reason::NoReply)
         };
-        let is_told = answer.send(Err(error)).is_ok();
-        if is_told && term.is_overdue.load(Relaxed) && lock(&self.call.permits).awaited.is_some() {
+        let was_caller_waiting = answer.send(Err(error)).is_ok();
+        // Remember if a stop has cut this call off, so that the end of the term can warn about it.
+        if was_caller_waiting && term.is_overdue.load(Relaxed) && lock(&self.call.permits).drain.is_some() {
             term.has_cut_calls.store(true, Relaxed);
         }
     }
 }
 
+/// What a [`Reply`] finds when it is deserialized on this thread.
+enum PortOffer {
+    /// No request is being decoded, so the reply belongs to no call.
+    NotDecoding,
+    /// A request is being decoded, and its first reply gets this port.
+    Available(Port),
+    /// A request is being decoded, but it has no port, or an earlier reply has taken it.
+    Unavailable,
+}
+
 thread_local! {
-    /// The port for the first [`Reply`] in a request. The outer `Option` is set while this thread decodes a
-    /// request.
-    static OFFERED_PORT: Cell<Option<Option<Port>>> = const { Cell::new(None) };
+    /// Passes the port from [`decode_request`] to the [`Reply`] in the request.
+    static OFFERED_PORT: Cell<PortOffer> = const { Cell::new(PortOffer::NotDecoding) };
     /// Set when this thread serializes the [`Reply`] of a withdrawn call. See [`is_withdrawn`].
     static SAW_WITHDRAWN: Cell<bool> = const { Cell::new(false) };
 }
@@ -319,16 +338,20 @@ pub(crate) fn decode_request<T: serde::de::DeserializeOwned>(
     json: &[u8],
     port: Option<Port>,
 ) -> Result<(T, Option<Port>), Reason> {
+    /// Withdraws the offer, even if decoding fails or panics.
     struct Reset;
     impl Drop for Reset {
         fn drop(&mut self) {
-            OFFERED_PORT.set(None);
+            OFFERED_PORT.set(PortOffer::NotDecoding);
         }
     }
-    let _even_after_a_panic = Reset;
-    OFFERED_PORT.set(Some(port));
+    let _reset = Reset;
+    OFFERED_PORT.set(port.map_or(PortOffer::Unavailable, PortOffer::Available));
     let request = wire::decode(json)?;
-    let unused_port = OFFERED_PORT.take().flatten();
+    let unused_port = match OFFERED_PORT.replace(PortOffer::NotDecoding) {
+        PortOffer::Available(port) => Some(port),
+        PortOffer::NotDecoding | PortOffer::Unavailable => None,
+    };
     Ok((request, unused_port))
 }
 
@@ -354,8 +377,12 @@ impl<T> Serialize for Reply<T> {
 impl<'de, T> Deserialize<'de> for Reply<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Option::<IgnoredAny>::deserialize(deserializer)?;
-        let Some(port) = OFFERED_PORT.take() else { return Ok(Self::none()) };
-        OFFERED_PORT.set(Some(None));
+        let port = match OFFERED_PORT.replace(PortOffer::NotDecoding) {
+            PortOffer::NotDecoding => return Ok(Self::none()),
+            PortOffer::Available(port) => Some(port),
+            PortOffer::Unavailable => None,
+        };
+        OFFERED_PORT.set(PortOffer::Unavailable);
         let expected = "at most one `Reply` in a request, and an actor that was started with `serve_actor`";
         port.map(Self::new).ok_or_else(|| D::Error::invalid_value(Unexpected::Option, &expected))
     }

@@ -1,5 +1,8 @@
 //! A ring buffer with the latest items of a sequence. Each reader has its own position, so the writer need
 //! not wait.
+//!
+//! A writer that wants backpressure uses [`Ring::with_room`]. It waits, for a limited time, while a push
+//! would evict an item that a reader's [`Cursor`] has not passed yet.
 
 use crate::lock;
 use std::{
@@ -28,7 +31,7 @@ pub(crate) struct Ring<T> {
     max_bytes: usize,
     cursors: Mutex<Vec<Arc<AtomicU64>>>,
     /// Notified when a cursor moves, or the ring is closed.
-    moved: Arc<Notify>,
+    cursor_moved: Arc<Notify>,
 }
 
 /// The number and size of the items that a writer wants to add.
@@ -48,13 +51,13 @@ impl Amount {
 /// Tells a writer that is willing to wait which item a reader needs next.
 pub(crate) struct Cursor {
     next: Arc<AtomicU64>,
-    moved: Arc<Notify>,
+    cursor_moved: Arc<Notify>,
 }
 
 impl Cursor {
     pub(crate) fn set(&self, next: u64) {
         self.next.store(next, Relaxed);
-        self.moved.notify_waiters();
+        self.cursor_moved.notify_waiters();
     }
 }
 
@@ -64,10 +67,18 @@ impl Drop for Cursor {
     }
 }
 
+/// An item in the ring.
+pub(crate) struct Entry<T> {
+    pub(crate) item: T,
+    /// The size of the item, including its [`OVERHEAD`].
+    bytes: usize,
+}
+
 struct State<T> {
-    /// The items, each with the bytes that it counts for.
-    items: VecDeque<(T, usize)>,
+    items: VecDeque<Entry<T>>,
+    /// The position of the oldest item.
     first: u64,
+    /// The total size of the entries.
     bytes: usize,
     is_closed: bool,
 }
@@ -81,18 +92,24 @@ impl<T> State<T> {
 impl<T> Ring<T> {
     pub(crate) fn new(max_bytes: usize) -> Self {
         let state = State { items: VecDeque::new(), first: 0, bytes: 0, is_closed: false };
-        Self { state: watch::Sender::new(state), max_bytes, cursors: Mutex::default(), moved: Arc::default() }
+        Self {
+            state: watch::Sender::new(state),
+            max_bytes,
+            cursors: Mutex::default(),
+            cursor_moved: Arc::default(),
+        }
     }
 
     /// Registers a reader whose next item is at the position `next`.
     pub(crate) fn cursor(&self, next: u64) -> Cursor {
         let next = Arc::new(AtomicU64::new(next));
         let mut cursors = lock(&self.cursors);
+        // Remove dropped cursors only when the vector would grow, which amortizes the scan.
         if cursors.len() == cursors.capacity() {
             cursors.retain(|next| Arc::strong_count(next) > 1);
         }
         cursors.push(next.clone());
-        Cursor { next, moved: self.moved.clone() }
+        Cursor { next, cursor_moved: self.cursor_moved.clone() }
     }
 
     /// Returns the cursors that would lose an item if the `new` items were added.
@@ -100,15 +117,15 @@ impl<T> Ring<T> {
         let state = self.state.borrow();
         let mut excess = (state.bytes + new.bytes + new.count * OVERHEAD).saturating_sub(self.max_bytes);
         let mut first_kept = state.first;
-        for (_, size) in &state.items {
+        for entry in &state.items {
             if excess == 0 {
                 break;
             }
-            excess = excess.saturating_sub(*size);
+            excess = excess.saturating_sub(entry.bytes);
             first_kept += 1;
         }
         if excess > 0 && new.count > 1 {
-            // The new items push each other out.
+            // The new items exceed the whole ring, so even a reader that has caught up would lose one.
             first_kept += 1;
         }
 
@@ -127,14 +144,14 @@ impl<T> Ring<T> {
     /// then are ignored until they move.
     pub(crate) async fn with_room<R>(&self, new: Amount, limit: Duration, push: impl FnOnce() -> R) -> R {
         let mut timer = pin!(sleep(limit));
-        let mut is_late = limit.is_zero();
+        let mut has_timed_out = limit.is_zero();
         loop {
-            let moved = self.moved.notified();
+            let cursor_moved = self.cursor_moved.notified();
             {
                 // The lock is held during `push`, so that two writers cannot take the same room.
                 let cursors = lock(&self.cursors);
                 let laggards = self.lagging_cursors(&cursors, new);
-                if laggards.is_empty() || is_late {
+                if laggards.is_empty() || has_timed_out {
                     for next in laggards {
                         next.store(IGNORED, Relaxed);
                     }
@@ -143,8 +160,8 @@ impl<T> Ring<T> {
             }
             tokio::select! {
                 biased;
-                () = &mut timer => is_late = true,
-                () = moved => {}
+                () = &mut timer => has_timed_out = true,
+                () = cursor_moved => {}
             }
         }
     }
@@ -154,7 +171,8 @@ impl<T> Ring<T> {
         self.state.borrow().end()
     }
 
-    /// Adds items with their sizes, unless the ring is closed. The latest item is kept whatever its size.
+    /// Adds items with their sizes, and evicts the oldest ones as needed. The latest item is kept whatever
+    /// its size. Returns `false`, and adds nothing, if the ring is closed.
     pub(crate) fn push(&self, items: impl IntoIterator<Item = (T, usize)>) -> bool {
         self.state.send_if_modified(|state| {
             if state.is_closed {
@@ -163,12 +181,12 @@ impl<T> Ring<T> {
             for (item, size) in items {
                 state.bytes += size + OVERHEAD;
                 while state.bytes > self.max_bytes
-                    && let Some((_, freed_bytes)) = state.items.pop_front()
+                    && let Some(oldest) = state.items.pop_front()
                 {
-                    state.bytes -= freed_bytes;
+                    state.bytes -= oldest.bytes;
                     state.first += 1;
                 }
-                state.items.push_back((item, size + OVERHEAD));
+                state.items.push_back(Entry { item, bytes: size + OVERHEAD });
             }
             true
         })
@@ -179,18 +197,22 @@ impl<T> Ring<T> {
         self.state.receiver_count() > 0
     }
 
+    /// Refuses further items, and wakes all waiting readers and writers. The present items stay readable.
     pub(crate) fn close(&self) {
         self.state.send_modify(|state| state.is_closed = true);
-        self.moved.notify_waiters();
+        self.cursor_moved.notify_waiters();
     }
 
-    /// Waits for the item at `from`. Gives `take` about `bytes` of items from there on, or from the oldest
-    /// that is left, and the position of the first. No items mean that the ring is closed.
+    /// Waits for the item at position `from`, and calls `take` with a position and about `bytes` of entries
+    /// that start there.
+    ///
+    /// The position is greater than `from` if items were evicted unread. There are no entries if the ring is
+    /// closed and was read to its end.
     pub(crate) async fn read<R>(
         &self,
         from: u64,
         bytes: usize,
-        take: impl FnOnce(u64, vec_deque::Iter<'_, (T, usize)>) -> R,
+        take: impl FnOnce(u64, vec_deque::Iter<'_, Entry<T>>) -> R,
     ) -> R {
         let _ = self.state.subscribe().wait_for(|state| state.end() > from || state.is_closed).await;
         let state = self.state.borrow();
@@ -198,11 +220,11 @@ impl<T> Ring<T> {
         let start = (first - state.first) as usize;
         let mut end = start;
         let mut taken_bytes = 0;
-        for (_, size) in state.items.range(start..) {
+        for entry in state.items.range(start..) {
             if taken_bytes >= bytes {
                 break;
             }
-            taken_bytes += size;
+            taken_bytes += entry.bytes;
             end += 1;
         }
         take(first, state.items.range(start..end))

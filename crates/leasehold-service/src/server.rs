@@ -1,5 +1,9 @@
 //! The leader's side of a service: keeps the terms that a network serves, and finds the term for each
 //! request. Local and remote callers use the same methods.
+//!
+//! A *term* is one period in which this replica holds a lease, and an [`Admission`] is the server's state of
+//! it. A caller first sends a *probe* to find the term, and then calls or subscribes. A *hint* names entity
+//! keys that have stored work.
 
 mod actor;
 mod admission;
@@ -22,7 +26,7 @@ use crate::{
     lock,
     method::Descriptor,
     ring::Cursor,
-    wire::{BATCH_BYTES, Batch, Envelope, Hint, Recipient, TermInfo, outbox::Outbox},
+    wire::{BATCH_BYTES, Batch, Envelope, Hint, ProbeMode, Recipient, TermInfo, outbox::Outbox},
 };
 use admission::Admission;
 use bytes::Bytes;
@@ -45,8 +49,8 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-/// How long a probe waits for admission to open. The caller then probes again, and does not take this process
-/// for silent.
+/// How long a probe waits for admission to open. It is well below the caller's timeout, so that the caller
+/// probes again instead of treating this process as unreachable.
 const PROBE_WAIT: Duration = Duration::from_secs(1);
 /// How long the events of an ended term are kept, for subscribers that are behind.
 const LINGER: Duration = Duration::from_secs(10);
@@ -71,7 +75,7 @@ pub(crate) struct Server {
     pub(crate) recovered: Notify,
     pub(crate) witnesses: Witnesses,
     pub(crate) replica: ReplicaId,
-    started: Instant,
+    started_at: Instant,
     max_connections: usize,
     instruments: Instruments,
     requests: Arc<Budget>,
@@ -138,6 +142,7 @@ impl Caller {
         Self::new(transport.own_certificate(), None)
     }
 
+    /// Returns the share of `lease` in the connection's budget for replies, or `None` for a local caller.
     fn replies(&self, lease: &LeaseName) -> Option<Arc<Budget>> {
         let connection_budget = self.replies.as_ref()?;
         let mut by_lease = lock(&self.by_lease);
@@ -157,7 +162,7 @@ impl Server {
         let server = Arc::new(Self {
             process: AttemptId::random(),
             replica: node.replica().clone(),
-            started: Instant::now(),
+            started_at: Instant::now(),
             max_connections: limits.connections,
             witnesses: Witnesses::default(),
             recovered: Notify::new(),
@@ -218,10 +223,18 @@ impl Server {
         lease_terms.push_front(admission.clone());
         lease_terms.truncate(MAX_KEPT_TERMS);
 
-        // Forget the term once it has been over for `LINGER`.
+        self.spawn_cleanup(term.clone(), Arc::downgrade(&admission));
+
+        // A term without an actor is open at once, so wake the probes that wait for it.
+        if !settings.adapter.has_actor {
+            self.opened.notify_waiters();
+        }
+        Publisher::new(admission)
+    }
+
+    /// Spawns a task that removes `admission` once its term has been over for [`LINGER`].
+    fn spawn_cleanup(self: &Arc<Self>, term: Term, admission: Weak<Admission>) {
         let server = self.clone();
-        let term = term.clone();
-        let weak = Arc::downgrade(&admission);
         tokio::spawn(async move {
             term.ended().await;
             let name = term.name().clone();
@@ -229,16 +242,11 @@ impl Server {
             sleep(LINGER).await;
             let mut terms = lock(&server.terms);
             let Some(lease_terms) = terms.get_mut(&name) else { return };
-            lease_terms.retain(|other| Arc::as_ptr(other) != weak.as_ptr());
+            lease_terms.retain(|other| Arc::as_ptr(other) != admission.as_ptr());
             if lease_terms.is_empty() {
                 terms.remove(&name);
             }
         });
-
-        if !settings.adapter.has_actor {
-            self.opened.notify_waiters();
-        }
-        Publisher::new(admission)
     }
 
     /// Lets the subscribers of former leaders reach the latest terms. Nothing tells how many are on their
@@ -251,6 +259,7 @@ impl Server {
         }
     }
 
+    /// Tells the listener, its connections and the waiting probes to finish.
     pub(crate) fn close(&self) {
         self.closing.send_replace(true);
         self.opened.notify_waiters();
@@ -278,20 +287,20 @@ impl Server {
             // The refusal leaves early enough for the caller to learn that its call has not run.
             () = sleep(envelope.timeout() * 9 / 10) => Err(Reason::Overloaded),
         };
-        envelope.spend(started_at);
+        envelope.subtract_elapsed(started_at);
         request
     }
 
     /// Returns the outbox for the caller with this `id`. A caller without an id sends no receipts, and so
     /// gets an outbox without a window.
     fn outbox(&self, id: Option<AttemptId>) -> Arc<Outbox> {
-        let Some(id) = id else { return Outbox::new(self.started) };
+        let Some(id) = id else { return Outbox::new(self.started_at) };
         let mut outboxes = lock(&self.outboxes);
         if let Some(outbox) = outboxes.get(&id).and_then(Weak::upgrade) {
             return outbox;
         }
-        let outbox = Outbox::new(self.started);
-        outbox.bound(Duration::ZERO);
+        let outbox = Outbox::new(self.started_at);
+        outbox.enable_window(Duration::ZERO);
         outboxes.retain(|_, other| other.strong_count() > 0);
         outboxes.insert(id, Arc::downgrade(&outbox));
         outbox
@@ -301,22 +310,24 @@ impl Server {
         if to.process == self.process { Ok(()) } else { Err(Reason::WrongProcess(self.replica.clone())) }
     }
 
-    pub(crate) fn listen(&self, group: &LeaseName, wake: &Arc<HintCallback>) {
+    /// Registers `callback` for the hints of `group`, until its last `Arc` is dropped.
+    pub(crate) fn listen(&self, group: &LeaseName, callback: &Arc<HintCallback>) {
         let mut hint_callbacks = lock(&self.hint_callbacks);
-        hint_callbacks.retain(|(_, wake)| wake.strong_count() > 0);
-        hint_callbacks.push((group.clone(), Arc::downgrade(wake)));
+        hint_callbacks.retain(|(_, callback)| callback.strong_count() > 0);
+        hint_callbacks.push((group.clone(), Arc::downgrade(callback)));
     }
 
+    /// Passes a hint to the callbacks of the group that it is addressed to.
     pub(crate) fn hint(&self, to: &Recipient, hint: &Hint) -> Result<(), Reason> {
         self.check_process(to)?;
         // The functions are collected first, so that they run without the lock.
         let hint_callbacks: Vec<_> = lock(&self.hint_callbacks)
             .iter()
             .filter(|(group, _)| *group == to.lease)
-            .filter_map(|(_, wake)| wake.upgrade())
+            .filter_map(|(_, callback)| callback.upgrade())
             .collect();
-        for wake in hint_callbacks {
-            wake(hint.keys.iter().cloned().collect(), hint.more);
+        for callback in hint_callbacks {
+            callback(hint.keys.iter().cloned().collect(), hint.more);
         }
         Ok(())
     }
@@ -332,9 +343,10 @@ impl Server {
         Ok(admission)
     }
 
-    /// Describes a term. Callers wait here for an actor that is starting, while their requests stay with
-    /// them.
-    pub(crate) async fn probe(&self, to: &Recipient, until_open: bool) -> Result<TermInfo, Reason> {
+    /// Returns the state of a term. With [`ProbeMode::UntilOpen`], it first waits for up to [`PROBE_WAIT`]
+    /// until the term admits calls. Callers thus wait for a starting actor before they send any request.
+    pub(crate) async fn probe(&self, to: &Recipient, mode: ProbeMode) -> Result<TermInfo, Reason> {
+        let until_open = mode == ProbeMode::UntilOpen;
         let started_at = Instant::now();
         let lookup = async {
             loop {
@@ -360,7 +372,7 @@ impl Server {
             let EventReader { cursor, admission, next } = reader?;
             let read = admission.events.read(next, BATCH_BYTES, |first, events| {
                 let numbers = first..first + events.len() as u64;
-                let batch = Batch::encode(first, events.map(|(event, _)| event));
+                let batch = Batch::encode(first, events.map(|entry| &entry.item));
                 (batch, numbers)
             });
             let (batch, numbers) = read.await;

@@ -1,8 +1,12 @@
 //! How callers learn that another group has replaced their group of entities.
 //!
-//! While the former group has replicas, their refusal names the *successor*. After that, the roster
-//! `GROUP/successor` does. Both are only advice: the database decides which group can commit. Releases
-//! exchange both formats, so they never change.
+//! A *group* is a set of shards under one name, and its *successor* is the group that has taken over its
+//! entities. A *roster* is a list in the store whose entries expire.
+//!
+//! While the former group has replicas, they refuse calls with an error that names the successor. Once they
+//! are gone, callers read the name from the roster `GROUP/successor`. Both are only advice: the database
+//! decides which group can commit. Other releases parse the error text and the roster entries, so neither
+//! format may change.
 //!
 //! The roster `GROUP/rivals` names the groups that are to replace a group, whether or not they have taken
 //! over its entities yet.
@@ -57,6 +61,8 @@ pub async fn announce_rival(
     announce_group(node, roster_name(former.name(), "rivals"), rival).await
 }
 
+/// Adds `group` to the roster `name`. An entry has no field for a payload, so the group is written as `COUNT
+/// NAME` in place of the replica id.
 async fn announce_group(node: &Node, name: LeaseName, group: &Layout) -> Result<RosterEntry, NetworkError> {
     let text = ReplicaId::from_stored(format!("{} {}", group.count(), group.name().as_str()))?;
     let entry = Candidacy { name, replica: text, id: AttemptId::random(), priority: 0 };
@@ -75,6 +81,7 @@ pub async fn rivals(store: &StoreHandle, group: &Layout) -> Result<Vec<Layout>, 
     read_groups(store, &roster_name(group.name(), "rivals")).await
 }
 
+/// Reads the entries that [`announce_group`] has written, and skips those that cannot be parsed.
 async fn read_groups(store: &StoreHandle, roster: &LeaseName) -> Result<Vec<Layout>, StoreError> {
     let parse = |entry: &Candidacy| {
         let (count, name) = entry.replica.as_str().split_once(' ')?;
@@ -116,12 +123,12 @@ pub async fn members(store: &StoreHandle, group: &Layout) -> Result<Vec<ReplicaI
 
 /// Returns a ring of reachability checks, in which this replica dials the replicas of other groups.
 pub fn ring(network: &Network, node: &Node) -> Result<Ring, NetworkError> {
-    Ok(network.server(node)?.0.witnesses.ring())
+    Ok(network.serving(node)?.server.witnesses.ring())
 }
 
 /// Returns what is known of whether others can call this replica.
 pub fn health(network: &Network, node: &Node) -> Result<Health, NetworkError> {
-    Ok(network.server(node)?.1)
+    Ok(network.serving(node)?.health)
 }
 
 /// Returns whether a group has replicas, whatever their [`fitness`].

@@ -50,8 +50,10 @@ pub trait Sockets: fmt::Debug + Send + Sync + std::panic::RefUnwindSafe {
     fn dial(&self, address: &str) -> BoxFuture<'_, io::Result<Box<dyn Io>>>;
 }
 
+/// A source of incoming connections.
 pub(crate) enum Listener {
     Tcp(TcpListener),
+    /// The connections of a simulated network, and the local address, which stands in for that of each peer.
     Simulated(UnboundedReceiver<Box<dyn Io>>, SocketAddr),
 }
 
@@ -80,6 +82,21 @@ pub(crate) struct CertificateStatus {
     pub(crate) can_call: bool,
     /// The time until the certificate expires, if that is soon.
     pub(crate) expires_in: Option<Duration>,
+}
+
+/// Parses `HOST` or `HOST:PORT`. Returns `None` for anything else, such as port 0 or `USER@HOST`.
+fn split_host_port(address: &str, default_port: u16) -> Option<(String, u16)> {
+    let authority = address.parse::<Authority>().ok()?;
+    let host = authority.host();
+    if host.is_empty() {
+        return None;
+    }
+    let port = match authority.port_u16() {
+        None if host == address => default_port,
+        Some(port @ 1..) if !address.contains('@') => port,
+        _ => return None,
+    };
+    Some((host.to_owned(), port))
 }
 
 impl Transport {
@@ -134,6 +151,8 @@ impl Transport {
         Ok(addresses)
     }
 
+    /// Listens on `address`, and returns the listener with its actual address. With TLS, this fails if
+    /// callers would refuse the certificate.
     pub(crate) async fn bind(&self, address: &str) -> Result<(Listener, SocketAddr), NetworkError> {
         match &self.0 {
             Kind::Plaintext => {
@@ -143,7 +162,7 @@ impl Transport {
             Kind::Tls(tls) => tls.check_own_certificate()?,
             Kind::InProcess | Kind::Loopback | Kind::Simulated(_) => {}
         }
-        let bound = async {
+        let listen = async {
             if let Kind::Simulated(sockets) = &self.0 {
                 let local_address = address.parse().map_err(io::Error::other)?;
                 return Ok((Listener::Simulated(sockets.listen(), local_address), local_address));
@@ -151,21 +170,21 @@ impl Transport {
             let listener = TcpListener::bind(&*self.resolve(address).await?).await?;
             listener.local_addr().map(|bound| (Listener::Tcp(listener), bound))
         };
-        bound.await.map_err(|error| NetworkError::Listen { address: address.into(), error })
+        listen.await.map_err(|error| NetworkError::Listen { address: address.into(), error })
     }
 
-    /// Returns the URL that others dial.
+    /// Returns the URL that others dial: the `advertised` address, or else the `bound` one. Fails if they
+    /// could not reach this process there.
     pub(crate) fn url(&self, bound: SocketAddr, advertised: Option<&str>) -> Result<String, NetworkError> {
         let text = advertised.map_or_else(|| bound.to_string(), str::to_owned);
         let refuse = |why| Err(NetworkError::Config(format!("cannot advertise {text:?}: {why}")));
-        let address =
-            text.parse().map_or_else(|_| text.clone(), |ip| SocketAddr::new(ip, bound.port()).to_string());
-        let authority = address.parse::<Authority>().ok().filter(|authority| !authority.host().is_empty());
-        let (host, port) = match authority.as_ref().map(|authority| (authority.host(), authority.port_u16()))
-        {
-            Some((host, None)) if host == address => (host, bound.port()),
-            Some((host, Some(port @ 1..))) if !address.contains('@') => (host, port),
-            _ => return refuse("write HOST or HOST:PORT"),
+        // A bare IP address goes through `SocketAddr`, which adds the brackets that IPv6 needs in a URL.
+        let address = match text.parse::<IpAddr>() {
+            Ok(ip) => SocketAddr::new(ip, bound.port()).to_string(),
+            Err(_) => text.clone(),
+        };
+        let Some((host, port)) = split_host_port(&address, bound.port()) else {
+            return refuse("write HOST or HOST:PORT");
         };
 
         let ip = host.trim_matches(['[', ']']).parse::<IpAddr>().ok();
@@ -217,6 +236,7 @@ impl Transport {
         })
     }
 
+    /// Connects to `url`, and runs the client's TLS handshake if there is TLS.
     pub(crate) async fn dial(&self, url: &str) -> Result<Box<dyn Io>, Reason> {
         let address = self.address_in(url)?;
         let connect = async {

@@ -13,6 +13,8 @@
 //! | `Hint` | a [`Hint`]; the recipient's lease is the group | empty |
 //!
 //! Messages are JSON, except for the framing of a batch and of a stream of calls.
+//!
+//! A *term* is one period of leadership, under one fencing token. A *cast* is a request without a reply.
 
 pub(crate) mod liveness;
 pub(crate) mod outbox;
@@ -98,6 +100,7 @@ pub(crate) struct Recipient {
 }
 
 impl Recipient {
+    /// Addresses a process, for a hint or a reachability check. The fence and the version are placeholders.
     pub(crate) const fn without_term(process: AttemptId, lease: LeaseName) -> Self {
         Self { process, lease, fence: Fence::FIRST, version: 0, protocol: None }
     }
@@ -119,16 +122,18 @@ impl Envelope {
         self.wait = Self::wait_for(timeout);
     }
 
+    /// Converts a caller's timeout to the [`wait`](Self::wait) that is sent.
     pub(crate) fn wait_for(timeout: Duration) -> Duration {
         timeout * 3 / 4
     }
 
+    /// The inverse of [`wait_for`](Self::wait_for).
     pub(crate) fn timeout_for(wait: Duration) -> Duration {
         wait * 4 / 3
     }
 
     /// Subtracts the time since `began` from the caller's timeout.
-    pub(crate) fn spend(&mut self, began: Instant) {
+    pub(crate) fn subtract_elapsed(&mut self, began: Instant) {
         self.set_timeout(self.timeout().saturating_sub(began.elapsed()));
     }
 
@@ -166,10 +171,21 @@ impl Metadata {
     }
 }
 
+/// When the leader answers a probe. On the wire, this is a boolean that is `true` for `UntilOpen`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ProbeMode {
+    /// At once, even if the term admits no calls.
+    Immediate,
+    /// When the term admits calls. The probe fails if that does not happen soon.
+    UntilOpen,
+}
+
 /// The answer to a probe: the state of a term, and the features that its process supports.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct TermInfo {
+    /// The holder and the fencing token of the previous term, if they are known.
     pub(crate) predecessor: Option<(ReplicaId, Fence)>,
+    /// The sequence number that the term's next event will get.
     pub(crate) next_event: u64,
     /// The number of shards in the group, if the lease is a shard.
     pub(crate) shards: Option<u32>,
@@ -206,6 +222,7 @@ pub(crate) struct Hint {
 /// sent.
 #[derive(Clone, Default)]
 pub(crate) struct Batch {
+    /// The sequence number of the first event.
     pub(crate) first: u64,
     /// The events, each after its length in 4 bytes.
     pub(crate) events: Bytes,
@@ -218,7 +235,7 @@ impl Batch {
     /// Writes a gRPC message: after its prefix, the first sequence number, and then the events. Numbers are
     /// big-endian.
     pub(crate) fn encode<'a>(first: u64, events: impl Iterator<Item = &'a Bytes> + Clone) -> Bytes {
-        let size = events.clone().fold(8, |size, event| size + Self::LENGTH + event.len());
+        let size = events.clone().fold(size_of::<u64>(), |size, event| size + Self::LENGTH + event.len());
         let mut bytes = unary::prefix(size);
         bytes.put_u64(first);
         for event in events {
@@ -240,13 +257,9 @@ impl Batch {
         events.split_off(..length as usize)
     }
 
-    /// Returns the bytes of the events without their lengths, if the batch has `count` of them.
-    pub(crate) fn json_bytes(&self, count: usize) -> usize {
-        self.events.len() - count * Self::LENGTH
-    }
-
-    /// Splits off events until they have `bytes`. Returns them with their number.
-    pub(crate) fn split(&mut self, bytes: usize) -> Option<(Self, usize)> {
+    /// Splits off the first events, until they have at least `bytes` or none is left. Returns `None` if the
+    /// batch is empty.
+    pub(crate) fn split(&mut self, bytes: usize) -> Option<BatchPart> {
         let mut rest = &self.events[..];
         let mut count = 0;
         let mut end = 0;
@@ -254,9 +267,23 @@ impl Batch {
             count += 1;
             end = self.events.len() - rest.len();
         }
-        let part = Self { first: self.first, events: self.events.split_to(end) };
+        let batch = Self { first: self.first, events: self.events.split_to(end) };
         self.first += count as u64;
-        if count > 0 { Some((part, count)) } else { None }
+        if count > 0 { Some(BatchPart { batch, count }) } else { None }
+    }
+}
+
+/// Events that were split off a [`Batch`].
+pub(crate) struct BatchPart {
+    pub(crate) batch: Batch,
+    /// The number of events, which is at least one.
+    pub(crate) count: usize,
+}
+
+impl BatchPart {
+    /// Returns the size of the events without their length prefixes.
+    pub(crate) fn json_bytes(&self) -> usize {
+        self.batch.events.len() - self.count * Batch::LENGTH
     }
 }
 
@@ -264,6 +291,7 @@ impl Batch {
 /// produce it.
 #[derive(Serialize, Deserialize)]
 struct Failure<R> {
+    /// Whether the call is known to have had no effect.
     refused: bool,
     reason: R,
 }
@@ -278,6 +306,7 @@ pub(crate) fn to_status(error: &CallError) -> Status {
     Status::with_details(code, error.to_string(), encode_failure(error).into())
 }
 
+/// Returns the leader's error, or `None` if the status came from elsewhere, such as a proxy on the way.
 pub(crate) fn from_status(status: &Status) -> Option<CallError> {
     decode_failure(status.details(), status.message())
 }
@@ -305,7 +334,7 @@ pub fn decode<T: DeserializeOwned>(json: &[u8]) -> Result<T, Reason> {
 }
 
 fn malformed(expected_type: &str, error: &serde_json::Error) -> Reason {
-    // Most messages of serde quote a value, which may be a secret.
+    // Most messages of serde quote a value, which may be a secret. Keep only the parts that quote none.
     let text = error.to_string();
     let hint = match text.rsplit_once(", expected ") {
         Some((_, expected)) => format!("expected {expected:.300}"),

@@ -1,4 +1,8 @@
 //! Finds the process of a replica, and keeps one connection to each process.
+//!
+//! A lease names only the replica that holds it. After a restart, the store may list several processes for
+//! that replica, so [`Client::find`] *probes* them all: it asks each whether it serves the lease's *term*,
+//! the period of leadership under one fencing token.
 
 use super::link::{Connection, Link};
 use crate::{
@@ -9,7 +13,7 @@ use crate::{
     method::Descriptor,
     readiness::Readiness,
     server::Server,
-    wire::{Hint, Recipient, TermInfo},
+    wire::{Hint, ProbeMode, Recipient, TermInfo},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use leasehold::{
@@ -40,6 +44,7 @@ const LONG_PROBE_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The state that all proxies of a network share: the store, the request budget, and the connections.
 pub(crate) struct Client {
+    /// The server of this network, if it listens. Calls to it need no socket.
     pub(crate) local: Option<Arc<Server>>,
     pub(crate) readiness: Readiness,
     pub(super) store: StoreHandle,
@@ -54,6 +59,7 @@ pub(crate) struct Client {
 #[derive(Default)]
 struct Processes {
     endpoints: Vec<Arc<Endpoint>>,
+    /// When the last read of the addresses from the store has ended.
     read_at: Option<Instant>,
 }
 
@@ -65,8 +71,8 @@ struct Endpoint {
     connection: Arc<AsyncMutex<Option<Connection>>>,
     /// The task that makes the connection.
     dial_task: Mutex<Option<AbortOnDrop>>,
-    /// Whether the last probe timed out.
-    was_silent: AtomicBool,
+    /// Whether the next probe gets [`LONG_PROBE_TIMEOUT`].
+    last_probe_timed_out: AtomicBool,
 }
 
 /// A connection to a term that has answered a probe.
@@ -95,8 +101,7 @@ pub(super) struct Search<'a> {
     pub(super) lease: &'a LeaseName,
     pub(super) leader: &'a Leader,
     pub(super) protocol: &'a Descriptor,
-    /// Whether the probe waits until the term admits calls.
-    pub(super) until_open: bool,
+    pub(super) mode: ProbeMode,
     /// Whether the known addresses have failed before.
     pub(super) is_retry: bool,
 }
@@ -126,18 +131,12 @@ impl Client {
         let processes = self.processes(replica);
         let mut probes = FuturesUnordered::new();
         let endpoints = self.endpoints(&processes, replica, search.is_retry).await?;
-        for (age, endpoint) in endpoints.into_iter().enumerate() {
-            probes.push(async move {
-                let time_limit =
-                    if endpoint.was_silent.load(Relaxed) { LONG_PROBE_TIMEOUT } else { PROBE_TIMEOUT };
-                let result = timeout(time_limit, self.probe(&endpoint, search)).await;
-                endpoint.was_silent.store(result.is_err(), Relaxed);
-                (age, result.unwrap_or_else(|_| Err(endpoint.timeout_error())))
-            });
+        for (index, endpoint) in endpoints.into_iter().enumerate() {
+            probes.push(async move { (index, self.probe_with_timeout(&endpoint, search).await) });
         }
 
         let mut wait_reason = Reason::NoAddress(replica.clone());
-        while let Some((age, result)) = probes.next().await {
+        while let Some((index, result)) = probes.next().await {
             match result {
                 Ok((link, info)) => {
                     return Ok(Arc::new(Route {
@@ -147,15 +146,15 @@ impl Client {
                         _processes: processes,
                     }));
                 }
-                // Only the process that has the term gives these answers.
+                // Only the process that has the term gives these answers, so the search can end.
                 Err(
                     reason @ (Reason::Version { .. }
                     | Reason::Protocol { .. }
                     | Reason::Layout(_)
                     | Reason::Database(_)),
                 ) => return Err(reason),
-                // Only the error of the newest process is reported.
-                Err(reason) if age == 0 => wait_reason = reason,
+                // The first process is the newest, and so the likeliest leader. Report only its error.
+                Err(reason) if index == 0 => wait_reason = reason,
                 Err(_) => {}
             }
         }
@@ -175,18 +174,17 @@ impl Client {
             let endpoint = endpoints.first().ok_or_else(|| Reason::NoAddress(replica.clone()))?;
             let to = Recipient::without_term(endpoint.process, group.clone());
             let answer = Link::new(self.connect(endpoint).await?, to)?.hint(hint).await;
-            endpoint.check_process(answer).await
+            endpoint.disconnect_if_wrong_process(answer).await
         };
         timeout(LONG_PROBE_TIMEOUT, Box::pin(delivery)).await.unwrap_or(Err(Reason::Timeout))
     }
 
-    /// Returns the process and the URL of each address that a replica has announced.
-    pub(crate) async fn addresses(&self, replica: &ReplicaId) -> Result<Vec<(AttemptId, String)>, Reason> {
-        let read =
-            Address::read(&self.store, replica).await.map_err(|error| Reason::Store(error.to_string()))?;
-        Ok(read.into_iter().map(|Address { process, url }| (process, url)).collect())
+    /// Reads the addresses that a replica has announced from the store, bypassing the cache.
+    pub(crate) async fn addresses(&self, replica: &ReplicaId) -> Result<Vec<Address>, Reason> {
+        Address::read(&self.store, replica).await.map_err(|error| Reason::Store(error.to_string()))
     }
 
+    /// Returns the cache entry of `replica`, which is created if necessary.
     fn processes(&self, replica: &ReplicaId) -> Arc<AsyncMutex<Processes>> {
         let mut replicas = lock(&self.replicas);
         if !replicas.contains_key(replica) {
@@ -209,20 +207,14 @@ impl Client {
     ) -> Result<Vec<Arc<Endpoint>>, Reason> {
         let asked_at = Instant::now();
         let mut processes = processes.lock().await;
-        // One read serves all the shards that have waited for it.
-        if processes.read_at <= Some(asked_at) && (is_retry || !processes.is_connected()) {
+        // Reuse a read that has ended while this task waited for the lock, so that many shards share one.
+        let is_fresh = processes.read_at.is_some_and(|read_at| read_at > asked_at);
+        if !is_fresh && (is_retry || !processes.is_connected()) {
             match Address::read(&self.store, replica).await {
-                Ok(entries) if !entries.is_empty() => {
-                    let endpoints = entries.into_iter().map(|Address { process, url }| {
-                        let cached_endpoint =
-                            processes.endpoints.iter().find(|endpoint| endpoint.process == process).cloned();
-                        cached_endpoint.unwrap_or_else(|| Endpoint::new(process, url))
-                    });
-                    processes.endpoints = endpoints.collect();
-                }
+                Ok(addresses) if !addresses.is_empty() => processes.set_addresses(addresses),
                 Ok(_) if !processes.is_connected() => processes.endpoints.clear(),
                 Err(error) if processes.endpoints.is_empty() => return Err(Reason::Store(error.to_string())),
-                // Known addresses outlast an outage of the store, and the loss of its data.
+                // Keep the known addresses, so that calls go on if the store is down or has lost its data.
                 Ok(_) | Err(_) => {}
             }
             processes.read_at = Some(Instant::now());
@@ -230,8 +222,21 @@ impl Client {
         Ok(processes.endpoints.clone())
     }
 
+    /// Probes `endpoint`, and allows more time if its previous probe has timed out.
+    async fn probe_with_timeout(
+        &self,
+        endpoint: &Endpoint,
+        search: Search<'_>,
+    ) -> Result<(Link, TermInfo), Reason> {
+        let time_limit =
+            if endpoint.last_probe_timed_out.load(Relaxed) { LONG_PROBE_TIMEOUT } else { PROBE_TIMEOUT };
+        let result = timeout(time_limit, self.probe(endpoint, search)).await;
+        endpoint.last_probe_timed_out.store(result.is_err(), Relaxed);
+        result.unwrap_or_else(|_| Err(endpoint.timeout_error()))
+    }
+
     async fn probe(&self, endpoint: &Endpoint, search: Search<'_>) -> Result<(Link, TermInfo), Reason> {
-        let Search { lease, leader, protocol, until_open, .. } = search;
+        let Search { lease, leader, protocol, mode, .. } = search;
         let to = Recipient {
             process: endpoint.process,
             lease: lease.clone(),
@@ -240,13 +245,14 @@ impl Client {
             protocol: protocol.name.map(Into::into),
         };
         let mut link = Link::new(self.connect(endpoint).await?, to)?;
-        let info = endpoint.check_process(link.probe(until_open).await).await?;
+        let info = endpoint.disconnect_if_wrong_process(link.probe(mode).await).await?;
         link.takes_streams = info.takes_streams;
         link.takes_parts = info.takes_parts;
         link.paces_events = info.paces_events;
         Ok((link, info))
     }
 
+    /// Returns the open connection to `endpoint`, or makes a new one.
     async fn connect(&self, endpoint: &Endpoint) -> Result<Connection, Reason> {
         let mut slot = endpoint.connection.clone().lock_owned().await;
         if let Some(connection) = slot.as_ref().filter(|connection| connection.is_open()) {
@@ -258,6 +264,7 @@ impl Client {
                 Connection::local(server.clone(), &self.transport)
             }
             _ if self.transport.is_in_process() => {
+                // This only checks that the leader uses the in-process transport too.
                 self.transport.address_in(&endpoint.url)?;
                 let not_in_process = || Reason::Unreachable("it is not in this process".into());
                 Connection::local(
@@ -302,7 +309,7 @@ impl Endpoint {
             url,
             connection: Arc::default(),
             dial_task: Mutex::default(),
-            was_silent: false.into(),
+            last_probe_timed_out: false.into(),
         })
     }
 
@@ -310,7 +317,8 @@ impl Endpoint {
         Reason::Unreachable(format!("{} does not answer", self.url))
     }
 
-    async fn check_process<T>(&self, answer: Result<T, Reason>) -> Result<T, Reason> {
+    /// Returns `answer` unchanged, and forgets the connection if another process has answered.
+    async fn disconnect_if_wrong_process<T>(&self, answer: Result<T, Reason>) -> Result<T, Reason> {
         if let Err(Reason::WrongProcess(_)) = answer {
             // Dial again next time, because the host name may resolve to the right process by now.
             *self.connection.lock().await = None;
@@ -320,6 +328,16 @@ impl Endpoint {
 }
 
 impl Processes {
+    /// Replaces the endpoints. A process that is still listed keeps its endpoint, and so its connection.
+    fn set_addresses(&mut self, addresses: Vec<Address>) {
+        let endpoints = addresses.into_iter().map(|Address { process, url }| {
+            let cached_endpoint = self.endpoints.iter().find(|endpoint| endpoint.process == process).cloned();
+            cached_endpoint.unwrap_or_else(|| Endpoint::new(process, url))
+        });
+        self.endpoints = endpoints.collect();
+    }
+
+    /// Returns whether any process has an open connection. One that is being dialed does not count.
     fn is_connected(&self) -> bool {
         let mut connections =
             self.endpoints.iter().filter_map(|endpoint| endpoint.connection.try_lock().ok());

@@ -1,4 +1,9 @@
 //! The caller's end of a [paced subscription](crate::wire::stream#events).
+//!
+//! The leader sends batches of events in parts, which are reassembled and queued here. Two kinds of feedback
+//! go back in the request body. A *receipt* acknowledges that bytes have arrived, for congestion control. A
+//! progress report says how many bytes the subscriber has taken from the queue, and the leader pauses while
+//! too many are left. Both are sent through a [`Lane`], this stream's handle to the shared send queue.
 
 use super::pool::StreamPermit;
 use crate::{
@@ -6,7 +11,7 @@ use crate::{
     wire::{
         Batch, LARGEST_BATCH,
         outbox::Lane,
-        stream::{self, UNTAKEN_BYTES, tag},
+        stream::{self, Item, UNTAKEN_BYTES, tag},
     },
 };
 use bytes::Bytes;
@@ -25,7 +30,9 @@ use tokio::runtime::Handle;
 const REPORT_EVERY_BYTES: u64 = UNTAKEN_BYTES / 4;
 
 /// The receiving end of a subscription. Dropping it ends the subscription.
-pub(super) struct Receiver(Arc<Shared>);
+pub(super) struct Receiver {
+    shared: Arc<Shared>,
+}
 
 /// The state that the subscriber, the reader task and the request body share.
 struct Shared {
@@ -46,18 +53,19 @@ struct State {
     reported_bytes: u64,
     /// Whether no further batch will arrive.
     has_ended: bool,
+    /// Wakes the task that polls the request body.
     writer: Option<Waker>,
     subscriber: Option<Waker>,
 }
 
 impl Receiver {
     pub(super) fn new(lane: Lane) -> Self {
-        Self(Arc::new(Shared { lane, state: Mutex::default() }))
+        Self { shared: Arc::new(Shared { lane, state: Mutex::default() }) }
     }
 
     /// Returns the body of the request, which carries receipts and progress to the leader.
     pub(super) fn receipts(&self) -> tonic::body::Body {
-        let shared = self.0.clone();
+        let shared = self.shared.clone();
         stream::body(move |cx| shared.poll_write(cx))
     }
 
@@ -68,18 +76,20 @@ impl Receiver {
         permit: StreamPermit,
         runtime: &Handle,
     ) -> BoxStream<'static, Batch> {
-        let reader = Self(self.0.clone());
+        // The task owns a second `Receiver`, whose drop ends the subscription when the response ends.
+        let reader = Self { shared: self.shared.clone() };
         let reader_task = AbortOnDrop::from(runtime.spawn(async move {
             let _permit = permit;
             let mut messages = stream::messages(body);
             while let Ok(Some(message)) = messages.message().await {
-                let is_within_limit = reader.0.on_message(message);
+                let is_within_limit = reader.shared.on_message(message);
                 if !is_within_limit {
                     break;
                 }
             }
         }));
         let batches = poll_fn(move |cx| {
+            // Move the handle into the stream, so that dropping the stream aborts the task.
             let _reader_task = &reader_task;
             self.poll_batch(cx)
         });
@@ -87,13 +97,13 @@ impl Receiver {
     }
 
     fn poll_batch(&self, cx: &Context<'_>) -> Poll<Option<Batch>> {
-        let mut state = lock(&self.0.state);
+        let mut state = lock(&self.shared.state);
         let Some(batch) = state.batches.pop_front() else {
             state.subscriber = Some(cx.waker().clone());
             return if state.has_ended { Poll::Ready(None) } else { Poll::Pending };
         };
         state.taken_bytes += batch.len() as u64;
-        if state.taken_bytes - state.reported_bytes >= REPORT_EVERY_BYTES {
+        if state.is_report_due() {
             wake(&mut state.writer);
         }
         Poll::Ready(Batch::decode(batch))
@@ -102,8 +112,8 @@ impl Receiver {
 
 impl Drop for Receiver {
     fn drop(&mut self) {
-        self.0.lane.close();
-        lock(&self.0.state).end();
+        self.shared.lane.close();
+        lock(&self.shared.state).end();
     }
 }
 
@@ -112,9 +122,10 @@ impl Shared {
     /// use up the memory.
     fn on_message(&self, mut message: Bytes) -> bool {
         let mut state = lock(&self.state);
-        while let Some((tag, number, body)) = stream::item(&mut message) {
+        while let Some(Item { tag, number, body }) = stream::next_item(&mut message) {
             match tag {
-                tag::PART | tag::REPLY => state.on_part(body, tag == tag::REPLY),
+                tag::PART => state.on_part(&body),
+                tag::REPLY => state.on_last_part(body),
                 tag::MARK => self.lane.on_mark(number),
                 tag::RECEIPT => self.lane.on_receipt(number, &body),
                 _ => {}
@@ -132,10 +143,11 @@ impl Shared {
         }
         state.writer = Some(cx.waker().clone());
         let mut writer = self.lane.writer(cx);
-        if state.taken_bytes - state.reported_bytes >= REPORT_EVERY_BYTES {
+        if state.is_report_due() {
             state.reported_bytes = state.taken_bytes;
             writer.message.push(tag::TAKEN, state.taken_bytes, &[]);
         }
+        // Events flow only from the leader, so this end has no batch to add.
         match writer.finish_events(&mut Bytes::new()).finish() {
             Some(message) => Poll::Ready(Some(Frame::data(message.into()))),
             None => Poll::Pending,
@@ -144,17 +156,27 @@ impl Shared {
 }
 
 impl State {
-    fn on_part(&mut self, mut part: Bytes, is_last: bool) {
+    const fn is_report_due(&self) -> bool {
+        self.taken_bytes - self.reported_bytes >= REPORT_EVERY_BYTES
+    }
+
+    fn on_part(&mut self, part: &[u8]) {
         self.received_bytes += part.len() as u64;
-        if !is_last || !self.parts.is_empty() {
+        self.parts.extend_from_slice(part);
+    }
+
+    /// Completes a batch, and queues it for the subscriber. A batch that has only one part is not copied.
+    fn on_last_part(&mut self, part: Bytes) {
+        self.received_bytes += part.len() as u64;
+        let encoded_batch = if self.parts.is_empty() {
+            part
+        } else {
             self.parts.extend_from_slice(&part);
-            if !is_last {
-                return;
-            }
-            part = std::mem::take(&mut self.parts).into();
-        }
-        let is_end_of_term = Batch::decode(part.clone()).is_none_or(|batch| batch.events.is_empty());
-        self.batches.push_back(part);
+            Bytes::from(std::mem::take(&mut self.parts))
+        };
+        // The leader ends its term's events with an empty batch.
+        let is_end_of_term = Batch::decode(encoded_batch.clone()).is_none_or(|batch| batch.events.is_empty());
+        self.batches.push_back(encoded_batch);
         wake(&mut self.subscriber);
         if is_end_of_term {
             self.end();

@@ -1,6 +1,9 @@
 //! Tells the replicas of a group which of their keys have work.
 //!
 //! Such a *hint* lets the leader of an entity handle a stored message before its next search of the database.
+//!
+//! At most one hint for each group is in flight to a replica. Keys that are added meanwhile are merged into
+//! the next hint.
 
 use super::{client::Client, leases::Leases};
 use crate::{
@@ -18,15 +21,17 @@ use std::{
 };
 use tokio::time::{sleep, timeout};
 
-/// How long a hint waits for its shard's leader to be known, and the pause after a hint has failed.
-const PAUSE: Duration = Duration::from_secs(1);
+/// How long a key waits for its shard's leader to be known, before it is dropped.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause after a hint has failed, because each attempt can cost a store request and a new connection.
+const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Sends and receives hints. A hint may be lost, and is never repeated. Clones share the watches of the
 /// groups.
 #[derive(Clone)]
 pub struct Hints {
     client: Arc<Client>,
-    groups: Arc<Mutex<HashMap<LeaseName, Arc<Group>>>>,
+    groups: Arc<Mutex<HashMap<LeaseName, Arc<HintQueue>>>>,
 }
 
 /// A registration for hints, which ends when it is dropped. It owns the callback, so that the network does
@@ -37,12 +42,18 @@ pub struct Listening {
 }
 
 /// The unsent hints for one group of shards.
-struct Group {
+struct HintQueue {
     layout: Layout,
     leases: Arc<Leases>,
-    /// The next hint for each replica. Each entry has a task that sends it. `None` is for shards without a
-    /// known leader.
-    next: Mutex<HashMap<Option<ReplicaId>, NextHint>>,
+    /// The next hint for each destination. Each entry has a task that sends it.
+    next: Mutex<HashMap<Destination, NextHint>>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum Destination {
+    Replica(ReplicaId),
+    /// The leaders of the keys' shards are not known yet.
+    Unknown,
 }
 
 #[derive(Default)]
@@ -59,20 +70,27 @@ impl Hints {
 
     /// Sends each key to the replica that leads its shard. This never waits.
     pub fn send(&self, group: &Layout, keys: Vec<Arc<str>>) {
-        let mut groups = lock(&self.groups);
-        let cached_group = groups.get(group.name()).filter(|entry| entry.layout == *group).cloned();
-        let group = cached_group.unwrap_or_else(|| {
-            let _runtime = self.client.runtime.enter();
-            let leases = Leases::group(&self.client, group);
-            let new_group = Arc::new(Group { layout: group.clone(), leases, next: Mutex::default() });
-            groups.insert(group.name().clone(), new_group.clone());
-            new_group
-        });
-        drop(groups);
+        let queue = self.queue_for(group);
         for key in keys {
-            let leader = group.leases.leader(&group.lease_of(&key));
-            group.add(leader, key, false);
+            let leader = queue.leases.leader(&queue.lease_of(&key));
+            let has_omitted_keys = false;
+            queue.add(leader.map_or(Destination::Unknown, Destination::Replica), key, has_omitted_keys);
         }
+    }
+
+    /// Returns the queue of a group. Starts to watch the group if it is new, or if its layout has changed.
+    fn queue_for(&self, layout: &Layout) -> Arc<HintQueue> {
+        let mut groups = lock(&self.groups);
+        if let Some(queue) = groups.get(layout.name())
+            && queue.layout == *layout
+        {
+            return queue.clone();
+        }
+        let _runtime = self.client.runtime.enter();
+        let leases = Leases::group(&self.client, layout);
+        let queue = Arc::new(HintQueue { layout: layout.clone(), leases, next: Mutex::default() });
+        groups.insert(layout.name().clone(), queue.clone());
+        queue
     }
 
     /// Calls `wake` with the keys of each hint for `group`, and with whether further keys were left out. It
@@ -90,23 +108,21 @@ impl Hints {
     }
 }
 
-impl Group {
+impl HintQueue {
     fn lease_of(&self, key: &str) -> LeaseName {
         self.layout.lease(self.layout.shard_of(key))
     }
 
-    /// Adds `key` to the next hint for `replica`. If the hint is full, only its `more` flag is set.
-    fn add(self: &Arc<Self>, replica: Option<ReplicaId>, key: Arc<str>, more: bool) {
+    /// Adds `key` to the next hint for `destination`. If the hint is full, the key is left out, and the
+    /// hint's `more` flag says so. `has_omitted_keys` carries that flag over from an earlier hint.
+    fn add(self: &Arc<Self>, destination: Destination, key: Arc<str>, has_omitted_keys: bool) {
         let mut next = lock(&self.next);
-        let NextHint { hint, bytes } = next.entry(replica).or_insert_with_key(|replica| {
-            self.leases.client.runtime.spawn(self.clone().deliver(replica.clone()));
+        let NextHint { hint, bytes } = next.entry(destination).or_insert_with_key(|destination| {
+            self.leases.client.runtime.spawn(self.clone().deliver(destination.clone()));
             NextHint::default()
         });
-        let escape_count = key.bytes().filter(|byte| matches!(byte, ..b' ' | b'"' | b'\\')).count();
-        // An escape such as `\u001f` is up to five bytes longer than its character. Each key also has two
-        // quotes and a comma.
-        let size = key.len() + 5 * escape_count + r#""","#.len();
-        hint.more |= more;
+        let size = max_json_size(&key);
+        hint.more |= has_omitted_keys;
         if *bytes + size > HINT_BYTES {
             hint.more |= !hint.keys.contains(&key);
         } else if hint.keys.insert(key) {
@@ -114,10 +130,11 @@ impl Group {
         }
     }
 
-    /// Takes the next hint. If there is none, the entry's task must end.
-    fn take(&self, replica: Option<ReplicaId>) -> Option<Hint> {
+    /// Takes the next hint. If there is none, this removes the entry, and the calling task must end, because
+    /// the next `add` spawns a new one.
+    fn take(&self, destination: Destination) -> Option<Hint> {
         let mut next = lock(&self.next);
-        let Entry::Occupied(mut entry) = next.entry(replica) else { return None };
+        let Entry::Occupied(mut entry) = next.entry(destination) else { return None };
         let NextHint { hint, .. } = std::mem::take(entry.get_mut());
         if hint.keys.is_empty() && !hint.more {
             entry.remove();
@@ -126,34 +143,41 @@ impl Group {
         Some(hint)
     }
 
-    /// Sends the hints for `replica` until none is left. For `None`, it waits for the keys' leaders and
-    /// passes the keys on.
-    async fn deliver(self: Arc<Self>, replica: Option<ReplicaId>) {
+    /// Sends the hints for `destination` until none is left. Keys with an unknown destination are queued
+    /// again once their leader is known.
+    async fn deliver(self: Arc<Self>, destination: Destination) {
         let group = self.layout.name();
         let mut has_failed = false;
-        while let Some(hint) = self.take(replica.clone()) {
-            let Some(replica) = &replica else {
-                let lookups = hint.keys.into_iter().map(|key| self.add_when_led(key, hint.more));
-                let _ = timeout(PAUSE, join_all(lookups)).await;
+        while let Some(hint) = self.take(destination.clone()) {
+            let Destination::Replica(replica) = &destination else {
+                let lookups = hint.keys.into_iter().map(|key| self.add_when_leader_is_known(key, hint.more));
+                let _ = timeout(LEADER_TIMEOUT, join_all(lookups)).await;
                 continue;
             };
             let result = self.leases.client.hint(replica, group, &hint, has_failed).await;
             has_failed = result.is_err();
             if let Err(reason) = result {
                 tracing::debug!(target: TARGET, %group, %replica, %reason, "a hint is lost");
-                // Each attempt can cost a request to the store, and a new connection.
-                sleep(PAUSE).await;
+                sleep(FAILURE_PAUSE).await;
             }
         }
     }
 
-    async fn add_when_led(self: &Arc<Self>, key: Arc<str>, more: bool) {
+    async fn add_when_leader_is_known(self: &Arc<Self>, key: Arc<str>, has_omitted_keys: bool) {
         let lease = self.lease_of(&key);
         drop(self.leases.view(&lease).wait_for(|view| view.leader.is_some()).await);
         if let Some(leader) = self.leases.leader(&lease) {
-            self.add(Some(leader), key, more);
+            self.add(Destination::Replica(leader), key, has_omitted_keys);
         }
     }
+}
+
+/// Returns an upper bound on the bytes that `key` takes in a JSON array.
+fn max_json_size(key: &str) -> usize {
+    let escape_count = key.bytes().filter(|byte| matches!(byte, ..b' ' | b'"' | b'\\')).count();
+    // An escape such as `\u001f` is up to five bytes longer than its character. Each key also has two
+    // quotes and a comma.
+    key.len() + 5 * escape_count + r#""","#.len()
 }
 
 impl fmt::Debug for Hints {

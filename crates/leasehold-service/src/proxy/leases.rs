@@ -1,4 +1,8 @@
 //! Tracks who holds the leases that a proxy calls, with one watch of the store for all of them.
+//!
+//! A proxy calls either one lease, or a *group* of shards with one lease each. A group's *layout* is its name
+//! and its number of shards. Entities can move to another group, the *successor*, which is also looked up
+//! here.
 
 use super::client::Client;
 use crate::{
@@ -32,10 +36,13 @@ pub(super) struct Leases {
     /// The name of the lease or the group, for metrics.
     pub(super) label: LeaseName,
     views: Arc<Views>,
-    /// The layout of a group, and whether it was found to be the stored one.
-    layout: Option<(Layout, OnceCell<()>)>,
+    /// The layout that the caller expects, or `None` for a single lease.
+    layout: Option<Layout>,
+    /// Set once `layout` is known to match the layout in the store.
+    layout_verified: OnceCell<()>,
     /// The search for a group that has replaced this one. Only groups of entities have it.
     successor_cache: Option<SuccessorCache>,
+    /// When the last warning of a missing leader was logged.
     warned_at: Mutex<Option<Instant>>,
     _watch: AbortOnDrop,
 }
@@ -44,8 +51,13 @@ pub(super) struct Leases {
 struct SuccessorCache {
     /// The group that the caller has named.
     origin: Layout,
-    /// When the last search has ended, and what it has found.
-    last_lookup: AsyncMutex<Option<(Instant, Option<Layout>)>>,
+    last_lookup: AsyncMutex<Option<SuccessorLookup>>,
+}
+
+struct SuccessorLookup {
+    ended_at: Instant,
+    /// `None` if the group has not been replaced.
+    successor: Option<Layout>,
 }
 
 type Views = HashMap<LeaseName, watch::Sender<View>>;
@@ -67,7 +79,8 @@ impl View {
             record.claim().map(|claim| Leader { replica: claim.replica.clone(), fence: claim.fence });
         let is_lost = !matches!(record.predecessor.end_reason(), EndReason::Released | EndReason::HandedOff);
         let mut lost = if is_lost { record.predecessor.fence().or(self.lost) } else { self.lost };
-        // A store that has lost its counter issues tokens again.
+        // A store that has lost its counter issues old tokens again. Forget the lost term then, so that a new
+        // term with the same token is not mistaken for it.
         if let Some(fence) = lost
             && let Some(leader) = &leader
             && leader.fence <= fence
@@ -86,6 +99,7 @@ impl View {
     }
 }
 
+/// Returns the backoff between two searches for a leader.
 pub(super) fn backoff() -> Backoff {
     link::backoff(Duration::from_millis(20), Duration::from_secs(1))
 }
@@ -107,13 +121,14 @@ impl Leases {
 
     fn watch_group(client: &Arc<Client>, layout: &Layout) -> Self {
         let names: Vec<_> = (0..layout.count()).map(|shard| layout.lease(shard)).collect();
-        // `Scope::Names` would read each lease again whenever it could have expired.
+        // Use `Scope::Live`, because `Scope::Names` would read each lease again whenever it could have
+        // expired.
         let live = NameSet::default();
         for name in &names {
             live.insert(name.clone());
         }
         let leases = Self::watch(client, layout.name().clone(), names, Scope::Live(live));
-        Self { layout: Some((layout.clone(), OnceCell::new())), ..leases }
+        Self { layout: Some(layout.clone()), ..leases }
     }
 
     fn watch(client: &Arc<Client>, label: LeaseName, names: Vec<LeaseName>, scope: Scope) -> Self {
@@ -127,6 +142,7 @@ impl Leases {
             label,
             views,
             layout: None,
+            layout_verified: OnceCell::new(),
             successor_cache: None,
             warned_at: Mutex::default(),
         }
@@ -143,6 +159,7 @@ impl Leases {
         }
     }
 
+    /// Subscribes to the view of a lease. Panics if `name` is not one of the watched leases.
     pub(super) fn view(&self, name: &LeaseName) -> watch::Receiver<View> {
         self.views[name].subscribe()
     }
@@ -154,7 +171,7 @@ impl Leases {
     /// Fails if the leader has another count of shards, because a key would then reach a shard that does not
     /// own it.
     pub(super) fn check_count(&self, leader_count: Option<u32>) -> Result<(), Reason> {
-        match (self.layout.as_ref().map(|(layout, _)| layout.count()), leader_count) {
+        match (self.layout.as_ref().map(Layout::count), leader_count) {
             (Some(ours), Some(theirs)) if ours != theirs => Err(Reason::Layout(format!(
                 "group {} has {theirs} shards, but this caller expects {ours} shards",
                 self.label
@@ -166,19 +183,22 @@ impl Leases {
     /// Fails if another group has taken over these entities, which explains a vacant or unreachable shard.
     pub(super) async fn check_successor(&self) -> Result<(), Reason> {
         let Some(successor_cache) = &self.successor_cache else { return Ok(()) };
-        let Some((layout, _)) = &self.layout else { return Ok(()) };
+        let Some(layout) = &self.layout else { return Ok(()) };
         let mut last_lookup = successor_cache.last_lookup.lock().await;
-        if last_lookup.as_ref().is_none_or(|(at, _)| at.elapsed() >= SUCCESSOR_CACHE_TTL) {
+        if last_lookup.as_ref().is_none_or(|lookup| lookup.ended_at.elapsed() >= SUCCESSOR_CACHE_TTL) {
             let next_group = self.find_successor(layout, &successor_cache.origin).await;
             let next_group = next_group.map_err(|error| Reason::Store(error.to_string()))?;
-            *last_lookup = Some((Instant::now(), next_group));
+            *last_lookup = Some(SuccessorLookup { ended_at: Instant::now(), successor: next_group });
         }
         match &*last_lookup {
-            Some((_, Some(next_group))) => Err(successor::refusal(next_group, &self.label, "")),
+            Some(SuccessorLookup { successor: Some(next_group), .. }) => {
+                Err(successor::refusal(next_group, &self.label, ""))
+            }
             _ => Ok(()),
         }
     }
 
+    /// Returns the group that callers should use in place of `layout`, or `None` if they should stay.
     async fn find_successor(&self, layout: &Layout, origin: &Layout) -> Result<Option<Layout>, StoreError> {
         let store = &self.client.store;
         if let Some(next_group) = successor::read(store, layout).await? {
@@ -196,10 +216,10 @@ impl Leases {
         Ok(None)
     }
 
-    /// Compares the layout with the stored one. A shard may be vacant only because the group does not have
-    /// it.
+    /// Fails unless the store has the layout that the caller expects. This tells a shard that has no leader
+    /// from one that does not exist. A match is cached.
     pub(super) async fn check_stored_layout(&self) -> Result<(), Reason> {
-        let Some((layout, verification)) = &self.layout else { return Ok(()) };
+        let Some(layout) = &self.layout else { return Ok(()) };
         let check = || async {
             match layout.check(self.client.store.shared()).await {
                 Ok(true) => Ok(()),
@@ -208,7 +228,7 @@ impl Leases {
                 Err(error) => Err(Reason::Store(error.to_string())),
             }
         };
-        verification.get_or_try_init(check).await.copied()
+        self.layout_verified.get_or_try_init(check).await.copied()
     }
 
     /// Reads a lease, in case the watch is late.
@@ -225,7 +245,7 @@ impl Leases {
 /// Applies the changes that the store reports to the views.
 async fn update_views(mut watch: Subscription, views: Arc<Views>) {
     loop {
-        // Callers learn of failures from `refresh`.
+        // Errors of the watch are ignored here. Callers learn of a failing store from `refresh`.
         if let WatchEvent::State(record) = watch.next().await
             && let Some(view) = views.get(&record.name)
         {

@@ -11,7 +11,7 @@
 use super::{
     events::Receiver,
     payload::Payload,
-    pool::{CurrentStream, Pool, StreamPermit},
+    pool::{CurrentStream, Pool, StreamKind, StreamPermit},
     stream::{Stream, StreamCall},
 };
 use crate::{
@@ -20,7 +20,7 @@ use crate::{
     server::{Caller, Server},
     unary,
     wire::{
-        self, Batch, Envelope, Hint, Raw, Recipient, TermInfo,
+        self, Batch, Envelope, Hint, ProbeMode, Raw, Recipient, TermInfo,
         stream::{self, Head},
     },
 };
@@ -44,6 +44,8 @@ use tonic::{
     metadata::{BinaryMetadataValue, MetadataMap},
 };
 
+/// The number of headers for which a request allocates space up front.
+const HEADER_CAPACITY: usize = 8;
 /// How long a stream takes new calls. Proxies on the way end streams that are old or idle, and so would cut
 /// off their calls.
 const MAX_STREAM_AGE: Duration = Duration::from_secs(5);
@@ -72,18 +74,30 @@ impl Connection {
     }
 }
 
+/// Whose listener is checked. A process's check of itself is no proof that others can reach it, so the
+/// listener must be able to tell the two apart.
+#[derive(Clone, Copy)]
+pub(crate) enum ListenerOwner {
+    ThisProcess,
+    Peer,
+}
+
 /// Checks on a new connection that `process` answers at `url`.
 pub(crate) async fn probe_listener(
     transport: &Transport,
     url: &str,
     process: AttemptId,
-    is_own: bool,
+    owner: ListenerOwner,
 ) -> Result<(), Reason> {
-    let lease = LeaseName::new(if is_own { wire::OWN_REACHABILITY_CHECK } else { wire::REACHABILITY_CHECK })
-        .expect("a valid name");
+    let name = match owner {
+        ListenerOwner::ThisProcess => wire::OWN_REACHABILITY_CHECK,
+        ListenerOwner::Peer => wire::REACHABILITY_CHECK,
+    };
+    let lease = LeaseName::new(name).expect("a valid name");
     let connection = Connection::dial(transport, url).await?;
     let link = Link::new(connection, Recipient::without_term(process, lease))?;
-    match link.probe(false).await {
+    match link.probe(ProbeMode::Immediate).await {
+        // The probe names no real lease, so `NotReady` is the normal answer of the right process.
         Ok(_) | Err(Reason::NotReady) => Ok(()),
         Err(reason) => Err(reason),
     }
@@ -93,6 +107,7 @@ pub(crate) async fn probe_listener(
 pub(super) struct Link {
     connection: Connection,
     pub(super) to: Recipient,
+    /// `to` as JSON, encoded once for all requests.
     encoded_to: Bytes,
     // The leader's capabilities, from the `TermInfo` that the probe returned.
     pub(super) takes_streams: bool,
@@ -114,37 +129,48 @@ impl Link {
         }
     }
 
-    pub(super) async fn probe(&self, until_open: bool) -> Result<TermInfo, Reason> {
+    /// Asks the leader for the state of the term, and for the features that its process supports.
+    pub(super) async fn probe(&self, mode: ProbeMode) -> Result<TermInfo, Reason> {
         match &self.connection {
-            Connection::Local(server, _) => server.probe(&self.to, until_open).await,
+            Connection::Local(server, _) => server.probe(&self.to, mode).await,
             Connection::Remote(pool) => {
-                let request = self.request(body(Payload::new(until_open.to_string().into())));
-                let permit = pool.permit(false).await?;
+                let until_open = mode == ProbeMode::UntilOpen;
+                let request = self.request(unary_body(Payload::new(until_open.to_string().into())));
+                let permit = pool.permit(StreamKind::Request).await?;
                 let started_at = Instant::now();
-                let info = exchange(&pool.origin, &permit, wire::PROBE, request).await;
-                let info: TermInfo = wire::decode(&info.map_err(|status| reason(&pool.origin, &status))?)?;
+                let answer = exchange(&pool.origin, &permit, wire::PROBE, request).await;
+                let info: TermInfo =
+                    wire::decode(&answer.map_err(|status| reason_from_status(&pool.origin, &status))?)?;
                 if info.takes_parts {
-                    pool.outbox
-                        .bound(started_at.elapsed().saturating_sub(Duration::from_millis(info.waited_ms)));
+                    // Such a leader acknowledges what it receives, so congestion control can begin.
+                    let round_trip =
+                        started_at.elapsed().saturating_sub(Duration::from_millis(info.waited_ms));
+                    pool.outbox.enable_window(round_trip);
                 }
                 Ok(info)
             }
         }
     }
 
+    /// Tells the process which of its entity keys have work.
     pub(super) async fn hint(&self, hint: &Hint) -> Result<(), Reason> {
         match &self.connection {
             Connection::Local(server, _) => server.hint(&self.to, hint),
             Connection::Remote(pool) => {
                 let json = wire::encode(hint, usize::MAX)?;
-                let _room = pool.hint_permits.acquire_many(json.len().min(wire::HINT_BYTES) as u32).await;
-                let request = self.request(body(Payload::new(json)));
-                let answer = exchange(&pool.origin, &pool.permit(false).await?, wire::HINT, request).await;
-                answer.map(drop).map_err(|status| reason(&pool.origin, &status))
+                let _hint_permit =
+                    pool.hint_permits.acquire_many(json.len().min(wire::HINT_BYTES) as u32).await;
+                let request = self.request(unary_body(Payload::new(json)));
+                let answer =
+                    exchange(&pool.origin, &pool.permit(StreamKind::Request).await?, wire::HINT, request)
+                        .await;
+                answer.map(drop).map_err(|status| reason_from_status(&pool.origin, &status))
             }
         }
     }
 
+    /// Sends a call or a cast once, and waits for the answer. A remote call shares a stream with others if
+    /// the leader supports that.
     pub(super) async fn call(&self, envelope: &Envelope, payload: &Payload) -> Result<Bytes, CallError> {
         // The metadata is encoded within this process too, so that its limit does not depend on where the
         // leader is.
@@ -187,18 +213,25 @@ impl Link {
 
     /// Begins a stream with this call, unless another call has begun one meanwhile.
     async fn open_stream(&self, pool: &Pool, head: Head, payload: &Payload) -> Result<StreamCall, Reason> {
-        let permit = Arc::new(pool.permit(false).await?);
+        let permit = Arc::new(pool.permit(StreamKind::Request).await?);
         let mut current = lock(&pool.calls);
-        try_join_stream(current.as_ref(), head, payload).or_else(|head| {
-            let calls = Arc::new(Stream::new(pool.outbox.lane()));
-            let call = calls.call(head, payload).map_err(|_| Reason::NotReady)?;
-            *current = Some(CurrentStream { stream: calls.clone(), permit: Arc::downgrade(&permit) });
-            let writer = calls.clone();
-            let mut request = self.request(stream::body(move |cx| writer.poll_write(cx)));
-            request.metadata_mut().insert_bin(wire::OUTBOX, BinaryMetadataValue::from_bytes(&pool.outbox_id));
-            pool.runtime.spawn(Reader { calls, origin: pool.origin.clone() }.run(permit, request));
-            Ok(call)
-        })
+        let head = match try_join_stream(current.as_ref(), head, payload) {
+            Ok(call) => {
+                // No new stream is needed.
+                drop(permit);
+                return Ok(call);
+            }
+            Err(head) => head,
+        };
+
+        let calls = Arc::new(Stream::new(pool.outbox.lane()));
+        let call = calls.call(head, payload).map_err(|_| Reason::NotReady)?;
+        *current = Some(CurrentStream { stream: calls.clone(), permit: Arc::downgrade(&permit) });
+        let writer = calls.clone();
+        let mut request = self.request(stream::body(move |cx| writer.poll_write(cx)));
+        request.metadata_mut().insert_bin(wire::OUTBOX, BinaryMetadataValue::from_bytes(&pool.outbox_id));
+        pool.runtime.spawn(Reader { calls, origin: pool.origin.clone() }.run(permit, request));
+        Ok(call)
     }
 
     /// Makes a unary call: to a leader of release 0.1.4, or with a request that one of 0.1.5 does not take in
@@ -212,13 +245,13 @@ impl Link {
     ) -> Result<Bytes, CallError> {
         let started_at = Instant::now();
         let mut envelope = envelope.clone();
-        let permit = pool.permit(false).await.map_err(NotDelivered)?;
+        let permit = pool.permit(StreamKind::Request).await.map_err(NotDelivered)?;
         if self.takes_streams {
             pool.listen_to_heartbeat(&permit);
         }
-        envelope.spend(started_at);
+        envelope.subtract_elapsed(started_at);
 
-        let mut request = self.request(body(payload.clone()));
+        let mut request = self.request(unary_body(payload.clone()));
         let metadata = request.metadata_mut();
         metadata.insert(wire::SIZE, payload.size.into());
         metadata.insert(wire::WAIT, (envelope.wait.as_millis() as u64).into());
@@ -237,7 +270,8 @@ impl Link {
         let method = if envelope.is_cast { wire::CAST } else { wire::CALL };
         let answer = exchange(&pool.origin, &permit, method, request).await;
         answer.map_err(|status| {
-            wire::from_status(&status).unwrap_or_else(|| payload.abandon(reason(&pool.origin, &status)))
+            wire::from_status(&status)
+                .unwrap_or_else(|| payload.abandon(reason_from_status(&pool.origin, &status)))
         })
     }
 
@@ -250,7 +284,7 @@ impl Link {
                 .filter_map(|batch| ready(Batch::decode(batch.slice(unary::PREFIX..))))
                 .boxed()),
             Connection::Remote(pool) if self.paces_events => {
-                let permit = pool.permit(true).await?;
+                let permit = pool.permit(StreamKind::Subscription).await?;
                 let receiver = Receiver::new(pool.outbox.lane());
                 let mut request = self.request(receiver.receipts());
                 request.metadata_mut().insert(wire::FROM, from.into());
@@ -259,24 +293,27 @@ impl Link {
                     .insert_bin(wire::OUTBOX, BinaryMetadataValue::from_bytes(&pool.outbox_id));
                 let body = send(&pool.origin, &permit, wire::SUBSCRIBE, request)
                     .await
-                    .map_err(|status| reason(&pool.origin, &status))?;
+                    .map_err(|status| reason_from_status(&pool.origin, &status))?;
                 Ok(receiver.read(body, permit, &pool.runtime))
             }
             Connection::Remote(pool) => {
-                let permit = pool.permit(true).await?;
-                let request = self.request(body(Payload::new(from.to_string().into())));
+                let permit = pool.permit(StreamKind::Subscription).await?;
+                let request = self.request(unary_body(Payload::new(from.to_string().into())));
                 let body = send(&pool.origin, &permit, wire::SUBSCRIBE, request)
                     .await
-                    .map_err(|status| reason(&pool.origin, &status))?;
+                    .map_err(|status| reason_from_status(&pool.origin, &status))?;
                 let messages =
                     Streaming::new_response(Raw, body, StatusCode::OK, None, Some(wire::LARGEST_BATCH));
+                // `scan` owns the permit, so that it is held for as long as the stream lives.
                 Ok(messages.scan(permit, |_, message| ready(message.ok().and_then(Batch::decode))).boxed())
             }
         }
     }
 
+    /// Creates a request that is addressed to this link's term.
     fn request<T>(&self, body: T) -> Request<T> {
-        let mut request = Request::from_parts(MetadataMap::with_capacity(8), Extensions::new(), body);
+        let mut request =
+            Request::from_parts(MetadataMap::with_capacity(HEADER_CAPACITY), Extensions::new(), body);
         request.metadata_mut().insert_bin(wire::RECIPIENT, BinaryMetadataValue::from_bytes(&self.encoded_to));
         request
     }
@@ -313,7 +350,7 @@ impl Reader {
             never = retire => never,
         };
         if let Err(status) = result {
-            self.calls.break_off(&reason(&self.origin, &status));
+            self.calls.break_off(&reason_from_status(&self.origin, &status));
         }
     }
 }
@@ -325,7 +362,7 @@ impl Drop for Reader {
 }
 
 /// Returns the body of a request of one message.
-fn body(payload: Payload) -> Body {
+fn unary_body(payload: Payload) -> Body {
     unary::request(move || payload.take())
 }
 
@@ -369,7 +406,7 @@ async fn send(
 }
 
 /// Converts a gRPC status to the leader's own reason, or else to `Unreachable` with the root cause.
-fn reason(origin: &Uri, status: &Status) -> Reason {
+fn reason_from_status(origin: &Uri, status: &Status) -> Reason {
     if let Some(error) = wire::from_status(status) {
         return error.reason().clone();
     }

@@ -1,5 +1,8 @@
 //! Finds the [`Hub`] for a call or a subscription, and follows an entity that has moved to another group of
 //! shards.
+//!
+//! A hub is the caller's state for one lease. When a group has been replaced, calls to it are refused with
+//! the name of the new group, which acts like an HTTP redirect.
 
 use super::relay::{Hub, Start};
 use crate::{Reason, limits::DEFAULT_TIMEOUT};
@@ -19,18 +22,20 @@ pub(super) struct KeyLocator<'a> {
     origin: &'a Hub,
     /// `None` if the call is not for an entity.
     key: Option<&'a str>,
+    /// The key's hub in the group that has replaced the original one, if there is such a group.
     successor: Option<Arc<Hub>>,
-    has_moved: bool,
+    /// Whether a redirect was already followed, so that the next one must pause first.
+    was_redirected: bool,
 }
 
 impl<'a> KeyLocator<'a> {
     pub(super) fn new(origin: &'a Hub, key: Option<&'a str>) -> Self {
-        let mut locator = Self { origin, key, successor: None, has_moved: false };
-        locator.find_successor();
+        let mut locator = Self { origin, key, successor: None, was_redirected: false };
+        locator.update_successor();
         locator
     }
 
-    fn find_successor(&mut self) {
+    fn update_successor(&mut self) {
         if let Some(follower) = &self.origin.follower
             && let Some(key) = self.key
         {
@@ -43,20 +48,21 @@ impl<'a> KeyLocator<'a> {
         self.successor.as_deref().unwrap_or(self.origin)
     }
 
-    /// Goes on to the group that a refusal names. Returns false if it names none, or if the time is up.
+    /// Follows the redirect in `refusal`, and returns whether to try again at the new [`hub`](Self::hub).
+    /// Returns `false` if the refusal is no redirect, or if the pause would reach `deadline`.
     pub(super) async fn follow(&mut self, refusal: &Reason, deadline: Instant) -> bool {
         let Some(follower) = &self.origin.follower else { return false };
         if !follower.follow(&self.hub().target.leases.label, refusal) {
             return false;
         }
-        if self.has_moved {
+        if self.was_redirected {
             if Instant::now() + REDIRECT_PAUSE >= deadline {
                 return false;
             }
             sleep(REDIRECT_PAUSE).await;
         }
-        self.has_moved = true;
-        self.find_successor();
+        self.was_redirected = true;
+        self.update_successor();
         true
     }
 

@@ -24,15 +24,20 @@ impl Payload {
         Self { size: message.len(), message: Arc::new(Mutex::new(Some(message))) }
     }
 
+    /// Takes the message, or returns `None` if it was already sent or abandoned.
     pub(super) fn take(&self) -> Option<Bytes> {
         lock(&self.message).take()
     }
 
-    /// Returns a part of the message. Only the last part counts as sending it, because a leader does not run
-    /// an incomplete request.
+    /// Returns a part of the message to send, or `None` if the message was already taken.
+    ///
+    /// Only the last part takes the message. A leader does not run an incomplete request, so until then the
+    /// call can still be abandoned as not delivered.
     pub(super) fn part(&self, part: Range<usize>) -> Option<Bytes> {
-        let message = if part.end == self.size { self.take() } else { lock(&self.message).clone() };
-        message.map(|message| if part.len() == self.size { message } else { message.slice(part) })
+        let is_last = part.end == self.size;
+        let message = if is_last { self.take()? } else { lock(&self.message).clone()? };
+        let is_whole = part.len() == self.size;
+        Some(if is_whole { message } else { message.slice(part) })
     }
 
     /// Gives up on the request, and returns the error that says whether it may have been sent.

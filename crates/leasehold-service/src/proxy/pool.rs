@@ -44,6 +44,9 @@ const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 /// connection if that exceeds half of its window. This many streams stay below that, even if their windows
 /// are full of the smallest batches, of 18 bytes.
 const MAX_SUBSCRIPTIONS: usize = 256;
+/// The limit of streams until the peer has sent its own. It is Envoy's limit, and enough for the first probes
+/// of a large group of shards.
+const INITIAL_MAX_STREAMS: usize = 1024;
 /// The timeout for opening an extra connection.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -56,7 +59,9 @@ pub(super) struct Pool {
     first: Arc<Channel>,
     /// The extra connections, which are opened when all others are full.
     extra: Mutex<Vec<Arc<Channel>>>,
+    /// Held while an extra connection is opened, so that concurrent callers do not each open one.
     opening: tokio::sync::Mutex<()>,
+    /// The send queue, which decides the order of the requests on all connections.
     pub(super) outbox: Arc<Outbox>,
     /// The random id of the outbox, as JSON.
     pub(super) outbox_id: Bytes,
@@ -87,17 +92,26 @@ struct Channel {
     has_heartbeat: AtomicBool,
 }
 
+/// What a stream is used for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum StreamKind {
+    /// Calls, probes, hints or heartbeats.
+    Request,
+    /// Events. Such a stream also counts against [`MAX_SUBSCRIPTIONS`].
+    Subscription,
+}
+
 /// A permit for one HTTP/2 stream of a connection.
 pub(super) struct StreamPermit {
     channel: Arc<Channel>,
-    is_subscription: bool,
+    kind: StreamKind,
 }
 
 impl Pool {
     pub(super) async fn dial(transport: &Transport, url: &str) -> Result<Self, Reason> {
         Ok(Self {
             first: Channel::dial(transport, url).await?,
-            origin: url.parse().map_err(|error| unreachable(url, error))?,
+            origin: url.parse().map_err(|error| unreachable_error(url, error))?,
             transport: transport.clone(),
             url: url.into(),
             extra: Mutex::default(),
@@ -114,36 +128,42 @@ impl Pool {
         !self.first.sender.is_closed()
     }
 
-    pub(super) async fn permit(&self, is_subscription: bool) -> Result<StreamPermit, Reason> {
-        if let Some(permit) = self.try_permit(is_subscription) {
+    /// Reserves a stream, and opens another connection if all are full.
+    pub(super) async fn permit(&self, kind: StreamKind) -> Result<StreamPermit, Reason> {
+        if let Some(permit) = self.try_permit(kind) {
             return Ok(permit);
         }
-        let result = timeout(OPEN_TIMEOUT, Box::pin(self.open(is_subscription))).await;
-        result.unwrap_or_else(|_| Err(unreachable(&self.url, "a further connection is not answered")))
+        let result = timeout(OPEN_TIMEOUT, Box::pin(self.open(kind))).await;
+        result.unwrap_or_else(|_| Err(unreachable_error(&self.url, "a further connection is not answered")))
     }
 
     /// Reserves a stream on an existing connection, and drops extra connections that are closed or no longer
     /// needed.
-    fn try_permit(&self, is_subscription: bool) -> Option<StreamPermit> {
+    fn try_permit(&self, kind: StreamKind) -> Option<StreamPermit> {
         let mut extra = lock(&self.extra);
-        let is_quiet = self.first.streams.load(Relaxed) <= self.first.max_streams.load(Relaxed) / 2;
-        let permit =
-            [&self.first].into_iter().chain(&*extra).find_map(|channel| channel.permit(is_subscription));
+        let is_lightly_loaded = self.first.streams.load(Relaxed) <= self.first.max_streams.load(Relaxed) / 2;
+        let permit = [&self.first].into_iter().chain(&*extra).find_map(|channel| channel.permit(kind));
         extra.retain(|channel| {
-            !channel.sender.is_closed() && (!is_quiet || channel.streams.load(Relaxed) > 0)
+            if channel.sender.is_closed() {
+                return false;
+            }
+            // Under load, an idle connection is kept, because it may soon be needed again.
+            !is_lightly_loaded || channel.streams.load(Relaxed) > 0
         });
         permit
     }
 
-    async fn open(&self, is_subscription: bool) -> Result<StreamPermit, Reason> {
+    async fn open(&self, kind: StreamKind) -> Result<StreamPermit, Reason> {
         let _one_at_a_time = self.opening.lock().await;
-        if let Some(permit) = self.try_permit(is_subscription) {
+        if let Some(permit) = self.try_permit(kind) {
             return Ok(permit);
         }
         let channel = Channel::dial(&self.transport, &self.url).await?;
+        // Check that the listener has kept the connection. If a call were the first to find it closed, the
+        // outcome of that call would be unknown.
         drop(channel.send_empty(&self.url, wire::PROBE).await?);
         let permit =
-            channel.permit(is_subscription).ok_or_else(|| unreachable(&self.url, "it allows no streams"))?;
+            channel.permit(kind).ok_or_else(|| unreachable_error(&self.url, "it allows no streams"))?;
         lock(&self.extra).push(channel);
         Ok(permit)
     }
@@ -155,10 +175,12 @@ impl Pool {
         if had_heartbeat {
             return;
         }
-        let Some(permit) = channel.permit(false) else { return };
+        let Some(permit) = channel.permit(StreamKind::Request) else { return };
         let url = self.url.clone();
         self.runtime.spawn(async move {
             let Ok(mut beats) = permit.channel.send_empty(&url, wire::HEARTBEAT).await else { return };
+            // Discard the heartbeats, since only their arrival matters. Stop when this task is the last owner
+            // of the connection, so that it can close.
             while Arc::strong_count(&permit.channel) > 1
                 && let Some(Ok(_)) = poll_fn(|cx| Pin::new(&mut beats).poll_frame(cx)).await
             {}
@@ -178,7 +200,7 @@ impl Channel {
     async fn dial(transport: &Transport, url: &str) -> Result<Arc<Self>, Reason> {
         let mut stream = IdleTimeoutIo::new(transport.dial(url).await?);
         let keep_alives = stream.keep_alives();
-        let handshake = http2::Builder::new(TokioExecutor::new())
+        let builder = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(PING_TIMEOUT)
@@ -187,28 +209,16 @@ impl Channel {
             .initial_stream_window_size(STREAM_WINDOW)
             // A batch of events then needs one frame, and one read.
             .max_frame_size(wire::BATCH_BYTES as u32)
-            // This limit applies until the peer has sent its own. It is Envoy's limit, and enough for a large
-            // group's first probes.
-            .initial_max_send_streams(1024)
+            .initial_max_send_streams(INITIAL_MAX_STREAMS)
             // Late answers to cancelled calls are normal.
             .max_local_error_reset_streams(None)
             .clone();
-        let handshake = handshake.handshake(TokioIo::new(stream)).await;
-        let (sender, driver) = handshake.map_err(|error| unreachable(url, error))?;
+        let handshake = builder.handshake(TokioIo::new(stream)).await;
+        let (sender, driver) = handshake.map_err(|error| unreachable_error(url, error))?;
 
         let max_streams = AtomicUsize::new(driver.current_max_send_streams());
         let driver = Arc::new(Mutex::new(Some(driver)));
-        let task_driver = driver.clone();
-        tokio::spawn(poll_fn(move |cx| {
-            let mut driver = lock(&task_driver);
-            if let Some(connection) = &mut *driver
-                && Pin::new(connection).poll(cx).is_pending()
-            {
-                return Poll::Pending;
-            }
-            *driver = None;
-            Poll::Ready(())
-        }));
+        spawn_driver(driver.clone());
 
         let channel = Arc::new(Self {
             sender,
@@ -226,23 +236,28 @@ impl Channel {
     /// cross a slow link.
     async fn keep_alive(channel: Weak<Self>, url: String, mut keep_alives: mpsc::Receiver<()>) {
         while keep_alives.recv().await.is_some() {
-            let Some(permit) = channel.upgrade().and_then(|channel| channel.permit(false)) else { continue };
+            let Some(permit) = channel.upgrade().and_then(|channel| channel.permit(StreamKind::Request))
+            else {
+                continue;
+            };
             let url = url.clone();
             // The answer waits behind those replies and events, and must not delay the next request.
             tokio::spawn(async move { drop(permit.channel.send_empty(&url, wire::PROBE).await) });
         }
     }
 
-    /// Sends an empty request. Any answer shows that the listener has kept a new connection: if a call were
-    /// the first to find the connection closed, its outcome would be unknown.
+    /// Sends a request without a body, and returns the body of the response, whatever its status.
     async fn send_empty(&self, url: &str, method: &str) -> Result<Incoming, Reason> {
         let request = Request::post(format!("{url}{method}")).header(CONTENT_TYPE, "application/grpc");
-        let request = request.body(Body::empty()).map_err(|error| unreachable(url, error))?;
+        let request = request.body(Body::empty()).map_err(|error| unreachable_error(url, error))?;
         let answer = self.sender.clone().send_request(request).await;
-        Ok(answer.map_err(|error| unreachable(url, error))?.into_body())
+        Ok(answer.map_err(|error| unreachable_error(url, error))?.into_body())
     }
 
-    fn permit(self: &Arc<Self>, is_subscription: bool) -> Option<StreamPermit> {
+    /// Reserves a stream, or returns `None` if this connection is full.
+    fn permit(self: &Arc<Self>, kind: StreamKind) -> Option<StreamPermit> {
+        // Refresh the peer's limit. If the driver is being polled, use the last known value instead of
+        // waiting.
         if let Ok(driver) = self.driver.try_lock()
             && let Some(driver) = &*driver
         {
@@ -253,12 +268,14 @@ impl Channel {
         if streams >= max_streams {
             return None;
         }
-        if is_subscription && self.subscriptions.load(Relaxed) >= MAX_SUBSCRIPTIONS {
+        if kind == StreamKind::Subscription && self.subscriptions.load(Relaxed) >= MAX_SUBSCRIPTIONS {
             return None;
         }
         self.streams.fetch_add(1, Relaxed);
-        self.subscriptions.fetch_add(is_subscription.into(), Relaxed);
-        Some(StreamPermit { channel: self.clone(), is_subscription })
+        if kind == StreamKind::Subscription {
+            self.subscriptions.fetch_add(1, Relaxed);
+        }
+        Some(StreamPermit { channel: self.clone(), kind })
     }
 }
 
@@ -275,10 +292,27 @@ impl StreamPermit {
 impl Drop for StreamPermit {
     fn drop(&mut self) {
         self.channel.streams.fetch_sub(1, Relaxed);
-        self.channel.subscriptions.fetch_sub(self.is_subscription.into(), Relaxed);
+        if self.kind == StreamKind::Subscription {
+            self.channel.subscriptions.fetch_sub(1, Relaxed);
+        }
     }
 }
 
-fn unreachable(url: &str, why: impl std::fmt::Display) -> Reason {
+/// Spawns the task that polls a connection, and drops it when it has ended. The lock is held only during each
+/// poll, so that the limit of streams can be read in between.
+fn spawn_driver(shared_driver: Arc<Mutex<Option<Driver>>>) {
+    tokio::spawn(poll_fn(move |cx| {
+        let mut driver = lock(&shared_driver);
+        if let Some(connection) = &mut *driver
+            && Pin::new(connection).poll(cx).is_pending()
+        {
+            return Poll::Pending;
+        }
+        *driver = None;
+        Poll::Ready(())
+    }));
+}
+
+fn unreachable_error(url: &str, why: impl std::fmt::Display) -> Reason {
     Reason::Unreachable(format!("{url}: {why}"))
 }

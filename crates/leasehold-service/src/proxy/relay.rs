@@ -1,5 +1,8 @@
 //! Joins the events of successive terms into one sequence, for all subscribers of a proxy.
 //!
+//! A *term* is one period of leadership, under one fencing token. A *gap* tells subscribers that events may
+//! be missing.
+//!
 //! There is no gap between two terms if the first was read to its end, and the second names it as its
 //! predecessor. A slow subscriber holds up the stream only if the term's publisher is willing to wait.
 //!
@@ -11,7 +14,7 @@ use crate::{
     Gap, Reason, TARGET, lock,
     ring::{Amount, Cursor, OVERHEAD, Ring},
     successor,
-    wire::Batch,
+    wire::{Batch, BatchPart, ProbeMode},
 };
 use futures_util::StreamExt;
 use leasehold::{
@@ -92,7 +95,7 @@ impl Hub {
         let (route, next) = loop {
             let route = target.route(|_| true).await?;
             let result = tokio::select! {
-                result = route.link.probe(false) => result,
+                result = route.link.probe(ProbeMode::Immediate) => result,
                 () = target.wait_for_next_term(route.fence()) => Err(Reason::LeaderLost),
             };
             match result {
@@ -147,6 +150,7 @@ struct TermProgress {
     process: AttemptId,
     replica: ReplicaId,
     fence: Fence,
+    /// The sequence number of the next event to read.
     next: u64,
     /// Whether the term was read to its end.
     is_complete: bool,
@@ -158,7 +162,7 @@ impl TermProgress {
         Self { process, replica: route.replica.clone(), fence, next, is_complete: false }
     }
 
-    fn is_in(&self, route: &Route) -> bool {
+    fn is_same_term(&self, route: &Route) -> bool {
         route.term() == (self.process, self.fence)
     }
 
@@ -169,25 +173,11 @@ impl TermProgress {
 }
 
 impl Reader {
+    /// Reads one term after the other, until the relay is dropped.
     async fn run(mut self) {
         let target = self.target.clone();
         loop {
-            let latest_route = {
-                let mut next = pin!(async {
-                    tokio::select! {
-                        biased;
-                        route = self.next_route() => route,
-                        route = self.route_to_skipped() => route,
-                    }
-                });
-                let result = timeout(MAX_VACANCY, &mut next).await;
-                if let Ok(route) = result {
-                    route
-                } else {
-                    self.push_gap(Gap::LeaderLost);
-                    next.await
-                }
-            };
+            let latest_route = self.wait_for_unread_term().await;
 
             for route in self.unread_terms(latest_route).await.iter().rev() {
                 let reason = tokio::select! {
@@ -200,13 +190,30 @@ impl Reader {
         }
     }
 
+    /// Waits for a term that may have unread events. Reports a gap if that takes more than [`MAX_VACANCY`].
+    async fn wait_for_unread_term(&self) -> Arc<Route> {
+        let mut search = pin!(async {
+            tokio::select! {
+                biased;
+                route = self.next_route() => route,
+                route = self.route_to_skipped() => route,
+            }
+        });
+        let result = timeout(MAX_VACANCY, &mut search).await;
+        if let Ok(route) = result {
+            return route;
+        }
+        self.push_gap(Gap::LeaderLost);
+        search.await
+    }
+
     /// Waits for the latest term, while it may have unread events.
     async fn next_route(&self) -> Arc<Route> {
         let Self { target, progress, .. } = self;
         let mut last_refusal = None;
         loop {
-            match target.route(|route| !(progress.is_complete && progress.is_in(route))).await {
-                Ok(route) if route.fence() > progress.fence || progress.is_in(&route) => return route,
+            match target.route(|route| !(progress.is_complete && progress.is_same_term(route))).await {
+                Ok(route) if route.fence() > progress.fence || progress.is_same_term(&route) => return route,
                 // The token has gone back. Ask the store, because the watch may only be late, and this leader
                 // a former one.
                 Ok(route) => {
@@ -245,13 +252,13 @@ impl Reader {
             {
                 return route;
             }
-            // The target keeps the sender alive.
+            // This cannot fail, because the target keeps the sender alive.
             let _ = view.changed().await;
         }
     }
 
-    /// Returns `route`, and the unread terms before it that can still be reached. A watch may skip short
-    /// terms.
+    /// Returns `route`, and the unread terms before it that can still be reached, the newest first. The watch
+    /// of the store may skip short terms, so this follows the predecessor that each term names.
     async fn unread_terms(&self, mut route: Arc<Route>) -> Vec<Arc<Route>> {
         let lost = self.target.view.borrow().lost;
         let mut terms = vec![route.clone()];
@@ -268,8 +275,7 @@ impl Reader {
 
     /// Reads a term for as long as that is possible, and says why it stopped.
     async fn read(&mut self, route: &Route) -> Reason {
-        let fence = route.fence();
-        if !self.progress.is_in(route) {
+        if !self.progress.is_same_term(route) {
             let is_direct_successor =
                 route.info.predecessor == Some((self.progress.replica.clone(), self.progress.fence));
             if !(is_direct_successor && self.progress.is_complete) {
@@ -278,10 +284,10 @@ impl Reader {
             self.progress = TermProgress::of(route, 0);
         }
 
-        let batches = route.link.subscribe(self.progress.next).await;
-        let mut wait = Duration::ZERO;
+        let subscribe_result = route.link.subscribe(self.progress.next).await;
+        let mut max_wait = Duration::ZERO;
         let _ = self.connected.set(());
-        let mut batches = match batches {
+        let mut batches = match subscribe_result {
             Ok(batches) => batches,
             Err(reason) => return reason,
         };
@@ -293,44 +299,8 @@ impl Reader {
             self.progress.is_complete = batch.events.is_empty();
             self.progress.next = batch.first;
 
-            // Split the batch into the items of the buffer.
-            let ring = &self.items;
-            let mut parts = Vec::from_iter(from_fn(|| batch.split(ITEM_BYTES)));
-            let mut events = Amount::default();
-            for (part, count) in &parts {
-                events.count += count;
-                events.bytes += part.json_bytes(*count);
-            }
-
-            let has_room = ring.has_room(events);
-            if !has_room
-                && wait.is_zero()
-                && let Ok(info) = route.link.probe(false).await
-            {
-                // The relay waits only half as long as the leader, so that a stuck subscriber does not make
-                // the leader give up on the others in this process.
-                wait = Duration::from_millis(info.event_wait_ms.unwrap_or(0)) / 2;
-            }
-            if !has_room {
-                // A tight buffer must make room event by event.
-                parts = parts.into_iter().flat_map(|(mut part, _)| from_fn(move || part.split(1))).collect();
-            }
-
-            let items = parts.into_iter().map(|(part, count)| {
-                // Each event counts with an overhead, and the ring adds one of those for the item.
-                let size = part.json_bytes(count) + (count - 1) * OVERHEAD;
-                (Ok((fence, part)), size)
-            });
-            if has_room || wait.is_zero() {
-                ring.with_room(events, Duration::ZERO, || ring.push(items)).await;
-                self.progress.next += events.count as u64;
-            } else {
-                for (item, size) in items {
-                    ring.with_room(Amount::one(size), wait, || ring.push([(item, size)])).await;
-                    self.progress.next += 1;
-                }
-            }
-            // Subscribers on this thread get their turn before the buffer is overwritten.
+            self.buffer_batch(route, &mut batch, &mut max_wait).await;
+            // Yield, so that subscribers on this thread can read before the buffer is overwritten.
             tokio::task::yield_now().await;
         }
 
@@ -338,6 +308,51 @@ impl Reader {
             Reason::NotReady
         } else {
             Reason::Unreachable("its events broke off".into())
+        }
+    }
+
+    /// Moves the events of `batch` into the subscribers' buffer.
+    ///
+    /// If that would evict unread events, this waits for up to `max_wait` for each event. While `max_wait` is
+    /// zero, it first asks the leader how long its publisher waits, and updates `max_wait` for later batches.
+    async fn buffer_batch(&mut self, route: &Route, batch: &mut Batch, max_wait: &mut Duration) {
+        let fence = route.fence();
+        // Split the batch into the items of the buffer.
+        let ring = &self.items;
+        let mut parts: Vec<BatchPart> = from_fn(|| batch.split(ITEM_BYTES)).collect();
+        let mut events = Amount::default();
+        for part in &parts {
+            events.count += part.count;
+            events.bytes += part.json_bytes();
+        }
+
+        let has_room = ring.has_room(events);
+        if !has_room
+            && max_wait.is_zero()
+            && let Ok(info) = route.link.probe(ProbeMode::Immediate).await
+        {
+            // The relay waits only half as long as the leader, so that a stuck subscriber does not make
+            // the leader give up on the others in this process.
+            *max_wait = Duration::from_millis(info.event_wait_ms.unwrap_or(0)) / 2;
+        }
+        if !has_room {
+            // Make each event an item of its own, so that it can be added as soon as it fits.
+            parts = parts.into_iter().flat_map(|mut part| from_fn(move || part.batch.split(1))).collect();
+        }
+
+        let items = parts.into_iter().map(|part| {
+            // Each event counts with an overhead, and the ring adds one of those for the item.
+            let size = part.json_bytes() + (part.count - 1) * OVERHEAD;
+            (Ok((fence, part.batch)), size)
+        });
+        if has_room || max_wait.is_zero() {
+            ring.with_room(events, Duration::ZERO, || ring.push(items)).await;
+            self.progress.next += events.count as u64;
+        } else {
+            for (item, size) in items {
+                ring.with_room(Amount::one(size), *max_wait, || ring.push([(item, size)])).await;
+                self.progress.next += 1;
+            }
         }
     }
 

@@ -1,4 +1,7 @@
 //! [`Sharded`]: the caller's side of a service that has one actor for each shard of a group.
+//!
+//! Entities (virtual actors) can move to another group, for example to change the number of shards. The old
+//! group then refuses calls with the name of its *successor*, and a [`Follower`] sends them there.
 
 use super::{
     Proxy,
@@ -55,11 +58,12 @@ pub struct Sharded<P> {
     protocol: PhantomData<fn(P)>,
 }
 
-/// The hubs of one group's shards. Each is created on first use.
+/// The caller's state for one group of shards.
 struct Group {
     layout: Layout,
     leases: Arc<Leases>,
     settings: Settings,
+    /// The route and the event relay of each shard, by its number. Each is created on first use.
     hubs: Vec<OnceLock<Arc<Hub>>>,
     follower: Option<Arc<dyn Follow>>,
 }
@@ -70,11 +74,12 @@ struct Follower {
     /// The group that the caller has named.
     origin: Layout,
     settings: Settings,
-    /// Whether calls go to `latest`. While they do not, a call takes no lock here.
+    /// Whether calls go to `last_successor`. This is outside the mutex, so that calls take no lock in the
+    /// usual case that the entities have not moved.
     has_moved: AtomicBool,
     /// The last successor. It stays after a return to the origin, because two groups can name each other for
     /// a while.
-    latest: Mutex<Option<Group>>,
+    last_successor: Mutex<Option<Group>>,
 }
 
 impl<P: Protocol> Sharded<P> {
@@ -92,7 +97,7 @@ impl<P: Protocol> Sharded<P> {
             origin: layout.clone(),
             settings: settings.clone(),
             has_moved: AtomicBool::new(false),
-            latest: Mutex::default(),
+            last_successor: Mutex::default(),
         });
         let leases = Leases::of_entities(client, &layout, &layout);
         Self { group: Arc::new(Group::new(layout, leases, settings, Some(follower))), protocol: PhantomData }
@@ -132,8 +137,8 @@ impl Group {
 
     fn hub(&self, shard: u32) -> Arc<Hub> {
         let Self { layout, leases, settings, hubs, follower } = self;
-        let new = || Hub::new(Target::new(leases, layout.lease(shard), settings), follower.clone());
-        hubs[shard as usize].get_or_init(new).clone()
+        let create_hub = || Hub::new(Target::new(leases, layout.lease(shard), settings), follower.clone());
+        hubs[shard as usize].get_or_init(create_hub).clone()
     }
 }
 
@@ -142,29 +147,30 @@ impl Follow for Follower {
         if !self.has_moved.load(Relaxed) {
             return None;
         }
-        lock(&self.latest).as_ref().map(|group| group.hub(group.layout.shard_of(key)))
+        lock(&self.last_successor).as_ref().map(|group| group.hub(group.layout.shard_of(key)))
     }
 
     fn follow(&self, from: &LeaseName, refusal: &Reason) -> bool {
         let Some(next_group) = successor::named_by(refusal) else { return false };
-        let mut latest = lock(&self.latest);
-        let current_group = match &*latest {
+        let mut last_successor = lock(&self.last_successor);
+        let current_group = match &*last_successor {
             Some(group) if self.has_moved.load(Relaxed) => &group.layout,
             _ => &self.origin,
         };
-        // Another call has left that group already, and may know more.
+        // The refusal is stale: another call has already been redirected away from `from`. Keep the current
+        // group, and let the caller retry there.
         if current_group.name() != from {
             return true;
         }
 
         let has_moved = next_group != self.origin;
-        if has_moved && latest.as_ref().is_none_or(|group| group.layout != next_group) {
+        if has_moved && last_successor.as_ref().is_none_or(|group| group.layout != next_group) {
             tracing::warn!(
                 target: TARGET, group = %self.origin.name(), successor = %next_group.name(), shards = next_group.count(),
                 "these entities have moved to another group, and calls follow them; name that group in the next release of this program"
             );
             let leases = Leases::of_entities(&self.client, &next_group, &self.origin);
-            *latest = Some(Group::new(next_group, leases, self.settings.clone(), None));
+            *last_successor = Some(Group::new(next_group, leases, self.settings.clone(), None));
         }
         self.has_moved.store(has_moved, Relaxed);
         true

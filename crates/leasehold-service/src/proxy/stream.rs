@@ -1,4 +1,9 @@
 //! The caller's end of a [stream of calls](crate::wire::stream).
+//!
+//! Many calls share one HTTP/2 stream, and are told apart by their numbers. Callers add requests with
+//! [`Stream::call`], the connection pulls them with [`Stream::poll_write`], and a reader task hands out the
+//! answers in [`Stream::read`]. The *outbox* is the send queue of all streams to one process, and a [`Lane`]
+//! is this stream's handle to it.
 
 use super::payload::Payload;
 use crate::{
@@ -7,7 +12,7 @@ use crate::{
     wire::{
         self, Envelope,
         outbox::{Contents, Lane, Trip},
-        stream::{self, Head, Message, UNASKED_BYTES, tag},
+        stream::{self, Head, Item, Message, REPLY_PAUSE_BYTES, tag},
     },
 };
 use bytes::Bytes;
@@ -29,20 +34,33 @@ pub(super) struct Stream {
 
 #[derive(Default)]
 struct State {
-    calls: BTreeMap<u64, Pending>,
-    next: u64,
+    calls: BTreeMap<u64, PendingCall>,
+    next_number: u64,
     /// The calls from this number on are not yet offered to the outbox.
     first_new: u64,
-    /// The `MORE` and `CANCEL` items that wait to be sent, each as its tag and the number of its call.
-    notices: Vec<(u8, u64)>,
+    /// The control items that wait to be sent.
+    control_items: Vec<ControlItem>,
     writer: Option<Waker>,
+    /// Whether the writer has already yielded once to collect more calls for the next message.
     has_yielded: bool,
     /// Whether the stream takes no more calls, and ends after the last answer.
     is_retired: bool,
 }
 
+/// A `MORE` or `CANCEL` item for the call `number`.
+struct ControlItem {
+    tag: u8,
+    number: u64,
+}
+
+/// Progress for a caller, which is sent once the state is unlocked.
+struct Notification {
+    progress_tx: oneshot::Sender<Progress>,
+    progress: Progress,
+}
+
 /// A call that waits for its answer.
-struct Pending {
+struct PendingCall {
     head: Head,
     payload: Payload,
     deadline: Instant,
@@ -78,7 +96,7 @@ impl StreamCall {
                     self.progress = rest;
                     self.stream.change(|state| {
                         if let Some(number) = self.number {
-                            state.notices.push((tag::MORE, number));
+                            state.control_items.push(ControlItem { tag: tag::MORE, number });
                         }
                     });
                 }
@@ -98,7 +116,7 @@ impl Drop for StreamCall {
             }
             let is_unsent = self.stream.lane.remove(number);
             if !is_unsent {
-                state.notices.push((tag::CANCEL, number));
+                state.control_items.push(ControlItem { tag: tag::CANCEL, number });
             }
         });
     }
@@ -117,16 +135,17 @@ impl Stream {
             if state.is_retired {
                 return Err(head);
             }
-            let number = state.next;
-            state.next += 1;
+            let number = state.next_number;
+            state.next_number += 1;
             state.calls.insert(
                 number,
-                Pending { head, payload: payload.clone(), deadline, parts: Vec::new(), progress_tx },
+                PendingCall { head, payload: payload.clone(), deadline, parts: Vec::new(), progress_tx },
             );
             Ok(StreamCall { stream: self.clone(), number: Some(number), progress })
         })
     }
 
+    /// Stops taking new calls. The stream ends when the pending ones are answered.
     pub(super) fn retire(&self) {
         self.change(|state| state.is_retired = true);
     }
@@ -136,13 +155,14 @@ impl Stream {
         self.end(|payload| payload.abandon(reason.clone()));
     }
 
+    /// Retires the stream, and fails each pending call with the result of `error`.
     fn end(&self, error: impl Fn(&Payload) -> CallError) {
         let calls = self.change(|state| {
             state.is_retired = true;
             self.lane.close();
             take(&mut state.calls)
         });
-        for Pending { payload, progress_tx, .. } in calls.into_values() {
+        for PendingCall { payload, progress_tx, .. } in calls.into_values() {
             let _ = progress_tx.send(Progress::Answered(Err(error(&payload))));
         }
     }
@@ -164,7 +184,7 @@ impl Stream {
         let state = &mut *lock(&self.state);
         // Yield once if there are other callers, so that those which are ready can add their calls to the
         // same message.
-        if state.first_new < state.next && state.calls.len() > 1 && !state.has_yielded {
+        if state.first_new < state.next_number && state.calls.len() > 1 && !state.has_yielded {
             state.has_yielded = true;
             cx.waker().wake_by_ref();
             return Poll::Pending;
@@ -173,15 +193,15 @@ impl Stream {
 
         let mut writer = self.lane.writer(cx);
         while !writer.message.is_full()
-            && let Some((tag, number)) = state.notices.pop()
+            && let Some(ControlItem { tag, number }) = state.control_items.pop()
         {
             writer.message.push(tag, number, &[]);
         }
 
-        if state.first_new < state.next {
+        if state.first_new < state.next_number {
             let trip = writer.trip();
             let first_new = state.first_new;
-            state.first_new = state.next;
+            state.first_new = state.next_number;
             for (&number, call) in state.calls.range_mut(first_new..) {
                 if writer.offer(number, call.payload.size, call.deadline) {
                     call.write(&mut writer.message, number, 0..call.payload.size, trip);
@@ -205,11 +225,11 @@ impl Stream {
     /// Passes the answers on until the stream ends. It never waits for a caller.
     pub(super) async fn read(&self, body: Incoming) -> Result<(), tonic::Status> {
         let mut messages = stream::messages(body);
-        let mut answers = Vec::new();
+        let mut notifications = Vec::new();
         while let Some(mut message) = messages.message().await? {
             let mut state = lock(&self.state);
             let mut has_ended = false;
-            while let Some((tag, number, body)) = stream::item(&mut message) {
+            while let Some(Item { tag, number, body }) = stream::next_item(&mut message) {
                 match tag {
                     tag::END => has_ended = true,
                     tag::MARK => self.lane.on_mark(number),
@@ -218,14 +238,14 @@ impl Stream {
                     tag::FAILURE => _ = self.lane.remove(number),
                     _ => {}
                 }
-                if let Some(answer) = state.receive(tag, number, body) {
-                    answers.push(answer);
+                if let Some(notification) = state.receive(tag, number, body) {
+                    notifications.push(notification);
                 }
             }
             let is_done = state.is_retired && state.calls.is_empty();
             drop(state);
 
-            for (progress_tx, progress) in answers.drain(..) {
+            for Notification { progress_tx, progress } in notifications.drain(..) {
                 let _ = progress_tx.send(progress);
             }
             if has_ended || is_done {
@@ -238,7 +258,8 @@ impl Stream {
     }
 }
 
-impl Pending {
+impl PendingCall {
+    /// Writes one part of the request, unless the caller has abandoned it. The first part carries the head.
     fn write(&mut self, message: &mut Message, number: u64, part: Range<usize>, trip: Trip) {
         let Some(bytes) = self.payload.part(part.clone()) else { return };
         if part.start > 0 {
@@ -247,10 +268,10 @@ impl Pending {
         if part.end < self.payload.size {
             message.push(tag::SIZE, number, &(self.payload.size as u32).to_be_bytes());
         }
-        // The leader's answer or refusal must leave early enough to arrive. The round trip is a guess, so it
-        // takes at most half.
-        let remaining = self.deadline - trip.begins;
-        self.head.wait = Envelope::wait_for(remaining - trip.takes.min(remaining / 2));
+        // Shorten the leader's timeout by the round trip, so that its answer arrives before the deadline. The
+        // round trip is only an estimate, so at most half of the remaining time is subtracted.
+        let remaining = self.deadline - trip.sent_at;
+        self.head.wait = Envelope::wait_for(remaining - trip.round_trip.min(remaining / 2));
         message.push_request(number, &self.head, &bytes);
     }
 }
@@ -265,7 +286,7 @@ impl Contents for State {
     }
 
     fn refuse(&mut self, call: u64) -> bool {
-        if let Some(Pending { progress_tx, .. }) = self.calls.remove(&call) {
+        if let Some(PendingCall { progress_tx, .. }) = self.calls.remove(&call) {
             let _ = progress_tx.send(Progress::Answered(Err(NotDelivered(Reason::Overloaded))));
         }
         true
@@ -275,35 +296,37 @@ impl Contents for State {
 impl State {
     /// Handles an item from the leader. Returns the caller to notify, if any, so that this can happen outside
     /// the lock.
-    fn receive(
-        &mut self,
-        tag: u8,
-        number: u64,
-        body: Bytes,
-    ) -> Option<(oneshot::Sender<Progress>, Progress)> {
-        if tag == tag::PART {
-            let call = self.calls.get_mut(&number)?;
-            let was_unasked = call.parts.len() < UNASKED_BYTES;
-            call.parts.extend_from_slice(&body);
-            if call.parts.len() > wire::LARGEST_MESSAGE {
-                let reason = Reason::TooLarge { bytes: call.parts.len(), limit: wire::LARGEST_MESSAGE };
-                return Some((
-                    self.calls.remove(&number)?.progress_tx,
-                    Progress::Answered(Err(Unknown(reason))),
-                ));
-            }
-            if was_unasked && call.parts.len() >= UNASKED_BYTES {
-                let (next_tx, rest) = oneshot::channel();
-                let progress_tx = replace(&mut call.progress_tx, next_tx);
-                return Some((progress_tx, Progress::Paused(rest)));
-            }
-            return None;
+    fn receive(&mut self, tag: u8, number: u64, body: Bytes) -> Option<Notification> {
+        match tag {
+            tag::PART => self.on_part(number, &body),
+            tag::REPLY | tag::FAILURE => self.on_answer(tag, number, body),
+            _ => None,
         }
+    }
 
-        if !matches!(tag, tag::REPLY | tag::FAILURE) {
-            return None;
+    /// Appends a part to a reply. The caller is notified if the reply is too large, or has reached the size
+    /// at which the leader pauses it.
+    fn on_part(&mut self, number: u64, part: &[u8]) -> Option<Notification> {
+        let call = self.calls.get_mut(&number)?;
+        let was_below_pause = call.parts.len() < REPLY_PAUSE_BYTES;
+        call.parts.extend_from_slice(part);
+        if call.parts.len() > wire::LARGEST_MESSAGE {
+            let reason = Reason::TooLarge { bytes: call.parts.len(), limit: wire::LARGEST_MESSAGE };
+            let progress_tx = self.calls.remove(&number)?.progress_tx;
+            return Some(Notification { progress_tx, progress: Progress::Answered(Err(Unknown(reason))) });
         }
-        let Pending { mut parts, progress_tx, .. } = self.calls.remove(&number)?;
+        if was_below_pause && call.parts.len() >= REPLY_PAUSE_BYTES {
+            let (next_tx, rest) = oneshot::channel();
+            let progress_tx = replace(&mut call.progress_tx, next_tx);
+            return Some(Notification { progress_tx, progress: Progress::Paused(rest) });
+        }
+        None
+    }
+
+    /// Completes a call with the last part of its reply, or with a failure. Returns `None` if the call is no
+    /// longer pending.
+    fn on_answer(&mut self, tag: u8, number: u64, body: Bytes) -> Option<Notification> {
+        let PendingCall { mut parts, progress_tx, .. } = self.calls.remove(&number)?;
         let answer = match tag {
             tag::REPLY if parts.is_empty() => Ok(body),
             tag::REPLY => {
@@ -313,6 +336,6 @@ impl State {
             _ => Err(wire::decode_failure(&body, "a reason of a later release")
                 .unwrap_or(Unknown(Reason::NoReply))),
         };
-        Some((progress_tx, Progress::Answered(answer)))
+        Some(Notification { progress_tx, progress: Progress::Answered(answer) })
     }
 }

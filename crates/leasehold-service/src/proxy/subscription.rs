@@ -1,4 +1,7 @@
 //! [`Subscription`]: reads events from a proxy's shared buffer, and decodes them for one subscriber.
+//!
+//! A subscription to an entity reads the events of its whole shard, and keeps those that begin with the
+//! entity's key. Among them can be *marks*: internal texts that only `leasehold-entity` reads.
 
 use super::{
     locator,
@@ -65,17 +68,21 @@ pub struct Credit {
 #[must_use = "dropping it unsubscribes"]
 pub struct Subscription<T> {
     relay: Arc<Relay>,
+    /// The unread items that were copied from the shared buffer.
     local_items: std::vec::IntoIter<Item>,
     current: CurrentItem,
+    /// The position in the shared buffer of the next item to copy.
     next: u64,
     cursor: Cursor,
+    /// The running read of the shared buffer, which yields the position of its first item, and the items.
     pending_read: Option<BoxFuture<'static, (u64, Vec<Item>)>>,
+    /// Whether an unreadable event was logged. Only the first one is.
     has_warned: bool,
     /// The prefix of the entity's events, if the subscription is to an entity. Events of other keys are
     /// skipped.
-    key: Option<Vec<u8>>,
-    /// The entity's hub in the group that the subscriber has named, and the entity's key.
-    origin: Option<(Arc<Hub>, Arc<str>)>,
+    event_prefix: Option<Vec<u8>>,
+    /// `None` unless the subscription is to an entity.
+    origin: Option<EntityOrigin>,
     /// The search for the entity after a gap. A gap is the only sign of a move to another group.
     search: Option<BoxFuture<'static, Start>>,
     value: PhantomData<fn() -> T>,
@@ -85,6 +92,14 @@ impl<T> Subscription<T> {
     pub(super) fn target(&self) -> &Arc<Target> {
         &self.relay.target
     }
+}
+
+/// Where the search for an entity starts.
+#[derive(Clone)]
+struct EntityOrigin {
+    /// The entity's hub in the group that the subscriber has named.
+    hub: Arc<Hub>,
+    key: Arc<str>,
 }
 
 /// The item that is being read.
@@ -114,7 +129,7 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
             next,
             pending_read: None,
             has_warned: false,
-            key: None,
+            event_prefix: None,
             origin: None,
             search: None,
             value: PhantomData,
@@ -122,7 +137,11 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
     }
 
     pub(super) fn of_key(start: Start, origin: Arc<Hub>, key: Arc<str>) -> Self {
-        Self { key: Some(key_prefix(&key)), origin: Some((origin, key)), ..Self::new(start) }
+        Self {
+            event_prefix: Some(key_prefix(&key)),
+            origin: Some(EntityOrigin { hub: origin, key }),
+            ..Self::new(start)
+        }
     }
 
     /// Waits for the next event. Cancel safe.
@@ -158,6 +177,7 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
         });
     }
 
+    /// Polls for the next event, and skips marks.
     fn poll_recv(&mut self, cx: &mut Context<'_>) -> Poll<Result<Event<T>, Gap>> {
         loop {
             if let Event { fence, sequence, value: Ok(value) } = ready!(self.poll_with_marks(cx))? {
@@ -171,10 +191,10 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Event<Result<T, String>>, Gap>> {
-        let item = match self.poll_item(cx) {
+        let item = match self.poll_raw_event(cx) {
             // Search after every kind of gap, because a lag can hide the gap that a move has caused.
             Poll::Ready(Err(gap)) => {
-                self.search = self.origin.clone().map(|(origin, key)| locator::find(origin, key).boxed());
+                self.search = self.origin.clone().map(|origin| locator::find(origin.hub, origin.key).boxed());
                 Err(gap)
             }
             Poll::Ready(item) => item,
@@ -203,9 +223,9 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
         let start = ready!(search.poll_unpin(cx));
         self.search = None;
         if start.relay.target.name != self.relay.target.name
-            && let Some((origin, key)) = self.origin.take()
+            && let Some(origin) = self.origin.take()
         {
-            *self = Self::of_key(start, origin, key);
+            *self = Self::of_key(start, origin.hub, origin.key);
             return Poll::Ready(());
         }
         Poll::Pending
@@ -229,23 +249,32 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
         }
     }
 
-    fn poll_item(&mut self, cx: &mut Context<'_>) -> Poll<Result<RawEvent, Gap>> {
+    /// Polls for the next event or mark that is meant for this subscriber.
+    fn poll_raw_event(&mut self, cx: &mut Context<'_>) -> Poll<Result<RawEvent, Gap>> {
         loop {
             let CurrentItem { batch, offset, .. } = &mut self.current;
             while let Some(event) = Batch::next_event(&mut &batch.events[*offset..]) {
                 let sequence = batch.first;
                 batch.first += 1;
                 *offset += Batch::LENGTH + event.len();
-                let json = match &self.key {
+                let mut is_mark = false;
+                let json = match &self.event_prefix {
+                    None => event,
+                    // The leader publishes an empty event to report a gap to the subscribers of all keys.
                     Some(_) if event.is_empty() => return Poll::Ready(Err(Gap::LeaderLost)),
-                    Some(key) => event.strip_prefix(&key[..]),
-                    None => Some(event),
+                    Some(prefix) => {
+                        if let Some(json) = event.strip_prefix(prefix.as_slice()) {
+                            json
+                        } else if let Some(json) = strip_mark(event, prefix) {
+                            is_mark = true;
+                            json
+                        } else {
+                            // The event belongs to another key.
+                            continue;
+                        }
+                    }
                 };
-                let is_mark = json.is_none();
-                if let Some(json) = json.or_else(|| strip_mark(event, self.key.as_ref()?)) {
-                    let json = *offset - json.len()..*offset;
-                    return Poll::Ready(Ok(RawEvent { sequence, json, is_mark }));
-                }
+                return Poll::Ready(Ok(RawEvent { sequence, json: *offset - json.len()..*offset, is_mark }));
             }
 
             // The current batch is used up. Go on with the next item that was copied from the shared buffer.
@@ -257,28 +286,31 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
                 continue;
             }
 
-            // No copied item is left, so read more from the shared buffer.
-            let from = self.next;
-            let pending_read = self.pending_read.get_or_insert_with(|| {
-                let items = self.relay.items.clone();
-                async move {
-                    items
-                        .read(from, READ_BYTES, |first, items| {
-                            (first, items.map(|(item, _)| item.clone()).collect())
-                        })
-                        .await
-                }
-                .boxed()
-            });
-            let (first, items) = ready!(pending_read.poll_unpin(cx));
-            self.pending_read = None;
-            self.next = first + items.len() as u64;
-            self.local_items = items.into_iter();
-            self.cursor.set(self.next);
-            if first != from {
-                return Poll::Ready(Err(Gap::Lagged));
-            }
+            ready!(self.poll_refill(cx))?;
         }
+    }
+
+    /// Copies the next items of the shared buffer to `local_items`. Returns a gap if items were evicted
+    /// before this subscriber has read them.
+    fn poll_refill(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Gap>> {
+        let from = self.next;
+        let pending_read = self.pending_read.get_or_insert_with(|| {
+            let buffer = self.relay.items.clone();
+            async move {
+                buffer
+                    .read(from, READ_BYTES, |first, items| {
+                        (first, items.map(|entry| entry.item.clone()).collect())
+                    })
+                    .await
+            }
+            .boxed()
+        });
+        let (first, items) = ready!(pending_read.poll_unpin(cx));
+        self.pending_read = None;
+        self.next = first + items.len() as u64;
+        self.local_items = items.into_iter();
+        self.cursor.set(self.next);
+        Poll::Ready(if first == from { Ok(()) } else { Err(Gap::Lagged) })
     }
 }
 

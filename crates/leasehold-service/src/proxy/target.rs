@@ -3,6 +3,9 @@
 //! One task looks for the route on behalf of all waiting calls, and only while there are any. Requests are
 //! sent only to a term that was found open, so a call that times out while it waits is known not to be
 //! delivered.
+//!
+//! A *term* is one period of leadership, and is *open* while its actor admits calls. A *route* is a
+//! connection to the process that serves the term.
 
 use super::{
     client::{Route, Search},
@@ -13,6 +16,7 @@ use crate::{
     budget::{Budget, KeyShares},
     limits::Limits,
     method::Descriptor,
+    wire::ProbeMode,
 };
 use leasehold::{
     Fence, Leader, LeaseName,
@@ -26,12 +30,14 @@ use tokio::{
 use tracing::{Instrument, field::Empty};
 
 /// How long answers are still awaited from a term that was lost.
-const AFTER_LOSS: Duration = Duration::from_millis(250);
+const ANSWER_WAIT_AFTER_LOSS: Duration = Duration::from_millis(250);
 /// How long answers are awaited after the orderly end of a term. They were sent, and only a slow process or
 /// network delays them.
-const AFTER_RELEASE: Duration = Duration::from_secs(20);
+const ANSWER_WAIT_AFTER_RELEASE: Duration = Duration::from_secs(20);
 /// A route that fails later than this is replaced without a pause.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
+/// Shortens the pause after a route has failed early, because its leader was reachable a moment ago.
+const RECONNECT_BACKOFF_DIVISOR: u32 = 10;
 /// A search that fails for this long is logged. A failover is shorter, with the default ttl.
 const WARN_AFTER: Duration = Duration::from_secs(30);
 /// How often the store is asked whether the entities have moved, while their leader is silent.
@@ -50,6 +56,7 @@ pub(super) struct Settings {
 pub(super) struct Target {
     pub(super) protocol: Descriptor,
     pub(super) limits: Limits,
+    /// Has one permit for each call that may be unfinished at a time.
     pub(super) pending: Semaphore,
     /// The limits of keyed calls, which do not use `pending`.
     pub(super) keys: Arc<KeyShares>,
@@ -67,11 +74,11 @@ struct Resolver {
     /// The state of the search. Its receivers are the callers that wait for a route.
     state: watch::Sender<State>,
     /// Notified when a caller begins to wait for a route.
-    wanted: Notify,
+    route_requested: Notify,
     /// Notified when the current route has failed.
-    failed: Notify,
+    route_failed: Notify,
     /// Notified when a keyed call has timed out.
-    timed_out: Notify,
+    call_timed_out: Notify,
 }
 
 enum State {
@@ -89,9 +96,9 @@ impl Target {
         let resolver = Arc::new(Resolver {
             protocol,
             state,
-            wanted: Notify::new(),
-            failed: Notify::new(),
-            timed_out: Notify::new(),
+            route_requested: Notify::new(),
+            route_failed: Notify::new(),
+            call_timed_out: Notify::new(),
         });
         Arc::new(Self {
             _resolver_task: AbortOnDrop::from(
@@ -109,12 +116,13 @@ impl Target {
         })
     }
 
+    /// Returns the current route, or waits for one within a `service.wait` span.
     pub(super) async fn route_for_call(&self) -> Result<Arc<Route>, Reason> {
         if let State::Found(route) = &*self.resolver.state.borrow() {
             return Ok(route.clone());
         }
         let span = tracing::info_span!(target: TARGET, "service.wait", lease = %self.name, reason = Empty);
-        let wait = WaitGuard { target: self, span: &span, first: self.wait_reason() };
+        let wait = WaitGuard { target: self, span: &span, initial_reason: self.wait_reason() };
         let route = self.route(|_| true).instrument(span.clone()).await?;
         if let Some(trace) = &route.info.trace {
             self.leases.client.instruments.link(&span, &TraceContext::parse(trace));
@@ -123,13 +131,13 @@ impl Target {
         Ok(route)
     }
 
-    /// Waits for a route that is `wanted`.
-    pub(super) async fn route(&self, wanted: impl Fn(&Route) -> bool) -> Result<Arc<Route>, Reason> {
+    /// Waits for a route for which `accepts` returns `true`. Fails if waiting would not help.
+    pub(super) async fn route(&self, accepts: impl Fn(&Route) -> bool) -> Result<Arc<Route>, Reason> {
         let mut state = self.resolver.state.subscribe();
-        self.resolver.wanted.notify_one();
+        self.resolver.route_requested.notify_one();
         loop {
             match &*state.borrow_and_update() {
-                State::Found(route) if wanted(route) => return Ok(route.clone()),
+                State::Found(route) if accepts(route) => return Ok(route.clone()),
                 State::Refused(reason) => return Err(reason.clone()),
                 State::Found(_) | State::Searching(_) => {}
             }
@@ -142,7 +150,7 @@ impl Target {
         let protocol = &self.protocol;
         self.leases
             .client
-            .find(Search { lease: &self.name, leader, protocol, until_open: false, is_retry: false })
+            .find(Search { lease: &self.name, leader, protocol, mode: ProbeMode::Immediate, is_retry: false })
             .await
     }
 
@@ -154,12 +162,13 @@ impl Target {
         }
     }
 
+    /// Discards `route` and starts a new search, unless the route has already been replaced.
     pub(super) fn on_route_failed(&self, route: &Arc<Route>, reason: Reason) {
         self.resolver.state.send_if_modified(|state| {
             let is_current = matches!(state, State::Found(current) if Arc::ptr_eq(current, route));
             if is_current {
                 *state = State::Searching(reason);
-                self.resolver.failed.notify_waiters();
+                self.resolver.route_failed.notify_waiters();
             }
             is_current
         });
@@ -168,7 +177,7 @@ impl Target {
     /// Starts a check of whether the entities have moved, because many calls can time out before a dead
     /// connection is noticed. The route stays if they have not moved: the leader may only be slow.
     pub(super) fn on_keyed_timeout(&self) {
-        self.resolver.timed_out.notify_waiters();
+        self.resolver.call_timed_out.notify_waiters();
     }
 
     /// Resolves when the term of `fence` is over, and its last answers have had time to arrive.
@@ -177,7 +186,7 @@ impl Target {
         let is_over =
             |view: &View| is_lost(view) || view.leader.as_ref().is_some_and(|leader| leader.fence != fence);
         let was_lost = self.view.clone().wait_for(is_over).await.is_ok_and(|view| is_lost(&view));
-        sleep(if was_lost { AFTER_LOSS } else { AFTER_RELEASE }).await;
+        sleep(if was_lost { ANSWER_WAIT_AFTER_LOSS } else { ANSWER_WAIT_AFTER_RELEASE }).await;
     }
 }
 
@@ -185,20 +194,21 @@ impl Target {
 struct WaitGuard<'a> {
     target: &'a Target,
     span: &'a tracing::Span,
-    first: Reason,
+    initial_reason: Reason,
 }
 
 impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         let reason = match &*self.target.resolver.state.borrow() {
             State::Searching(reason) | State::Refused(reason) => reason.kind(),
-            State::Found(_) => self.first.kind(),
+            State::Found(_) => self.initial_reason.kind(),
         };
         self.span.record("reason", reason);
     }
 }
 
 impl Resolver {
+    /// Maintains the route, and starts over whenever the leader changes.
     async fn run(self: Arc<Self>, leases: Arc<Leases>, name: LeaseName) {
         let mut view = leases.view(&name);
         loop {
@@ -220,25 +230,25 @@ impl Resolver {
         let mut is_retry = false;
         let mut failing_since = None;
         loop {
+            // Search only while a caller waits.
             while self.state.receiver_count() == 0 {
                 failing_since = None;
-                self.wanted.notified().await;
+                self.route_requested.notified().await;
             }
             match self.search(leases, lease, leader, is_retry).await {
                 Ok(route) => {
-                    let failed = self.failed.notified();
+                    let route_failed = self.route_failed.notified();
                     let found_at = Instant::now();
                     self.state.send_replace(State::Found(route));
                     tokio::select! {
                         biased;
-                        () = failed => {}
+                        () = route_failed => {}
                         () = self.drop_route_when_replaced(leases) => {}
                     }
                     is_retry = false;
                     failing_since = None;
                     if found_at.elapsed() < STABLE_AFTER {
-                        // The pause is short, because the leader was there just now.
-                        sleep(backoff.next_delay() / 10).await;
+                        sleep(backoff.next_delay() / RECONNECT_BACKOFF_DIVISOR).await;
                     } else {
                         backoff.reset();
                     }
@@ -247,7 +257,8 @@ impl Resolver {
                     if failing_since.get_or_insert_with(Instant::now).elapsed() >= WARN_AFTER {
                         leases.warn_of_no_leader(lease, &reason);
                     }
-                    // The first answer may have come from an outdated address.
+                    // Fail the callers only after a retry, because the first attempt may have used an
+                    // outdated address.
                     if is_retry && !reason.is_transient() {
                         self.state.send_replace(State::Refused(reason.clone()));
                     } else {
@@ -261,9 +272,11 @@ impl Resolver {
         }
     }
 
+    /// Checks after each timeout of a keyed call whether the entities have moved to another group. If so,
+    /// discards the route and returns.
     async fn drop_route_when_replaced(&self, leases: &Leases) {
         loop {
-            self.timed_out.notified().await;
+            self.call_timed_out.notified().await;
             if let Err(redirect @ Reason::Layout(_)) = Box::pin(leases.check_successor()).await {
                 self.state.send_replace(State::Searching(redirect));
                 return;
@@ -284,6 +297,8 @@ impl Resolver {
         }
     }
 
+    /// Makes one attempt to reach `leader`. A retry also reads the store, in case the watch is late or the
+    /// group has been replaced.
     async fn search(
         &self,
         leases: &Leases,
@@ -301,7 +316,7 @@ impl Resolver {
             return Err(Reason::NoLeader);
         };
 
-        let search = Search { lease, leader, protocol: &self.protocol, until_open: true, is_retry };
+        let search = Search { lease, leader, protocol: &self.protocol, mode: ProbeMode::UntilOpen, is_retry };
         if let Err(reason) = &refresh_result {
             self.state.send_replace(State::Searching(reason.clone()));
         }
@@ -313,7 +328,7 @@ impl Resolver {
             never = Box::pin(self.redirect_callers(leases)) => match never {},
         };
 
-        // A leader that cannot be reached cannot say that its group has lost the kind.
+        // An unreachable leader cannot report that its entities have moved, so ask the store.
         if result.is_err()
             && is_retry
             && refresh_result.is_ok()

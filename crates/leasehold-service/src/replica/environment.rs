@@ -5,17 +5,29 @@ use leasehold::{BoxError, ReplicaId, store::driver::address::duration};
 use std::{env, net::SocketAddr, time::Duration};
 
 const DEFAULT_STORE: &str = "sqlite:leases.db";
+const DEFAULT_LISTEN: &str = "127.0.0.1:0";
 const TLS_FILES: &str = "LEASEHOLD_TLS_CA, LEASEHOLD_TLS_CERT and LEASEHOLD_TLS_KEY";
 
 /// The settings of a replica, with defaults for the variables that are not set.
 pub(super) struct Environment {
     pub(super) store: String,
+    /// Whether leases are renewed on a dedicated thread.
     pub(super) has_renewal_thread: bool,
     pub(super) replica: Option<ReplicaId>,
     pub(super) listen: String,
     pub(super) advertise: Option<String>,
     pub(super) stop_within: Duration,
     pub(super) transport: Transport,
+}
+
+/// The paths of the PEM files for mutual TLS, and the server name.
+#[cfg_attr(not(feature = "tls"), allow(dead_code, reason = "without TLS, the settings are only refused"))]
+struct TlsSettings {
+    ca: String,
+    cert: String,
+    key: String,
+    /// The name for which the listeners' certificates must be valid. Defaults to the name of the service.
+    name: Option<String>,
 }
 
 /// Reads and trims an environment variable. An empty value is an error, because it usually means that a
@@ -29,40 +41,53 @@ pub fn variable(name: &str) -> Result<Option<String>, String> {
     }
 }
 
+/// Reads a boolean variable, which is `false` if it is not set.
 fn read_flag(name: &str) -> Result<bool, String> {
-    variable(name)?
-        .map_or(Ok(false), |text| text.parse().map_err(|_| format!("{name} must be true or false")))
+    let Some(text) = variable(name)? else { return Ok(false) };
+    text.parse().map_err(|_| format!("{name} must be true or false"))
 }
 
 fn read_stop_within() -> Result<Duration, String> {
     let Some(text) = variable("LEASEHOLD_STOP_WITHIN")? else { return Ok(super::STOP_WITHIN) };
     let allowed = Duration::from_secs(1)..=Duration::from_hours(24);
+    // The first argument only names the setting in the parser's error, which is replaced here.
     match duration("", &text) {
         Ok(within) if allowed.contains(&within) => Ok(within),
         _ => Err("LEASEHOLD_STOP_WITHIN must be a duration from 1s to 24h, such as 20s".to_owned()),
     }
 }
 
+/// Reads the `LEASEHOLD_TLS_*` variables. Returns `None` if none is set, and fails if a path is missing.
+fn read_tls_settings() -> Result<Option<TlsSettings>, String> {
+    let ca = variable("LEASEHOLD_TLS_CA")?;
+    let cert = variable("LEASEHOLD_TLS_CERT")?;
+    let key = variable("LEASEHOLD_TLS_KEY")?;
+    let name = variable("LEASEHOLD_TLS_NAME")?;
+    match (ca, cert, key) {
+        (None, None, None) if name.is_none() => Ok(None),
+        (Some(ca), Some(cert), Some(key)) => Ok(Some(TlsSettings { ca, cert, key, name })),
+        _ => Err(format!("mutual TLS needs all of {TLS_FILES}")),
+    }
+}
+
+fn read_replica_id() -> Result<Option<ReplicaId>, String> {
+    let Some(id) = variable("LEASEHOLD_REPLICA")? else { return Ok(None) };
+    ReplicaId::new(id.as_str()).map(Some).map_err(|error| format!("LEASEHOLD_REPLICA is invalid: {error}"))
+}
+
 impl Environment {
+    /// Reads all variables, and refuses combinations that are unsafe or cannot work. `service` is the default
+    /// server name for TLS.
     pub(super) fn read(service: &str) -> Result<Self, BoxError> {
-        let ca = variable("LEASEHOLD_TLS_CA")?;
-        let cert = variable("LEASEHOLD_TLS_CERT")?;
-        let key = variable("LEASEHOLD_TLS_KEY")?;
-        let name = variable("LEASEHOLD_TLS_NAME")?;
-        let tls = match (ca, cert, key, name) {
-            (None, None, None, None) => None,
-            (Some(ca), Some(cert), Some(key), name) => Some((ca, cert, key, name)),
-            _ => return Err(format!("mutual TLS needs all of {TLS_FILES}").into()),
-        };
+        let tls = read_tls_settings()?;
 
         let is_plaintext = read_flag("LEASEHOLD_INSECURE_PLAINTEXT")?;
         let has_renewal_thread = read_flag("LEASEHOLD_RENEWAL_THREAD")?;
         let stop_within = read_stop_within()?;
-        let replica = variable("LEASEHOLD_REPLICA")?.map(|id| ReplicaId::new(id.as_str())).transpose();
-        let replica = replica.map_err(|error| format!("LEASEHOLD_REPLICA is invalid: {error}"))?;
+        let replica = read_replica_id()?;
         let store = variable("LEASEHOLD_STORE")?;
         let advertise = variable("LEASEHOLD_ADVERTISE")?;
-        let listen = variable("LEASEHOLD_LISTEN")?.unwrap_or_else(|| "127.0.0.1:0".to_owned());
+        let listen = variable("LEASEHOLD_LISTEN")?.unwrap_or_else(|| DEFAULT_LISTEN.to_owned());
 
         // A host name is not checked here. The transport checks its addresses when it resolves the name.
         let external_address =
@@ -71,7 +96,8 @@ impl Environment {
             return Err(
                 "LEASEHOLD_LISTEN is a wildcard: set LEASEHOLD_ADVERTISE to the address of this host".into(),
             );
-        } else if store.is_none() && (external_address.is_some() || advertise.is_some()) {
+        }
+        if store.is_none() && (external_address.is_some() || advertise.is_some()) {
             return Err(
                 "LEASEHOLD_STORE is not set: with the default file, each host would lead for itself".into()
             );
@@ -82,7 +108,7 @@ impl Environment {
                 return Err("LEASEHOLD_INSECURE_PLAINTEXT contradicts LEASEHOLD_TLS_CERT".into());
             }
             #[cfg(feature = "tls")]
-            Some((ca, cert, key, name)) => {
+            Some(TlsSettings { ca, cert, key, name }) => {
                 Transport::mutual_tls(ca, cert, key, name.as_deref().unwrap_or(service))?
             }
             #[cfg(not(feature = "tls"))]

@@ -16,20 +16,31 @@ use std::{
     time::Duration,
 };
 
+/// The default drain time of a [`Service`]. It is short because such actors may keep long polls without
+/// marking them, and these must not stall a handoff.
+const SERVICE_DRAIN: Duration = Duration::from_secs(2);
+
+/// A boxed value of the actor's message type.
 pub(super) type ActorMessage = Box<dyn Any + Send>;
 
 /// The type-erased operations on the messages of one type of actor.
 #[derive(Clone, Copy)]
 pub(crate) struct Adapter {
+    /// Decodes a request into a message whose [`Reply`] answers through the given port.
     pub(super) decode: fn(&[u8], Port) -> Result<ActorMessage, Reason>,
+    /// Puts a decoded message into the actor's mailbox.
     pub(super) send: fn(&ActorCell, ActorMessage),
-    /// Returns whether the actor has a message for the notice.
+    /// Sends a lifecycle notice to the actor. Returns `false` if the actor has no message for that notice.
     pub(super) notify: fn(&ActorCell, Notice) -> bool,
     /// Returns a number that is equal for messages of the same variant.
     pub(super) variant: fn(&dyn Any) -> u64,
-    /// Whether a message is that of a withdrawn call. Always false if the message cannot be inspected.
+    /// Returns whether the message belongs to a call that was cancelled or refused while in the mailbox, and
+    /// so must be skipped. Always `false` if the message cannot be inspected.
     pub(super) is_withdrawn: fn(&dyn Any) -> bool,
+    /// How long a stop waits for unanswered calls, unless the user has set a limit. With `Duration::MAX`,
+    /// only the timeout of the stop limits the wait.
     pub(super) default_drain: Duration,
+    /// `false` if the worker is a plain future that only publishes events.
     pub(super) has_actor: bool,
 }
 
@@ -46,18 +57,19 @@ impl<M: ServiceMessage> Notices<M> for ServiceNotices {
 }
 
 impl Adapter {
+    /// Returns the adapter for a [`Service`], which gets its [`Reply`] beside the request.
     pub(crate) fn of_service<S: Service>() -> Self {
         let decode = |json: &[u8], port| {
             let (request, _) = reply::decode_request(json, None)?;
             Ok(Box::new(S::request(request, Reply::new(port))) as ActorMessage)
         };
-        // Such actors may keep long polls without marking them, and these must not stall a handoff.
-        Self { default_drain: Duration::from_secs(2), ..Self::of_worker::<S>(decode) }
+        Self { default_drain: SERVICE_DRAIN, ..Self::of_worker::<S>(decode) }
     }
 
+    /// Returns the adapter for an actor whose requests contain their [`Reply`].
     pub(crate) fn of_actor<A: Actor<Msg: ServiceMessage>>() -> Self {
         let decode = |json: &[u8], port| match reply::decode_request(json, Some(port))? {
-            (_, Some(port)) if !port.is_cast() => {
+            (_, Some(unused_port)) if !unused_port.is_cast() => {
                 Err(Reason::Malformed("the request has no `Reply`, so it must be sent with `tell`".into()))
             }
             (request, _) => Ok(Box::new(A::Msg::request(request)) as ActorMessage),
@@ -68,7 +80,7 @@ impl Adapter {
         Self { is_withdrawn, ..Self::of_worker::<ServiceWorker<A>>(decode) }
     }
 
-    /// Returns the adapter for entities, whose calls pass no actor.
+    /// Returns the adapter for entities. Their calls go straight to a handler, and are not decoded here.
     pub(crate) fn of_handler() -> Self {
         Self::of_worker::<HandlerActor>(|_, _| Err(Reason::NotReady))
     }
@@ -83,7 +95,8 @@ impl Adapter {
     fn of_worker<W: Worker>(decode: fn(&[u8], Port) -> Result<ActorMessage, Reason>) -> Self {
         Self {
             decode,
-            // An actor that takes no message is ending, and its calls are refused when the term has ended.
+            // Sending fails only if the actor is stopping. The error is ignored, because the end of the term
+            // refuses all calls that have not run.
             send: |actor, message| {
                 if let Ok(message) = message.downcast::<W::Msg>() {
                     let _ = actor.send_message(*message);

@@ -8,6 +8,10 @@
 //! ```
 //!
 //! After a `Quiesce`, the term stays open for a limited time while it has [`Hold`](super::Hold) guards.
+//!
+//! A *term* is one period of leadership. `Quiesce` asks its actor to finish, as before a handoff, and
+//! `Resume` calls that off. Requests wait for the actor in the [`Line`]. A *cast* is a request without a
+//! reply.
 
 use super::{
     Caller, ServiceSettings,
@@ -108,9 +112,13 @@ impl Admission {
     /// Returns how long the previous term's subscribers have had to find this term. `None` unless this term
     /// began with a handoff.
     pub(super) fn time_since_handoff(&self) -> Option<Duration> {
-        self.follows_handoff.then(|| self.opened_at.get().map_or(Duration::ZERO, Instant::elapsed))
+        if !self.follows_handoff {
+            return None;
+        }
+        Some(self.opened_at.get().map_or(Duration::ZERO, Instant::elapsed))
     }
 
+    /// Returns the answer to a probe that has waited for `waited`. Fails if the term's entities have moved.
     pub(super) fn info(&self, waited: Duration) -> Result<TermInfo, Reason> {
         if let Some(reason) = self.retirement.get() {
             return Err(reason.clone());
@@ -133,6 +141,7 @@ impl Admission {
         self.events.push([(Bytes::new(), 0)]);
     }
 
+    /// Fails, and counts a refusal, if the caller's protocol has another name or an unsupported version.
     pub(super) fn check_protocol(&self, to: &Recipient) -> Result<(), Reason> {
         let protocol = &self.line.settings.protocol;
         let reason = match (&to.protocol, protocol.name) {
@@ -160,6 +169,7 @@ impl Admission {
         })
     }
 
+    /// Handles a request within its span, and returns the answer. `charge` comes from [`Self::reserve`].
     pub(crate) async fn call(
         &self,
         caller: &Caller,
@@ -187,6 +197,8 @@ impl Admission {
         settings.instruments.child(span, &envelope.trace)
     }
 
+    /// Passes a request to the handler of entities if the term has one, and otherwise queues it for the
+    /// actor.
     async fn deliver(
         &self,
         caller: &Caller,
@@ -246,11 +258,11 @@ impl Admission {
         // The braces move the request, so that its bytes are freed before the call waits.
         let method = settings.protocol.method(&{ request }).index;
 
-        // The waiter is made before `queued_call`, and so dropped after it: a dropped call has left the line
-        // when it is abandoned.
-        let mut waiter = AbandonOnDrop { line: &self.line, call: None };
+        // The guard is declared before `queued_call`, and so dropped after it. A cancelled call has thus left
+        // the line by the time that it is abandoned.
+        let mut abandon_guard = AbandonOnDrop { line: &self.line, call: None };
         if !envelope.is_cast {
-            waiter.call = Some(Arc::downgrade(&call));
+            abandon_guard.call = Some(Arc::downgrade(&call));
         }
         let result = message.and_then(|message| self.line.join(call, message, envelope, method, span));
         let mut queued_call = result.map_err(|reason| self.record_refusal(reason))?;
@@ -264,8 +276,8 @@ impl Admission {
             return verdict.map(|()| Answer::default()).map_err(NotDelivered);
         }
 
-        // The answer is awaited first, so that this task wakes only once. A refusal drops the port, and so
-        // answers too.
+        // The verdict says whether the actor has begun the call. Wait for the answer first, so that this task
+        // wakes once and not twice. A refusal drops the port, and so ends this wait too.
         let early_answer = timeout_at(latest_start, &mut answer_rx).await.ok();
         let verdict = if early_answer.is_some() {
             timeout_at(latest_start, queued_call.verdict()).await.ok()
@@ -282,11 +294,11 @@ impl Admission {
             None => timeout_at(deadline, &mut answer_rx).await,
         };
         if timely_answer.is_ok() {
-            waiter.call = None;
+            abandon_guard.call = None;
         }
         // A call without an answer is abandoned here, because a caller that is paused or cut off does not say
         // that its time is up.
-        drop(waiter);
+        drop(abandon_guard);
         let answer = match timely_answer {
             Ok(answer) => answer,
             Err(_) => answer_rx.await,
@@ -348,6 +360,7 @@ impl AdmissionTask {
         }
     }
 
+    /// Applies the term's lifecycle notices, from the moment at which its actor has started.
     async fn follow_notices(&self, mut notices_rx: UnboundedReceiver<Intercepted>) {
         let mut actor = None;
         let mut notice = None;
@@ -373,46 +386,58 @@ impl AdmissionTask {
         }
     }
 
+    /// Waits for the `Hold` guards, closes admission, and waits for the answers to the admitted calls.
+    ///
+    /// `within` is the time to stop. Each wait takes at most half of what is left of it, and the rest is
+    /// returned for the actor's own stop.
+    async fn close_and_drain(&self, mut within: Duration) -> Duration {
+        let Admission { line, is_draining, .. } = &*self.admission;
+        let ServiceSettings { adapter, limits, .. } = &*line.settings;
+        let requested_at = Instant::now();
+        let drain = limits.drain.unwrap_or(adapter.default_drain);
+        is_draining.send_replace(true);
+        let has_holds = !is_draining.is_closed();
+        if has_holds && !line.term.is_closed.load(Relaxed) {
+            let _ = timeout(drain.min(within / 2), is_draining.closed()).await;
+            within = within.saturating_sub(requested_at.elapsed());
+        }
+
+        line.close();
+        if let Some(handler) = self.admission.handler.get().and_then(Weak::upgrade) {
+            handler.on_close();
+        }
+
+        // Queueing `Quiesce` behind the calls would not be enough, because the actor may have passed their
+        // replies to tasks or children.
+        let closed_at = Instant::now();
+        let is_overdue = timeout(drain.min(within / 2), line.wait_until_drained()).await.is_err();
+        line.term.is_overdue.store(is_overdue, Relaxed);
+        within.saturating_sub(closed_at.elapsed())
+    }
+
     /// Drains the actor for a `Quiesce`, and otherwise opens admission. `is_quiescing` says whether the actor
     /// has been asked to stop.
     async fn apply_notice(&self, actor: &ActorCell, notice: Option<Notice>, is_quiescing: &mut bool) {
         let Admission { line, is_draining, .. } = &*self.admission;
-        let ServiceSettings { adapter, limits, .. } = &*line.settings;
+        let adapter = &line.settings.adapter;
         match notice {
-            Some(Notice::Quiesce { mut within, done }) => {
-                let requested_at = Instant::now();
-                let drain = limits.drain.unwrap_or(adapter.default_drain);
-                is_draining.send_replace(true);
-                let has_holds = !is_draining.is_closed();
-                if has_holds && !line.term.is_closed.load(Relaxed) {
-                    let _ = timeout(drain.min(within / 2), is_draining.closed()).await;
-                    within = within.saturating_sub(requested_at.elapsed());
-                }
-
-                line.close();
-                if let Some(handler) = self.admission.handler.get().and_then(Weak::upgrade) {
-                    handler.on_close();
-                }
-
-                // The order of the mailbox is not enough: the actor may have passed replies to tasks or
-                // children.
-                let closed_at = Instant::now();
-                let is_overdue = timeout(drain.min(within / 2), line.wait_until_drained()).await.is_err();
-                line.term.is_overdue.store(is_overdue, Relaxed);
-
-                let notice = Notice::Quiesce { within: within.saturating_sub(closed_at.elapsed()), done };
+            Some(Notice::Quiesce { within, done }) => {
+                let time_left = self.close_and_drain(within).await;
+                let quiesce = Notice::Quiesce { within: time_left, done };
                 *is_quiescing =
-                    extension::quiesce_span(&self.term).in_scope(|| (adapter.notify)(actor, notice));
+                    extension::quiesce_span(&self.term).in_scope(|| (adapter.notify)(actor, quiesce));
                 if !*is_quiescing {
-                    // Wait for the mailbox first, because ractor's stop overtakes queued messages.
-                    line.mailbox_emptied().await;
+                    // The actor has no message for `Quiesce`, so stop it here. Wait for its mailbox first,
+                    // because ractor's stop overtakes queued messages.
+                    line.wait_for_empty_mailbox().await;
                     *is_quiescing = true;
                     actor.stop(None);
                 }
                 // Casts, and calls that are overdue, may still run.
                 line.wait_until_drained().await;
                 line.wait_until_handled().await;
-                return extension::set_serving(&self.term, false);
+                extension::set_serving(&self.term, false);
+                return;
             }
             Some(Notice::Resume { done }) => {
                 if *is_quiescing {

@@ -1,9 +1,10 @@
 //! Estimates how long one kind of request takes, and from that how long it may wait in a queue. Actors and
 //! the keys of entities use the same rule.
 //!
-//! A call is refused only if it would be late even if it ran as fast as the fastest recent call. Once a call
-//! has been late, there is *overload*: some calls must fail, so only calls with time to spare are admitted.
-//! Otherwise every call would begin at its last possible moment.
+//! Normally the estimate is optimistic: a call is refused only if it would miss its timeout even at the speed
+//! of the fastest recent call. Once a call has missed its timeout because of the queue, there is *overload*.
+//! Some calls must then fail, so the estimate turns cautious, and only calls with time to spare are admitted.
+//! Otherwise the queue would grow until every call began at its last possible moment.
 
 use std::time::Duration;
 use tokio::time::Instant;
@@ -22,6 +23,7 @@ struct Longest {
     second: Duration,
 }
 
+/// An overload, which lasts for [`VALID_FOR`].
 #[derive(Debug, Clone, Copy)]
 struct Overload {
     began: Instant,
@@ -32,6 +34,7 @@ struct Overload {
 /// The recent durations of one kind of request. Missing samples count as zero.
 #[derive(Debug, Clone, Default)]
 pub struct Estimate {
+    /// The times from the start of a request to its answer, the oldest first.
     until_answer: [Duration; SAMPLES],
     /// The times until the handler has returned, which may be after its answer.
     until_free: [Duration; SAMPLES],
@@ -52,6 +55,17 @@ impl Estimate {
             samples[SAMPLES - 1] = latest;
         }
 
+        self.update_longest(took, now);
+
+        let is_late_because_of_queue = took < timeout && waited + took > timeout;
+        if is_late_because_of_queue {
+            self.on_late(timeout, now);
+        }
+    }
+
+    /// Counts `took` among the longest times of the current period, after starting a new period if one is
+    /// due.
+    fn update_longest(&mut self, took: Duration, now: Instant) {
         let age = self.period_began.map_or(VALID_FOR, |began| now - began);
         if age >= VALID_FOR / 2 {
             self.longest_before = if age < VALID_FOR { self.longest } else { Longest::default() };
@@ -60,10 +74,6 @@ impl Estimate {
         }
         let Longest { first, second } = self.longest;
         self.longest = Longest { first: first.max(took), second: second.max(first.min(took)) };
-
-        if took < timeout && waited + took > timeout {
-            self.on_late(timeout, now);
-        }
     }
 
     /// Records a call that was refused, or answered too late, because of the calls before it.
@@ -80,8 +90,8 @@ impl Estimate {
             .is_some_and(|overload| now - overload.began < VALID_FOR && timeout <= overload.timeout * 2)
     }
 
-    /// Returns how long a call may wait. The rest of its spare time is for the way back of the answer or the
-    /// refusal.
+    /// Returns how long a call may wait in the queue: nine tenths of the time that it does not need to run,
+    /// or three quarters under overload. The rest lets the answer or the refusal reach the caller in time.
     #[must_use]
     pub fn allowed_wait(&self, timeout: Duration, now: Instant) -> Duration {
         let spare = timeout.saturating_sub(self.time_needed(timeout, now));
@@ -90,15 +100,20 @@ impl Estimate {
 
     /// Returns how long before the end of its `timeout` a call must begin.
     pub(super) fn time_needed(&self, timeout: Duration, now: Instant) -> Duration {
-        // One kind may have quick and slow requests. A single slow one may have met a stall, so the second
-        // longest counts.
-        let lesser_first = self.longest.first.min(self.longest_before.first);
-        let slow = lesser_first.max(self.longest.second).max(self.longest_before.second);
-        // No margin saves a request that is slower than the timeout, and the quick ones must keep some time
-        // to wait.
+        // One kind may have both quick and slow requests, so under overload a call reserves the time of a
+        // slow one. That is pointless if a slow one exceeds the timeout anyway. The margin is capped, so that
+        // quick requests keep some time to wait.
+        let slow = self.second_longest();
         let needs_margin = slow < timeout && self.is_valid(now) && self.is_overloaded(timeout, now);
         let margin = if needs_margin { slow.min(timeout * 3 / 4) } else { Duration::ZERO };
         margin.max(self.expected_time(self.until_answer, timeout, now))
+    }
+
+    /// Returns the second longest time of the last two periods. The longest is ignored, because it may be an
+    /// outlier that a stall has caused.
+    fn second_longest(&self) -> Duration {
+        let lesser_first = self.longest.first.min(self.longest_before.first);
+        lesser_first.max(self.longest.second).max(self.longest_before.second)
     }
 
     /// Returns how long a request delays those behind it.
@@ -116,6 +131,7 @@ impl Estimate {
         samples[rank]
     }
 
+    /// Returns whether the samples are recent enough to be used.
     fn is_valid(&self, now: Instant) -> bool {
         self.period_began.is_some_and(|began| now - began < VALID_FOR)
     }

@@ -1,10 +1,13 @@
 //! The leader's end of a [paced subscription](crate::wire::stream#events).
+//!
+//! The response carries batches of events. In the request body, the subscriber reports how many bytes it has
+//! consumed, and no new batch begins while it is [`UNTAKEN_BYTES`] behind.
 
 use crate::{
     unary::PREFIX,
     wire::{
         outbox::Lane,
-        stream::{self, UNTAKEN_BYTES, tag},
+        stream::{self, Item, UNTAKEN_BYTES, tag},
     },
 };
 use bytes::Bytes;
@@ -18,11 +21,12 @@ use tonic::Streaming;
 
 /// Writes batches of events to one subscriber, as fast as that subscriber takes them.
 struct Sender {
+    /// This stream's handle to the send queue that all streams to the subscriber's process share.
     lane: Lane,
     requests: Streaming<Bytes>,
     batches: Fuse<BoxStream<'static, Bytes>>,
     /// What is left to send of the latest batch.
-    rest: Bytes,
+    unsent: Bytes,
     /// The bytes of all batches that were begun so far.
     started_bytes: u64,
     /// The bytes of the batches that the subscriber has taken.
@@ -36,7 +40,7 @@ pub(super) fn serve(batches: BoxStream<'static, Bytes>, lane: Lane, requests: In
         lane,
         requests,
         batches: batches.fuse(),
-        rest: Bytes::new(),
+        unsent: Bytes::new(),
         started_bytes: 0,
         taken_bytes: 0,
     };
@@ -44,6 +48,7 @@ pub(super) fn serve(batches: BoxStream<'static, Bytes>, lane: Lane, requests: In
 }
 
 impl Sender {
+    /// Reads the subscriber's feedback, and polls for the next message to it. `None` ends the response.
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
         while let Poll::Ready(message) = self.requests.poll_next_unpin(cx) {
             let Some(Ok(message)) = message else {
@@ -54,22 +59,25 @@ impl Sender {
             self.on_message(message);
         }
 
-        if self.rest.is_empty()
-            && self.started_bytes.saturating_sub(self.taken_bytes) < UNTAKEN_BYTES
+        let is_subscriber_keeping_up = self.started_bytes.saturating_sub(self.taken_bytes) < UNTAKEN_BYTES;
+        if self.unsent.is_empty()
+            && is_subscriber_keeping_up
             && let Poll::Ready(Some(batch)) = self.batches.poll_next_unpin(cx)
         {
-            self.rest = batch.slice(PREFIX..);
-            self.started_bytes += self.rest.len() as u64;
+            // Strip the gRPC prefix, because the batch is sent in parts within other messages.
+            self.unsent = batch.slice(PREFIX..);
+            self.started_bytes += self.unsent.len() as u64;
         }
 
-        match self.lane.writer(cx).finish_events(&mut self.rest).finish() {
+        match self.lane.writer(cx).finish_events(&mut self.unsent).finish() {
             Some(message) => Poll::Ready(Some(message.into())),
             None => Poll::Pending,
         }
     }
 
+    /// Records the subscriber's progress, and passes the items of congestion control to the lane.
     fn on_message(&mut self, mut message: Bytes) {
-        while let Some((tag, number, body)) = stream::item(&mut message) {
+        while let Some(Item { tag, number, body }) = stream::next_item(&mut message) {
             match tag {
                 tag::TAKEN => self.taken_bytes = number,
                 tag::MARK => self.lane.on_mark(number),

@@ -5,7 +5,7 @@ use crate::{
     CallError::{self, NotDelivered},
     Reason,
     unary::{self, ReadBody},
-    wire::{self, Envelope, KEEP_ALIVE, Metadata, Recipient},
+    wire::{self, Envelope, KEEP_ALIVE, Metadata, ProbeMode, Recipient},
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream::repeat};
@@ -55,6 +55,51 @@ fn parse_recipient(headers: &MetadataMap) -> Option<Recipient> {
     wire::decode(&headers.get_bin(wire::RECIPIENT)?.to_bytes().ok()?).ok()
 }
 
+/// Reads the timeout, the trace context and the user's metadata of a unary call or cast.
+fn parse_envelope(method: &str, headers: &MetadataMap) -> Result<Envelope, CallError> {
+    let wait = Duration::from_millis(number_header(headers, wire::WAIT)?.into());
+    let trace = match text_header(headers, wire::TRACE) {
+        Some(parent) => {
+            let state = text_header(headers, wire::TRACE_STATE).unwrap_or_default();
+            TraceContext::parse(parent).with_tracestate(state)
+        }
+        None => TraceContext::NONE,
+    };
+    let metadata = match binary_header(headers, wire::METADATA) {
+        Some(json) => Some(Arc::new(Metadata::decode(&json).map_err(NotDelivered)?)),
+        None => None,
+    };
+    Ok(Envelope { is_cast: method == wire::CAST, wait, trace, metadata })
+}
+
+fn text_header<'a>(headers: &'a MetadataMap, key: &'static str) -> Option<&'a str> {
+    headers.get(key)?.to_str().ok()
+}
+
+fn number_header(headers: &MetadataMap, key: &'static str) -> Result<u32, CallError> {
+    text_header(headers, key).and_then(|text| text.parse().ok()).ok_or_else(|| missing_header(key))
+}
+
+/// Returns the bytes of a binary header, which are empty if it is not valid base64.
+fn binary_header(headers: &MetadataMap, key: &'static str) -> Option<Bytes> {
+    headers.get_bin(key).map(|value| value.to_bytes().unwrap_or_default())
+}
+
+fn missing_header(key: &str) -> CallError {
+    NotDelivered(Reason::Malformed(format!("the request has no valid `{key}`")))
+}
+
+/// Reports a request from another process to the health checks, as proof that this replica can be reached.
+/// Each connection counts only once, because it may stay open while a fault keeps new ones out.
+fn record_reachability(server: &Server, caller: &Caller, to: &Recipient) {
+    let is_self_check = to.lease.as_str() == wire::OWN_REACHABILITY_CHECK;
+    if to.process == server.process && !caller.is_used.load(Relaxed) && !is_self_check {
+        caller.is_used.store(true, Relaxed);
+        server.witnesses.on_connection();
+    }
+}
+
+/// Passes a request to the handler of its gRPC method.
 async fn dispatch(
     server: &Arc<Server>,
     caller: &Arc<Caller>,
@@ -63,49 +108,32 @@ async fn dispatch(
     let (head, body) = request.into_parts();
     let method = head.uri.path();
     let headers = MetadataMap::from_headers(head.headers);
-    let missing_header = |key| NotDelivered(Reason::Malformed(format!("the request has no valid `{key}`")));
-    let text = |key: &'static str| headers.get(key).and_then(|value| value.to_str().ok());
-    let number = |key| text(key).and_then(|text| text.parse::<u32>().ok()).ok_or_else(|| missing_header(key));
-    let binary = |key: &'static str| headers.get_bin(key).map(|value| value.to_bytes().unwrap_or_default());
     let to = parse_recipient(&headers).ok_or_else(|| missing_header(wire::RECIPIENT))?;
 
-    // Each connection counts only once as proof that this replica can be reached, because it may stay open
-    // while a fault keeps new ones out.
-    if to.process == server.process
-        && !caller.is_used.load(Relaxed)
-        && to.lease.as_str() != wire::OWN_REACHABILITY_CHECK
-    {
-        caller.is_used.store(true, Relaxed);
-        server.witnesses.on_connection();
-    }
+    record_reachability(server, caller, &to);
 
-    let lane = || server.outbox(binary(wire::OUTBOX).and_then(|json| wire::decode(&json).ok())).lane();
+    // Streams send through the outbox, the queue that all streams to one calling process share.
+    let open_lane = || {
+        let outbox_id = binary_header(&headers, wire::OUTBOX).and_then(|json| wire::decode(&json).ok());
+        server.outbox(outbox_id).lane()
+    };
     if method == wire::CALLS {
-        return Ok(response(stream::serve(server.clone(), caller.clone(), lane(), body)));
+        return Ok(response(stream::serve(server.clone(), caller.clone(), open_lane(), body)));
     }
     if method == wire::SUBSCRIBE
-        && let Some(from) = text(wire::FROM)
+        && let Some(from) = text_header(&headers, wire::FROM)
     {
         let from = from.parse().map_err(|_| missing_header(wire::FROM))?;
         let batches = server.subscribe(&to, from).map_err(NotDelivered)?;
-        return Ok(response(events::serve(batches, lane(), body)));
+        return Ok(response(events::serve(batches, open_lane(), body)));
     }
     if !matches!(method, wire::CALL | wire::CAST) {
         return Box::pin(handle_control(server, &to, method, body)).await.map_err(NotDelivered);
     }
 
     // What remains is a unary call or cast.
-    let state = || text(wire::TRACE_STATE).unwrap_or_default();
-    let metadata = binary(wire::METADATA).map(|json| Metadata::decode(&json).map(Arc::new));
-    let mut envelope = Envelope {
-        is_cast: method == wire::CAST,
-        wait: Duration::from_millis(number(wire::WAIT)?.into()),
-        trace: text(wire::TRACE)
-            .map_or(TraceContext::NONE, |parent| TraceContext::parse(parent).with_tracestate(state())),
-        metadata: metadata.transpose().map_err(NotDelivered)?,
-    };
-
-    let size = number(wire::SIZE)? as usize;
+    let mut envelope = parse_envelope(method, &headers)?;
+    let size = number_header(&headers, wire::SIZE)? as usize;
     let admission = server.find(&to).map_err(NotDelivered)?;
     let charge = admission.reserve(size, &envelope)?;
     let request = server.receive(read(body, size), &mut envelope).await.map_err(NotDelivered)?;
@@ -138,10 +166,13 @@ async fn handle_control(
         let mut batches = server.subscribe(to, wire::decode(&request)?)?;
         return Ok(response(wire::stream::response(move |cx| batches.poll_next_unpin(cx))));
     }
-    let info = server.probe(to, wire::decode(&request)?).await?;
+    let until_open: bool = wire::decode(&request)?;
+    let mode = if until_open { ProbeMode::UntilOpen } else { ProbeMode::Immediate };
+    let info = server.probe(to, mode).await?;
     Ok(response(unary::response(&wire::encode(&info, usize::MAX)?, None)))
 }
 
+/// Reads the single message of a request, which may have up to `limit` bytes.
 async fn read(body: Incoming, limit: usize) -> Result<Bytes, Reason> {
     let ReadBody { message, broke_off } =
         unary::read(body, limit, MAX_READ_PAUSE).await.map_err(|_| Reason::Timeout)?;

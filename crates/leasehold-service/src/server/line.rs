@@ -6,6 +6,10 @@
 //!    └─ parked ◄─┘   while its connection has too many unread replies, or its caller is likely to leave
 //! ```
 //!
+//! A *term* is one period of leadership, and a *cast* is a request without a reply. A request's *verdict*
+//! tells its caller whether it was delivered. Its *cost* is the time that the actor is expected to need for
+//! it.
+//!
 //! Nothing can be taken out of a ractor mailbox. So a call enters it only when the actor is free, and until
 //! then can be refused or cancelled without an effect. A cast is confirmed when it is admitted, and is never
 //! refused after that.
@@ -44,9 +48,9 @@ const PARKED_FOR: Duration = Duration::from_millis(5);
 /// leave could start any number of tasks. If they were never freed, replies that the actor keeps would block
 /// the message that makes it drop them.
 const ABANDONED_FOR: Duration = Duration::from_secs(1);
-/// The permits of [`Line::awaited`]. They only count calls, so there are more than a stop can ever have to
-/// wait for.
-const MAX_AWAITED: u32 = 1 << 28;
+/// The permits of [`Line::drain`]. That semaphore only counts calls, so it has more permits than can ever be
+/// in use.
+const DRAIN_PERMITS: u32 = 1 << 28;
 
 /// The queue of one term. As a [`Gate`], it learns when the actor begins and finishes each message.
 pub(super) struct Line {
@@ -59,18 +63,23 @@ pub(super) struct Line {
     admission: Arc<Semaphore>,
     /// Counts the calls that a stop waits for, each of which holds a permit. A call's work may go on after
     /// its caller has gone.
-    awaited: Arc<Semaphore>,
+    drain: Arc<Semaphore>,
+    /// Notified when a request finds no free permit in `admission`.
     lacks_permit: Notify,
+    /// Notified when there are parked calls to retry.
     has_parked: Notify,
+    /// Notified when a call is added to [`State::abandoned`].
     has_abandoned: Notify,
+    /// Notified when admission is closed, and the actor begins or finishes its last request.
     mailbox_emptied: Notify,
-    warned: Once,
+    admission_limit_warning: Once,
 }
 
 #[derive(Default)]
 struct State {
     /// The actor, while admission is open.
     actor: Option<ActorCell>,
+    /// Whether the term has ended. The actor then handles no more messages.
     is_over: bool,
     next_id: u64,
     waiting: BTreeMap<u64, Entry>,
@@ -86,15 +95,30 @@ struct State {
     is_busy: bool,
     running: Option<RunningCall>,
     estimates: Vec<Estimate>,
-    /// For each method, whether its calls can be recognised when they leave the mailbox. The method's first
-    /// call decides this.
-    is_recognised: Vec<Option<bool>>,
+    /// For each method, whether its calls can be withdrawn from the mailbox. Its first call tests this.
+    mailbox_withdrawal: Vec<MailboxWithdrawal>,
     /// The sum of the entries' costs.
     backlog: Duration,
     /// A guess of how long callers wait before they give up. It comes from the latest caller that spent most
     /// of its time in line, and then dropped its call while it ran. It is reset when the actor is idle.
     give_up_after: Option<Duration>,
     abandoned: VecDeque<AbandonedCall>,
+}
+
+/// Whether a call can still be withdrawn once it is in the mailbox. That requires finding its `Reply` in the
+/// actor's message, so that the message can be skipped.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MailboxWithdrawal {
+    Untested,
+    Supported,
+    Unsupported,
+}
+
+/// Why a request leaves the line without running.
+enum Rejection {
+    Refused(Reason),
+    /// The caller has dropped the call.
+    Cancelled,
 }
 
 /// A call that nobody waits for.
@@ -108,13 +132,15 @@ impl State {
     /// answer. This is only a guess, so the delay must leave the call enough time to be answered.
     fn yields_until(&self, entry: &Entry, now: Instant) -> Option<Instant> {
         let give_up_after = self.give_up_after?;
-        let from =
-            entry.arrived_at + give_up_after.saturating_sub((give_up_after / 4).max(entry.cost * 3 / 2));
+        // The caller is expected to leave within a quarter of `give_up_after` around that time. For a slow
+        // request the range begins earlier, since the caller would leave while it runs.
+        let lead_time = (give_up_after / 4).max(entry.cost * 3 / 2);
+        let from = entry.arrived_at + give_up_after.saturating_sub(lead_time);
         let until = entry.arrived_at + give_up_after * 5 / 4;
         let has_time = until - entry.arrived_at < entry.latest_start - until;
-        let is_followed = !self.admitted.is_empty() || !self.waiting.is_empty();
+        let are_others_waiting = !self.admitted.is_empty() || !self.waiting.is_empty();
         let is_likely_to_leave = !entry.is_cast() && (from..until).contains(&now);
-        if is_likely_to_leave && has_time && is_followed { Some(until) } else { None }
+        if is_likely_to_leave && has_time && are_others_waiting { Some(until) } else { None }
     }
 
     /// Returns whether a call that has waited no longer has the time that it needs.
@@ -182,7 +208,9 @@ struct Entry {
     cost: Duration,
     timeout: Duration,
     arrived_at: Instant,
+    /// The request stays parked until this time. See [`State::yields_until`].
     earliest_start: Instant,
+    /// The request is refused if it has no verdict by this time.
     latest_start: Instant,
     /// Tells the [`QueuedCall`] when the request was delivered, or why it was refused. A cast gets its
     /// verdict when it is admitted, and a call when it begins.
@@ -204,6 +232,7 @@ impl Entry {
         self.verdict.is_some() && now > self.latest_start
     }
 
+    /// Returns whether the request must let others pass, or its connection has too many unread replies.
     fn must_park(&self, now: Instant) -> bool {
         now < self.earliest_start || self.call.replies.as_ref().is_some_and(|replies| !replies.has_room(1))
     }
@@ -231,7 +260,7 @@ impl QueuedCall<'_> {
     /// Refuses the request, unless that is too late, and returns the verdict.
     pub(super) async fn expire(&mut self) -> Result<(), Reason> {
         if let Some(id) = self.id {
-            self.line.withdraw(&mut lock(&self.line.state), id, Some(Reason::Overloaded));
+            self.line.withdraw(&mut lock(&self.line.state), id, Rejection::Refused(Reason::Overloaded));
         }
         self.verdict().await
     }
@@ -241,7 +270,9 @@ impl Drop for QueuedCall<'_> {
     fn drop(&mut self) {
         let Some(id) = self.id else { return };
         let state = &mut *lock(&self.line.state);
-        self.line.withdraw(state, id, None);
+        self.line.withdraw(state, id, Rejection::Cancelled);
+        // If the caller has spent more time in the line than in the handler, assume that others give up after
+        // the same time.
         if !self.is_cast
             && let Ok(Ok(started_at)) = self.verdict.try_recv()
             && started_at - self.arrived_at > started_at.elapsed()
@@ -253,19 +284,19 @@ impl Drop for QueuedCall<'_> {
 
 impl Line {
     pub(super) fn new(settings: Arc<ServiceSettings>, term: Arc<TermState>) -> Self {
-        let estimates = vec![Estimate::default(); settings.protocol.methods()];
-        let is_recognised = vec![None; estimates.len()];
+        let estimates = vec![Estimate::default(); settings.protocol.method_count()];
+        let mailbox_withdrawal = vec![MailboxWithdrawal::Untested; estimates.len()];
         let label = settings.group.as_ref().unwrap_or_else(|| term.grant.name()).clone();
         Self {
             metrics: Arc::new(Metrics { instruments: settings.instruments.clone(), label }),
-            state: Mutex::new(State { estimates, is_recognised, ..State::default() }),
+            state: Mutex::new(State { estimates, mailbox_withdrawal, ..State::default() }),
             admission: Arc::new(Semaphore::new(settings.limits.admitted_calls)),
-            awaited: Arc::new(Semaphore::new(MAX_AWAITED as usize)),
+            drain: Arc::new(Semaphore::new(DRAIN_PERMITS as usize)),
             lacks_permit: Notify::new(),
             has_parked: Notify::new(),
             has_abandoned: Notify::new(),
             mailbox_emptied: Notify::new(),
-            warned: Once::new(),
+            admission_limit_warning: Once::new(),
             settings,
             term,
         }
@@ -298,7 +329,7 @@ impl Line {
         }
         let state = lock(&self.state);
         self.actor(&state).ok_or(Reason::NotReady)?;
-        lock(&call.permits).awaited = self.awaited.clone().try_acquire_owned().ok();
+        lock(&call.permits).drain = self.drain.clone().try_acquire_owned().ok();
         Ok(KeyedWait::new(self.metrics.clone(), arrived_at))
     }
 
@@ -315,13 +346,14 @@ impl Line {
         let variant = (self.settings.adapter.variant)(&*message);
         let state = &mut *lock(&self.state);
         self.actor(state).ok_or(Reason::NotReady)?;
-        if !envelope.is_cast && state.is_recognised[method].is_none() {
-            state.is_recognised[method] = Some(self.can_recognise(&call, &message));
+        if !envelope.is_cast && state.mailbox_withdrawal[method] == MailboxWithdrawal::Untested {
+            state.mailbox_withdrawal[method] = self.test_withdrawal(&call, &message);
         }
 
         let timeout = envelope.timeout();
         let ahead = state.mailbox.len() + state.admitted.len() + state.waiting.len();
-        let wait = if ahead == 0 && !state.is_busy && self.admission.available_permits() > 0 {
+        let is_idle = ahead == 0 && !state.is_busy && self.admission.available_permits() > 0;
+        let wait = if is_idle {
             state.give_up_after = None;
             Estimate::default().allowed_wait(timeout, now)
         } else {
@@ -359,17 +391,7 @@ impl Line {
         state.waiting.insert(id, entry);
         self.advance(state, now);
 
-        // Trace and count the wait of a request that could not go to the actor at once.
-        let mut queues = [&mut state.admitted, &mut state.waiting, &mut state.parked].into_iter();
-        if let Some(entry) = queues.find_map(|queue| queue.get_mut(&id))
-            && entry.verdict.is_some()
-        {
-            let lease = self.term.grant.name();
-            let ahead = ahead as i64;
-            entry.wait_span =
-                Some(tracing::info_span!(target: TARGET, parent: &**span, "service.queue", %lease, ahead));
-            self.settings.instruments.calls_waiting(self.label(), 1);
-        }
+        self.record_wait(state, id, ahead, span);
         Ok(QueuedCall {
             line: self,
             id: Some(id),
@@ -380,13 +402,27 @@ impl Line {
         })
     }
 
-    /// Returns whether a withdrawal of `call` would show in its `message`. This withdraws the call for a
-    /// moment, and looks.
-    fn can_recognise(&self, call: &Call, message: &ActorMessage) -> bool {
+    /// Traces and counts the wait of the new request `id`, if it could not go to the actor at once. `ahead`
+    /// is the number of requests before it.
+    fn record_wait(&self, state: &mut State, id: u64, ahead: usize, span: &CallSpan) {
+        let mut queues = [&mut state.admitted, &mut state.waiting, &mut state.parked].into_iter();
+        if let Some(entry) = queues.find_map(|queue| queue.get_mut(&id))
+            && entry.verdict.is_some()
+        {
+            let lease = self.term.grant.name();
+            let ahead = ahead as i64;
+            entry.wait_span =
+                Some(tracing::info_span!(target: TARGET, parent: &**span, "service.queue", %lease, ahead));
+            self.settings.instruments.calls_waiting(self.label(), 1);
+        }
+    }
+
+    /// Tests whether a withdrawal of `call` would show in its `message`, by setting the flag for a moment.
+    fn test_withdrawal(&self, call: &Call, message: &ActorMessage) -> MailboxWithdrawal {
         call.is_withdrawn.store(true, Relaxed);
-        let is_recognised = (self.settings.adapter.is_withdrawn)(&**message);
+        let is_visible = (self.settings.adapter.is_withdrawn)(&**message);
         call.is_withdrawn.store(false, Relaxed);
-        is_recognised
+        if is_visible { MailboxWithdrawal::Supported } else { MailboxWithdrawal::Unsupported }
     }
 
     /// Returns how long a request may wait for a busy actor. Fails if it is expected to wait longer.
@@ -441,7 +477,7 @@ impl Line {
             let mut entry = next.remove();
             entry.earliest_start = state.yields_until(&entry, now).unwrap_or(entry.arrived_at);
             if entry.is_late(now) || state.lacks_time(&entry, now) {
-                self.refuse(state, entry, Some(Reason::Overloaded), now);
+                self.refuse(state, entry, Rejection::Refused(Reason::Overloaded), now);
             } else if entry.must_park(now) {
                 // A parked call must not hold up other calls.
                 lock(&entry.call.permits).leave_line();
@@ -461,14 +497,14 @@ impl Line {
         {
             if next.get().is_late(now) {
                 let late = next.remove();
-                self.refuse(state, late, Some(Reason::Overloaded), now);
+                self.refuse(state, late, Rejection::Refused(Reason::Overloaded), now);
                 continue;
             }
 
             let Ok(admission) = self.admission.clone().try_acquire_owned() else {
                 if state.mailbox.is_empty() && state.admitted.is_empty() && !state.is_busy {
                     let why = "the actor has `max_admitted_calls` unused replies, so further calls wait";
-                    self.warned.call_once(
+                    self.admission_limit_warning.call_once(
                         || tracing::warn!(target: TARGET, lease = %self.term.grant.name(), "{why}"),
                     );
                 }
@@ -477,11 +513,11 @@ impl Line {
 
             let mut entry = next.remove();
             let mut permits = lock(&entry.call.permits);
-            permits.awaited = self.awaited.clone().try_acquire_owned().ok();
+            permits.drain = self.drain.clone().try_acquire_owned().ok();
             permits.admission = Some(admission);
             drop(permits);
             if entry.is_cast() {
-                self.decide(&mut entry, Ok(()), now);
+                self.send_verdict(&mut entry, Ok(()), now);
             }
             state.admitted.insert(entry.id, entry);
         }
@@ -499,9 +535,8 @@ impl Line {
         state.mailbox.push_back(entry);
     }
 
-    /// Sends the verdict to the caller and to the metrics, unless there has been one. `Err(None)` is for a
-    /// caller that has gone.
-    fn decide(&self, entry: &mut Entry, verdict: Result<(), Option<Reason>>, now: Instant) {
+    /// Sends the verdict to the caller and to the metrics, unless the request already has one.
+    fn send_verdict(&self, entry: &mut Entry, verdict: Result<(), Rejection>, now: Instant) {
         let Some(caller) = entry.verdict.take() else { return };
         let instruments = &self.settings.instruments;
         if let Some(wait_span) = entry.wait_span.take() {
@@ -511,24 +546,29 @@ impl Line {
         }
         let refusal = match &verdict {
             Ok(()) => None,
-            Err(Some(reason)) => Some(reason.kind()),
-            Err(None) => Some(crate::CANCELLED),
+            Err(Rejection::Refused(reason)) => Some(reason.kind()),
+            Err(Rejection::Cancelled) => Some(crate::CANCELLED),
         };
         instruments.call_admission(self.label(), refusal, now - entry.arrived_at);
         let _ = caller.send(match verdict {
             Ok(()) => Ok(now),
-            Err(reason) => Err(reason.unwrap_or(Reason::Timeout)),
+            Err(Rejection::Refused(reason)) => Err(reason),
+            Err(Rejection::Cancelled) => Err(Reason::Timeout),
         });
     }
 
-    fn refuse(&self, state: &mut State, mut entry: Entry, reason: Option<Reason>, now: Instant) {
+    /// Rejects an entry that was removed from its queue, and updates the backlog and the estimate.
+    fn refuse(&self, state: &mut State, mut entry: Entry, rejection: Rejection, now: Instant) {
         state.backlog -= entry.cost;
         let estimate = &mut state.estimates[entry.method];
-        // Calls that were given a margin do not count, or an overload could renew itself for ever.
-        if reason == Some(Reason::Overloaded) && !estimate.is_overloaded(entry.timeout, entry.arrived_at) {
+        // A call that arrived under overload was held to stricter limits. Its refusal does not count as a new
+        // overload, which could otherwise renew itself forever.
+        if matches!(rejection, Rejection::Refused(Reason::Overloaded))
+            && !estimate.is_overloaded(entry.timeout, entry.arrived_at)
+        {
             estimate.on_late(entry.timeout, now);
         }
-        self.decide(&mut entry, Err(reason), now);
+        self.send_verdict(&mut entry, Err(rejection), now);
     }
 
     /// Empties the line. Only confirmed casts go on to the actor.
@@ -539,13 +579,13 @@ impl Line {
             if entry.verdict.is_none() && self.actor(state).is_some() {
                 self.send(state, entry);
             } else {
-                self.refuse(state, entry, Some(Reason::NotReady), now);
+                self.refuse(state, entry, Rejection::Refused(Reason::NotReady), now);
             }
         }
     }
 
-    /// Refuses a request that has no verdict yet. `reason` is `None` if the caller has gone.
-    fn withdraw(&self, state: &mut State, id: u64, reason: Option<Reason>) {
+    /// Takes a request out of the line, unless it has a verdict, or can no longer be kept from running.
+    fn withdraw(&self, state: &mut State, id: u64, rejection: Rejection) {
         let now = Instant::now();
         let queue = [&mut state.waiting, &mut state.admitted, &mut state.parked]
             .into_iter()
@@ -553,17 +593,17 @@ impl Line {
         if let Some(queue) = queue
             && let Some(entry) = queue.remove(&id)
         {
-            self.refuse(state, entry, reason, now);
+            self.refuse(state, entry, rejection, now);
             self.advance(state, now);
         } else if let Some(entry) =
             state.mailbox.iter_mut().find(|entry| entry.id == id && entry.verdict.is_some())
-            && state.is_recognised[entry.method] == Some(true)
+            && state.mailbox_withdrawal[entry.method] == MailboxWithdrawal::Supported
         {
             // The call is behind the actor's own messages, and will be skipped.
             entry.call.is_withdrawn.store(true, Relaxed);
-            lock(&entry.call.permits).awaited = None;
+            lock(&entry.call.permits).drain = None;
             state.withdrawn += 1;
-            self.decide(entry, Err(reason), now);
+            self.send_verdict(entry, Err(rejection), now);
         }
     }
 
@@ -572,7 +612,7 @@ impl Line {
     pub(super) fn abandon(&self, call: &Weak<Call>) {
         let Some(live_call) = call.upgrade() else { return };
         let mut permits = lock(&live_call.permits);
-        if permits.awaited.is_none() {
+        if permits.drain.is_none() {
             permits.free();
         } else {
             drop(permits);
@@ -594,6 +634,7 @@ impl Line {
         lock(&self.state).actor = Some(actor);
     }
 
+    /// Stops admitting requests, and refuses the waiting ones, so that they can go to the next leader.
     pub(super) fn close(&self) {
         let state = &mut *lock(&self.state);
         self.term.is_closed.store(true, Relaxed);
@@ -611,22 +652,22 @@ impl Line {
         state.is_over = true;
         self.refuse_all(state);
         while let Some(entry) = state.mailbox.pop_front() {
-            self.refuse(state, entry, Some(Reason::NotReady), now);
+            self.refuse(state, entry, Rejection::Refused(Reason::NotReady), now);
         }
     }
 
     /// Waits until all admitted calls are answered, except for long polls.
     pub(super) async fn wait_until_drained(&self) {
         // The semaphore would keep the permits for this wait, so admission must be closed.
-        let _ = self.awaited.acquire_many(MAX_AWAITED).await;
+        let _ = self.drain.acquire_many(DRAIN_PERMITS).await;
     }
 
     pub(super) fn is_drained(&self) -> bool {
-        self.awaited.available_permits() == MAX_AWAITED as usize
+        self.drain.available_permits() == DRAIN_PERMITS as usize
     }
 
     /// Waits until the actor has begun all requests. Admission must be closed.
-    pub(super) async fn mailbox_emptied(&self) {
+    pub(super) async fn wait_for_empty_mailbox(&self) {
         while !lock(&self.state).mailbox.is_empty() {
             self.mailbox_emptied.notified().await;
         }
@@ -635,7 +676,7 @@ impl Line {
     /// Waits until the actor has returned from all requests, also those without a reply. Admission must be
     /// closed.
     pub(super) async fn wait_until_handled(&self) {
-        self.mailbox_emptied().await;
+        self.wait_for_empty_mailbox().await;
         while lock(&self.state).running.is_some() {
             self.mailbox_emptied.notified().await;
         }
@@ -684,6 +725,7 @@ impl Line {
 }
 
 impl Gate for Line {
+    /// Called before the actor handles a message. Returns `false` if the message must be skipped.
     fn enter(&self, message: &dyn Any) -> bool {
         let adapter = &self.settings.adapter;
         let now = Instant::now();
@@ -696,7 +738,7 @@ impl Gate for Line {
             && first.is_late(now)
         {
             let id = first.id;
-            self.withdraw(state, id, Some(Reason::Overloaded));
+            self.withdraw(state, id, Rejection::Refused(Reason::Overloaded));
         }
 
         let is_skipped = state.withdrawn > 0 && (adapter.is_withdrawn)(message);
@@ -709,7 +751,7 @@ impl Gate for Line {
         {
             state.backlog -= entry.cost;
             state.running = if is_skipped { None } else { Some(RunningCall::begin(&mut entry, now)) };
-            self.decide(&mut entry, Ok(()), now);
+            self.send_verdict(&mut entry, Ok(()), now);
             if state.actor.is_none() && state.mailbox.is_empty() {
                 self.mailbox_emptied.notify_one();
             }
@@ -718,6 +760,7 @@ impl Gate for Line {
         !is_skipped
     }
 
+    /// Called when the handler has returned. Records its duration, and sends the next request.
     fn leave(&self) {
         let state = &mut *lock(&self.state);
         let now = Instant::now();

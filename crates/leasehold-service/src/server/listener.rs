@@ -45,9 +45,10 @@ const WARN_EVERY: Duration = Duration::from_secs(10);
 /// Accepts connections until the server closes, and then waits for them to flush.
 pub(crate) async fn run(mut socket: Listener, transport: Transport, server: Arc<Server>) {
     let mut connections = JoinSet::new();
-    let mut spare = JoinSet::new();
+    let mut spare_connections = JoinSet::new();
     let mut warned_at: Option<Instant> = None;
     loop {
+        // Each branch yields the reason for a warning, or continues the loop if there is nothing to report.
         let why = tokio::select! {
             biased;
             () = server.wait_for_close() => break,
@@ -55,19 +56,19 @@ pub(crate) async fn run(mut socket: Listener, transport: Transport, server: Arc<
                 Ok(Some(why)) => why,
                 _ => continue,
             },
-            Some(result) = spare.join_next() => match result {
+            Some(result) = spare_connections.join_next() => match result {
                 Ok(Some(why)) => why,
                 _ => continue,
             },
             accepted = socket.accept() => match accepted {
                 Ok((stream, peer)) => {
                     let is_spare = connections.len() >= server.max_connections;
-                    if is_spare && spare.len() >= MAX_SPARE {
+                    if is_spare && spare_connections.len() >= MAX_SPARE {
                         format!("{peer}: {FULL_MESSAGE}")
                     } else {
                         let connection = serve(stream, transport.clone(), server.clone(), is_spare);
-                        let tasks = if is_spare { &mut spare } else { &mut connections };
-                        tasks.spawn(connection.map(move |end| refusal(peer, end)));
+                        let tasks = if is_spare { &mut spare_connections } else { &mut connections };
+                        tasks.spawn(connection.map(move |result| refusal_message(peer, result)));
                         continue;
                     }
                 }
@@ -88,13 +89,30 @@ pub(crate) async fn run(mut socket: Listener, transport: Transport, server: Arc<
     let _ = timeout(FLUSH_TIMEOUT, async { while connections.join_next().await.is_some() {} }).await;
 }
 
-/// Returns why a connection was refused, if it was. Health checks connect and leave, so no other end is worth
-/// a warning.
-fn refusal(peer: SocketAddr, end: io::Result<()>) -> Option<String> {
-    match end {
+/// Returns the warning for a connection that has ended with `result`, if it was refused. TLS failures and
+/// misused spare connections are both reported as `InvalidData`. Other errors are not logged, because health
+/// checks routinely connect and disconnect.
+fn refusal_message(peer: SocketAddr, result: io::Result<()>) -> Option<String> {
+    match result {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => Some(format!("{peer}: {error}")),
         _ => None,
     }
+}
+
+fn http2_builder() -> http2::Builder<TokioExecutor> {
+    let mut builder = http2::Builder::new(TokioExecutor::new());
+    builder
+        .timer(TokioTimer::new())
+        .keep_alive_interval(KEEP_ALIVE)
+        .keep_alive_timeout(PING_TIMEOUT)
+        .auto_date_header(false)
+        .max_concurrent_streams(STREAMS)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .initial_stream_window_size(STREAM_WINDOW)
+        // Cancelled calls and unread refusals are normal, and must not cost the other calls their connection.
+        .max_pending_accept_reset_streams(STREAMS as usize)
+        .max_local_error_reset_streams(None);
+    builder
 }
 
 /// Runs the handshake of one connection, and serves its requests.
@@ -113,25 +131,15 @@ async fn serve(
         if !is_spare {
             first_request.notify_one();
         } else if !grpc::is_reachability_check(&request) {
-            // Any answer would tell the caller that the connection is kept.
+            // Close the connection without an answer, because the caller would take any answer as proof that
+            // the connection is usable.
             spare_refusal.notify_one();
             return pending().boxed();
         }
         grpc::answer(server.clone(), caller.clone(), request).map(Ok::<_, Infallible>).boxed()
     });
 
-    let connection = http2::Builder::new(TokioExecutor::new())
-        .timer(TokioTimer::new())
-        .keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(PING_TIMEOUT)
-        .auto_date_header(false)
-        .max_concurrent_streams(STREAMS)
-        .initial_connection_window_size(CONNECTION_WINDOW)
-        .initial_stream_window_size(STREAM_WINDOW)
-        // Cancelled calls and unread refusals are normal, and must not cost the other calls their connection.
-        .max_pending_accept_reset_streams(STREAMS as usize)
-        .max_local_error_reset_streams(None)
-        .serve_connection(TokioIo::new(IdleTimeoutIo::new(stream)), service);
+    let connection = http2_builder().serve_connection(TokioIo::new(IdleTimeoutIo::new(stream)), service);
 
     let mut connection = pin!(connection);
     tokio::select! {

@@ -1,4 +1,8 @@
 //! The handles through which workers and entities publish events.
+//!
+//! Events belong to a *term*, one period of leadership, and are kept in its ring buffer. Actors use a
+//! [`Publisher`]. Entities use an [`Outlet`], which prefixes each event with the entity's key, and lets a
+//! *turn* (one run of a handler) announce its events before they are committed.
 
 use super::admission::Admission;
 use crate::{
@@ -96,15 +100,15 @@ impl<P: Protocol> Publisher<P> {
         limit: Duration,
     ) -> impl Future<Output = Result<(), PublishError>> + Send + use<'a, P> {
         // The event is encoded outside of the future, which would otherwise need an event that is `Sync`.
-        let event = self.encode(event);
+        let encode_result = self.encode(event);
         async move {
-            let event = event?;
+            let json = encode_result?;
             let Admission { events, event_wait_ms, stop, .. } = &*self.admission;
             event_wait_ms.store(limit.as_millis().try_into().unwrap_or(u64::MAX), Relaxed);
-            // A loop that never has to wait must not keep the thread from its subscribers.
+            // Yield now and then, so that a publishing loop which never waits cannot starve its subscribers.
             tokio::task::coop::consume_budget().await;
             let publish =
-                |limit| events.with_room(Amount::one(event.len()), limit, || self.push(event.clone()));
+                |max_wait| events.with_room(Amount::one(json.len()), max_wait, || self.push(json.clone()));
             tokio::select! {
                 biased;
                 result = publish(limit) => result,
@@ -129,52 +133,57 @@ impl<P: Protocol> Publisher<P> {
 
 /// The handle through which a shard of entities publishes events and delays the stop of its term.
 #[derive(Clone)]
-pub struct Outlet(Arc<Admission>);
+pub struct Outlet {
+    admission: Arc<Admission>,
+}
 
 /// Keeps a term open for calls after it was asked to stop, for at most its time to drain.
 #[derive(Debug)]
 pub struct Hold {
+    /// Never read. A stop waits until all receivers of this channel are dropped.
     _place: watch::Receiver<bool>,
 }
 
 impl Outlet {
     pub(crate) fn new<P>(publisher: Publisher<P>) -> Self {
-        Self(publisher.admission)
+        Self { admission: publisher.admission }
     }
 
+    /// Makes `handler` receive the calls of the term.
     pub(crate) fn deliver_to(&self, handler: &Arc<dyn KeyedHandler>) {
-        self.0.handler.get_or_init(|| Arc::downgrade(handler));
+        self.admission.handler.get_or_init(|| Arc::downgrade(handler));
     }
 
     /// Returns whether the term takes no more calls. A handoff that is called off opens it again.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        self.0.line.term.is_closed.load(Relaxed)
+        self.admission.line.term.is_closed.load(Relaxed)
     }
 
     /// Returns whether the term was asked to stop. This becomes false again if the handoff is called off.
     #[must_use]
     pub fn is_draining(&self) -> bool {
-        *self.0.is_draining.borrow()
+        *self.admission.is_draining.borrow()
     }
 
     /// Delays a planned stop, unless one has begun.
     #[must_use]
     pub fn hold(&self) -> Option<Hold> {
         // The hold exists before the check, so that a stop cannot miss it.
-        let hold = Hold { _place: self.0.is_draining.subscribe() };
+        let hold = Hold { _place: self.admission.is_draining.subscribe() };
         if self.is_draining() { None } else { Some(hold) }
     }
 
     /// Appends the term's fencing token, and the number of its next event, to a reply.
     #[must_use]
     pub fn with_position(&self, reply: &Bytes) -> Bytes {
-        Position { fence: self.0.grant().fence(), next_event: self.0.events.end() }.append_to(reply)
+        Position { fence: self.admission.grant().fence(), next_event: self.admission.events.end() }
+            .append_to(reply)
     }
 
     /// Publishes an event that needs no commit, unless the term is over.
     pub fn publish(&self, key: &str, event: &Bytes) {
-        if self.0.grant().check().is_ok() {
+        if self.admission.grant().check().is_ok() {
             self.push(key, std::slice::from_ref(event));
         }
     }
@@ -188,50 +197,51 @@ impl Outlet {
     /// Returns whether a subscriber has read all events, and waits for more.
     #[must_use]
     pub fn has_subscribers(&self) -> bool {
-        self.0.events.is_awaited()
+        self.admission.events.is_awaited()
     }
 
     /// Announces events. If the term ends before they are [settled](Self::settle), subscribers get a gap.
     pub fn promise(&self) {
-        self.0.promised.fetch_add(1, Relaxed);
+        self.admission.promised.fetch_add(1, Relaxed);
     }
 
     /// Tells the subscribers of all keys that events may be missing here.
     pub fn publish_gap(&self) {
-        self.0.publish_gap();
+        self.admission.publish_gap();
     }
 
     /// Says that the events of these keys go elsewhere. Subscribers get a gap, and new ones are refused with
     /// `reason`.
     pub fn retire(&self, reason: Reason) {
-        if self.0.retirement.set(reason).is_ok() {
-            self.0.publish_gap();
+        if self.admission.retirement.set(reason).is_ok() {
+            self.admission.publish_gap();
         }
     }
 
     /// Returns the reason of the first [`retire`](Self::retire).
     #[must_use]
     pub fn retirement(&self) -> Option<&Reason> {
-        self.0.retirement.get()
+        self.admission.retirement.get()
     }
 
     /// Publishes the promised events. `events` is empty if the turn is known to have had no effect.
     pub fn settle(&self, key: &str, events: &[Bytes]) {
         if self.push(key, events) {
-            self.0.promised.fetch_sub(1, Relaxed);
+            self.admission.promised.fetch_sub(1, Relaxed);
         }
     }
 
+    /// Buffers the events of `key`. Returns `false` if the term has ended, and its buffer is closed.
     fn push(&self, key: &str, events: &[Bytes]) -> bool {
         let prefix = key_prefix(key);
         let with_key = |json: &Bytes| (Bytes::from([&prefix[..], json].concat()), prefix.len() + json.len());
-        self.0.events.push(events.iter().map(with_key))
+        self.admission.events.push(events.iter().map(with_key))
     }
 }
 
 impl fmt::Debug for Outlet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Outlet({})", self.0.grant().name())
+        write!(f, "Outlet({})", self.admission.grant().name())
     }
 }
 

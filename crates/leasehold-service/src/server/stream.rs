@@ -2,6 +2,9 @@
 //!
 //! One task reads the calls and awaits their answers. The task never blocks on one actor, so a stuck actor
 //! does not delay the calls to others.
+//!
+//! The task leaves the answers in [`Answers`], from which the response body pulls them. The *outbox*, the
+//! send queue of all streams to one process, decides their order. A [`Lane`] is this stream's handle to it.
 
 use super::{Caller, Server, admission::Admission};
 use crate::{
@@ -14,7 +17,7 @@ use crate::{
     wire::{
         self,
         outbox::{Contents, Lane, Trip},
-        stream::{self, Message, Request, UNASKED_BYTES, tag},
+        stream::{self, Item, Message, REPLY_PAUSE_BYTES, Request, tag},
     },
 };
 use bytes::{Buf, Bytes};
@@ -68,10 +71,16 @@ struct NewAnswer {
 /// The answers that wait for their turn in the outbox.
 #[derive(Default)]
 struct QueuedAnswers {
-    /// The answer to each call, with the tag of its last item.
-    answers: BTreeMap<u64, (u8, Answer)>,
+    /// The answers, by the numbers of their calls.
+    answers: BTreeMap<u64, QueuedAnswer>,
     /// The charges of the replies that end in the present message.
     charges: Vec<Charge>,
+}
+
+struct QueuedAnswer {
+    /// The tag of the answer's last item: `REPLY` or `FAILURE`.
+    tag: u8,
+    answer: Answer,
 }
 
 /// A request for which its term has reserved memory.
@@ -88,10 +97,17 @@ struct FinishedCall {
     deadline: Instant,
 }
 
+impl FinishedCall {
+    fn refusal(number: u64, error: CallError, now: Instant) -> Self {
+        Self { number, answer: Err(error), deadline: now + REFUSAL_WITHIN }
+    }
+}
+
 /// A request of which parts are still to come.
 struct PartialRequest {
     json: Vec<u8>,
     size: usize,
+    /// Passes the complete request to the call that waits for it.
     whole: oneshot::Sender<Bytes>,
 }
 
@@ -136,6 +152,7 @@ pub(super) fn serve(
 }
 
 impl Reader {
+    /// Reads and runs calls until the caller ends the stream.
     async fn run(mut self, caller: Arc<Caller>, requests: Incoming) {
         let server = self.server.clone();
         let mut messages = stream::messages(requests);
@@ -158,8 +175,9 @@ impl Reader {
                     return Poll::Ready(());
                 };
                 let now = Instant::now();
+                // A `SIZE` item applies only to the item that directly follows it.
                 let mut announced_size = None;
-                while let Some((tag, number, mut body)) = stream::item(&mut message) {
+                while let Some(Item { tag, number, mut body }) = stream::next_item(&mut message) {
                     let size = announced_size.take();
                     match tag {
                         tag::SIZE => announced_size = body.try_get_u32().ok().map(|size| size as usize),
@@ -169,22 +187,10 @@ impl Reader {
                                     let call = self.start(&server, &caller, number, reservation, size, now);
                                     calls.push(call);
                                 }
-                                Err(error) => {
-                                    let deadline = now + REFUSAL_WITHIN;
-                                    finished_calls.push(FinishedCall {
-                                        number,
-                                        answer: Err(error),
-                                        deadline,
-                                    });
-                                }
+                                Err(error) => finished_calls.push(FinishedCall::refusal(number, error, now)),
                             }
                         }
-                        tag::PART => self.on_part(number, &body),
-                        tag::CANCEL => self.cancel(number),
-                        tag::MORE => self.lane.resume(number),
-                        tag::MARK => self.lane.on_mark(number),
-                        tag::RECEIPT => self.lane.on_receipt(number, &body),
-                        _ => {}
+                        _ => self.on_follow_up(tag, number, &body),
                     }
                 }
             }
@@ -199,22 +205,27 @@ impl Reader {
                 }
             }
 
-            // Pass their answers to the writer.
+            // At shutdown, `END` is sent once, after the last running call has finished.
             let is_ending = is_closing && calls.is_empty() && !has_ended;
             if is_ending {
                 has_ended = true;
             }
             if is_ending || !finished_calls.is_empty() {
-                self.change(|answers| {
-                    for call in finished_calls.drain(..) {
-                        answers.push(call);
-                    }
-                    answers.is_ending |= is_ending;
-                });
+                self.pass_to_writer(&mut finished_calls, is_ending);
             }
             Poll::Pending
         })
         .await;
+    }
+
+    /// Moves the answers to the writer. With `is_ending`, the writer sends `END` after them.
+    fn pass_to_writer(&self, finished_calls: &mut Vec<FinishedCall>, is_ending: bool) {
+        self.change(|answers| {
+            for call in finished_calls.drain(..) {
+                answers.push(call);
+            }
+            answers.is_ending |= is_ending;
+        });
     }
 
     /// Returns the future of a call, which yields its number and how it has ended. `size` is given if parts
@@ -259,6 +270,7 @@ impl Reader {
         Ok(ReservedRequest { admission, request, charge })
     }
 
+    /// Returns the term for the encoded recipient `to`. Terms are cached, to save decoding it for each call.
     fn find(&mut self, to: &[u8]) -> Result<Arc<Admission>, Reason> {
         if let Some(admission) = self.terms.get(to).and_then(Weak::upgrade) {
             return Ok(admission);
@@ -286,16 +298,31 @@ impl Reader {
         })
     }
 
+    /// Handles an item that starts no call. Unknown tags are ignored.
+    fn on_follow_up(&mut self, tag: u8, number: u64, body: &[u8]) {
+        match tag {
+            tag::PART => self.on_part(number, body),
+            tag::CANCEL => self.cancel(number),
+            tag::MORE => self.lane.resume(number),
+            tag::MARK => self.lane.on_mark(number),
+            tag::RECEIPT => self.lane.on_receipt(number, body),
+            _ => {}
+        }
+    }
+
+    /// Appends a part to its request, and passes the request to its call once it is complete.
     fn on_part(&mut self, number: u64, part: &[u8]) {
         let Some(mut request) = self.partial_requests.remove(&number) else { return };
         request.json.extend_from_slice(part);
         match request.json.len().cmp(&request.size) {
             Ordering::Less => _ = self.partial_requests.insert(number, request),
             Ordering::Equal => _ = request.whole.send(request.json.into()),
+            // The request exceeds its announced size. Dropping its sender fails the call.
             Ordering::Greater => {}
         }
     }
 
+    /// Aborts a running call, or discards its answer if it has already finished.
     fn cancel(&mut self, number: u64) {
         if let Some(call) = self.running.remove(&number) {
             call.abort();
@@ -359,7 +386,8 @@ impl Answers {
     /// written.
     fn poll_write(&mut self, cx: &Context<'_>) -> Poll<Option<Bytes>> {
         if self.is_full() {
-            // The reader has paused, so the receipts of the marks are not read.
+            // The reader has paused, and so reads no acknowledgements. Stop waiting for them, or the
+            // congestion window would never open again.
             self.lane.forget_marks();
         }
 
@@ -371,7 +399,7 @@ impl Answers {
                     self.queued.charges.push(charge);
                 }
             } else {
-                self.queued.answers.insert(number, (tag, answer));
+                self.queued.answers.insert(number, QueuedAnswer { tag, answer });
             }
         }
 
@@ -386,7 +414,7 @@ impl Answers {
         }
 
         match message.finish() {
-            Some(bytes) => Poll::Ready(Some(Bytes::from_owner(Charged(bytes, charges)))),
+            Some(bytes) => Poll::Ready(Some(Bytes::from_owner(Charged { bytes, _charges: charges }))),
             None if self.is_over => Poll::Ready(None),
             None => {
                 self.writer = Some(cx.waker().clone());
@@ -397,17 +425,17 @@ impl Answers {
 }
 
 impl Contents for QueuedAnswers {
-    const PAUSE_AT: Option<usize> = Some(UNASKED_BYTES);
+    const PAUSE_AT: Option<usize> = Some(REPLY_PAUSE_BYTES);
 
     fn write_part(&mut self, message: &mut Message, call: u64, part: Range<usize>, _: Trip) {
         let Entry::Occupied(entry) = self.answers.entry(call) else { return };
         match entry.get() {
-            (tag::REPLY, answer) if part.end < answer.json.len() => {
+            QueuedAnswer { tag: tag::REPLY, answer } if part.end < answer.json.len() => {
                 message.push(tag::PART, call, &answer.json[part]);
             }
             // A failure cannot have parts, so all of it goes with the first.
             _ => {
-                let (tag, answer) = entry.remove();
+                let QueuedAnswer { tag, answer } = entry.remove();
                 message.push(tag, call, &answer.json[part.start..]);
                 if let Some(charge) = answer.charge {
                     self.charges.push(charge);

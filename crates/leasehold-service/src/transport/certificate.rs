@@ -10,8 +10,9 @@ use x509_cert::{
     der::{DateTime, Decode},
 };
 
-/// The longest time before its expiry at which a certificate causes warnings. They begin only in the last
-/// sixth of its life, because tools renew it before that.
+/// A certificate causes warnings only in the last sixth of its lifetime, because tools renew it before that.
+const WARNING_LIFETIME_DIVISOR: u32 = 6;
+/// The longest time before its expiry at which a certificate causes warnings.
 const MAX_WARNING_PERIOD: Duration = Duration::from_hours(14 * 24);
 
 const KEY_TYPE_ADVICE: &str = "use keys of the type ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits; P-521 is not supported";
@@ -20,26 +21,28 @@ const KEY_TYPE_ADVICE: &str = "use keys of the type ECDSA P-256 or P-384, Ed2551
 pub(super) struct Expiry {
     /// The time that is left, unless it has expired.
     pub(super) left: Option<Duration>,
+    /// Whether the certificate is still valid, but close enough to its expiry to warn about it.
     pub(super) is_soon: bool,
 }
 
-/// Returns the expiry of each certificate of a chain.
+/// Returns the expiry of each certificate of a chain. Certificates that cannot be parsed are skipped.
 pub(super) fn expiries(chain: &[CertificateDer<'_>]) -> impl Iterator<Item = Expiry> {
     let now = Duration::from_secs(UnixTime::now().as_secs());
     chain.iter().filter_map(move |der| {
         let validity = Certificate::from_der(der).ok()?.tbs_certificate.validity;
         let from = validity.not_before.to_unix_duration();
         let until = validity.not_after.to_unix_duration();
-        let soon = (until.saturating_sub(from) / 6).min(MAX_WARNING_PERIOD);
+        let warning_period = (until.saturating_sub(from) / WARNING_LIFETIME_DIVISOR).min(MAX_WARNING_PERIOD);
         let left = until.checked_sub(now);
-        Some(Expiry { left, is_soon: left.is_some_and(|left| left < soon) })
+        Some(Expiry { left, is_soon: left.is_some_and(|left| left < warning_period) })
     })
 }
 
 /// Returns the error, with its remedy if it is a common one.
 pub(super) fn explain(error: &Error) -> String {
     let remedy = match error {
-        // The text leaves out the present time, which would make each check a new finding.
+        // The text of rustls includes the current time. It is replaced, because the health check logs a
+        // warning whenever the text changes.
         Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) => {
             return format!("the certificate expired at {}; renew it", format_date(*not_after));
         }
@@ -49,7 +52,7 @@ pub(super) fn explain(error: &Error) -> String {
                 "the certificate is not valid before {from}; check the clocks of this host and of its issuer"
             );
         }
-        Error::InvalidCertificate(error) => remedy(error),
+        Error::InvalidCertificate(error) => certificate_remedy(error),
         Error::InconsistentKeys(_) => Some(
             "this is not the key of the first certificate in its file; use the pair that was issued together",
         ),
@@ -62,9 +65,10 @@ pub(super) fn explain(error: &Error) -> String {
     remedy.map_or_else(|| error.to_string(), |remedy| format!("{error}; {remedy}"))
 }
 
-fn remedy(error: &CertificateError) -> Option<&'static str> {
+/// Returns advice on how to fix a refused certificate, or `None` for an uncommon error.
+fn certificate_remedy(error: &CertificateError) -> Option<&'static str> {
     Some(match error {
-        // rustls gives no dates for this case.
+        // An ordinary expiry is `ExpiredContext`. This variant means that the dates are reversed.
         CertificateError::Expired => "it ends before it begins; renew it with a positive number of days",
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             "put the authority that signed it into the `ca` file, and intermediate certificates after it in its own file"
@@ -79,7 +83,7 @@ fn remedy(error: &CertificateError) -> Option<&'static str> {
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
             "sign it with SHA-256 or SHA-384, by an authority with a key of the type ECDSA P-256 or P-384, Ed25519 or RSA; P-521 is not supported"
         }
-        // rustls has no variants for these.
+        // rustls has no variants for these errors of webpki, so they are matched by their `Debug` text.
         CertificateError::Other(other) => match &*format!("{:?}", other.0) {
             "CaUsedAsEndEntity" => {
                 "it is the certificate of an authority, as `openssl req -x509` makes one; sign another with it that has `basicConstraints=CA:FALSE`"

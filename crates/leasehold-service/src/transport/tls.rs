@@ -60,9 +60,11 @@ impl Transport {
         })?;
         let files = Files { ca: ca.into(), cert: cert.into(), key: key.into() };
         let credentials = files.load()?;
-        // Listeners may trust other authorities than this replica does.
-        let is_certain = |error: &Error| *error != CertificateError::UnknownIssuer.into();
-        if let Some(error) = credentials.verify_as_client().err().filter(is_certain) {
+        // An unknown issuer is no reason to warn, because listeners may trust other authorities than this
+        // replica does.
+        if let Err(error) = credentials.verify_as_client()
+            && error != Error::from(CertificateError::UnknownIssuer)
+        {
             let path = files.cert.display();
             let why = explain(&error);
             tracing::warn!(target: TARGET, %path, why, "with its certificate, this replica cannot call others");
@@ -76,10 +78,11 @@ impl Transport {
     pub(crate) fn certificate_expires_in(&self) -> Option<Duration> {
         let Kind::Tls(tls) = &self.0 else { return None };
         let credentials = lock(&tls.last_good).clone();
-        let mut left = expiries(&credentials.chain).map(|expiry| expiry.left);
-        // A chain may end with an expired certificate that no verifier needs.
-        let own = left.next()?.unwrap_or_default();
-        Some(left.flatten().fold(own, Duration::min))
+        let mut times_left = expiries(&credentials.chain).map(|expiry| expiry.left);
+        // An expired leaf counts as zero. Other expired certificates are skipped, because a chain may end
+        // with one that no verifier needs.
+        let leaf_time_left = times_left.next()?.unwrap_or_default();
+        Some(times_left.flatten().fold(leaf_time_left, Duration::min))
     }
 }
 
@@ -92,24 +95,35 @@ pub(super) struct Tls {
     last_error: Mutex<Option<String>>,
 }
 
+/// The TLS configuration from one successful read of the files.
 struct Credentials {
     acceptor: TlsAcceptor,
     connector: TlsConnector,
-    /// The certificate chain, which begins with this replica's own certificate.
+    /// The certificate chain. It is never empty, and begins with this replica's own certificate.
     chain: Vec<CertificateDer<'static>>,
     server_verifier: Arc<WebPkiServerVerifier>,
     client_verifier: Arc<dyn ClientCertVerifier>,
 }
 
 impl Credentials {
+    fn leaf(&self) -> &CertificateDer<'static> {
+        &self.chain[0]
+    }
+
+    fn intermediates(&self) -> &[CertificateDer<'static>] {
+        &self.chain[1..]
+    }
+
+    /// Verifies this replica's certificate as a caller with the same authorities would.
     fn verify_as_server(&self, name: &ServerName<'_>) -> Result<(), Error> {
         self.server_verifier
-            .verify_server_cert(&self.chain[0], &self.chain[1..], name, &[], UnixTime::now())
+            .verify_server_cert(self.leaf(), self.intermediates(), name, &[], UnixTime::now())
             .map(drop)
     }
 
+    /// Verifies this replica's certificate as a listener with the same authorities would.
     fn verify_as_client(&self) -> Result<(), Error> {
-        self.client_verifier.verify_client_cert(&self.chain[0], &self.chain[1..], UnixTime::now()).map(drop)
+        self.client_verifier.verify_client_cert(self.leaf(), self.intermediates(), UnixTime::now()).map(drop)
     }
 }
 
@@ -133,6 +147,7 @@ impl Tls {
         self.refusal(&credentials).map_or(Ok(()), Err)
     }
 
+    /// Returns why callers would refuse the certificate, or `None` if they would accept it.
     fn refusal(&self, credentials: &Credentials) -> Option<NetworkError> {
         let error = credentials.verify_as_server(&self.name).err()?;
         let why = explain(&error);
@@ -153,14 +168,15 @@ impl Tls {
     }
 
     pub(super) fn own_certificate(&self) -> Vec<u8> {
-        lock(&self.last_good).chain[0].to_vec()
+        lock(&self.last_good).leaf().to_vec()
     }
 
+    /// Runs the server's handshake. Returns the stream, and the peer's verified certificate as DER.
     pub(super) async fn accept(&self, stream: Box<dyn Io>) -> io::Result<(Box<dyn Io>, Option<Vec<u8>>)> {
         match self.reload().await.acceptor.accept(stream).into_fallible().await {
             Ok(stream) => {
-                let peer =
-                    stream.get_ref().1.peer_certificates().and_then(|chain| Some(chain.first()?.to_vec()));
+                let (_, session) = stream.get_ref();
+                let peer = session.peer_certificates().and_then(|chain| Some(chain.first()?.to_vec()));
                 Ok((Box::new(stream), peer))
             }
             Err((error, mut stream)) => {
@@ -176,8 +192,9 @@ impl Tls {
         let credentials = self.reload().await;
         let handshake = async {
             let mut stream = credentials.connector.connect(self.name.clone(), stream).await?;
-            // In TLS 1.3, the server judges our certificate after our handshake has ended. It then sends an
-            // alert, or its settings.
+            // In TLS 1.3, the server verifies the client's certificate after the client's handshake has
+            // ended. Wait for its first bytes, an alert or its HTTP/2 settings, so that a refusal is reported
+            // here.
             stream.fill_buf().await?;
             io::Result::Ok(Box::new(stream) as Box<dyn Io>)
         };
@@ -210,6 +227,7 @@ impl Tls {
                     tracing::warn!(target: TARGET, %error, "keeping the previous certificates");
                 }
             }
+            // The task has panicked, or the runtime is shutting down.
             Err(_) => {}
         }
         lock(&self.last_good).clone()
@@ -265,8 +283,11 @@ impl Files {
 
 /// Reads the certificates of a file, which must have at least one.
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, NetworkError> {
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read(path)?).collect();
-    all.ok().filter(|all| !all.is_empty()).ok_or_else(|| file_error(path)("it has no certificate in PEM"))
+    let result: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read(path)?).collect();
+    match result {
+        Ok(certificates) if !certificates.is_empty() => Ok(certificates),
+        _ => Err(file_error(path)("it has no certificate in PEM")),
+    }
 }
 
 fn read_private_key(path: &Path) -> Result<PrivateKeyDer<'static>, NetworkError> {
@@ -281,6 +302,7 @@ fn read_private_key(path: &Path) -> Result<PrivateKeyDer<'static>, NetworkError>
     })
 }
 
+/// Reads a file, and strips a leading byte order mark.
 fn read(path: &Path) -> Result<Vec<u8>, NetworkError> {
     let bytes = fs::read(path).map_err(file_error(path))?;
     Ok(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).to_vec())

@@ -1,8 +1,9 @@
 //! Ends a connection on which nothing arrives.
 //!
-//! The timeout of a ping cannot do that: on a slow link, the ping or its answer waits behind data. So any
-//! byte counts here, and each end has to be heard now and then. hyper pings while a connection is idle, and a
-//! caller that only reads sends [empty requests](IdleTimeoutIo::keep_alives).
+//! A timeout on HTTP/2 pings would also end healthy connections, because on a slow link the ping or its
+//! answer waits behind data. So any received byte counts as a sign of life here, and each end must send
+//! something regularly. hyper pings while a connection is idle, and a caller that only reads sends [empty
+//! requests](IdleTimeoutIo::keep_alives).
 
 use super::KEEP_ALIVE;
 use crate::transport::Io;
@@ -21,21 +22,23 @@ use tokio::{
 
 /// The timeout of hyper's pings. It cannot be disabled, so it is very long.
 pub(crate) const PING_TIMEOUT: Duration = Duration::from_hours(24);
-/// The unit in which silence is counted. A pause of this process counts as a single tick, and a read needs no
-/// clock.
+/// The unit in which silence is counted. Counting ticks saves reading the clock for each read. It also makes
+/// a pause of this process count as one tick, so that the pause is not blamed on the peer.
 const TICK: Duration = Duration::from_secs(2);
 /// A connection ends after this many ticks of silence. A ping is sent after half of them.
 const MAX_SILENT_TICKS: u64 = 2 * KEEP_ALIVE.as_secs() / TICK.as_secs();
-/// A caller that only reads sends an empty request after this many ticks. That is so early that a leader of
-/// release 0.1.5 does not ping, because it would not wait for a slow answer.
+/// A caller that only reads sends an empty request after this many ticks. This must be less than
+/// [`KEEP_ALIVE`]: a leader of release 0.1.5 would then ping, and close the connection if the answer is slow.
 const KEEP_ALIVE_TICKS: u64 = 3;
 
 /// A connection whose reads and writes fail once the peer has been silent for too long.
 pub(crate) struct IdleTimeoutIo {
     io: Box<dyn Io>,
     tick: Pin<Box<Sleep>>,
-    ticks_since_heard: u64,
-    ticks_since_written: u64,
+    /// The ticks since the peer's last sign of life.
+    silent_ticks: u64,
+    ticks_since_write: u64,
+    /// Whether the last write, flush or shutdown returned `Pending`.
     is_write_blocked: bool,
     keep_alive: Option<mpsc::Sender<()>>,
 }
@@ -43,14 +46,7 @@ pub(crate) struct IdleTimeoutIo {
 impl IdleTimeoutIo {
     pub(crate) fn new(io: Box<dyn Io>) -> Self {
         let tick = Box::pin(sleep(TICK));
-        Self {
-            io,
-            tick,
-            ticks_since_heard: 0,
-            ticks_since_written: 0,
-            is_write_blocked: false,
-            keep_alive: None,
-        }
+        Self { io, tick, silent_ticks: 0, ticks_since_write: 0, is_write_blocked: false, keep_alive: None }
     }
 
     /// Returns a channel that signals when something should be sent, because the other end is sending and has
@@ -65,22 +61,23 @@ impl IdleTimeoutIo {
     fn poll_silence<T>(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
         while self.tick.as_mut().poll(cx).is_ready() {
             self.tick.as_mut().reset(Instant::now() + TICK);
-            self.ticks_since_heard += 1;
-            self.ticks_since_written += 1;
+            self.silent_ticks += 1;
+            self.ticks_since_write += 1;
         }
-        if self.ticks_since_heard < MAX_SILENT_TICKS {
+        if self.silent_ticks < MAX_SILENT_TICKS {
             return Poll::Pending;
         }
         Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the connection has fallen silent")))
     }
 
+    /// Records a sign of life, and asks for a keep-alive request if this end has not written for a while.
     fn on_read(&mut self) {
-        self.ticks_since_heard = 0;
+        self.silent_ticks = 0;
         if let Some(keep_alive) = &self.keep_alive
-            && self.ticks_since_written >= KEEP_ALIVE_TICKS
+            && self.ticks_since_write >= KEEP_ALIVE_TICKS
         {
             let _ = keep_alive.try_send(());
-            self.ticks_since_written = 0;
+            self.ticks_since_write = 0;
         }
     }
 
@@ -92,7 +89,7 @@ impl IdleTimeoutIo {
             return self.poll_silence(cx);
         }
         if was_blocked {
-            self.ticks_since_heard = 0;
+            self.silent_ticks = 0;
         }
         result
     }
@@ -115,7 +112,7 @@ impl AsyncRead for IdleTimeoutIo {
 
 impl AsyncWrite for IdleTimeoutIo {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.ticks_since_written = 0;
+        self.ticks_since_write = 0;
         let result = Pin::new(&mut self.io).poll_write(cx, bytes);
         self.on_write(cx, result)
     }
@@ -125,7 +122,7 @@ impl AsyncWrite for IdleTimeoutIo {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.ticks_since_written = 0;
+        self.ticks_since_write = 0;
         let result = Pin::new(&mut self.io).poll_write_vectored(cx, slices);
         self.on_write(cx, result)
     }

@@ -8,6 +8,9 @@
 //!
 //! Events have no deadline, so they have a queue of their own, in which the subscriptions take turns. The two
 //! queues share the link evenly.
+//!
+//! A *transfer* is one request or reply, and a *lane* is one stream's handle to the outbox. A *mark* asks the
+//! other process for an acknowledgement, which is called a *receipt*.
 
 use super::{
     stream::{Message, PART_BYTES, tag},
@@ -47,7 +50,7 @@ pub(crate) struct Writer<'a> {
     pub(crate) message: Message,
     now: Instant,
     /// While the message is below this size, new transfers skip the queue. Zero if any transfer is waiting.
-    free_until: usize,
+    bypass_limit: usize,
 }
 
 /// The requests or replies that a lane has queued, by the numbers of their calls. The outbox knows only their
@@ -56,6 +59,7 @@ pub(crate) trait Contents {
     /// A leader [pauses](Lane::resume) a reply after this many bytes.
     const PAUSE_AT: Option<usize>;
 
+    /// Appends the byte range `part` of the call's request or reply to `message`.
     fn write_part(&mut self, message: &mut Message, call: u64, part: Range<usize>, trip: Trip);
 
     /// Refuses a transfer that cannot arrive in time. Returns false if it must be sent anyway.
@@ -65,8 +69,8 @@ pub(crate) trait Contents {
 /// When a message leaves, and its round trip, which is zero if it is unknown.
 #[derive(Clone, Copy)]
 pub(crate) struct Trip {
-    pub(crate) begins: Instant,
-    pub(crate) takes: Duration,
+    pub(crate) sent_at: Instant,
+    pub(crate) round_trip: Duration,
 }
 
 /// Identifies a transfer. Lanes and calls are both numbered in order, so the lowest id is the oldest.
@@ -91,7 +95,9 @@ struct State {
     by_size: Option<BTreeSet<(usize, TransferId)>>,
     /// How many more bytes were sent for the smallest transfers than for the oldest.
     lead_of_smallest: isize,
+    /// The late transfers, which yield to those in `queue`.
     late: BTreeMap<TransferId, Transfer>,
+    /// The large replies whose callers have not yet asked for the rest.
     paused: BTreeMap<TransferId, Transfer>,
     /// The lanes that have events to send, in the order of their turns.
     subscriptions: VecDeque<u64>,
@@ -103,9 +109,15 @@ struct State {
 struct LaneState {
     writer: Option<Waker>,
     /// The latest mark of the other process and its arrival, until its receipt is written.
-    receipt: Option<(u64, Instant)>,
+    receipt: Option<PendingReceipt>,
     /// Whether the lane is in `State::subscriptions`.
     has_events: bool,
+}
+
+struct PendingReceipt {
+    /// The number of the mark to acknowledge.
+    number: u64,
+    arrived_at: Instant,
 }
 
 impl LaneState {
@@ -133,7 +145,7 @@ impl Outbox {
 
     /// Begins to bound the bytes in flight, with a first guess of the round trip. The other process must send
     /// receipts.
-    pub(crate) fn bound(&self, round_trip: Duration) {
+    pub(crate) fn enable_window(&self, round_trip: Duration) {
         lock(&self.state).window.get_or_insert_with(|| Window::new(round_trip));
     }
 
@@ -154,6 +166,7 @@ impl Lane {
         })
     }
 
+    /// Queues the rest of a paused reply, which its caller has asked for.
     pub(crate) fn resume(&self, call: u64) {
         let id = TransferId { lane: self.id, call };
         self.change(|state| {
@@ -163,19 +176,21 @@ impl Lane {
         });
     }
 
+    /// Schedules the receipt for a mark. It replaces an unsent one, since a receipt covers all earlier marks.
     pub(crate) fn on_mark(&self, number: u64) {
         if let Some(lane) = lock(&self.outbox.state).lanes.get_mut(&self.id) {
-            lane.receipt = Some((number, Instant::now()));
+            lane.receipt = Some(PendingReceipt { number, arrived_at: Instant::now() });
             lane.wake();
         }
     }
 
+    /// Passes a receipt to the window. `body` is the mark's arrival time by the other process's clock.
     pub(crate) fn on_receipt(&self, number: u64, mut body: &[u8]) {
-        let arrived = Duration::from_micros(body.try_get_u64().unwrap_or(0));
+        let arrived_at = Duration::from_micros(body.try_get_u64().unwrap_or(0));
         let now = Instant::now();
         self.change(|state| {
             if let Some(window) = &mut state.window {
-                window.on_receipt(self.id, number, arrived, now);
+                window.on_receipt(self.id, number, arrived_at, now);
             }
         });
     }
@@ -213,16 +228,19 @@ impl Lane {
         let now = Instant::now();
         if let Some(lane) = state.lanes.get_mut(&self.id) {
             lane.writer.get_or_insert_with(|| cx.waker().clone()).clone_from(cx.waker());
-            if let Some((number, arrived)) = lane.receipt.take() {
-                let micros = (arrived - self.outbox.epoch).as_micros() as u64;
+            if let Some(PendingReceipt { number, arrived_at }) = lane.receipt.take() {
+                let micros = (arrived_at - self.outbox.epoch).as_micros() as u64;
                 message.push(tag::RECEIPT, number, &micros.to_be_bytes());
             }
         }
 
-        let is_free = state.is_empty()
-            && state.window.as_ref().is_none_or(|window| window.has_room(1) && !window.is_due(now));
-        let free_until = if is_free { state.message_bytes() } else { 0 };
-        Writer { state, lane: self.id, message, now, free_until }
+        let can_bypass_queue = state.is_empty()
+            && state
+                .window
+                .as_ref()
+                .is_none_or(|window| window.has_room(1) && !window.is_measurement_due(now));
+        let bypass_limit = if can_bypass_queue { state.message_bytes() } else { 0 };
+        Writer { state, lane: self.id, message, now, bypass_limit }
     }
 
     /// Changes the state, and wakes the lane whose turn it is then.
@@ -239,18 +257,18 @@ impl Lane {
 impl Writer<'_> {
     pub(crate) fn trip(&self) -> Trip {
         Trip {
-            begins: self.now,
-            takes: self.state.window.as_ref().map_or(Duration::ZERO, Window::usual_round_trip),
+            sent_at: self.now,
+            round_trip: self.state.window.as_ref().map_or(Duration::ZERO, Window::usual_round_trip),
         }
     }
 
     /// Takes a new request or reply. Returns whether it is to be written at once, and whole. Otherwise it is
     /// queued.
     pub(crate) fn offer(&mut self, call: u64, bytes: usize, deadline: Instant) -> bool {
-        if bytes <= PART_BYTES && self.message.len() < self.free_until {
+        if bytes <= PART_BYTES && self.message.len() < self.bypass_limit {
             return true;
         }
-        self.free_until = 0;
+        self.bypass_limit = 0;
         let id = TransferId { lane: self.lane, call };
         // A faulty caller may use a number twice.
         self.state.take(id);
@@ -336,6 +354,7 @@ impl State {
         self.queue.is_empty() && self.late.is_empty()
     }
 
+    /// Queues a transfer. The queue becomes crowded if it then exceeds the window.
     fn put(&mut self, id: TransferId, transfer: Transfer) {
         if transfer.is_late {
             self.late.insert(id, transfer);
@@ -351,6 +370,7 @@ impl State {
         }
     }
 
+    /// Removes a transfer, whether it is queued, late or paused.
     fn take(&mut self, id: TransferId) -> Option<Transfer> {
         let Some(transfer) = self.queue.remove(&id) else {
             return self.late.remove(&id).or_else(|| self.paused.remove(&id));
@@ -371,8 +391,8 @@ impl State {
             Some(by_size) if self.lead_of_smallest <= 0 => by_size.first(),
             _ => None,
         };
-        // Of the late transfers, the newest has the most time. It gives way to newer ones, but not to the
-        // rest of an older, larger one.
+        // Of the late transfers, the newest has the most time left. It takes the turn of the smallest
+        // transfer if it is smaller still, and newer than everything in the queue.
         let newest_late = self.late.last_key_value();
         if let Some((smallest_bytes, smallest_id)) = smallest {
             if let Some((late_id, late)) = newest_late
@@ -426,7 +446,7 @@ impl State {
     /// Writes parts while it is this lane's turn.
     fn fill<C: Contents>(&mut self, lane: u64, message: &mut Message, contents: &mut C, trip: Trip) {
         let limit = self.message_bytes();
-        let now = trip.begins;
+        let now = trip.sent_at;
         while message.len() < limit {
             // This is read first, because taking the last transfer ends the crowding.
             let is_crowded = self.by_size.is_some();
@@ -438,7 +458,7 @@ impl State {
 
             // A transfer that has begun is finished, or its bytes would be wasted.
             let has_begun = transfer.rest.start > 0;
-            if !has_begun && (transfer.is_late || (is_crowded && self.is_late(&transfer, now))) {
+            if !has_begun && (transfer.is_late || (is_crowded && self.has_waited_too_long(&transfer, now))) {
                 if self.would_miss_deadline(&transfer, now) {
                     let is_refused = contents.refuse(id.call);
                     if is_refused {
@@ -453,26 +473,39 @@ impl State {
 
             let part = transfer.rest.start..transfer.rest.end.min(transfer.rest.start + PART_BYTES);
             if is_crowded {
+                // Count the part for the side whose turn it was, so that the smallest and the oldest
+                // alternate.
                 let bytes = (part.len() + ITEM_OVERHEAD).cast_signed();
                 self.lead_of_smallest += if self.lead_of_smallest <= 0 { bytes } else { -bytes };
             }
             transfer.rest.start = part.end;
             contents.write_part(message, id.call, part, trip);
 
-            if transfer.rest.is_empty() {
-                continue;
-            }
-            if C::PAUSE_AT == Some(transfer.rest.start) {
-                self.paused.insert(id, transfer);
-            } else {
-                self.put(id, transfer);
-            }
+            self.requeue(id, transfer, C::PAUSE_AT);
         }
     }
 
-    fn is_late(&self, Transfer { rest, queued_at, deadline, .. }: &Transfer, now: Instant) -> bool {
+    /// Puts back what is left of a transfer. It is paused if exactly `pause_at` bytes have been sent.
+    fn requeue(&mut self, id: TransferId, transfer: Transfer, pause_at: Option<usize>) {
+        if transfer.rest.is_empty() {
+            return;
+        }
+        if pause_at == Some(transfer.rest.start) {
+            self.paused.insert(id, transfer);
+        } else {
+            self.put(id, transfer);
+        }
+    }
+
+    /// Returns whether the transfer has waited for more than half of the time that it does not need for
+    /// sending.
+    fn has_waited_too_long(
+        &self,
+        Transfer { rest, queued_at, deadline, .. }: &Transfer,
+        now: Instant,
+    ) -> bool {
         let time = *deadline - *queued_at;
-        // After a stall, the link seems much slower than it is.
+        // Cap the estimate at half of the time, because after a stall the link seems much slower than it is.
         let spare = time - self.time_for(rest.len()).min(time / 2);
         now - *queued_at > spare / 2
     }
@@ -487,6 +520,7 @@ impl State {
         self.time_for(self.backlog + rest.len()) + (*deadline - *queued_at) / 10 > *deadline - now
     }
 
+    /// Estimates how long `bytes` more take to arrive. Zero while the rate of the link is unknown.
     fn time_for(&self, bytes: usize) -> Duration {
         self.window.as_ref().map(|window| window.time_for(bytes)).unwrap_or_default()
     }

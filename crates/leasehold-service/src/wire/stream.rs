@@ -5,10 +5,11 @@
 //! for it, so no call waits for another.
 //!
 //! # Events
-//! A paced subscription is a stream of the same items. Each batch of events comes like a reply, in parts. The
-//! caller reads all of them at once, because the link's other traffic waits for their receipts. So HTTP/2
-//! does not hold a leader back for a slow subscriber, and [`tag::TAKEN`] does. The caller ends the stream,
-//! also after the last batch.
+//! A *paced* subscription is a stream of the same items, in which each batch of events is sent in parts like
+//! a reply. The caller reads the parts as soon as they arrive, because other traffic on the link waits until
+//! they are acknowledged. HTTP/2's flow control therefore cannot slow the leader down for a slow subscriber,
+//! so the subscriber reports its progress with [`tag::TAKEN`] instead. It is always the caller that ends the
+//! stream, even after the last batch.
 
 use super::{Envelope, Metadata, Raw};
 use crate::{
@@ -29,10 +30,12 @@ use tonic::Streaming;
 
 /// The largest part of a request or a reply. A leader of release 0.1.5 takes no larger request in a stream.
 pub(crate) const PART_BYTES: usize = 16 << 10;
+/// The bytes that a message allocates with its first item.
+const INITIAL_CAPACITY: usize = 512;
 /// A message ends with the item that reaches this size, or earlier.
 pub(crate) const MESSAGE_BYTES: usize = 64 << 10;
 /// How much of a reply is sent before its caller has asked for [more](tag::MORE).
-pub(crate) const UNASKED_BYTES: usize = 256 << 10;
+pub(crate) const REPLY_PAUSE_BYTES: usize = 256 << 10;
 /// A leader begins no new batch while this many bytes of events are not [taken](tag::TAKEN).
 pub(crate) const UNTAKEN_BYTES: u64 = 256 << 10;
 
@@ -40,6 +43,7 @@ pub(crate) const UNTAKEN_BYTES: u64 = 256 << 10;
 pub(crate) mod tag {
     /// From the caller: a [`Request`](super::Request).
     pub(crate) const CALL: u8 = 1;
+    /// From the caller: like `CALL`, for a request that expects no reply.
     pub(crate) const CAST: u8 = 2;
     /// From the caller: it has stopped waiting.
     pub(crate) const CANCEL: u8 = 3;
@@ -67,14 +71,17 @@ pub(crate) mod tag {
 
 /// One gRPC message that is being written.
 #[derive(Default)]
-pub(crate) struct Message(Vec<u8>);
+pub(crate) struct Message {
+    bytes: Vec<u8>,
+}
 
 impl Message {
     pub(crate) fn push(&mut self, tag: u8, call: u64, body: &[u8]) {
         self.begin(tag, call, body.len());
-        self.0.put_slice(body);
+        self.bytes.put_slice(body);
     }
 
+    /// Appends a call or a cast, in the format that [`Request`] describes.
     pub(crate) fn push_request(&mut self, call: u64, head: &Head, request: &[u8]) {
         let parent = head.trace.traceparent();
         let state = head.trace.tracestate();
@@ -84,39 +91,44 @@ impl Message {
             state.unwrap_or_default().as_bytes(),
             &head.metadata,
         ];
-        let length = fields.iter().fold(4 + request.len(), |length, field| length + 4 + field.len());
+        let wait_bytes = size_of::<u32>();
+        let field_bytes: usize = fields.iter().map(|field| size_of::<u32>() + field.len()).sum();
+        let length = wait_bytes + field_bytes + request.len();
         self.begin(if head.is_cast { tag::CAST } else { tag::CALL }, call, length);
-        self.0.put_u32(head.wait.as_millis() as u32);
+        self.bytes.put_u32(head.wait.as_millis() as u32);
         for field in fields {
-            self.0.put_u32(field.len() as u32);
-            self.0.put_slice(field);
+            self.bytes.put_u32(field.len() as u32);
+            self.bytes.put_slice(field);
         }
-        self.0.put_slice(request);
+        self.bytes.put_slice(request);
     }
 
+    /// Writes the header of an item. The first item also leaves space for the gRPC prefix, which
+    /// [`finish`](Self::finish) fills in.
     fn begin(&mut self, tag: u8, call: u64, length: usize) {
-        if self.0.is_empty() {
-            self.0.reserve(512);
-            self.0.put_bytes(0, PREFIX);
+        if self.bytes.is_empty() {
+            self.bytes.reserve(INITIAL_CAPACITY);
+            self.bytes.put_bytes(0, PREFIX);
         }
-        self.0.put_u8(tag);
-        self.0.put_u64(call);
-        self.0.put_u32(length as u32);
+        self.bytes.put_u8(tag);
+        self.bytes.put_u64(call);
+        self.bytes.put_u32(length as u32);
     }
 
     pub(crate) const fn len(&self) -> usize {
-        self.0.len()
+        self.bytes.len()
     }
 
     pub(crate) const fn is_full(&self) -> bool {
-        self.0.len() >= MESSAGE_BYTES
+        self.bytes.len() >= MESSAGE_BYTES
     }
 
     /// Returns the bytes of the message, or `None` if it has no item.
     pub(crate) fn finish(mut self) -> Option<Vec<u8>> {
-        let length = self.0.len().checked_sub(PREFIX)? as u32;
-        self.0[1..PREFIX].copy_from_slice(&length.to_be_bytes());
-        Some(self.0)
+        let length = self.bytes.len().checked_sub(PREFIX)? as u32;
+        // The first byte is gRPC's compression flag, which stays zero.
+        self.bytes[1..PREFIX].copy_from_slice(&length.to_be_bytes());
+        Some(self.bytes)
     }
 }
 
@@ -159,12 +171,20 @@ impl Request {
     }
 }
 
-/// Takes the tag, the call and the body of the next item.
-pub(crate) fn item(message: &mut Bytes) -> Option<(u8, u64, Bytes)> {
+/// One item of a message.
+pub(crate) struct Item {
+    pub(crate) tag: u8,
+    /// The number of the call, unless the documentation of the tag says otherwise.
+    pub(crate) number: u64,
+    pub(crate) body: Bytes,
+}
+
+/// Splits off the next item. Returns `None` at the end of the message, or if the item is truncated.
+pub(crate) fn next_item(message: &mut Bytes) -> Option<Item> {
     let tag = message.try_get_u8().ok()?;
-    let call = message.try_get_u64().ok()?;
+    let number = message.try_get_u64().ok()?;
     let body = split_field(message)?;
-    Some((tag, call, body))
+    Some(Item { tag, number, body })
 }
 
 /// Splits off a length-prefixed field.
@@ -175,6 +195,7 @@ fn split_field(bytes: &mut Bytes) -> Option<Bytes> {
 
 /// Returns the messages of either direction.
 pub(crate) fn messages(body: Incoming) -> Streaming<Bytes> {
+    // The limit allows for the last item of a message, which may extend beyond `MESSAGE_BYTES`.
     Streaming::new_request(Raw, body, None, Some(2 * MESSAGE_BYTES))
 }
 
@@ -189,7 +210,7 @@ pub(crate) fn response(
         }
         let message = ready!(next(cx));
         has_ended = message.is_none();
-        Poll::Ready(Some(message.map_or_else(unary::ok, Frame::data)))
+        Poll::Ready(Some(message.map_or_else(unary::ok_trailers, Frame::data)))
     })
 }
 
@@ -226,7 +247,7 @@ fn items_keep_their_format_and_one_that_is_cut_off_is_an_error() {
     let items = [b"\x01\0\0\0\0\0\0\0\x07\0\0\0\x21", &call[..], b"\x03\0\0\0\0\0\0\0\x06\0\0\0\0"].concat();
     assert_eq!(message.finish().unwrap(), [b"\0\0\0\0\x3b", &items[..]].concat());
 
-    let (_, _, body) = item(&mut items.into()).unwrap();
+    let Item { body, .. } = next_item(&mut items.into()).unwrap();
     let Request { to, envelope, json } = Request::decode(false, body.clone()).unwrap();
     assert_eq!(
         (to, envelope.wait, envelope.metadata.unwrap().get("k"), json),

@@ -1,12 +1,16 @@
-//! Bounds the bytes in flight to one process, because nothing can overtake what is in the buffers on the way.
+//! A congestion window, which bounds the bytes in flight to one process. Without it, large transfers would
+//! fill the network's buffers, where no urgent call can overtake them.
 //!
-//! The sender puts [marks](super::stream::tag::MARK) among its messages, and their receipts show the rate of
-//! the link. The window is what that rate carries in a round trip and [`TARGET_DELAY`], plus [`MIN_SIZE`]. So it grows
-//! until the link is full, and several senders share a link. FAST TCP has the same rule.
+//! The sender puts [*marks*](super::stream::tag::MARK) among its messages, and the receiver acknowledges them
+//! with *receipts*, which show the rate of the link. The window is `rate * (round trip + TARGET_DELAY) +
+//! MIN_SIZE`. So it grows until the link is full, and several senders share a link. FAST TCP has the same
+//! rule.
 //!
 //! A receipt says when its mark has arrived. That separates queueing on the forward path, which should shrink
 //! the window, from delay on the return path, which needs a larger window. Only differences of those times
 //! are used, so the two clocks need not agree.
+//!
+//! All streams to the process share the window. Each is identified by the number of its *lane*.
 
 use super::STREAM_WINDOW;
 use std::{collections::VecDeque, time::Duration};
@@ -19,6 +23,8 @@ pub(super) const MAX_SIZE: usize = STREAM_WINDOW as usize;
 /// The target for the queueing delay on the link. With a much lower one, a busy process would look like a
 /// full link.
 const TARGET_DELAY: Duration = Duration::from_millis(200);
+/// How many marks a full window carries, so that receipts free it in steps.
+const MARKS_PER_WINDOW: usize = 4;
 /// How often the idle link is measured, at most.
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 /// The shortest round trip that a rate is computed from. A paused clock can show one of zero.
@@ -38,7 +44,7 @@ pub(super) struct Window {
     marks: VecDeque<Mark>,
     last_mark: u64,
     /// The bytes since the last mark.
-    unmarked: usize,
+    unmarked_bytes: usize,
 }
 
 /// The latest mark that met no queue.
@@ -90,7 +96,7 @@ impl Window {
     }
 
     fn in_flight(&self) -> usize {
-        self.marks.iter().fold(self.unmarked, |sum, mark| sum + mark.covered_bytes)
+        self.marks.iter().fold(self.unmarked_bytes, |sum, mark| sum + mark.covered_bytes)
     }
 
     /// Returns how long `bytes` further bytes take to arrive. Zero while the rate is unknown.
@@ -100,61 +106,70 @@ impl Window {
     }
 
     /// Returns whether the link is idle, and was not measured lately.
-    pub(super) fn is_due(&self, now: Instant) -> bool {
+    pub(super) fn is_measurement_due(&self, now: Instant) -> bool {
         self.marks.is_empty() && self.measured_at.is_none_or(|at| now - at >= MEASURE_EVERY)
     }
 
     /// Returns a mark to send ahead of the next message, if one is due.
     pub(super) fn measure(&mut self, lane: u64, now: Instant) -> Option<u64> {
-        if !self.is_due(now) {
+        if !self.is_measurement_due(now) {
             return None;
         }
         self.measured_at = Some(now);
+        // This mark measures the idle link, so it has neither a message nor a load.
         Some(self.mark(lane, 0, 0, now))
     }
 
-    /// Counts a message. Returns the mark that it is to end with. Few have one, so small calls hardly pay for
-    /// receipts.
+    /// Counts a message of `bytes` as in flight. Returns the number of a mark to append to it, if enough
+    /// bytes were sent since the last mark. Small calls thus rarely cause a receipt.
     pub(super) fn on_message(&mut self, lane: u64, bytes: usize, now: Instant) -> Option<u64> {
-        self.unmarked += bytes;
-        if bytes == 0 || self.unmarked < self.size() / 4 {
+        self.unmarked_bytes += bytes;
+        if bytes == 0 || self.unmarked_bytes < self.size() / MARKS_PER_WINDOW {
             return None;
         }
         let load = self.marks.iter().fold(bytes, |sum, mark| sum + mark.message_bytes);
         Some(self.mark(lane, bytes, load, now))
     }
 
+    /// Records a mark that covers all bytes since the previous one, and returns its number.
     fn mark(&mut self, lane: u64, message_bytes: usize, load: usize, sent_at: Instant) -> u64 {
         self.last_mark += 1;
         let number = self.last_mark;
-        let covered_bytes = std::mem::take(&mut self.unmarked);
+        let covered_bytes = std::mem::take(&mut self.unmarked_bytes);
         self.marks.push_back(Mark { lane, number, sent_at, covered_bytes, message_bytes, load });
         number
     }
 
     /// Updates the round trip and the rate. A receipt also acknowledges the earlier marks of its lane.
     pub(super) fn on_receipt(&mut self, lane: u64, number: u64, arrived_at: Duration, now: Instant) {
-        while let Some(at) = self.marks.iter().position(|mark| mark.lane == lane && mark.number <= number)
-            && let Some(Mark { sent_at, load, .. }) = self.marks.remove(at)
+        while let Some(index) = self.marks.iter().position(|mark| mark.lane == lane && mark.number <= number)
+            && let Some(mark) = self.marks.remove(index)
         {
-            let queue_delay = match self.baseline {
-                Some(baseline) if load > 0 => {
-                    let arrival_without_queue = baseline.arrived_at + (sent_at - baseline.sent_at);
-                    arrived_at.saturating_sub(arrival_without_queue)
-                }
-                _ => Duration::ZERO,
-            };
-            if queue_delay.is_zero() {
-                self.baseline = Some(Baseline { sent_at, arrived_at });
-            }
-
-            self.earlier_round_trip = self.round_trip;
-            self.round_trip = (now - sent_at).saturating_sub(queue_delay);
-            let rate = load as f64 / (now - sent_at).max(MIN_ROUND_TRIP).as_secs_f64();
-            // Without a queue, the link may be able to carry more.
-            self.bytes_per_second =
-                if queue_delay > TARGET_DELAY { rate } else { rate.max(self.bytes_per_second) };
+            self.add_sample(&mark, arrived_at, now);
         }
+    }
+
+    /// Updates the estimates from one acknowledged mark. `arrived_at` is by the receiver's clock.
+    fn add_sample(&mut self, mark: &Mark, arrived_at: Duration, now: Instant) {
+        let Mark { sent_at, load, .. } = *mark;
+        let queue_delay = match self.baseline {
+            Some(baseline) if load > 0 => {
+                let arrival_without_queue = baseline.arrived_at + (sent_at - baseline.sent_at);
+                arrived_at.saturating_sub(arrival_without_queue)
+            }
+            _ => Duration::ZERO,
+        };
+        if queue_delay.is_zero() {
+            self.baseline = Some(Baseline { sent_at, arrived_at });
+        }
+
+        self.earlier_round_trip = self.round_trip;
+        self.round_trip = (now - sent_at).saturating_sub(queue_delay);
+        let rate = load as f64 / (now - sent_at).max(MIN_ROUND_TRIP).as_secs_f64();
+        // Only a congested link lowers the estimate. Otherwise a low rate may just mean that there was little
+        // to send.
+        self.bytes_per_second =
+            if queue_delay > TARGET_DELAY { rate } else { rate.max(self.bytes_per_second) };
     }
 
     /// Expects no receipts for what a lane has sent so far.
