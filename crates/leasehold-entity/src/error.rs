@@ -70,6 +70,7 @@ impl From<ShardsError> for ServeError {
     }
 }
 
+/// Builds the reason that a caller gets when its handler has failed.
 pub(crate) fn turn_error(why: impl Display) -> Reason {
     Reason::Turn(truncate_error(why.to_string()))
 }
@@ -77,10 +78,12 @@ pub(crate) fn turn_error(why: impl Display) -> Reason {
 /// Formats an error together with its chain of sources.
 pub(crate) fn with_causes(error: &(dyn Error + 'static)) -> String {
     let text = error.to_string();
-    let causes = error.source().map(|source| causes(&text, source));
-    text + &causes.unwrap_or_default()
+    let Some(source) = error.source() else { return text };
+    let suffix = causes(&text, source);
+    text + &suffix
 }
 
+/// Cuts an error to at most [`MAX_ERROR_BYTES`], at a character boundary.
 pub(crate) fn truncate_error(mut why: String) -> String {
     why.truncate(why.floor_char_boundary(MAX_ERROR_BYTES));
     why

@@ -1,19 +1,23 @@
-//! Runs the turns of the keys in one shard, from the arrival of work to its reply.
+//! Runs the *turns* (the runs of handlers) of the keys in one shard, from the arrival of work to its reply.
 //!
 //! ```text
 //! call ─────────────────┐
-//!                       ├─► room ─► read ─► handler ─► submission ─► commit ─► reply, events and hints
+//!                       ├─► memory ─► read ─► handler ─► submission ─► commit ─► reply and events
 //! ticket ─► page ─► row ┘
 //! ```
 //!
-//! [`machine`] decides, and is the only code that changes what a key knows. A key with work has a [`driver`],
-//! which waits and acts for it. The next turn does not wait for the commit of the one before. A key is
-//! *active* until its last turn is committed. Then only its state is kept, in the cache.
+//! Each key with work has a state [`machine`], which makes all decisions, and a [`driver`] task, which does
+//! the waiting and the I/O. Turns are pipelined: the next one does not wait for the commit of the one before.
+//! A key is *active* until its last turn is committed. After that, only its state is kept, in the cache.
 //!
-//! *Room* is memory that is reserved before it is used. A *page* is the due rows of a key that one read
-//! brings, and a *ticket* lets the key read one. The *allowance* of a read is how many bytes it may bring. A
-//! call is *parked* while its caller has too many unread replies. A *lineage* is the changes of a key that
-//! build on each other: if one is rejected, so are all later ones.
+//! This module and its children use these terms:
+//!
+//! * A *row* is a stored message, timer, task or alarm.
+//! * A *page* is the due rows of a key that one read returns, and a *ticket* lets the key read one.
+//! * The *allowance* of a read is how many bytes it may return. *Room* is memory that is reserved in advance.
+//! * A *receipt* is the stored reply of a call, which answers its retries.
+//! * A call is *parked* while its caller has too many unread replies.
+//! * A *lineage* is a chain of changes that build on each other: if one is rejected, so are all later ones.
 
 mod after_commit;
 mod cache;
@@ -79,11 +83,11 @@ struct Registry {
 
 /// The state machine of a key that has work, and the resources that it holds.
 struct ActiveKey {
-    key: Key<Box<Call>>,
+    machine: Key<Box<Call>>,
     lineage: Arc<Lineage>,
     /// The memory that is reserved for the key's state and page.
     reservation: Option<Reservation>,
-    /// Whether a turn has used that reservation. After that, the key gives way to others that wait.
+    /// Whether a turn has used that reservation. If so, the key releases it when other keys wait for memory.
     has_had_turn: bool,
     /// The ticket and the room for a page that is still to be read.
     ticket: Option<Box<(PageTicket, Reservation)>>,
@@ -97,7 +101,7 @@ struct ActiveKey {
 impl ActiveKey {
     fn new(key: &Arc<str>, class: WorkClass, keeps_history: bool) -> Self {
         Self {
-            key: Key::new(key.clone(), keeps_history),
+            machine: Key::new(key.clone(), keeps_history),
             lineage: Lineage::new(key.clone(), class),
             reservation: None,
             has_had_turn: false,
@@ -108,18 +112,19 @@ impl ActiveKey {
         }
     }
 
+    /// Interrupts the driver's sleep, by dropping the sender that it waits on.
     fn wake_driver(&mut self) {
         self.wake = None;
     }
 
     fn has_ready_call(&self) -> bool {
-        self.key.has_ready_call(|call| call.is_parked())
+        self.machine.has_ready_call(|call| call.is_parked())
     }
 
     /// Tells the machine if the batcher has rejected a turn, which it can do at any time.
     fn note_rejection(&mut self) {
         if self.lineage.rejection.get().is_some() {
-            self.key.reject();
+            self.machine.reject();
         }
     }
 }
@@ -137,14 +142,15 @@ impl Keys {
         self: &Arc<Self>,
         key: Arc<str>,
         class: WorkClass,
-        add: impl FnOnce(&mut ActiveKey, &mut Repetitions),
+        add_work: impl FnOnce(&mut ActiveKey, &mut Repetitions),
     ) {
         let keeps_history = self.shard.kind.settings.keep_history.is_some();
         let mut registry = lock(&self.registry);
-        let Registry { active, repetitions } = &mut *registry;
-        let active =
-            active.entry(key).or_insert_with_key(|key| Box::new(ActiveKey::new(key, class, keeps_history)));
-        add(active, repetitions);
+        let Registry { active: active_keys, repetitions } = &mut *registry;
+        let active = active_keys
+            .entry(key)
+            .or_insert_with_key(|key| Box::new(ActiveKey::new(key, class, keeps_history)));
+        add_work(active, repetitions);
         active.wake_driver();
         if active.has_driver {
             return;
@@ -162,14 +168,15 @@ impl Keys {
         self.update_with(key, |active, _| change(active))
     }
 
+    /// Like [`update`](Self::update), but also passes the ids of the calls that have been retried.
     fn update_with<T>(&self, key: &Arc<str>, change: impl FnOnce(&mut ActiveKey, &Repetitions) -> T) -> T {
-        let Registry { active: all, repetitions } = &mut *lock(&self.registry);
-        let active = all.get_mut(key).expect("a key is active while it has a driver or a turn");
+        let Registry { active: active_keys, repetitions } = &mut *lock(&self.registry);
+        let active = active_keys.get_mut(key).expect("a key is active while it has a driver or a turn");
         let result = change(active, repetitions);
-        if !active.has_driver && active.key.is_at_rest() {
+        if !active.has_driver && active.machine.is_at_rest() {
             self.unload(active);
-            all.remove(key);
-            if all.is_empty() && self.shard.outlet.is_closed() {
+            active_keys.remove(key);
+            if active_keys.is_empty() && self.shard.outlet.is_closed() {
                 self.all_idle.notify_one();
             }
         }
@@ -180,7 +187,7 @@ impl Keys {
     fn next(&self, key: &Arc<str>) -> Next<Box<Call>> {
         self.update_with(key, |active, repetitions| {
             active.note_rejection();
-            let next = active.key.next(active.ticket.is_some(), repetitions, |call| call.is_parked());
+            let next = active.machine.next(active.ticket.is_some(), repetitions, |call| call.is_parked());
             if matches!(next, Next::Stop) {
                 active.has_driver = false;
             }
@@ -190,19 +197,19 @@ impl Keys {
 
     /// Gives the key its state, if the cache has it.
     fn load(&self, active: &mut ActiveKey) {
-        if active.key.knows_state() {
+        if active.machine.knows_state() {
             return;
         }
         let cached = lock(&self.common.cache).take(&self.cache_key(active));
         if let Some((idle, value)) = cached {
-            active.key.load(idle, value);
+            active.machine.load(idle, value);
         }
     }
 
-    /// Moves the state of a settled key to the cache, and gives its room back.
+    /// Moves the state of a key without pending commits to the cache, and releases its memory reservation.
     fn unload(&self, active: &mut ActiveKey) {
         active.note_rejection();
-        let committed = active.key.unload();
+        let committed = active.machine.unload();
         active.reservation = None;
         // The absence of a state is not cached, because a restore may be about to load one.
         if let Some((idle, value)) = committed {
@@ -211,7 +218,7 @@ impl Keys {
     }
 
     fn cache_key(&self, active: &ActiveKey) -> CacheKey {
-        (self.shard.owner.number, active.lineage.key.clone())
+        CacheKey { term: self.shard.owner.number, entity: active.lineage.key.clone() }
     }
 }
 
@@ -219,6 +226,7 @@ impl shard::Keys for Keys {
     fn open(self: Arc<Self>, ticket: PageTicket, reservation: Reservation) {
         self.activate(ticket.key.clone(), ticket.class, |active, _| {
             if active.has_driver {
+                // The key is busy and reads its page later, so it must not keep other keys from the database.
                 ticket.release_permit();
             }
             active.ticket = Some(Box::new((ticket, reservation)));
@@ -252,7 +260,8 @@ impl KeyedHandler for Keys {
         if self.shard.kind.layout.shard_of(&*header.key) != self.shard.index {
             return inner.refuse(Reason::Layout("the key belongs to another shard".into()));
         }
-        // A watch has no effect, and needs the present state, so it has no receipt.
+        // A watch needs the current state, and never a stored reply. As a first attempt, it skips the lookup
+        // of a receipt.
         if header.watch {
             header.attempt = Attempt::First;
         }
@@ -263,7 +272,7 @@ impl KeyedHandler for Keys {
             if active.has_driver {
                 call.inner.queue();
             }
-            active.key.queue(call);
+            active.machine.queue(call);
         });
     }
 

@@ -1,8 +1,12 @@
-//! One term of one shard: it claims its rows, says whether turns may begin, and ends when its owner does.
+//! A shard during one *term*, the time for which this replica holds the shard's lease.
 //!
-//! The submodules hold what the shards of a [`Kind`] share. The [`search`] finds stored work that is due, and
-//! wakes its keys. These wait in the lines of [`due`] for room; a task first waits for one of the [`places`].
-//! This layer runs no turn. It hands a [`PageTicket`] to the keys.
+//! The term first *claims* the shard's entities, by writing its fencing token to an *owner row* in the
+//! database. [`Owner`] is that claim, and the term ends if the claim is lost. If another group of shards
+//! takes the entities over, the shard is *retired* instead: it keeps its lease, but only redirects callers.
+//!
+//! The submodules hold what all shards of a [`Kind`] share. The [`search`] finds stored work that is due, and
+//! queues its keys in [`due`] until memory is free. A task first waits for one of the [`places`]. This layer
+//! runs no *turn* (no handler): it only gives a key a [`PageTicket`], with which the key reads its work.
 
 mod assignment;
 mod due;
@@ -15,7 +19,7 @@ mod search;
 mod task_runs;
 
 pub(crate) use assignment::{Applicant, Takeover};
-pub(crate) use due::{FIRST_ALLOWANCE, PageRequest, PageTicket, weight};
+pub(crate) use due::{FIRST_ALLOWANCE, NO_OWNER, PageRequest, PageTicket, active_key_bytes};
 pub(crate) use kind::{Kind, Services, Settings};
 pub(crate) use places::{RunningTask, TaskPlace};
 pub(crate) use probation::{CrashCounts, MAX_CRASHES, Probation, Step, Suspect, Suspects};
@@ -41,7 +45,8 @@ use tokio::{
 /// A term that cannot claim its rows within this time makes way for another replica. By default, a request
 /// times out in half of it.
 const CLAIM_WITHIN: Duration = Duration::from_secs(10);
-/// How long a handoff waits for the database, so that its subscribers need no gap.
+/// How long to wait for the database to confirm that it has all commits of the term. Without that, a handoff
+/// gives subscribers a *gap*: the notice that events may be missing.
 const VERIFY_WITHIN: Duration = Duration::from_secs(1);
 
 /// The keys of a shard.
@@ -54,9 +59,11 @@ pub(crate) struct Shard {
     pub(crate) kind: Arc<Kind>,
     pub(crate) index: u32,
     pub(crate) owner: Arc<Owner>,
+    /// Publishes events, and knows whether the shard still accepts calls.
     pub(crate) outlet: Outlet,
     pub(crate) began: Instant,
     keys: Weak<dyn Keys>,
+    /// The actor that runs the term. Set by [`start`](Self::start).
     actor: OnceLock<ActorRef<Input>>,
     suspects: OnceCell<Suspects>,
     is_retired: SetOnce<()>,
@@ -95,9 +102,10 @@ impl Shard {
         if is_over { Some(Reason::NotReady) } else { None }
     }
 
+    /// Claims the entities, and registers the shard with its kind.
     pub(crate) async fn start(self: &Arc<Self>, actor: ActorRef<Input>) -> Result<(), BoxError> {
-        let late = |_| format!("the database did not confirm the claim within {CLAIM_WITHIN:?}");
-        timeout(CLAIM_WITHIN, self.claim()).await.map_err(late)??;
+        let timed_out = |_| format!("the database did not confirm the claim within {CLAIM_WITHIN:?}");
+        timeout(CLAIM_WITHIN, self.claim()).await.map_err(timed_out)??;
         self.actor.get_or_init(|| actor);
         if self.outlet.retirement().is_none() {
             self.owner.term.spawn(self.clone().end_with_owner());
@@ -118,6 +126,7 @@ impl Shard {
         }
         let has_all_commits = self.verify_commits().await;
         if has_all_commits {
+            // Settle the promise that `claim` has made, with no events and hence no key.
             self.outlet.settle("", &[]);
         }
     }
@@ -125,13 +134,14 @@ impl Shard {
     /// Returns the work that may have crashed a process. Only a term with due rows asks for it, and only
     /// once.
     pub(crate) async fn suspects(&self) -> &Suspects {
-        let is_orderly =
-            matches!(self.owner.term.predecessor().end_reason(), EndReason::Released | EndReason::HandedOff);
+        let follows_crash =
+            !matches!(self.owner.term.predecessor().end_reason(), EndReason::Released | EndReason::HandedOff);
         self.suspects
-            .get_or_init(|| self.kind.probation.snapshot(&self.kind.backend, &self.kind.name, !is_orderly))
+            .get_or_init(|| self.kind.probation.snapshot(&self.kind.backend, &self.kind.name, follows_crash))
             .await
     }
 
+    /// Claims the owner row, or retires the shard if its kind is served elsewhere.
     async fn claim(&self) -> Result<(), StorageError> {
         self.kind.is_assigned.wait().await;
         let retirement = lock(&self.kind.retirement).clone();
@@ -140,10 +150,11 @@ impl Shard {
         } else if let Err(error) = self.owner.claim().await {
             self.retire_if_replaced(error).await?;
         } else {
-            // The database may lose commits whose events have left. So the term ends with a gap, unless
-            // `stop` rules that out.
+            // The database may lose commits whose events have already been sent. This open promise gives
+            // subscribers a gap at the end of the term, unless `stop` verifies the commits and settles it.
             self.outlet.promise();
-            // Nobody has watched the database since the last term, unless that has handed over.
+            // Unless the previous term has handed over, the database may have lost commits unnoticed since,
+            // so subscribers get a gap now.
             if !matches!(self.owner.term.predecessor().end_reason(), EndReason::None | EndReason::HandedOff) {
                 self.outlet.publish_gap();
             }

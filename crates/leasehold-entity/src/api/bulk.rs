@@ -1,5 +1,9 @@
-//! Sends a message to many keys, or to all. A checkpoint commits each page of messages together with its
-//! position in the source.
+//! Bulk sends, which deliver one message to each of many entities exactly once.
+//!
+//! A bulk send runs during a *term*, the time for which this replica holds a lease. It reads its source in
+//! pages, and commits the messages of each page together with a [`Checkpoint`] of its position. A later term
+//! therefore resumes right after the last committed message. Before each page, the send waits for the
+//! receivers to catch up, so that it does not starve their other messages.
 
 use super::{
     checkpoint::{SEPARATOR, while_held},
@@ -34,10 +38,10 @@ const TO_MANY: &str = "leasehold.send_to_many";
 /// how the receiver recognises these messages.
 const TO_ALL: &str = "leasehold.send_to_all";
 /// The version of [`SendProgress`].
-const VERSION: u32 = 1;
-/// The maximum number of messages in one commit. A commit waits until fewer keys than this have waiting
-/// messages, and its own receivers have fewer messages of the send. So the receivers have a full batch of
-/// work while the next page is on its way, and a live message finds at most two pages before it.
+const PROGRESS_VERSION: u32 = 1;
+/// The maximum number of messages in one commit, and the size of the backlog at which [`reason_to_pause`]
+/// holds the next commit back. With one number for both, the receivers have a full page of work while the
+/// next is being committed, and an unrelated message waits behind at most two pages.
 const PAGE: usize = 512;
 /// How often the log shows the progress. A send of an hour then takes a few hundred lines.
 const LOG_EVERY: Duration = Duration::from_secs(10);
@@ -161,8 +165,8 @@ impl Storage {
         let database = &**self.database();
         let mut pauses = None;
         loop {
-            // A renaming marks the kind before it moves a state. So the page lacks no key if the kind has no
-            // mark afterwards.
+            // A renaming marks the kind before it moves any state. The mark is therefore read after the page:
+            // if it is absent, no key can have been moved out of the page.
             let read = async {
                 let states = states::versions(database, kind, &after, PAGE).await?;
                 Ok::<_, Fault>((states, group_of(database, kind).await?))
@@ -186,7 +190,7 @@ impl Storage {
 
 /// Fails unless the database has the kind, and is not renaming it. `group` is the kind's row of `assignment`.
 fn require_kind(kind: &str, group: Option<[String; 2]>) -> Result<(), StorageError> {
-    let Some([name, _]) = group else {
+    let Some([name, _shard_count]) = group else {
         let why =
             format!("this database has no entities of the kind `{kind}`: serve it before you send to it");
         return Err(StorageError::Config(why));
@@ -211,11 +215,13 @@ struct Job<'a, P> {
     checkpoint: Checkpoint,
     /// Whether errors may show positions. The positions of `send_to_all` are keys, which may be secret.
     may_show_positions: bool,
-    saved: SendProgress<P>,
+    /// The checkpoint's value. It is ahead of the database while a page is being sent.
+    progress: SendProgress<P>,
     logged_at: Instant,
 }
 
 impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
+    /// Claims the checkpoint `name` of the term's lease, and loads the progress of earlier terms.
     async fn claim<To: Entity>(
         storage: &'a Storage,
         term: &'a Term,
@@ -223,18 +229,18 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
     ) -> Result<Self, StorageError> {
         let mut checkpoint = storage.named_checkpoint(term, name).await?;
         // A mailbox that others have filled must not stop the send to all other keys.
-        checkpoint.waits_for_room = false;
+        checkpoint.waits_for_full_receivers = false;
         let at_start = || SendProgress { kind: To::KIND.to_owned(), sent: 0, after: None, is_done: false };
-        let saved = checkpoint.load(VERSION)?.unwrap_or_else(at_start);
+        let progress = checkpoint.load(PROGRESS_VERSION)?.unwrap_or_else(at_start);
         let mut job = Self {
             storage,
             term,
             checkpoint,
             may_show_positions: name == TO_MANY,
-            saved,
+            progress,
             logged_at: Instant::now(),
         };
-        if job.saved.kind != To::KIND {
+        if job.progress.kind != To::KIND {
             job.follow_renaming(To::KIND).await?;
         }
         Ok(job)
@@ -244,7 +250,7 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
     /// instead would send all messages again.
     async fn follow_renaming(&mut self, kind: &str) -> Result<(), StorageError> {
         let database = &**self.storage.database();
-        let former = &self.saved.kind;
+        let former = &self.progress.kind;
         let former_group = group_of(database, former).await?;
         if former_group.is_some() {
             require_kind(former, former_group)?;
@@ -255,10 +261,11 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
             )));
         }
         require_kind(kind, group_of(database, kind).await?)?;
-        kind.clone_into(&mut self.saved.kind);
-        self.checkpoint.save(VERSION, &self.saved).await
+        kind.clone_into(&mut self.progress.kind);
+        self.checkpoint.save(PROGRESS_VERSION, &self.progress).await
     }
 
+    /// Sends pages until the source is exhausted, or the term is asked to stop.
     async fn run<To: Entity, F>(
         mut self,
         mut source: impl FnMut(Option<P>) -> F,
@@ -267,23 +274,24 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         F: Future<Output = Result<Vec<(P, String, To::Protocol)>, BoxError>>,
     {
         let term = self.term;
-        if self.saved.is_done {
+        if self.progress.is_done {
             self.mark_finished()?;
-            let SendProgress { kind, sent, .. } = &self.saved;
+            let SendProgress { kind, sent, .. } = &self.progress;
             tracing::info!(target: TARGET, lease = %term.name(), kind, sent, "a bulk send was done before, and sends nothing; a new job needs a new lease");
         }
         let mut rows = Vec::new().into_iter();
-        while !self.saved.is_done {
+        while !self.progress.is_done {
             if rows.len() == 0 {
-                let read = Box::pin(source(self.saved.after.clone()));
+                let read = Box::pin(source(self.progress.after.clone()));
                 let reason = "its source has not returned the next rows";
-                let read = warn_while_pending(term, To::KIND, self.saved.sent, reason, read);
-                let Some(page) = unless_stopped(term, read).await? else { break };
-                let page = page?;
+                let read_with_warnings = warn_while_pending(term, To::KIND, self.progress.sent, reason, read);
+                let Some(result) = unless_stopped(term, read_with_warnings).await? else { break };
+                let page = result?;
                 self.check_positions(page.iter().map(|(position, ..)| position))?;
                 rows = page.into_iter();
             }
-            if rows.len() == 0 {
+            let is_source_exhausted = rows.len() == 0;
+            if is_source_exhausted {
                 self.finish().await?;
                 break;
             }
@@ -293,26 +301,27 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
             }
             self.send_page::<To>(&mut rows).await?;
         }
-        Ok(BulkSend { sent: self.saved.sent, is_done: self.saved.is_done })
+        Ok(BulkSend { sent: self.progress.sent, is_done: self.progress.is_done })
     }
 
     /// Refuses a page before any of it is sent. A source that ignores the position would otherwise send its
     /// rows again and again.
     fn check_positions<'p>(&'p self, positions: impl Iterator<Item = &'p P>) -> Result<(), StorageError> {
-        let last_sent = self.saved.after.as_ref();
+        let last_sent = self.progress.after.as_ref();
         let mut previous = None;
         for position in positions {
-            if [last_sent, previous].contains(&Some(position)) {
-                return Err(self.bad_row(self.saved.sent, position,
-                    "its source has repeated a position, but must return only rows behind the given one, each with its own",
-                ));
+            if last_sent == Some(position) || previous == Some(position) {
+                let why = "its source has repeated a position, but must return only rows behind the given \
+                           one, each with its own";
+                return Err(self.invalid_row_error(self.progress.sent, position, why));
             }
             previous = Some(position);
         }
         Ok(())
     }
 
-    fn bad_row(&self, sent: u64, position: &P, why: &str) -> StorageError {
+    /// Builds the error for an invalid row, with its position unless that may be secret.
+    fn invalid_row_error(&self, sent: u64, position: &P, why: &str) -> StorageError {
         match serde_json::to_string(position) {
             Ok(position) if self.may_show_positions => {
                 stop_error(sent, &format!("at the position {}, {why}", truncate_error(position)))
@@ -321,20 +330,20 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         }
     }
 
+    /// Polls until the next page may be sent to `receivers`, and warns every [`LOG_EVERY`] meanwhile.
     async fn until_backlog_is_short(&mut self, receivers: &HashSet<String>) {
         let mut pauses = retry_pauses();
         let mut warn_at = Instant::now() + LOG_EVERY;
         loop {
-            let reason =
-                match reason_to_pause(self.storage, &self.saved.kind, self.checkpoint.key(), receivers).await
-                {
-                    Ok(None) => return,
-                    Ok(Some(reason)) => reason,
-                    Err(fault) => format!("its database fails: {}", fault.why),
-                };
+            let check = reason_to_pause(self.storage, &self.progress.kind, self.checkpoint.key(), receivers);
+            let reason = match check.await {
+                Ok(None) => return,
+                Ok(Some(reason)) => reason,
+                Err(fault) => format!("its database fails: {}", fault.why),
+            };
             if Instant::now() >= warn_at {
                 warn_at = Instant::now() + LOG_EVERY;
-                warn_of_pause(self.term, &self.saved.kind, self.saved.sent, &reason);
+                warn_of_pause(self.term, &self.progress.kind, self.progress.sent, &reason);
             }
             sleep(pauses.next_delay()).await;
         }
@@ -345,37 +354,40 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         &mut self,
         rows: &mut impl Iterator<Item = (P, String, To::Protocol)>,
     ) -> Result<(), StorageError> {
-        let sent_before = self.saved.sent;
+        let sent_before = self.progress.sent;
         for (position, key, message) in rows.take(PAGE) {
             self.checkpoint.send::<To>(key, message);
-            self.checkpoint.check_messages().map_err(|why| self.bad_row(sent_before, &position, &why))?;
-            self.saved.after = Some(position);
-            self.saved.sent += 1;
+            self.checkpoint
+                .check_messages()
+                .map_err(|why| self.invalid_row_error(sent_before, &position, &why))?;
+            self.progress.after = Some(position);
+            self.progress.sent += 1;
             if !self.checkpoint.has_room_for_any_message() {
                 break;
             }
         }
-        let save = Box::pin(self.checkpoint.save(VERSION, &self.saved));
+        let save = Box::pin(self.checkpoint.save(PROGRESS_VERSION, &self.progress));
         let reason = "its database has not committed the next messages";
         match warn_while_pending(self.term, To::KIND, sent_before, reason, save).await {
             Err(StorageError::Invalid(why)) => return Err(stop_error(sent_before, &why)),
-            saved => saved?,
+            result => result?,
         }
         self.log_progress();
         Ok(())
     }
 
     async fn finish(&mut self) -> Result<(), StorageError> {
-        self.saved.after = None;
-        self.saved.is_done = true;
-        self.checkpoint.save(VERSION, &self.saved).await?;
-        let SendProgress { kind, sent, .. } = &self.saved;
+        self.progress.after = None;
+        self.progress.is_done = true;
+        self.checkpoint.save(PROGRESS_VERSION, &self.progress).await?;
+        let SendProgress { kind, sent, .. } = &self.progress;
         tracing::info!(target: TARGET, lease = %self.term.name(), kind, sent, "a bulk send is done");
         self.mark_finished()
     }
 
-    /// Records that this term was told that the job is done. A second call in the same term fails: it is
-    /// meant as another job, which would seem to be done without having sent anything.
+    /// Records that the job has been reported as done in this term, and fails if it was reported before. The
+    /// caller then most likely meant to start a second job, which would otherwise succeed without sending
+    /// anything.
     fn mark_finished(&self) -> Result<(), StorageError> {
         let mark =
             Arc::new(FinishedSend { checkpoint: self.checkpoint.key().to_owned(), fence: self.term.fence() });
@@ -388,6 +400,7 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         }
         marks.retain(|earlier| earlier.strong_count() > 0);
         marks.push(Arc::downgrade(&mark));
+        // The term aborts its tasks when it ends, so this task keeps the mark alive for exactly that long.
         self.term.spawn(async move {
             let _mark = mark;
             pending::<()>().await;
@@ -400,7 +413,7 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
             return;
         }
         self.logged_at = Instant::now();
-        let SendProgress { kind, sent, .. } = &self.saved;
+        let SendProgress { kind, sent, .. } = &self.progress;
         tracing::info!(target: TARGET, lease = %self.term.name(), kind, sent, "a bulk send is under way");
     }
 }
@@ -416,8 +429,8 @@ async fn reason_to_pause(
         return Ok(Some(format!("the kind is full; see `leasehold entity stuck {kind} --by count`")));
     }
     let database = &**storage.database();
-    // The search of a group with one shard visits all mailboxes, with one probe for each. So a long mailbox
-    // costs no more than a short one.
+    // Searching as if the kind had a single shard covers all of its mailboxes. The search probes each mailbox
+    // once, so a long mailbox costs no more than a short one.
     let search = MessageSearch {
         kind: kind.into(),
         count: 1,
@@ -433,7 +446,7 @@ async fn reason_to_pause(
         )));
     }
     // Only the next receivers count, so a stuck key stops nothing once the send has passed it.
-    let keys = mailboxes.iter().map(|((_, key), _)| &**key);
+    let keys = mailboxes.iter().map(|((_slot, key), _is_due)| &**key);
     let slots: BTreeSet<_> = keys.filter(|key| receivers.contains(*key)).map(slot_of).collect();
     if !slots.is_empty() && has_waiting(database, kind, sender, &slots, PAGE).await? {
         return Ok(Some(format!(

@@ -32,8 +32,8 @@ use tokio::time::timeout;
 const LISTED_ROWS: usize = 500;
 /// How many values one request reads. If all have the largest size, that is 16 MiB.
 const READ_ROWS: usize = 64;
-/// How long a start waits for its sample, unless it is strict. Without the sample, each row is still compared
-/// when it is read.
+/// How long startup waits for the sample, except in strict mode. It is safe to give up, because each row is
+/// compared again when a handler needs it.
 const SAMPLE_WITHIN: Duration = Duration::from_secs(2);
 
 /// Compares the type `E` with all rows of its kind, without serving. Created by [`Storage::check`].
@@ -143,7 +143,7 @@ impl<E: Entity> Check<E> {
     pub async fn run(self) -> Result<CheckReport, StorageError> {
         let mut report = CheckReport { kind: E::KIND, states: 0, messages: 0, mismatches: Vec::new() };
         self.check_states(&mut report).await?;
-        self.check_rows(&mut report).await?;
+        self.check_messages(&mut report).await?;
         Ok(report)
     }
 
@@ -158,18 +158,21 @@ impl<E: Entity> Check<E> {
                     report.add(&key, compare_state::<E>(&state));
                 }
             }
+            // A list that is shorter than the limit is the last one.
             let Some(last) = rows.get(LISTED_ROWS - 1) else { return Ok(()) };
             after.clone_from(&last.key);
         }
     }
 
-    async fn check_rows(&self, report: &mut CheckReport) -> Result<(), Fault> {
+    /// Compares the rows of the message table: messages, timers, tasks and their results.
+    async fn check_messages(&self, report: &mut CheckReport) -> Result<(), Fault> {
         let database = &**self.storage.database();
         let comparer = Comparer::of(&self.tasks);
         let mut after = 0;
         loop {
             let mut rows = samples::list_rows(database, E::KIND, after, LISTED_ROWS).await?;
             let last_of_full_list = rows.get(LISTED_ROWS - 1).map(|row| row.id);
+            // Skip the rows that no handler of this kind will read, such as dead letters.
             rows.retain(|row| row.is_wanted);
             for batch in rows.chunks(READ_ROWS) {
                 for row in samples::read_rows(database, E::KIND, batch).await? {
@@ -184,6 +187,7 @@ impl<E: Entity> Check<E> {
 }
 
 impl CheckReport {
+    /// Counts the findings of one row. Findings with the same cause share one [`Mismatch`].
     fn add(&mut self, key: &str, findings: Vec<Finding>) {
         for Finding { stored, name, description, .. } in findings {
             let is_same = |entry: &&mut Mismatch| entry.stored == stored && entry.name == name;
@@ -200,9 +204,11 @@ impl CheckReport {
 /// startup code is compiled only once.
 pub(super) struct Comparer {
     kind: &'static str,
-    state: fn(&State) -> Vec<Finding>,
-    message: fn(&WaitingRow) -> Vec<Finding>,
+    compare_state: fn(&State) -> Vec<Finding>,
+    compare_message: fn(&WaitingRow) -> Vec<Finding>,
+    /// The kind and the comparison function of each registered task type.
     tasks: Vec<(&'static str, CompareTask)>,
+    /// Returns whether the protocol is an externally tagged enum, which is serde's default.
     is_plain_enum: fn() -> bool,
 }
 
@@ -210,8 +216,8 @@ impl Comparer {
     pub(super) fn of<E: Entity>(tasks: &[TaskEntry<E>]) -> Self {
         Self {
             kind: E::KIND,
-            state: compare_state::<E>,
-            message: compare_message::<E>,
+            compare_state: compare_state::<E>,
+            compare_message: compare_message::<E>,
             tasks: tasks.iter().map(|task| (task.kind, task.compare)).collect(),
             is_plain_enum: is_plain_enum::<E::Protocol>,
         }
@@ -222,9 +228,9 @@ impl Comparer {
     }
 
     fn compare_row(&self, row: &WaitingRow) -> Vec<Finding> {
-        let Some(kind) = &row.task else { return (self.message)(row) };
+        let Some(kind) = &row.task else { return (self.compare_message)(row) };
         let compare = || match self.tasks.iter().find(|(known, _)| known == kind) {
-            Some((_, compare)) => compare(row.body.as_bytes()),
+            Some((_, compare_task)) => compare_task(row.body.as_bytes()),
             None => Err(unregistered_task(kind)),
         };
         findings_of("task", &|| kind.clone(), &compare)
@@ -255,7 +261,8 @@ pub(super) async fn check_sample(
     )))
 }
 
-/// Returns the findings that are a reason to refuse a start.
+/// Compares a sample of the states and messages, and logs all findings. Returns those that keep a strict
+/// replica from starting.
 async fn compare_sample(
     database: &dyn Database,
     comparer: &Comparer,
@@ -265,16 +272,23 @@ async fn compare_sample(
     let states = sample_states(database, comparer.kind).await?;
     if !states.is_empty() {
         for (_, state) in samples::read_states(database, comparer.kind, &states).await? {
-            reasons.extend((comparer.state)(&state).into_iter().inspect(|found| mismatches.log(found)));
+            for finding in (comparer.compare_state)(&state) {
+                mismatches.log(&finding);
+                reasons.push(finding);
+            }
         }
     }
     let rows = sample_rows(database, comparer).await?;
     if !rows.is_empty() {
         for row in samples::read_rows(database, comparer.kind, &rows).await? {
             let findings = comparer.compare_row(&row);
-            findings.iter().for_each(|found| mismatches.log(found));
-            // A message from SQL may be a mistake, which must not keep all replicas from starting.
-            if row.version.is_some() {
+            for finding in &findings {
+                mismatches.log(finding);
+            }
+            // A message that was inserted with SQL may simply be malformed, which must not keep all replicas
+            // from starting.
+            let is_from_sql = row.version.is_none();
+            if !is_from_sql {
                 reasons.extend(findings);
             }
         }
@@ -283,15 +297,17 @@ async fn compare_sample(
     Ok(reasons)
 }
 
+/// Picks states from the first and the last [`LISTED_ROWS`] keys, spread over their versions.
 async fn sample_states(database: &dyn Database, kind: &str) -> Result<Vec<StoredVersion>, Fault> {
     let mut rows = states::versions(database, kind, "", LISTED_ROWS).await?;
     if let Some(end) = rows.get(LISTED_ROWS - 1).map(|state| state.key.clone()) {
         let last = samples::list_last_states(database, kind, LISTED_ROWS).await?;
         rows.extend(last.into_iter().filter(|state| state.key > end));
     }
-    Ok(choose(rows, |state| state.version))
+    Ok(stratified_sample(rows, |state| state.version))
 }
 
+/// Picks waiting messages, timers and tasks, spread over their task types, versions and variants.
 async fn sample_rows(database: &dyn Database, comparer: &Comparer) -> Result<Vec<WaitingRow>, Fault> {
     let mut rows = samples::list_first_rows(database, comparer.kind, LISTED_ROWS).await?;
     rows.retain(|row| row.is_wanted);
@@ -307,12 +323,12 @@ async fn sample_rows(database: &dyn Database, comparer: &Comparer) -> Result<Vec
         };
         (row.task.clone(), row.version, variant.map(str::to_owned))
     };
-    Ok(choose(rows, class_of))
+    Ok(stratified_sample(rows, class_of))
 }
 
-/// Chooses the rows of one request. Each class that `class_of` returns gets the same share, and its rows are
-/// spread over the list.
-fn choose<T, S: Ord>(listed: Vec<T>, class_of: impl Fn(&T) -> S) -> Vec<T> {
+/// Picks up to [`READ_ROWS`] rows. Each class that `class_of` returns gets the same share, which is taken at
+/// even intervals from the rows of that class.
+fn stratified_sample<T, S: Ord>(listed: Vec<T>, class_of: impl Fn(&T) -> S) -> Vec<T> {
     let mut classes = BTreeMap::<S, Vec<T>>::new();
     for row in listed {
         classes.entry(class_of(&row)).or_default().push(row);
@@ -329,9 +345,12 @@ fn compare_state<E: Entity>(state: &State) -> Vec<Finding> {
     let version = state.version;
     let compare = || {
         let ParsedRow { value: entity, json, .. } = read_state::<E>(state).map_err(|why| {
-            // The error of `upgrade` may quote a value.
-            let of_upgrade = || format!("`Entity::upgrade` fails for a stored state of version {version}");
-            if needs_upgrade::<E>(state) { of_upgrade() } else { why }
+            if needs_upgrade::<E>(state) {
+                // The error of `upgrade` may quote a stored value, so it is replaced by a neutral one.
+                format!("`Entity::upgrade` fails for a stored state of version {version}")
+            } else {
+                why
+            }
         })?;
         let Ok(written) = serde_json::to_vec(&entity) else { return Ok(Vec::new()) };
         Ok(dropped_of_state(version, &json, &entity, &written).findings)

@@ -1,5 +1,9 @@
-//! Checkpoints: a value that an elected worker saves in the database, and that the next term loads. A save is
-//! fenced by an owner row, and is committed in the same batches as the turns of entities.
+//! Checkpoints: a value that a worker saves in the database during its *term*, the time for which it holds a
+//! lease, and that the next term loads.
+//!
+//! A term *claims* a checkpoint by writing its fencing token to the checkpoint's *owner row*. Each save
+//! checks that row, so a former term cannot overwrite the value. Saves are committed in the same batches as
+//! the changes of entities.
 
 use super::{
     json::{parse, round_trip},
@@ -34,10 +38,10 @@ pub(crate) const SEPARATOR: char = '\t';
 const CONFIRM_EVERY: Duration = Duration::from_secs(2);
 /// How long a claim may wait even if the worker's time to stop is running out. A worker may claim a
 /// checkpoint late in its stop.
-const CLAIM_AT_LEAST: Duration = Duration::from_secs(2);
-/// How often a save checks whether a full receiver has room again. That only reads memory, so it can be
-/// frequent.
-const ROOM_EVERY: Duration = Duration::from_millis(100);
+const MIN_CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often to check whether a full receiver accepts messages again, or an ended term has lost its lease.
+/// Both checks only read memory, so they can be frequent.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One value for each lease, such as the offset of a consumer. Unlike a note, it survives a crash. Only the
 /// term that has claimed it last can save it. Created by [`Storage::checkpoint`].
@@ -61,15 +65,17 @@ const ROOM_EVERY: Duration = Duration::from_millis(100);
 pub struct Checkpoint {
     storage: Storage,
     owner: Arc<Owner>,
+    /// The value that was committed last, by this term or an earlier one.
     saved: Option<State>,
-    /// Whether `saved` was written through this handle, and has no blank fields of another program.
-    is_own: bool,
+    /// Whether the next save need not search `saved` for unknown fields, because this handle wrote it and
+    /// carried none over.
+    can_skip_comparison: bool,
     /// Whether a save waits while a receiver is full. A bulk send paces itself instead.
-    pub(super) waits_for_room: bool,
+    pub(super) waits_for_full_receivers: bool,
     mismatches: Mismatches,
     outbox: Outbox,
-    /// All saves from the first message on share this lineage. Once a save with messages is rejected, a later
-    /// value must not pass over them.
+    /// Chains all saves from the first message on, so that the rejection of one also rejects the later ones.
+    /// Otherwise the value could advance past messages that were never sent.
     lineage: Option<Arc<Lineage>>,
     /// Keeps another store of leases from taking the checkpoint over while this handle lives. `None` under a
     /// session lock.
@@ -117,6 +123,7 @@ impl Storage {
                 term.name()
             )));
         }
+        // From now on, the election prefers other replicas while this one cannot use the database.
         extension::needs(term, self.backend.health.unfit.subscribe());
         let lease_store = extension::store_of(term).map(|store| self.lease_store(&store));
         let claim = async {
@@ -127,16 +134,12 @@ impl Storage {
             term.check()?;
             let owner = Owner::new(&self.backend, CHECKPOINT.into(), term.clone(), key, None);
             owner.claim().await?;
-            let mut rows = owner.read(&owner.lineage(), vec![(Table::State, usize::MAX)]).await?;
-            let saved = match rows.pop().flatten() {
-                Some(Record::State(state)) => Some(state),
-                _ => None,
-            };
+            let saved = read_saved(&owner).await?;
             Ok((owner, saved))
         };
         let stop = StopRequest::of(term);
         let out_of_time = async {
-            sleep(CLAIM_AT_LEAST).await;
+            sleep(MIN_CLAIM_TIMEOUT).await;
             stop.halfway().await;
         };
         let (owner, saved) = tokio::select! {
@@ -152,8 +155,8 @@ impl Storage {
             storage: self.clone(),
             owner,
             saved,
-            is_own: false,
-            waits_for_room: true,
+            can_skip_comparison: false,
+            waits_for_full_receivers: true,
             mismatches: Mismatches::new(CHECKPOINT),
             outbox: Outbox::default(),
             lineage: None,
@@ -182,6 +185,15 @@ impl Storage {
     }
 }
 
+/// Reads the stored value of a claimed checkpoint, without a limit on its size.
+async fn read_saved(owner: &Arc<Owner>) -> Result<Option<State>, StorageError> {
+    let mut rows = owner.read(&owner.lineage(), vec![(Table::State, usize::MAX)]).await?;
+    match rows.pop().flatten() {
+        Some(Record::State(state)) => Ok(Some(state)),
+        _ => Ok(None),
+    }
+}
+
 /// Binds the checkpoints of a lease to its store. While the database or the store fails, this waits.
 async fn bind_to_store(lease_store: &LeaseStore, term: &Term) -> Result<(), StorageError> {
     let mut pauses = None;
@@ -207,16 +219,16 @@ pub(super) async fn while_held<T>(
 ) -> Result<T, StorageError> {
     let lost = async {
         term.ended().await;
-        // The claim is given up a moment after the tasks of its term.
+        // The lease is given up a moment after the term's tasks end, so poll until `check` has the error.
         loop {
             term.check()?;
-            sleep(ROOM_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     tokio::select! {
         biased;
-        done = work => done,
-        lost = lost => lost,
+        result = work => result,
+        error = lost => error,
     }
 }
 
@@ -227,6 +239,7 @@ pub(crate) fn key_of(lease: &str, name: Option<&str>) -> Result<Arc<str>, Storag
     Ok(format!("{lease}{SEPARATOR}{name}").into())
 }
 
+/// Parses a stored value, which must have exactly `version`. `lease` is only used in the error.
 pub(crate) fn parse_saved<T: DeserializeOwned>(
     lease: &str,
     saved: &State,
@@ -321,19 +334,20 @@ impl Checkpoint {
     ) -> Result<(), StorageError> {
         let NewRow { json, has_blanks, .. } = self.encode(version, value)?;
         self.commit(Some(State { version: version.into(), json })).await?;
-        self.is_own = !has_blanks;
+        self.can_skip_comparison = !has_blanks;
         Ok(())
     }
 
+    /// Serializes `value`, and carries over the [blank fields](crate::Check#blank-fields) of the saved value.
     fn encode<T: Serialize + DeserializeOwned>(
         &self,
         version: u32,
         value: &T,
     ) -> Result<NewRow, StorageError> {
-        let former = self.compare_saved::<T>(version)?;
+        let previous = self.compare_saved::<T>(version)?;
         let (json, read_again) = round_trip("checkpoint", value).map_err(StorageError::Invalid)?;
         let compare = |json: &[u8], value: &T, _: &[u8]| dropped_of_checkpoint(json, value);
-        new_row("checkpoint", json, &read_again, &former, &self.mismatches, compare)
+        new_row("checkpoint", json, &read_again, &previous, &self.mismatches, compare)
             .map_err(StorageError::Invalid)
     }
 
@@ -344,7 +358,7 @@ impl Checkpoint {
         version: u32,
     ) -> Result<PreviousRow, StorageError> {
         let Some(saved) = &self.saved else { return Ok(PreviousRow::default()) };
-        if self.is_own || saved.version != i64::from(version) {
+        if self.can_skip_comparison || saved.version != i64::from(version) {
             return Ok(PreviousRow::default());
         }
         // A value that is not a `T` is replaced on purpose.
@@ -371,6 +385,7 @@ impl Checkpoint {
         self.storage.forget_checkpoint(&self.owner.row, self.owner.stored_fence()).await
     }
 
+    /// Commits `state` together with the pending messages. `None` deletes the value.
     async fn commit(&mut self, state: Option<State>) -> Result<(), StorageError> {
         let Owner { backend, term, .. } = &*self.owner;
         let sent = self.outbox.check().map_err(StorageError::Invalid)?;
@@ -381,24 +396,25 @@ impl Checkpoint {
             }
             let bytes = state.as_ref().map_or(0, |state| state.json.len());
             loop {
-                let room = self.owner.reserve(WorkClass::Call, bytes).await;
-                let is_full = self.waits_for_room && backend.destinations.is_full(sent);
-                // A worker that stops has little left to send, and its receivers may stay full for longer
-                // than it has.
-                if !is_full || stop.is_made() || self.owner.check().is_err() {
-                    return Ok(room);
+                let reservation = self.owner.reserve(WorkClass::Call, bytes).await;
+                let is_full = self.waits_for_full_receivers && backend.destinations.is_full(sent);
+                // A stopping worker ignores full receivers: it has little left to send, and they may stay
+                // full beyond its deadline.
+                let must_wait = is_full && !stop.is_made() && self.owner.check().is_ok();
+                if !must_wait {
+                    return Ok(reservation);
                 }
-                drop(room);
-                sleep(ROOM_EVERY).await;
+                drop(reservation);
+                sleep(POLL_INTERVAL).await;
             }
         };
-        let room = while_held(term, Box::pin(admission)).await?;
+        let reservation = while_held(term, Box::pin(admission)).await?;
         // From here to the batcher, nothing is awaited, so a dropped future loses no message.
         let outbox = std::mem::take(&mut self.outbox);
         let mail = outbox.finish().map_err(StorageError::Invalid)?.map(Arc::from);
         let lineage = self.lineage.clone().unwrap_or_else(|| self.owner.lineage());
         let writes = Writes { state: Some(state.clone()), mail, ..Writes::default() };
-        self.owner.commit_in(room, &lineage, writes).await?;
+        self.owner.commit_in(reservation, &lineage, writes).await?;
         self.saved = state;
         Ok(())
     }

@@ -25,11 +25,12 @@ const MAX_PROBED_BYTES: usize = 2 << 20;
 /// The maximum number of probed fields with one path. The elements of a list are mostly alike.
 const MAX_PROBED_OF_PATH: usize = 4;
 /// A probe value that only untyped JSON accepts.
-const MISFIT: &str = r#"[[{"leasehold":[-1.5]}]]"#;
+const ILL_TYPED_VALUE: &str = r#"[[{"leasehold":[-1.5]}]]"#;
 /// The maximum depth of a search within a field. Each level reads the field again.
 const MAX_DEPTH: usize = 8;
-/// A longer name, or one with more digits, is more likely an id than the name of a field.
+/// A longer text is more likely an id than the name of a field, and is not logged.
 const MAX_NAME_BYTES: usize = 64;
+/// Like [`MAX_NAME_BYTES`], for the number of digits in the text.
 const MAX_NAME_DIGITS: usize = 3;
 /// In a path, this stands for a position in a list, or for a name that may be a user's value.
 const ANY: &str = "*";
@@ -104,10 +105,11 @@ pub(super) fn find(stored: &[u8], written: &[u8], program: &Program<'_>) -> Drop
 pub(super) fn is_like_name(text: &str) -> bool {
     let is_word = text.chars().all(|c| c.is_alphanumeric() || c == '_' || c == '-');
     let digits = text.chars().filter(|c| c.is_numeric()).count();
-    let has_beginning = text.starts_with(|c: char| c.is_alphabetic() || c == '_');
-    is_word && has_beginning && digits <= MAX_NAME_DIGITS && text.len() <= MAX_NAME_BYTES
+    let starts_like_identifier = text.starts_with(|c: char| c.is_alphabetic() || c == '_');
+    is_word && starts_like_identifier && digits <= MAX_NAME_DIGITS && text.len() <= MAX_NAME_BYTES
 }
 
+/// Returns `name` if it is safe to log, and otherwise a placeholder.
 pub(super) fn shown_name(name: &str) -> &str {
     if is_like_name(name) { name } else { ANY }
 }
@@ -125,6 +127,13 @@ struct Difference<'a> {
     parent: Option<Parent<'a>>,
 }
 
+impl Difference<'_> {
+    fn child_path(&self, step: String) -> Vec<String> {
+        self.path.iter().cloned().chain([step]).collect()
+    }
+}
+
+/// The stored object that contains a field.
 #[derive(Clone, Copy)]
 struct Parent<'a> {
     json: &'a str,
@@ -137,17 +146,28 @@ struct Parent<'a> {
 /// What the probes say of a field that is not written again.
 #[derive(Clone, Copy)]
 enum Verdict {
+    /// The field affects what the program writes, so it is not lost.
     Read,
+    /// The program reads the parent object, but ignores this field.
     Unknown,
     /// The field is within another that serde writes but does not read, so nothing was meant to be kept.
     Skipped,
 }
 
+/// What the last step of a path is, which decides whether it may be logged.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LastStep {
+    MissingField,
+    MaybeMapKey,
+}
+
 /// A breadth-first search, so that the outer fields are probed before a limit is reached.
 struct Search<'a> {
     prober: Prober<'a>,
+    /// The cached result of [`Program::names`].
     names: OnceCell<BTreeSet<&'static str>>,
     pending: VecDeque<Difference<'a>>,
+    /// How many fields may be probed, given the size of the stored JSON.
     max_probed: usize,
     /// How many fields of each path were probed.
     probed: BTreeMap<String, usize>,
@@ -158,6 +178,7 @@ struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
+    /// Probes a difference if it is a missing field or a changed string, and otherwise descends into it.
     fn visit(&mut self, difference: &Difference<'a>) {
         let is_missing_field = difference.written.is_none() && difference.parent.is_some();
         let is_changed_text =
@@ -166,8 +187,9 @@ impl<'a> Search<'a> {
         if !is_missing_field && !may_be_variant {
             return self.descend(difference);
         }
-        let path = self.shown_path(&difference.path, is_missing_field);
-        let is_declared = |removed: &&str| *removed == path || matches(removed, &difference.path);
+        let last_step = if is_missing_field { LastStep::MissingField } else { LastStep::MaybeMapKey };
+        let path = self.shown_path(&difference.path, last_step);
+        let is_declared = |removed: &&str| *removed == path || is_declared_path(removed, &difference.path);
         if self.prober.program.removed.iter().any(is_declared) {
             self.dropped.has_removed = true;
             return;
@@ -201,18 +223,19 @@ impl<'a> Search<'a> {
     }
 
     fn visit_blank(&mut self, difference: &Difference<'a>, parent: Parent<'a>, mut path: String) {
-        let sort = (path.clone(), parent.shape);
-        let verdict =
-            if self.blank_verdicts.len() < self.max_probed || self.blank_verdicts.contains_key(&sort) {
-                *self
-                    .blank_verdicts
-                    .entry(sort)
-                    .or_insert_with(|| self.prober.verdict(difference.stored, parent.json))
-            } else {
-                // It is safer to keep too much. Without a probe, its name may be the key of a map.
-                path = self.shown_path(&difference.path, false);
-                Verdict::Unknown
-            };
+        let cache_key = (path.clone(), parent.shape);
+        let verdict = if let Some(&cached) = self.blank_verdicts.get(&cache_key) {
+            cached
+        } else if self.blank_verdicts.len() < self.max_probed {
+            let probed = self.prober.verdict(difference.stored, parent.json);
+            self.blank_verdicts.insert(cache_key, probed);
+            probed
+        } else {
+            // No probes are left. Treat the field as unknown, so that it is preserved, and hide its name,
+            // which may be the key of a map.
+            path = self.shown_path(&difference.path, LastStep::MaybeMapKey);
+            Verdict::Unknown
+        };
         match verdict {
             Verdict::Read => self.descend(difference),
             Verdict::Unknown => self.dropped.blanks.push(Blank {
@@ -234,7 +257,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Counts the probing of one more field, unless that exceeds a limit.
+    /// Counts one more probed field. Returns `false`, without counting, if a limit has been reached.
     fn take_probe(&mut self, path: &str) -> bool {
         if self.probed.values().sum::<usize>() == self.max_probed
             || self.probed.get(path) == Some(&MAX_PROBED_OF_PATH)
@@ -245,55 +268,62 @@ impl<'a> Search<'a> {
         true
     }
 
+    /// Queues the fields or elements of a difference that are not written as they were stored.
     fn descend(&mut self, difference: &Difference<'a>) {
         if difference.path.len() == MAX_NESTING {
             return;
         }
-        let written = difference.written.unwrap_or_default();
-        let mut add = |step: String, path_hash, stored: &'a str, written, parent| {
-            if written != Some(stored) {
-                let path = difference.path.iter().cloned().chain([step]).collect();
-                self.pending.push_back(Difference { path, path_hash, stored, written, parent });
-            }
-        };
         if difference.stored.starts_with('{') {
-            let stored_fields = fields(difference.stored);
-            let written_fields = fields(written);
-            let shape = hash(stored_fields.keys().collect::<Vec<_>>());
-            let new_fields = written_fields.iter().filter(|(name, _)| !stored_fields.contains_key(*name));
-            let new_values: HashSet<_> = new_fields.map(|(_, value)| *value).collect();
-            for (name, value) in stored_fields {
-                let written = written_fields.get(&name).copied();
-                let path_hash = hash((difference.path_hash, &name));
-                let parent = Parent { json: difference.stored, shape, has_copy: new_values.contains(value) };
-                add(name, path_hash, value, written, Some(parent));
-            }
+            self.queue_fields(difference);
         } else if difference.stored.starts_with('[') {
-            let written_elements = elements(written);
-            // A set may have another order each time.
-            let kept_elements: HashSet<_> = written_elements.iter().copied().collect();
-            for (at, value) in elements(difference.stored).into_iter().enumerate() {
-                if !kept_elements.contains(value) {
-                    add(
-                        ANY.to_owned(),
-                        hash(difference.path_hash),
-                        value,
-                        written_elements.get(at).copied(),
-                        None,
-                    );
-                }
+            self.queue_elements(difference);
+        }
+    }
+
+    fn queue_fields(&mut self, object: &Difference<'a>) {
+        let stored_fields = fields(object.stored);
+        let written_fields = fields(object.written.unwrap_or_default());
+        let shape = hash(stored_fields.keys().collect::<Vec<_>>());
+        let new_fields = written_fields.iter().filter(|(name, _)| !stored_fields.contains_key(*name));
+        let new_values: HashSet<_> = new_fields.map(|(_, value)| *value).collect();
+        for (name, stored) in stored_fields {
+            let written = written_fields.get(&name).copied();
+            if written == Some(stored) {
+                continue;
             }
+            let path_hash = hash((object.path_hash, &name));
+            let path = object.child_path(name);
+            let parent = Some(Parent { json: object.stored, shape, has_copy: new_values.contains(stored) });
+            self.pending.push_back(Difference { path, path_hash, stored, written, parent });
+        }
+    }
+
+    fn queue_elements(&mut self, list: &Difference<'a>) {
+        let written_elements = elements(list.written.unwrap_or_default());
+        // A set may be written in any order, so an element is unchanged if it occurs at any position.
+        let kept_elements: HashSet<_> = written_elements.iter().copied().collect();
+        for (index, stored) in elements(list.stored).into_iter().enumerate() {
+            if kept_elements.contains(stored) {
+                continue;
+            }
+            self.pending.push_back(Difference {
+                path: list.child_path(ANY.to_owned()),
+                path_hash: hash(list.path_hash),
+                stored,
+                written: written_elements.get(index).copied(),
+                parent: None,
+            });
         }
     }
 
     /// Formats a path for the log, with the keys of maps hidden. A missing field is shown if it looks like a
     /// name, because the program cannot list a field that it lacks.
-    fn shown_path(&self, path: &[String], ends_with_missing_field: bool) -> String {
+    fn shown_path(&self, path: &[String], last_step: LastStep) -> String {
         let names = self.names.get_or_init(self.prober.program.names);
         let mut steps = Vec::new();
         for (at, step) in path.iter().enumerate() {
-            let is_missing_field = ends_with_missing_field && at + 1 == path.len();
-            let is_name = names.contains(step.as_str()) || is_missing_field && is_like_name(step);
+            let is_missing_field = last_step == LastStep::MissingField && at + 1 == path.len();
+            let is_name = names.contains(step.as_str()) || (is_missing_field && is_like_name(step));
             steps.push(if is_name { step.as_str() } else { ANY });
         }
         steps.join(".")
@@ -302,7 +332,7 @@ impl<'a> Search<'a> {
 
 /// Whether a declared path names this one. Its last step must be exact, or one declaration would hide all
 /// later mistakes beside it.
-fn matches(declared: &str, path: &[String]) -> bool {
+fn is_declared_path(declared: &str, path: &[String]) -> bool {
     let steps: Vec<_> = declared.split('.').collect();
     let are_steps_alike = steps.iter().zip(path).all(|(declared, step)| *declared == ANY || declared == step);
     steps.len() == path.len() && are_steps_alike && steps.last().copied() == path.last().map(String::as_str)
@@ -336,7 +366,7 @@ struct Prober<'a> {
 struct Reference {
     digest: Digest,
     /// The paths that differ from one reading to the next, such as a default that is the present time.
-    unsteady: BTreeSet<u64>,
+    nondeterministic: BTreeSet<u64>,
     /// The paths whose values are not the stored ones, in any order.
     changed: BTreeSet<u64>,
 }
@@ -355,40 +385,44 @@ impl Prober<'_> {
         }
     }
 
-    /// Whether a text is read and written as another, and a different text gives the same.
+    /// Whether a string behaves like a `#[serde(other)]` variant: the program reads it and writes a different
+    /// one, and a slightly changed string gives the same output.
     fn is_unknown_variant(&self, text: &Difference<'_>) -> bool {
         self.reference().changed.contains(&text.path_hash)
             && !self.has_effect(text.stored, &near_value(text.stored), Some(text.path_hash))
             && self.is_read(text.stored)
     }
 
+    /// Whether the program looks at `part` at all. It always looks at the root.
     fn is_read(&self, part: &str) -> bool {
-        part.len() == self.stored.len() || self.has_effect(part, MISFIT, None)
+        part.len() == self.stored.len() || self.has_effect(part, ILL_TYPED_VALUE, None)
     }
 
-    /// Whether replacing `part` changes what the program writes. A difference at `own_path` counts even if
-    /// that path is unsteady, because the text may be what makes it so.
-    fn has_effect(&self, part: &str, replacement: &str, own_path: Option<u64>) -> bool {
+    /// Whether replacing `part` makes the program fail, or changes what it writes. Nondeterministic paths are
+    /// ignored, except for `forced_path`, where the probed string may itself cause the variation.
+    fn has_effect(&self, part: &str, replacement: &str, forced_path: Option<u64>) -> bool {
         let start = offset(self.stored, part);
         let changed_json = [&self.stored[..start], replacement, &self.stored[start + part.len()..]].concat();
         let Some(written) = self.rewrite(&changed_json) else { return true };
         if written == self.written.as_bytes() {
             return false;
         }
-        let Reference { digest, unsteady, .. } = self.reference();
+        let Reference { digest, nondeterministic, .. } = self.reference();
         let differences = digest.differences(&Digest::of(&written));
-        differences.into_iter().any(|path| Some(path) == own_path || !unsteady.contains(&path))
+        differences.into_iter().any(|path| Some(path) == forced_path || !nondeterministic.contains(&path))
     }
 
     fn reference(&self) -> &Reference {
         self.reference.get_or_init(|| {
             let digest = Digest::of(self.written.as_bytes());
-            let unsteady = digest.differences(&Digest::of(&self.rewrite(self.stored).unwrap_or_default()));
+            let nondeterministic =
+                digest.differences(&Digest::of(&self.rewrite(self.stored).unwrap_or_default()));
             let changed = digest.differences(&Digest::of(self.stored.as_bytes()));
-            Reference { digest, unsteady, changed }
+            Reference { digest, nondeterministic, changed }
         })
     }
 
+    /// Lets the program read and write `json`. Returns `None` if it fails or panics.
     fn rewrite(&self, json: &str) -> Option<Vec<u8>> {
         catch_unwind(AssertUnwindSafe(|| (self.program.rewrite)(json))).ok().flatten()
     }
@@ -427,11 +461,13 @@ fn near_value(scalar: &str) -> String {
 /// A summary of a JSON value, which maps the hash of each path to the sum of the hashes of its values. So the
 /// order of a hash set or a hash map does not matter. Nor does the order within a text, because a set may be
 /// written as one. A probe changes a character, and so still shows.
-struct Digest(BTreeMap<u64, u64>);
+struct Digest {
+    sums: BTreeMap<u64, u64>,
+}
 
 impl Digest {
     fn of(json: &[u8]) -> Self {
-        let mut digest = Self(BTreeMap::new());
+        let mut digest = Self { sums: BTreeMap::new() };
         digest.add(0, &serde_json::from_slice(json).unwrap_or_default());
         digest
     }
@@ -439,11 +475,17 @@ impl Digest {
     fn add(&mut self, path: u64, value: &Value) {
         match value {
             Value::Object(fields) => {
-                fields.iter().for_each(|(name, value)| self.add(hash((path, name)), value));
+                for (name, field) in fields {
+                    self.add(hash((path, name)), field);
+                }
             }
-            Value::Array(elements) => elements.iter().for_each(|value| self.add(hash(path), value)),
+            Value::Array(elements) => {
+                for element in elements {
+                    self.add(hash(path), element);
+                }
+            }
             scalar => {
-                let sum = self.0.entry(path).or_default();
+                let sum = self.sums.entry(path).or_default();
                 let mut bytes = scalar.to_string().into_bytes();
                 if scalar.is_string() {
                     bytes.sort_unstable();
@@ -453,8 +495,9 @@ impl Digest {
         }
     }
 
+    /// Returns the hashes of the paths at which the two values differ.
     fn differences(&self, other: &Self) -> BTreeSet<u64> {
-        let paths = self.0.keys().chain(other.0.keys());
-        paths.filter(|path| self.0.get(path) != other.0.get(path)).copied().collect()
+        let paths = self.sums.keys().chain(other.sums.keys());
+        paths.filter(|path| self.sums.get(path) != other.sums.get(path)).copied().collect()
     }
 }

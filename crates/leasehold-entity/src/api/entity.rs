@@ -1,7 +1,7 @@
 //! The trait [`Entity`], which users implement, and the [`Turn`] that their handlers get.
 
 use super::{
-    json::encode,
+    json::to_json,
     outbox::{NamedRow, message_body, task_body},
     runner::{Effects, Setup},
 };
@@ -9,7 +9,7 @@ use crate::{
     Task,
     commit::{Lineage, Owner},
     database::messages::Due,
-    key::CallId,
+    key::{CallId, handler::AlarmChange},
 };
 use leasehold::{BoxError, store::AttemptId};
 use leasehold_service::Protocol;
@@ -206,8 +206,10 @@ pub struct Turn<E: Entity> {
     pub(super) setup: Arc<Setup<E>>,
     /// The claim on the shard's rows. `None` in a [`TestEntity`](crate::TestEntity).
     pub(super) owner: Option<Arc<Owner>>,
+    /// The key, and its chain of changes that build on each other.
     pub(super) lineage: Arc<Lineage>,
     pub(super) call_id: Option<CallId>,
+    /// The kind and the key of the sender.
     pub(super) sender: Option<(Arc<str>, Arc<str>)>,
     pub(super) sent_at: Option<SystemTime>,
     pub(super) effects: Effects,
@@ -298,7 +300,7 @@ impl<E: Entity> Turn<E> {
 
     /// Like [`timer`](Self::timer), at a time of the database's clock. A time in the past is due at once.
     pub fn timer_at(&mut self, name: impl AsRef<str>, time: SystemTime, message: E::Protocol) {
-        // A time long ago would look like a backlog.
+        // A past time is clamped to now, because a long-overdue timer would look like a backlog.
         let now = self.now();
         let latest = self.now() + LONGEST_DELAY;
         let named_row = NamedRow { name: name.as_ref(), due: Due::At(time.clamp(now, latest)), task: None };
@@ -313,8 +315,8 @@ impl<E: Entity> Turn<E> {
             let why = format!("the task `{}` is not registered: add it with `Host::task`", T::KIND);
             self.effects.outbox.fail(why);
         }
-        let id = Some((T::KIND, AttemptId::random().to_hex()));
-        let named_row = NamedRow { name: name.as_ref(), due: Due::After(Duration::ZERO), task: id };
+        let kind_and_id = Some((T::KIND, AttemptId::random().to_hex()));
+        let named_row = NamedRow { name: name.as_ref(), due: Due::After(Duration::ZERO), task: kind_and_id };
         let body = task_body(&{ task }, &self.setup.mismatches);
         self.effects.outbox.push::<E>(&self.lineage.key, Some(named_row), body);
     }
@@ -338,22 +340,23 @@ impl<E: Entity> Turn<E> {
     /// The turn fails if its kind [keeps](crate::Host::keep_history) no history, if the value cannot be read
     /// again from its JSON, or if its values have more than 256 KiB in all.
     pub fn record<V: Serialize + DeserializeOwned>(&mut self, value: &V) {
-        self.effects.record(match self.setup.keep_history {
-            Some(_) => encode("recorded value", value, None).map(Option::unwrap_or_default),
+        let json = match self.setup.keep_history {
+            Some(_) => to_json("recorded value", value),
             None => Err("this kind keeps no history: turn it on with `Host::keep_history`".into()),
-        });
+        };
+        self.effects.record(json);
     }
 
     /// Sets the one alarm of this entity, and replaces an earlier one. The delay is counted from the commit,
     /// by the database's clock. More than 100 years count as 100 years. Each process looks for due alarms
     /// once a second.
     pub fn alarm_in(&mut self, delay: Duration) {
-        self.effects.alarm = Some(Some(delay.min(LONGEST_DELAY)));
+        self.effects.alarm = AlarmChange::Set(delay.min(LONGEST_DELAY));
     }
 
     /// Removes the alarm, if there is one.
     pub const fn cancel_alarm(&mut self) {
-        self.effects.alarm = Some(None);
+        self.effects.alarm = AlarmChange::Cancel;
     }
 
     /// Removes the row, whatever this turn does to the state, and the alarm, timers and tasks that were set
@@ -389,35 +392,33 @@ impl<E: Entity> Turn<E> {
     /// If those turns may not have been committed. Return the error.
     pub async fn committed(&self) -> Result<(), BoxError> {
         let Some(owner) = &self.owner else { return Ok(()) };
-        let _awaited = CommitWaitGuard::new(&self.lineage);
+        let _guard = CommitWaitGuard::new(&self.lineage);
         Ok(owner.confirm(&self.lineage).await?)
     }
 }
 
 /// A guard that marks the handler as waiting for the database. That time does not count against the turn's
 /// timeout.
-struct CommitWaitGuard<'a>(&'a Lineage);
+struct CommitWaitGuard<'a> {
+    lineage: &'a Lineage,
+}
 
 impl<'a> CommitWaitGuard<'a> {
     fn new(lineage: &'a Lineage) -> Self {
         lineage.awaited_by.fetch_add(1, SeqCst);
-        Self(lineage)
+        Self { lineage }
     }
 }
 
 impl Drop for CommitWaitGuard<'_> {
     fn drop(&mut self) {
-        self.0.awaited_by.fetch_sub(1, SeqCst);
+        self.lineage.awaited_by.fetch_sub(1, SeqCst);
     }
 }
 
 impl<E: Entity> fmt::Debug for Turn<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "Turn({} in {})",
-            E::KIND,
-            self.owner.as_ref().map_or("a test", |owner| owner.term.name().as_str())
-        )
+        let location = self.owner.as_ref().map_or("a test", |owner| owner.term.name().as_str());
+        write!(f, "Turn({} in {location})", E::KIND)
     }
 }

@@ -1,5 +1,5 @@
-//! The public API for reading the history of a key, which has an entry for each committed turn with an
-//! effect.
+//! The public API for reading the history of an entity, which has an entry for each committed *turn* (one run
+//! of a handler) that had an effect.
 
 use super::json::parse;
 use crate::{
@@ -106,7 +106,7 @@ impl History {
         sequence: u64,
         limit: usize,
     ) -> Result<Vec<HistoryEntry<V>>, StorageError> {
-        self.page(Cursor::After(sequence.try_into().unwrap_or(i64::MAX)), limit).await
+        self.read_page(Cursor::After(sequence.try_into().unwrap_or(i64::MAX)), limit).await
     }
 
     /// Like [`after`](Self::after), but backwards: the newest comes first. Begin with `u64::MAX`.
@@ -118,26 +118,29 @@ impl History {
         sequence: u64,
         limit: usize,
     ) -> Result<Vec<HistoryEntry<V>>, StorageError> {
-        self.page(Cursor::Before(sequence.try_into().unwrap_or(i64::MAX)), limit).await
+        self.read_page(Cursor::Before(sequence.try_into().unwrap_or(i64::MAX)), limit).await
     }
 
-    async fn page<V: DeserializeOwned>(
+    async fn read_page<V: DeserializeOwned>(
         &self,
         cursor: Cursor,
         limit: usize,
     ) -> Result<Vec<HistoryEntry<V>>, StorageError> {
         check_name("key", &self.key).map_err(StorageError::Config)?;
         let rows = history::read(&**self.storage.database(), self.kind, &self.key, cursor, limit).await?;
-        rows.into_iter().map(typed).collect()
+        rows.into_iter().map(parse_entry).collect()
     }
 }
 
 /// Converts a stored row to an entry, and parses its recorded values as `V`.
-pub(super) fn typed<V: DeserializeOwned>(row: HistoryRow) -> Result<HistoryEntry<V>, StorageError> {
+pub(super) fn parse_entry<V: DeserializeOwned>(row: HistoryRow) -> Result<HistoryEntry<V>, StorageError> {
     let HistoryRow { sequence, at_ms, trigger, variant, sender_kind, sender_key, trace_id, values } = row;
     let unreadable =
         |why| StorageError::Unreadable(format!("the values of entry {sequence} cannot be read: {why}"));
-    let values = values.map_or_else(|| Ok(Vec::new()), |json| parse(json.as_bytes()).map_err(unreadable))?;
+    let values = match values {
+        Some(json) => parse(json.as_bytes()).map_err(unreadable)?,
+        None => Vec::new(),
+    };
     let time = SystemTime::UNIX_EPOCH + Duration::from_millis(at_ms.unsigned_abs());
     Ok(HistoryEntry {
         sequence: sequence.unsigned_abs(),

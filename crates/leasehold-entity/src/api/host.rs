@@ -1,4 +1,8 @@
 //! [`Host`], the builder that configures one kind of entity and starts serving it on this replica.
+//!
+//! A *kind* is all entities of one Rust type, and is served by one *group* of shards. Startup first checks
+//! the settings, the database and the other replicas, then joins the group, and only then assigns the kind to
+//! it. Replicas compare their configuration through *rosters*: lists in the lease store whose entries expire.
 
 use super::{
     check::{Comparer, check_sample},
@@ -232,12 +236,14 @@ impl<E: Entity> Host<E> {
         let keep_history = settings.keep_history;
         let make_runner = Box::new(move |mismatches| {
             let setup = Setup { shared, clock, tasks: Some(tasks), keep_history, mismatches };
-            Box::new(RunnerOf(Arc::new(setup))) as _
+            Box::new(RunnerOf { setup: Arc::new(setup) }) as _
         });
-        let lead: Lead = |network, shards, unfit, make| {
-            Box::pin(extension::serve::<E::Protocol>(network, shards, unfit, make))
+        let join_group: JoinGroup = |network, shards, unfit, make_handler| {
+            Box::pin(extension::serve::<E::Protocol>(network, shards, unfit, make_handler))
         };
-        ErasedHost { storage, settings, is_strict, comparer, make_runner, lead }.serve(network, shards).await
+        ErasedHost { storage, settings, is_strict, comparer, make_runner, join_group }
+            .serve(network, shards)
+            .await
     }
 }
 
@@ -248,32 +254,35 @@ struct ErasedHost {
     is_strict: bool,
     comparer: Comparer,
     make_runner: Box<dyn FnOnce(Mismatches) -> Box<dyn Runner> + Send>,
-    lead: Lead,
+    join_group: JoinGroup,
 }
 
 /// [`extension::serve`] for the protocol of the entities.
-type Lead = fn(
+type JoinGroup = fn(
     &Network,
     ShardsBuilder,
     watch::Receiver<Option<Unfit>>,
     MakeHandler,
 ) -> BoxFuture<'_, Result<Shards, NetworkError>>;
+/// Creates the handler of a shard, given its index, each time that this replica begins to lead it.
 type MakeHandler =
     Box<dyn Fn(u32, Term, extension::Outlet) -> Arc<dyn extension::KeyedHandler> + Send + Sync>;
 
 impl ErasedHost {
+    /// Boxes the future of [`start`](Self::start), so that its code stays out of the generic caller.
     #[inline(never)]
     fn serve(self, network: &Network, shards: ShardsBuilder) -> BoxFuture<'_, Result<Shards, ServeError>> {
         Box::pin(self.start(network, shards))
     }
 
     async fn start(self, network: &Network, shards: ShardsBuilder) -> Result<Shards, ServeError> {
-        let Self { storage, settings, is_strict, comparer, make_runner, lead } = self;
+        let Self { storage, settings, is_strict, comparer, make_runner, join_group } = self;
         // Entities isolate a message that crashes the process, so the shard need not pause, and its other
         // keys go on.
         let shards = shards.pause_after_crashes(false);
         // The warm-up of entities is a check, which must be repeated for each move.
         let shards = shards.keep_warm(false);
+
         let kind = settings.kind;
         storage.require_writable()?;
         extension::check(network, shards.node())?;
@@ -283,20 +292,20 @@ impl ErasedHost {
         if let Some(time) = settings.keep_history {
             check_history(time)?;
         }
+
         let lease_store = storage.lease_store(shards.node().store());
         lease_store.check(Scope::Kind(kind)).await?;
         let store = &shards.node().store_handle().clone();
         let applicant =
             Applicant::check(storage.backend.clone(), store, &settings, layout.clone(), has_run).await?;
         applicant.check_related_groups(store, is_strict).await?;
+
         let mut mismatches = Mismatches::new(kind);
         mismatches.is_strict = is_strict;
         mismatches.metric = Some((Instruments::of(shards.node()), layout.name().clone()));
         check_sample(&**storage.database(), &comparer, &mismatches).await?;
-        let mut announced = announce(&storage, kind, shards.node(), &layout).await?;
-        for former in settings.former_groups() {
-            announced.push(extension::successor::announce_rival(shards.node(), &former, &layout).await?);
-        }
+
+        let announced = announce(&storage, &settings, shards.node(), &layout).await?;
         let network_health = extension::successor::health(network, shards.node())?;
         let runner = make_runner(mismatches);
         let services = Services {
@@ -313,21 +322,18 @@ impl ErasedHost {
         let common = Common::new(Kind::new(services, settings, layout.clone(), announced), runner);
 
         let unfit = storage.backend.health.unfit.subscribe();
-        let database = storage.database().clone();
-        let shards = shards.warm_up(move |_| {
-            let database = database.clone();
-            async move { database.read(Vec::new()).await.map(drop).map_err(StorageError::from) }
-        });
-        let of_shards = common.clone();
-        let make = move |index, term, outlet| Keys::new(of_shards.clone(), index, term, outlet) as _;
-        let shards = lead(network, shards, unfit, Box::new(make)).await?;
+        let shards = with_database_check(shards, &storage);
+        let handler_common = common.clone();
+        let make_handler =
+            move |index, term, outlet| Keys::new(handler_common.clone(), index, term, outlet) as _;
+        let shards = join_group(network, shards, unfit, Box::new(make_handler)).await?;
 
         // The kind is assigned last, so that the former group is not retired for one that cannot be joined.
-        let assigned = async {
+        let assignment = async {
             lease_store.bind(Scope::Kind(kind)).await?;
             applicant.assign(store, &network_health).await
         };
-        match assigned.await {
+        match assignment.await {
             Ok(takeover) => common.start(takeover),
             Err(error) => {
                 let _ = shards.stop(Duration::ZERO).await;
@@ -338,6 +344,16 @@ impl ErasedHost {
     }
 }
 
+/// Sets the group's warm-up to an empty read, which checks that this replica can reach the database.
+fn with_database_check(shards: ShardsBuilder, storage: &Storage) -> ShardsBuilder {
+    let database = storage.database().clone();
+    shards.warm_up(move |_| {
+        let database = database.clone();
+        async move { database.read(Vec::new()).await.map(drop).map_err(StorageError::from) }
+    })
+}
+
+/// Validates the settings, and returns the name and the shard count of the group.
 fn check_settings(settings: &Settings, shards: &ShardsBuilder) -> Result<Layout, ServeError> {
     let kind = settings.kind;
     let refuse = |why: String| Err(StorageError::Config(why).into());
@@ -347,16 +363,20 @@ fn check_settings(settings: &Settings, shards: &ShardsBuilder) -> Result<Layout,
     let layout = Layout::new(shards.group(), count)?;
     if kind == CHECKPOINT {
         return refuse(format!("the kind `{CHECKPOINT}` is reserved for checkpoints"));
-    } else if settings.turn_timeout.is_zero() {
+    }
+    if settings.turn_timeout.is_zero() {
         return refuse("`turn_timeout` must not be zero".into());
-    } else if settings.max_failures == 0 || settings.max_running_tasks == 0 {
+    }
+    if settings.max_failures == 0 || settings.max_running_tasks == 0 {
         return refuse("`max_failures` and `max_running_tasks` must not be zero".into());
-    } else if !(KEEP_RECEIPT..=LONGEST_RECEIPT).contains(&settings.keep_receipts) {
+    }
+    if !(KEEP_RECEIPT..=LONGEST_RECEIPT).contains(&settings.keep_receipts) {
         return refuse(format!(
             "`keep_receipts` is {:?}, but must be from 5 minutes to 10 years",
             settings.keep_receipts
         ));
-    } else if settings.replacing.iter().any(|former| former == layout.name().as_str()) {
+    }
+    if settings.replacing.iter().any(|former| former == layout.name().as_str()) {
         return refuse(format!(
             "the group {} cannot replace itself: give the new one another name",
             layout.name()
@@ -386,46 +406,65 @@ fn check_tasks(kinds: &[&str]) -> Result<(), String> {
 /// A replica with another database or kind would serve its keys from the default state.
 async fn announce(
     storage: &Storage,
-    kind: &str,
+    settings: &Settings,
     node: &Node,
     layout: &Layout,
 ) -> Result<Vec<RosterEntry>, ServeError> {
+    let kind = settings.kind;
     let database = storage.database();
     let group = layout.name();
     let id = database.id().await.map_err(StorageError::from)?;
-    let of_database = agree(node, format!("{group}/database"), &id).await?.map_err(|_| {
-        StorageError::Config(format!(
-            "the other replicas of the group {group} keep their entities in another database than {}: give all the same one. To \
-             begin with a new database, stop them all, and wait for {ROSTER_TTL:?}. They compare their databases \
-             under the name {group}/database, which no lock may have",
-            database.address()
-        ))
-    })?;
-    let of_kind = agree(node, format!("{group}/kind"), &kind.replace(char::is_control, "?")).await?.map_err(|other| {
-        StorageError::Config(format!(
-            "the other replicas of the group {group} serve the kind `{other}`, not `{kind}`: give each kind a group of its own"
-        ))
-    })?;
-    Ok(vec![of_database, of_kind])
+    let database_entry = match agree(node, format!("{group}/database"), &id).await? {
+        Agreement::Reached(entry) => entry,
+        Agreement::Conflict(_) => {
+            let why = format!(
+                "the other replicas of the group {group} keep their entities in another database than {}: give all the same one. To \
+                 begin with a new database, stop them all, and wait for {ROSTER_TTL:?}. They compare their databases \
+                 under the name {group}/database, which no lock may have",
+                database.address()
+            );
+            return Err(StorageError::Config(why).into());
+        }
+    };
+    let printable_kind = kind.replace(char::is_control, "?");
+    let kind_entry = match agree(node, format!("{group}/kind"), &printable_kind).await? {
+        Agreement::Reached(entry) => entry,
+        Agreement::Conflict(other) => {
+            let why = format!(
+                "the other replicas of the group {group} serve the kind `{other}`, not `{kind}`: give each kind a group of its own"
+            );
+            return Err(StorageError::Config(why).into());
+        }
+    };
+    let mut entries = vec![database_entry, kind_entry];
+    // Let the groups that this one replaces know that it competes for their kind.
+    for former in settings.former_groups() {
+        entries.push(extension::successor::announce_rival(node, &former, layout).await?);
+    }
+    Ok(entries)
 }
 
-/// Enters `value` into a roster, whose first entry decides. If the first entry has another value, the inner
-/// error is that value.
-async fn agree(
-    node: &Node,
-    roster: String,
-    value: &str,
-) -> Result<Result<RosterEntry, ReplicaId>, NetworkError> {
+/// Whether this replica has the same value as the first one in a roster.
+enum Agreement {
+    /// The values are equal. The entry keeps this replica's value in the roster.
+    Reached(RosterEntry),
+    /// The first replica has this other value.
+    Conflict(ReplicaId),
+}
+
+/// Enters `value` into a roster, in the place of a replica id, and compares it with the first entry.
+async fn agree(node: &Node, roster: String, value: &str) -> Result<Agreement, NetworkError> {
     let name = LeaseName::new(roster)?;
     let value = ReplicaId::from_stored(value)?;
-    let own = Candidacy { name: name.clone(), replica: value.clone(), id: AttemptId::random(), priority: 0 };
-    let entry = RosterEntry::announce(node, own, ROSTER_TTL).await?;
+    let candidacy =
+        Candidacy { name: name.clone(), replica: value.clone(), id: AttemptId::random(), priority: 0 };
+    let entry = RosterEntry::announce(node, candidacy, ROSTER_TTL).await?;
     match node.store_handle().candidates(&name).await?.into_iter().next() {
         Some(first) if first.replica != value => {
             entry.withdraw().await;
-            Ok(Err(first.replica))
+            Ok(Agreement::Conflict(first.replica))
         }
-        _ => Ok(Ok(entry)),
+        _ => Ok(Agreement::Reached(entry)),
     }
 }
 

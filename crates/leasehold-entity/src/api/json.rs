@@ -1,4 +1,5 @@
-//! Reads and writes the JSON of values that are stored.
+//! Reads and writes the JSON of stored values. Each new JSON is parsed again before it is stored, so that a
+//! program never commits a value that it cannot load.
 
 use super::inspect;
 use crate::MAX_JSON_BYTES;
@@ -9,7 +10,7 @@ use serde::{Serialize, de::DeserializeOwned};
 /// The first size of a buffer for JSON whose length is unknown, as in `serde_json::to_vec`.
 pub(crate) const FIRST_CAPACITY: usize = 128;
 
-/// Reads JSON. The error quotes no value.
+/// Parses JSON. The error quotes nothing of the input, so it is safe to log.
 pub(crate) fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
     decode(json).map_err(|reason| match reason {
         Reason::Malformed(why) => why,
@@ -17,45 +18,43 @@ pub(crate) fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
     })
 }
 
-/// Serializes a value for storage, and checks its size and that it can be read back. Returns `None` if the
-/// JSON equals `unchanged`. `what` names the value in errors.
-pub(crate) fn encode<T: Serialize + DeserializeOwned>(
-    what: &str,
-    value: &T,
-    unchanged: Option<&[u8]>,
-) -> Result<Option<Bytes>, String> {
-    Ok(encode_and_read(what, value, unchanged)?.map(|(json, _)| json))
+/// Serializes a value for storage, and checks its size and that it can be read back. `what` names the value
+/// in errors.
+pub(crate) fn to_json<T: Serialize + DeserializeOwned>(what: &str, value: &T) -> Result<Bytes, String> {
+    let (json, _read_back) = round_trip(what, value)?;
+    Ok(json)
 }
 
-/// Like [`encode_and_read`], for a value that has no earlier JSON to compare with.
+/// Like [`to_json`], but also returns the value that was read back from the JSON.
 pub(crate) fn round_trip<T: Serialize + DeserializeOwned>(
     what: &str,
     value: &T,
 ) -> Result<(Bytes, T), String> {
-    Ok(encode_and_read(what, value, None)?.expect("only a value with a former JSON can be unchanged"))
+    Ok(round_trip_if_changed(what, value, None)?.expect("only a value with a former JSON can be unchanged"))
 }
 
-/// Like [`encode`], but also returns the value that was read back from the JSON.
-pub(crate) fn encode_and_read<T: Serialize + DeserializeOwned>(
+/// Like [`round_trip`], but returns `None` if the JSON equals `previous`.
+pub(crate) fn round_trip_if_changed<T: Serialize + DeserializeOwned>(
     what: &str,
     value: &T,
-    unchanged: Option<&[u8]>,
+    previous: Option<&[u8]>,
 ) -> Result<Option<(Bytes, T)>, String> {
-    let mut json = Vec::with_capacity(unchanged.map_or(FIRST_CAPACITY, <[u8]>::len));
+    let mut json = Vec::with_capacity(previous.map_or(FIRST_CAPACITY, <[u8]>::len));
     serde_json::to_writer(&mut json, value)
         .map_err(|why| format!("the {what} cannot be written as JSON: {why}"))?;
-    // Counting visits the whole value again, so a quick search comes first.
+    // A `Some` that is written as `null` would silently come back as `None`, so such options are counted
+    // before and after the round trip. Counting visits the whole value, and is skipped if there is no `null`.
     let has_null = memchr::memmem::find(&json, b"null").is_some();
     let null_options = if has_null { inspect::null_options(value) } else { 0 };
-    let is_unchanged = unchanged == Some(&json);
+    let is_unchanged = previous == Some(&json);
     if is_unchanged && null_options == 0 {
         return Ok(None);
     }
     check_size(what, json.len())?;
     // Some JSON cannot be read again. A NaN, for example, is written as `null`.
-    let again = parse::<T>(&json).map_err(|why| format!("the {what} could not be read again: {why}"))?;
-    // A type may have its own way to read such options, so only a loss is an error.
-    if null_options > 0 && inspect::null_options(&again) < null_options {
+    let read_back = parse::<T>(&json).map_err(|why| format!("the {what} could not be read again: {why}"))?;
+    // A custom deserializer may restore such options, so fail only if some have been lost.
+    if null_options > 0 && inspect::null_options(&read_back) < null_options {
         return Err(format!(
             "the {what} has a `Some` that JSON writes as `null`, such as `Some(None)` or `Some(f64::NAN)`; it would be read again \
              as `None`"
@@ -64,7 +63,7 @@ pub(crate) fn encode_and_read<T: Serialize + DeserializeOwned>(
     if is_unchanged {
         return Ok(None);
     }
-    Ok(Some((json.into_boxed_slice().into(), again)))
+    Ok(Some((json.into_boxed_slice().into(), read_back)))
 }
 
 pub(crate) fn check_size(what: &str, bytes: usize) -> Result<(), String> {

@@ -1,9 +1,11 @@
-//! Keeps the [blank](Blank) fields that a program lacks when it rewrites a row.
+//! Preserves unknown fields with a [blank](Blank) value (empty, zero or `false`) when a program rewrites a
+//! row. A newer program may have added them, and must find them again.
 //!
-//! Such a field belongs to a stored object, its *parent*. The parent is followed in two steps: through the
-//! reading, which may rename and reorder, and through the change. An object stays the same while it stays in
-//! its place. In a list, it also does so while it moves unchanged, or keeps its [key](pair_by_key). Nothing
-//! is matched by likeness, because that could give a value to an unrelated object.
+//! Each such field belongs to a stored object, its *parent*, which has to be located in the new JSON. The
+//! parent is tracked in two steps: through deserialization, which may rename and reorder, and then through
+//! the handler's change. An object keeps its identity if it stays at the same path. A list element also keeps
+//! it if it moves unchanged, or keeps its [key](pair_by_key). Objects are never matched by similarity,
+//! because that could attach a value to an unrelated one.
 
 use super::{
     dropped::Blank,
@@ -32,41 +34,53 @@ pub(super) struct Rewrite<'a> {
     pub(super) after: &'a [u8],
 }
 
-/// Returns `rewrite.after` with the blanks of `rewrite.stored`, and the blanks that have no place in it.
-/// `ignores` says whether the program reads a JSON and ignores the given number of blanks in it. A place may
-/// now have another variant, which reads or refuses a field.
+/// The result of [`carry_over`].
+pub(super) struct CarriedOver<'b> {
+    /// The new JSON, with the blanks that could be preserved.
+    pub(super) json: Vec<u8>,
+    /// The blanks that could not be preserved.
+    pub(super) lost: Vec<&'b Blank>,
+}
+
+/// Copies the `blanks` of `rewrite.stored` into `rewrite.after`.
+///
+/// `ignores` must return whether the program can read a JSON, and ignores the given number of blanks in it.
+/// The check is needed because a parent may have become another enum variant, which reads or rejects the
+/// field.
 pub(super) fn carry_over<'b>(
     rewrite: Rewrite<'_>,
     blanks: &'b [Blank],
     ignores: &dyn Fn(&[u8], usize) -> bool,
-) -> (Vec<u8>, Vec<&'b Blank>) {
+) -> CarriedOver<'b> {
     let [Some(stored), Some(before), Some(after)] = [rewrite.stored, rewrite.before, rewrite.after].map(root)
     else {
-        return (rewrite.after.to_vec(), blanks.iter().collect());
+        return CarriedOver { json: rewrite.after.to_vec(), lost: blanks.iter().collect() };
     };
     let reading =
         Reading { stored, blanks: blanks.iter().map(|blank| (blank.parent, &*blank.name)).collect() };
-    let read = follow(stored, before, |old, new| reading.pairs(old, new));
-    let changed = follow(before, after, pairs_of_change);
+    let stored_to_before = follow(stored, before, |old, new| reading.pairs(old, new));
+    let before_to_after = follow(before, after, pairs_of_change);
 
     let mut placed = Vec::new();
     let mut lost = Vec::new();
-    let mut fields_of_parents = HashMap::new();
-    let mut has_field = |parent, name| {
-        fields_of_parents
-            .entry(offset(after, parent))
-            .or_insert_with(|| fields(parent))
-            .contains_key::<String>(name)
-    };
+    let mut fields_of_parents: HashMap<usize, BTreeMap<String, &str>> = HashMap::new();
     for blank in blanks {
-        match read.get(&blank.parent).and_then(|parent| changed.get(&offset(before, parent))) {
-            Some(&parent) if !has_field(parent, &blank.name) => placed.push((parent, blank)),
-            _ => lost.push(blank),
+        let parent_before = stored_to_before.get(&blank.parent);
+        let Some(&parent) = parent_before.and_then(|object| before_to_after.get(&offset(before, object)))
+        else {
+            lost.push(blank);
+            continue;
+        };
+        let siblings = fields_of_parents.entry(offset(after, parent)).or_insert_with(|| fields(parent));
+        if siblings.contains_key(&blank.name) {
+            lost.push(blank);
+        } else {
+            placed.push((parent, blank));
         }
     }
     let json = insert(after, &placed);
     if ignores(&json, placed.len()) {
-        return (json, lost);
+        return CarriedOver { json, lost };
     }
     // Try path by path, so that one field that does not fit does not lose the others.
     let paths: BTreeSet<_> = placed.iter().map(|(_, blank)| &blank.path).collect();
@@ -78,7 +92,7 @@ pub(super) fn carry_over<'b>(
             lost.extend(fitting.drain(known_to_fit..).map(|(_, blank)| blank));
         }
     }
-    (insert(after, &fitting), lost)
+    CarriedOver { json: insert(after, &fitting), lost }
 }
 
 /// Adds each blank at the end of its parent, which is a part of `json`.
@@ -100,6 +114,7 @@ fn insert(json: &str, placed: &[(&str, &Blank)]) -> Vec<u8> {
     result.into_bytes()
 }
 
+/// Formats a preserved field as it appears in a row: [`MARK`], the quoted name, a colon and the value.
 pub(super) fn marked_field(name: &str, json: &str) -> String {
     format!("{MARK}{}:{json}", Value::from(name))
 }
@@ -133,7 +148,7 @@ fn pairs_of_change<'a>(old: &'a str, new: &'a str) -> Pairs<'a> {
     let old = elements(old);
     let new = elements(new);
     let changed_positions = old.iter().zip(&new).filter(|(old, new)| old != new).count();
-    // If two elements have changed, they may also have changed places.
+    // Pair by position only if at most one element differs. Two that differ may have been swapped.
     if old.len() == new.len() && changed_positions <= 1 {
         return old.into_iter().zip(new).collect();
     }
@@ -157,7 +172,9 @@ fn pair_by_key<'a>(old: &[&'a str], new: &[&'a str]) -> Option<Pairs<'a>> {
         );
     }
     let pairing = pairings.pop_first()?;
-    if !pairings.is_empty() || !pairing.is_sorted_by_key(|(_, to)| to) {
+    let is_ambiguous = !pairings.is_empty();
+    let keeps_order = pairing.is_sorted_by_key(|(_, to)| to);
+    if is_ambiguous || !keeps_order {
         return None;
     }
     Some(pairing.into_iter().map(|(from, to)| (old[from], new[to])).collect())
@@ -183,7 +200,8 @@ fn pair_positions(old: &[&str], new: &[&str]) -> Option<Vec<(usize, usize)>> {
     let are_distinct = positions.len() == new.len() && old.iter().collect::<HashSet<_>>().len() == old.len();
     let pairs: Vec<_> =
         old.iter().enumerate().filter_map(|(at, key)| Some((at, *positions.get(*key)?))).collect();
-    (are_distinct && pairs.len() == old.len().min(new.len())).then_some(pairs)
+    let covers_shorter_list = pairs.len() == old.len().min(new.len());
+    if are_distinct && covers_shorter_list { Some(pairs) } else { None }
 }
 
 /// The step from the stored JSON to what the program writes for it.
@@ -194,32 +212,44 @@ struct Reading<'a> {
 }
 
 impl Reading<'_> {
+    /// Pairs the fields or elements of a stored value with those that the program writes for it.
     fn pairs<'a>(&self, old: &'a str, new: &'a str) -> Pairs<'a> {
+        if old.starts_with('{') { self.pair_fields(old, new) } else { self.pair_elements(old, new) }
+    }
+
+    /// Hashes a part of the stored JSON without its blanks, so that it compares with [`hash_written`].
+    fn hash_stored(&self, json: &str) -> u64 {
         let is_blank = |parent: &str, name: &str| self.blanks.contains(&(offset(self.stored, parent), name));
-        let of_old = |json| content(json, &is_blank, MAX_NESTING);
-        let of_new = |json| content(json, &|_, _| false, MAX_NESTING);
-        if old.starts_with('{') {
-            let mut old = fields(old);
-            let mut new = fields(new);
-            let mut pairs = take_same_names(&mut old, &mut new);
-            // An alias changes the name, and leaves the content. Names have no order that could tell equal
-            // contents apart.
-            let new = group(new.into_values(), of_new);
-            for (content, old) in group(old.into_values(), of_old) {
-                if let [old] = old[..]
-                    && let Some([new]) = new.get(&content).map(Vec::as_slice)
-                {
-                    pairs.push((old, new));
-                }
+        content_hash(json, &is_blank, MAX_NESTING)
+    }
+
+    fn pair_fields<'a>(&self, old: &'a str, new: &'a str) -> Pairs<'a> {
+        let mut old_fields = fields(old);
+        let mut new_fields = fields(new);
+        let mut pairs = take_same_names(&mut old_fields, &mut new_fields);
+        // An alias changes only the name, so the remaining fields are paired by their content. Several fields
+        // with equal content cannot be told apart, and stay unpaired.
+        let new_by_hash = group_by_hash(new_fields.into_values(), hash_written);
+        for (digest, old_values) in group_by_hash(old_fields.into_values(), |json| self.hash_stored(json)) {
+            if let [old_value] = old_values[..]
+                && let Some([new_value]) = new_by_hash.get(&digest).map(Vec::as_slice)
+            {
+                pairs.push((old_value, *new_value));
             }
-            return pairs;
         }
+        pairs
+    }
+
+    fn pair_elements<'a>(&self, old: &'a str, new: &'a str) -> Pairs<'a> {
         let old = elements(old);
         let new = elements(new);
-        // A set may get another order. A list keeps its order, but its elements may gain and lose fields.
-        let equals = pair_equals(&old, &new, of_old, of_new);
-        let has_same_order =
-            || old.len() == new.len() && old.iter().zip(&new).all(|(old, new)| agree(old, new, MAX_NESTING));
+        // A set may be reordered, so pair by content first. The elements of a list may instead gain or lose
+        // fields, so fall back to their positions.
+        let equals = pair_equals(&old, &new, |json| self.hash_stored(json), hash_written);
+        let has_same_order = || {
+            old.len() == new.len()
+                && old.iter().zip(&new).all(|(old, new)| common_fields_match(old, new, MAX_NESTING))
+        };
         if equals.len() < old.len() && has_same_order() {
             return old.into_iter().zip(new).collect();
         }
@@ -227,26 +257,31 @@ impl Reading<'_> {
     }
 }
 
+/// Hashes a part of the JSON that the program has written, with all of its fields.
+fn hash_written(json: &str) -> u64 {
+    content_hash(json, &|_, _| false, MAX_NESTING)
+}
+
 /// Whether two values are equal in all fields that both have.
-fn agree(old: &str, new: &str, depth: usize) -> bool {
+fn common_fields_match(old: &str, new: &str, depth: usize) -> bool {
     let pairs = match (old.as_bytes().first(), new.as_bytes().first()) {
         (Some(b'{'), Some(b'{')) => take_same_names(&mut fields(old), &mut fields(new)),
         (Some(b'['), Some(b'[')) => elements(old).into_iter().zip(elements(new)).collect(),
         _ => return old == new,
     };
-    depth > 0 && pairs.into_iter().all(|(old, new)| agree(old, new, depth - 1))
+    depth > 0 && pairs.into_iter().all(|(old, new)| common_fields_match(old, new, depth - 1))
 }
 
 /// Hashes JSON regardless of the order of its fields and elements. `is_left_out` gets each object with the
 /// name of each of its fields.
-fn content(json: &str, is_left_out: &dyn Fn(&str, &str) -> bool, depth: usize) -> u64 {
-    let of_part = |part| content(part, is_left_out, depth - 1);
+fn content_hash(json: &str, is_left_out: &dyn Fn(&str, &str) -> bool, depth: usize) -> u64 {
+    let hash_part = |part| content_hash(part, is_left_out, depth - 1);
     match json.as_bytes().first() {
         Some(b'{') if depth > 0 => {
             let fields = fields(json).into_iter().filter(|(name, _)| !is_left_out(json, name));
-            hash(fields.map(|(name, value)| (name, of_part(value))).collect::<Vec<_>>())
+            hash(fields.map(|(name, value)| (name, hash_part(value))).collect::<Vec<_>>())
         }
-        Some(b'[') if depth > 0 => hash(elements(json).into_iter().map(of_part).fold(1, u64::wrapping_add)),
+        Some(b'[') if depth > 0 => hash(elements(json).into_iter().map(hash_part).fold(1, u64::wrapping_add)),
         _ => hash(json),
     }
 }
@@ -270,21 +305,21 @@ fn take_same_names<'a>(
 fn pair_equals<'a>(
     old: &[&'a str],
     new: &[&'a str],
-    of_old: impl Fn(&'a str) -> u64,
-    of_new: impl Fn(&'a str) -> u64,
+    hash_old: impl Fn(&'a str) -> u64,
+    hash_new: impl Fn(&'a str) -> u64,
 ) -> Pairs<'a> {
-    let mut new = group(new.iter().copied(), of_new);
+    let mut new_by_hash = group_by_hash(new.iter().copied(), hash_new);
     let mut pairs = Vec::new();
-    for (hash, old) in group(old.iter().copied(), of_old) {
-        let new = new.remove(&hash).unwrap_or_default();
-        if new.len() >= old.len() {
-            pairs.extend(old.into_iter().zip(new));
+    for (digest, old_equals) in group_by_hash(old.iter().copied(), hash_old) {
+        let new_equals = new_by_hash.remove(&digest).unwrap_or_default();
+        if new_equals.len() >= old_equals.len() {
+            pairs.extend(old_equals.into_iter().zip(new_equals));
         }
     }
     pairs
 }
 
-fn group<'a>(
+fn group_by_hash<'a>(
     parts: impl IntoIterator<Item = &'a str>,
     hash_of: impl Fn(&'a str) -> u64,
 ) -> BTreeMap<u64, Vec<&'a str>> {

@@ -1,5 +1,8 @@
 //! Reports *mismatches*: stored values that the user's types would drop, or cannot read. Each cause is logged
 //! once. In strict mode, a mismatch also fails the turn or the save.
+//!
+//! An unknown field that is *blank* (empty, zero or `false`) is not a mismatch. It is preserved where
+//! possible, and only logged otherwise.
 
 use super::dropped::Blank;
 use crate::{TARGET, lock};
@@ -18,9 +21,10 @@ pub(super) struct Finding {
     /// The field, variant, version or type of task. Findings with the same `stored` and name have the same
     /// cause.
     pub(super) name: String,
+    /// A sentence for logs and errors.
     pub(super) description: String,
-    /// Whether the user's code may well use the value in a way that no probe shows. Such a finding never
-    /// keeps a replica from starting.
+    /// Whether the finding may be a false positive, because the user's code can use a value in ways that the
+    /// comparison cannot detect. Such a finding never keeps a replica from starting.
     pub(super) is_guess: bool,
 }
 
@@ -28,12 +32,14 @@ pub(super) struct Finding {
 #[derive(Default)]
 pub(super) struct Comparison {
     pub(super) findings: Vec<Finding>,
+    /// The unknown fields that are blank.
     pub(super) blanks: Vec<Blank>,
     /// Whether the value has a field that is declared as removed.
     pub(super) has_removed: bool,
 }
 
 impl Finding {
+    /// Creates the finding for a value that would be lost at `path`. An empty path is the root value.
     pub(super) fn dropped(stored: &'static str, path: String, is_guess: bool) -> Self {
         let description = if path.is_empty() {
             format!("this program would drop the variant of a stored {stored}")
@@ -45,16 +51,19 @@ impl Finding {
 }
 
 /// The causes that have been logged, so that each is logged once.
-struct Causes(Mutex<BTreeSet<(&'static str, String)>>);
+struct Causes {
+    /// The `stored` and the `name` of each [`Finding`].
+    seen: Mutex<BTreeSet<(&'static str, String)>>,
+}
 
 impl Causes {
     const fn new() -> Self {
-        Self(Mutex::new(BTreeSet::new()))
+        Self { seen: Mutex::new(BTreeSet::new()) }
     }
 
     /// Adds a cause. Returns false if it is known, or if the set is full.
     fn insert(&self, stored: &'static str, name: &str) -> bool {
-        let mut causes = lock(&self.0);
+        let mut causes = lock(&self.seen);
         causes.len() < MAX_MISMATCHES && causes.insert((stored, name.to_owned()))
     }
 }
@@ -62,6 +71,7 @@ impl Causes {
 /// The mismatches of one kind, or of one checkpoint, in this process.
 pub(crate) struct Mismatches {
     kind: &'static str,
+    /// Whether a finding is an error, and not only a warning.
     pub(super) is_strict: bool,
     logged: Causes,
     logged_blanks: Causes,
@@ -85,11 +95,11 @@ impl Mismatches {
         }
     }
 
-    /// Warns once of each blank field that no row keeps. It is mostly a default, as in any safe deploy, so it
-    /// raises no alert.
+    /// Warns once about each blank field that could not be preserved. Such a field is usually a default that
+    /// a newer program has written during a deploy, so it is not counted in the mismatch metric.
     pub(super) fn log_lost<'a>(&self, stored: &'static str, blanks: impl IntoIterator<Item = &'a Blank>) {
         for Blank { path, json, .. } in blanks {
-            // Serde reads a missing option as it reads `null`.
+            // Dropping a `null` loses nothing, because serde reads a missing option as `None` too.
             if json != "null" && self.logged_blanks.insert(stored, path) {
                 tracing::warn!(target: TARGET, kind = self.kind, stored, name = path, "an unknown field that is empty, zero or false is not kept");
             }
@@ -105,13 +115,13 @@ impl Mismatches {
     }
 
     /// Like [`admit`](Self::admit), for a value that this program is about to store, and would later refuse.
-    pub(super) fn admit_own(&self, findings: &[Finding]) -> Result<(), String> {
+    pub(super) fn admit_new_value(&self, findings: &[Finding]) -> Result<(), String> {
         self.admit(findings).map_err(|why| {
             format!("a new value is not read as it was written, as when two untagged variants overlap: {why}")
         })
     }
 
-    /// Logs the findings of a row. Fails if the row must not be used.
+    /// Logs the findings of a row. In strict mode, fails with the description of the first one.
     pub(super) fn admit(&self, findings: &[Finding]) -> Result<(), String> {
         for finding in findings {
             self.log(finding);

@@ -1,5 +1,6 @@
-//! Collects the messages, timers and tasks of one turn or checkpoint until its commit, and enforces their
-//! limits.
+//! Collects the messages, timers and tasks of one *turn* (a run of a handler) or checkpoint until its commit,
+//! and enforces their limits. Each becomes a row of the message table. Timers and tasks have a name, by which
+//! they can be replaced or cancelled.
 
 use super::{
     json::round_trip,
@@ -34,6 +35,7 @@ pub(crate) struct Outbox {
     mail: Mail,
     /// How many of the new rows came before the latest [`cancel_all`](Self::cancel_all).
     before_cancel_all: usize,
+    /// The total size of the bodies of the new rows.
     bytes: usize,
     /// The first failure. Nothing is kept after it.
     failure: Option<String>,
@@ -51,20 +53,20 @@ pub(super) fn message_body<To: Entity>(
     message: &To::Protocol,
     mismatches: &Mismatches,
 ) -> Result<Bytes, String> {
-    body("message", message, mismatches, dropped_of_message::<To>)
+    encode_body("message", message, mismatches, dropped_of_message::<To>)
 }
 
 pub(super) fn result_body<E: Entity>(result: &E::Protocol, mismatches: &Mismatches) -> Result<Bytes, String> {
-    body("result", result, mismatches, dropped_of_message::<E>)
+    encode_body("result", result, mismatches, dropped_of_message::<E>)
 }
 
 pub(super) fn task_body<T: Task>(task: &T, mismatches: &Mismatches) -> Result<Bytes, String> {
-    body("task", task, mismatches, dropped_of_task)
+    encode_body("task", task, mismatches, dropped_of_task)
 }
 
 /// Serializes the body of a new row. The body is compared as its reader will compare it, so that a strict
 /// program stores no work that it would refuse.
-fn body<T: Serialize + DeserializeOwned>(
+fn encode_body<T: Serialize + DeserializeOwned>(
     what: &str,
     value: &T,
     mismatches: &Mismatches,
@@ -73,12 +75,13 @@ fn body<T: Serialize + DeserializeOwned>(
     let (json, read_again) = round_trip(what, value)?;
     // A program that is not strict warns when it reads the row instead.
     if mismatches.is_strict {
-        mismatches.admit_own(&compare(&json, &read_again).findings)?;
+        mismatches.admit_new_value(&compare(&json, &read_again).findings)?;
     }
     Ok(json)
 }
 
 impl Outbox {
+    /// Adds a row for the entity `key`: a timer or task if there is a `named_row`, and otherwise a message.
     pub(crate) fn push<To: Entity>(
         &mut self,
         key: &str,
@@ -129,18 +132,13 @@ impl Outbox {
         free_rows.min(free_bytes / bytes.max(1))
     }
 
+    /// Cancels the timer or task of this name, whether it is stored or still in this outbox.
     pub(crate) fn cancel(&mut self, name: &str) {
         if let Err(why) = check_name("name of a timer or task", name) {
             self.fail(why);
         } else if self.mail.cancelled.iter().any(|earlier| &**earlier == name) {
             // The stored row is cancelled already, but this turn may have set the name since.
-            if let Some(at) = self.mail.sent.iter().position(|new| new.name.as_deref() == Some(name)) {
-                let removed = self.mail.sent.remove(at);
-                self.bytes -= removed.body.len();
-                if at < self.before_cancel_all {
-                    self.before_cancel_all -= 1;
-                }
-            }
+            self.remove_pending(name);
         } else if self.mail.cancelled.len() >= MAX_NAMES {
             self.fail(format!("one turn may set or cancel {MAX_NAMES} names"));
         } else {
@@ -148,15 +146,30 @@ impl Outbox {
         }
     }
 
+    /// Removes the new row of this name, if there is one.
+    fn remove_pending(&mut self, name: &str) {
+        let Some(index) = self.mail.sent.iter().position(|new| new.name.as_deref() == Some(name)) else {
+            return;
+        };
+        let removed = self.mail.sent.remove(index);
+        self.bytes -= removed.body.len();
+        if index < self.before_cancel_all {
+            self.before_cancel_all -= 1;
+        }
+    }
+
+    /// Cancels all timers and tasks that have been set so far.
     pub(crate) const fn cancel_all(&mut self) {
         self.mail.cancels_all = true;
         self.before_cancel_all = self.mail.sent.len();
     }
 
+    /// Records an error for [`finish`](Self::finish), unless there is an earlier one.
     pub(crate) fn fail(&mut self, why: String) {
         self.failure.get_or_insert(why);
     }
 
+    /// Returns the new rows, or the first recorded error.
     pub(crate) fn check(&self) -> Result<&[NewMessage], String> {
         match &self.failure {
             Some(why) => Err(why.clone()),

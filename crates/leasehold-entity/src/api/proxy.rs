@@ -10,8 +10,8 @@ use leasehold_service::{
 use serde::de::{DeserializeOwned, IgnoredAny};
 use std::{fmt, sync::Arc, time::Duration};
 
-/// The longest time limit of a call. It is well within the time for which a receipt is kept, so that each
-/// repetition finds the receipt.
+/// The longest time limit of a call. It is well below the time for which a reply stays stored, so a retry
+/// always finds that reply, and does not run the handler again.
 const LONGEST_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Calls the entities of one group, on whichever replicas they run. `P` is their
@@ -61,6 +61,7 @@ impl NetworkExt for Network {
     }
 }
 
+/// Validates a shard count. Keys are hashed to [`SLOTS`] slots, which the count must divide evenly.
 pub(crate) fn check_count(count: u32) -> Result<(), String> {
     if count.is_power_of_two() && count <= SLOTS {
         return Ok(());
@@ -108,6 +109,7 @@ pub(crate) fn check_count(count: u32) -> Result<(), String> {
 pub struct EntityRef<P> {
     proxy: Proxy<P>,
     key: Arc<str>,
+    /// The id that was passed to [`once`](Self::once).
     id: Option<CallId>,
 }
 
@@ -193,31 +195,34 @@ impl<P: Protocol> EntityRef<P> {
         request: impl Fn(Reply<T>) -> P::Request + Send + 'static,
     ) -> Result<Watch<T, P::Event>, CallError> {
         let entity = Self { id: None, ..self.clone() };
-        Watch::start(move || {
-            let entity = entity.clone();
-            let request = request(Reply::none());
-            async move {
-                let events = entity.subscribe().await.map_err(CallError::NotDelivered)?;
-                let header = entity.header(true);
-                // A position means nothing among the events of another group.
-                let proxy = extension::beside(&entity.proxy, &events);
-                match extension::call_with_position(&proxy, request, &header).await {
-                    Ok((reply, position)) => Ok(Some(Start { events, reply, position })),
-                    Err(error) if successor::named_by(error.reason()).is_some() => Ok(None),
-                    Err(error) => Err(error),
-                }
-            }
-            .boxed()
-        })
-        .await
+        Watch::start(move || entity.clone().subscribe_and_ask::<T>(request(Reply::none())).boxed()).await
+    }
+
+    /// Subscribes, and then sends the request of a watch, so that no event after the reply is missed. Returns
+    /// `None` if the entity has moved to another group in between.
+    async fn subscribe_and_ask<T: DeserializeOwned + Send + 'static>(
+        self,
+        request: P::Request,
+    ) -> Result<Option<Start<T, P::Event>>, CallError> {
+        let events = self.subscribe().await.map_err(CallError::NotDelivered)?;
+        let header = Header { watch: true, ..self.header() };
+        // The reply's position is only valid within one event stream, so the call is pinned to the shard of
+        // the subscription.
+        let proxy = extension::beside(&self.proxy, &events);
+        match extension::call_with_position(&proxy, request, &header).await {
+            Ok((reply, position)) => Ok(Some(Start { events, reply, position })),
+            Err(error) if successor::named_by(error.reason()).is_some() => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     async fn send<T: DeserializeOwned>(&self, request: P::Request) -> Result<T, CallError> {
-        extension::call(&self.proxy, request, &self.header(false)).await
+        extension::call(&self.proxy, request, &self.header()).await
     }
 
-    fn header(&self, watch: bool) -> Header {
-        self.id.clone().unwrap_or_else(CallId::generate).into_header(self.key.clone(), watch)
+    /// Builds the header of a call, with a fresh id unless the user has chosen one.
+    fn header(&self) -> Header {
+        self.id.clone().unwrap_or_else(CallId::generate).into_header(self.key.clone())
     }
 }
 

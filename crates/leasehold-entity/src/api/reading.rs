@@ -1,4 +1,7 @@
 //! Reads stored values as the user's types, and finds the fields that those types would drop.
+//!
+//! The `read_*` functions deserialize a row. The `dropped_of_*` functions compare the row with what the
+//! program would write back, by *probing*: they read it again with single values changed. See [`dropped`].
 
 use super::{
     dropped::{self, Dropped, Program, is_like_name},
@@ -19,6 +22,7 @@ pub(super) fn read_state<E: Entity>(State { version, json }: &State) -> Result<P
         .map_err(|why| format!("the stored state, of version {version}, cannot be read: {why}"))
 }
 
+/// Deserializes a state of `version`, through [`Entity::upgrade`] if that is an older one.
 fn read_version<E: Entity>(version: i64, json: &[u8]) -> Result<E, String> {
     let newest = E::READS_UP_TO.max(E::VERSION);
     match u32::try_from(version) {
@@ -54,6 +58,7 @@ pub(super) fn read_task<T: Task>(body: &[u8]) -> Result<T, String> {
     parse(body).map_err(|why| format!("the task cannot be read: {why}"))
 }
 
+/// Returns the error text for a stored task whose type this program lacks.
 pub(super) fn unregistered_task(kind: &str) -> String {
     format!("this program has not registered the task `{kind}` with `Host::task`")
 }
@@ -62,7 +67,8 @@ pub(super) fn unregistered_task(kind: &str) -> String {
 /// message from SQL, which could have a user's value in that position.
 pub(super) fn shown_variant<E: Entity>(version: Option<i64>, body: &[u8]) -> Option<&str> {
     let variant = first_text(body).filter(|text| is_like_name(text))?;
-    (version.is_some() && is_plain_enum::<E::Protocol>()).then_some(variant)
+    let is_from_program = version.is_some();
+    if is_from_program && is_plain_enum::<E::Protocol>() { Some(variant) } else { None }
 }
 
 /// Returns the first string in `json`. For an externally tagged enum, that is the name of the variant.
@@ -70,8 +76,8 @@ pub(super) fn first_text(json: &[u8]) -> Option<&str> {
     str::from_utf8(json.split(|byte| *byte == b'"').nth(1)?).ok()
 }
 
-/// Whether a type is an enum in serde's default form. Only such a type takes a text for the name of a
-/// variant.
+/// Whether `T` is an externally tagged enum, which is serde's default. Serde has no API to ask that, so this
+/// deserializes a string that names no variant. Only such an enum reports an unknown variant for it.
 pub(super) fn is_plain_enum<T: DeserializeOwned>() -> bool {
     let read = T::deserialize(value::StrDeserializer::<value::Error>::new("\0"));
     read.is_err_and(|error| error.to_string().starts_with("unknown variant"))
@@ -96,8 +102,9 @@ pub(super) fn dropped_of_state<E: Entity>(
         // An `upgrade` may well convert several texts to one.
         must_keep_variants: !is_upgraded,
     };
-    // An `upgrade` may only ask whether a field has one certain value.
-    comparison("state", dropped::find(stored, written, &program), is_upgraded)
+    // An `upgrade` that only tests a field for one value seems to ignore it, so its findings may be wrong.
+    let confidence = if is_upgraded { Confidence::Guess } else { Confidence::Certain };
+    to_comparison("state", dropped::find(stored, written, &program), confidence)
 }
 
 pub(super) fn dropped_of_message<E: Entity>(body: &[u8], message: &E::Protocol) -> Comparison {
@@ -120,8 +127,9 @@ pub(super) fn dropped_of_checkpoint<T: Serialize + DeserializeOwned>(saved: &[u8
     dropped_of("checkpoint", saved, value, &[])
 }
 
-/// Finds what was dropped when `value` was read from `json`. The program's own code gets the variant of
-/// `#[serde(other)]`, and can decide about it.
+/// Finds what was dropped when `value` was read from `json`. `stored` names the sort of row in the findings.
+/// A fallback to `#[serde(other)]` is not reported, because the user's code receives that variant and can
+/// handle it.
 fn dropped_of<T: Serialize + DeserializeOwned>(
     stored: &'static str,
     json: &[u8],
@@ -135,13 +143,24 @@ fn dropped_of<T: Serialize + DeserializeOwned>(
         removed,
         must_keep_variants: false,
     };
-    comparison(stored, dropped::find(json, &written, &program), false)
+    to_comparison(stored, dropped::find(json, &written, &program), Confidence::Certain)
 }
 
-fn comparison(stored: &'static str, dropped: Dropped, are_fields_guessed: bool) -> Comparison {
+/// Whether a value that seems to be dropped is really lost.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Confidence {
+    Certain,
+    Guess,
+}
+
+fn to_comparison(stored: &'static str, dropped: Dropped, field_confidence: Confidence) -> Comparison {
     let Dropped { fields, variants, blanks, has_removed } = dropped;
-    let fields = fields.into_iter().map(|path| Finding::dropped(stored, path, are_fields_guessed));
-    // A reader that shortens or rounds a text looks like `#[serde(other)]`.
-    let variants = variants.into_iter().map(|path| Finding::dropped(stored, path, true));
-    Comparison { findings: fields.chain(variants).collect(), blanks, has_removed }
+    let finding = |path: String, confidence: Confidence| {
+        Finding::dropped(stored, path, confidence == Confidence::Guess)
+    };
+    let field_findings = fields.into_iter().map(|path| finding(path, field_confidence));
+    // A deserializer that shortens or rounds a string looks like `#[serde(other)]`, so these are always
+    // guesses.
+    let variant_findings = variants.into_iter().map(|path| finding(path, Confidence::Guess));
+    Comparison { findings: field_findings.chain(variant_findings).collect(), blanks, has_removed }
 }

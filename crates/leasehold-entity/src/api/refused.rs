@@ -1,8 +1,9 @@
-//! Reads a row without the [kept](super::kept) fields that make it unreadable.
+//! Reads a row that has become unreadable because of fields which an older program has [kept](super::kept).
 //!
-//! The program that keeps a field cannot know whether that still fits the type of a later one. It may have
-//! written the field's alias beside it, or changed its variant. So it marks the field, and the later program
-//! decides.
+//! A program that rewrites a row *keeps* the unknown fields that are empty, zero or `false`. It cannot know
+//! whether they still fit the type of a newer program: it may have written a field's alias beside it, or
+//! changed the enclosing variant. It therefore prefixes each kept field with [`MARK`]. If the newer program
+//! cannot read the row, it removes all marked fields, and restores as many as it can. The rest are *refused*.
 
 use super::{
     dropped::{Blank, is_blank, shown_name},
@@ -43,14 +44,22 @@ pub(super) fn read_row<T>(
     }
 }
 
+/// Reads `row` without its refused fields. Returns `None` if kept fields are not what makes it unreadable.
 fn read_without_refused<T>(row: &str, read: impl Fn(&[u8]) -> Result<T, String>) -> Option<ParsedRow<T>> {
     let mut value = None;
-    let (json, refused) = find_refused(row, &mut |json| read(json).map(|read| value = Some(read)).is_ok())?;
+    let mut accepts = |json: &[u8]| {
+        let Ok(parsed) = read(json) else { return false };
+        value = Some(parsed);
+        true
+    };
+    let (json, refused) = find_refused(row, &mut accepts)?;
     Some(ParsedRow { value: value?, json, refused })
 }
 
-/// Returns the last row that `accepts` has taken, and the fields that it lacks. It is not generic, so it is
-/// compiled once.
+/// Returns the last version of `row` for which `accepts` returned `true`, and the fields that it lacks.
+/// Returns `None` if the row has no kept fields, or is not accepted even without them.
+///
+/// This function is not generic, so that it is compiled only once.
 fn find_refused(row: &str, accepts: &mut dyn FnMut(&[u8]) -> bool) -> Option<(Bytes, Vec<Blank>)> {
     let kept_fields = find_kept_fields(row);
     if kept_fields.is_empty() {
@@ -65,14 +74,14 @@ fn find_refused(row: &str, accepts: &mut dyn FnMut(&[u8]) -> bool) -> Option<(By
     // Fields of one name are mostly all accepted or all refused, so they are tried together, and then in
     // halves.
     let mut by_name: Vec<_> = (0..kept_fields.len()).collect();
-    by_name.sort_by_key(|at| &kept_fields[*at].blank.name);
+    by_name.sort_by_key(|index| &kept_fields[*index].blank.name);
     let mut sets: VecDeque<_> =
         by_name.chunk_by(|a, b| kept_fields[*a].blank.name == kept_fields[*b].blank.name).collect();
     for _ in 0..MAX_ATTEMPTS {
         let Some(set) = sets.pop_front() else { break };
         let mut is_left_out = is_refused.clone();
-        for at in set {
-            is_left_out[*at] = false;
+        for index in set {
+            is_left_out[*index] = false;
         }
         let attempt = without_fields(row, &kept_fields, &is_left_out);
         if accepts(attempt.as_bytes()) {
@@ -89,6 +98,7 @@ fn find_refused(row: &str, accepts: &mut dyn FnMut(&[u8]) -> bool) -> Option<(By
 /// Finds the blank fields that have the mark, in their order in the row.
 fn find_kept_fields(row: &str) -> Vec<KeptField> {
     let mut kept_fields = Vec::new();
+    // Walk the JSON level by level, and skip the subtrees that contain no mark.
     let mut level = vec![row];
     for _ in 0..MAX_NESTING {
         for parent in std::mem::take(&mut level).into_iter().filter(|part| part.contains(MARK)) {
@@ -114,9 +124,10 @@ fn find_kept_fields(row: &str) -> Vec<KeptField> {
 fn without_fields(row: &str, kept_fields: &[KeptField], is_left_out: &[bool]) -> String {
     let mut result = String::new();
     let mut copied_up_to = 0;
-    for (KeptField { span, .. }, _) in
-        kept_fields.iter().zip(is_left_out).filter(|(_, is_left_out)| **is_left_out)
-    {
+    for (index, KeptField { span, .. }) in kept_fields.iter().enumerate() {
+        if !is_left_out[index] {
+            continue;
+        }
         result += &row[copied_up_to..span.start];
         copied_up_to = span.end;
         if result.ends_with(',') {

@@ -28,8 +28,8 @@ impl Replica {
     pub async fn from_env(service: &str) -> Result<Self, BoxError> {
         let database = database_address(service)?;
         let open = async { Ok(Storage::connect(&database).await?) };
-        let (service, storage) = service::Replica::from_env_with(service, open).await?;
-        Ok(Self { storage, service })
+        let (replica, storage) = service::Replica::from_env_with(service, open).await?;
+        Ok(Self { storage, service: replica })
     }
 
     /// Like [`from_env`](Self::from_env), but `install` sets the `tracing` subscriber, as
@@ -44,9 +44,9 @@ impl Replica {
     ) -> Result<Self, BoxError> {
         let database = database_address(service)?;
         let open = async { Ok(Storage::connect(&database).await?) };
-        let (service, storage) =
+        let (replica, storage) =
             service::Replica::from_env_with_subscriber_and(service, install, open).await?;
-        Ok(Self { storage, service })
+        Ok(Self { storage, service: replica })
     }
 
     /// Like [`from_env`](Self::from_env), with telemetry that you have started, as
@@ -61,9 +61,9 @@ impl Replica {
     ) -> Result<Self, BoxError> {
         let database = database_address(service)?;
         let open = async { Ok(Storage::connect(&database).await?) };
-        let (service, storage) =
+        let (replica, storage) =
             service::Replica::from_env_with_telemetry_and(service, telemetry, open).await?;
-        Ok(Self { storage, service })
+        Ok(Self { storage, service: replica })
     }
 
     /// Creates a replica from parts that you have started yourself. It has no telemetry, and 20 s to stop.
@@ -78,8 +78,8 @@ impl Replica {
     /// Without the feature `sqlite`.
     pub async fn in_memory() -> Result<Self, BoxError> {
         let storage = Storage::connect("memory:").await?;
-        let service = service::Replica::in_memory_with(storage.database().clock()).await?;
-        Ok(Self { storage, service })
+        let replica = service::Replica::in_memory_with(storage.database().clock()).await?;
+        Ok(Self { storage, service: replica })
     }
 
     /// Serves one kind of entity like [`Host::serve`], and returns a proxy for it. The replica keeps the
@@ -98,6 +98,7 @@ impl Replica {
     }
 }
 
+/// Reads the database's address from the environment, or defaults to a SQLite file named after `service`.
 fn database_address(service: &str) -> Result<String, BoxError> {
     match (variable("LEASEHOLD_STORE")?, variable("LEASEHOLD_DATABASE")?) {
         (None, None) => Ok(format!("sqlite:{service}.db")),

@@ -1,9 +1,13 @@
 //! Implements [`Runner`] for the user's types. It parses the stored JSON, runs a handler or a task, and
 //! serializes the outcome, so that the layers below need no type parameters.
+//!
+//! One run of a handler is a *turn*. It writes nothing itself: it returns an [`Outcome`], which the caller
+//! commits. Before the handler runs, the stored JSON is compared with the user's types, so that unknown
+//! fields are reported, or preserved if they are *blank* (empty, zero or `false`).
 
 use super::{
     bulk::is_sent_to_all,
-    json::{FIRST_CAPACITY, check_size, encode_and_read},
+    json::{FIRST_CAPACITY, check_size, round_trip_if_changed},
     mismatch::{Comparison, Finding, Mismatches},
     outbox::{Outbox, result_body},
     reading::{
@@ -18,13 +22,14 @@ use crate::{
     database::{
         State,
         history::{Head, NewEntry},
-        messages::Erasure,
+        messages::{Erasure, Message},
         slot_of,
     },
     error::{truncate_error, turn_error, with_causes},
     key::{
         handler::{
-            Failure, Input, Outcome, RunContext, Runner, TaskCode, TaskError, Trigger, Unreadable, Value,
+            AlarmChange, Failure, Input, Outcome, RunContext, Runner, StateChange, TaskCode, TaskError,
+            TaskOutput, Trigger, Unreadable, Value,
         },
         receipt::KEEP_RECEIPT,
     },
@@ -46,15 +51,17 @@ const EVENT_OVERHEAD: usize = 256;
 /// What a handler has asked for.
 #[derive(Default)]
 pub(crate) struct Effects {
-    /// The delay of the new alarm. `Some(None)` cancels the alarm.
-    pub(crate) alarm: Option<Option<Duration>>,
+    pub(crate) alarm: AlarmChange,
+    /// Whether the handler has called [`Turn::delete`].
     pub(crate) deletes: bool,
+    /// Whether the handler has called [`Turn::erase`].
     pub(crate) erases: bool,
     pub(crate) outbox: Outbox,
     /// The values for the history, as a JSON array without its closing bracket.
     recorded: Vec<u8>,
     events: Vec<Bytes>,
     event_bytes: usize,
+    /// The latest error of `record` or `publish`. It fails the turn once the handler has returned.
     failure: Option<String>,
 }
 
@@ -120,27 +127,33 @@ pub(super) type CompareTask = fn(&[u8]) -> Result<Vec<Finding>, String>;
 
 impl<E: Entity> TaskEntry<E> {
     pub(crate) fn of<T: Task<Entity = E>>() -> Self {
-        let code = |json: Bytes, run: Run<E>| {
-            let ran = async move {
-                let unreadable = |why| TaskError::Unreadable(truncate_error(why));
-                let task: T = read_task(&json).map_err(unreadable)?;
-                run.setup
-                    .mismatches
-                    .admit_work("task", &dropped_of_task(&json, &task))
-                    .map_err(unreadable)?;
-                drop(json);
-                let result = task.run(&run).await.map_err(|error| task_failure(with_causes(&*error)))?;
-                let json = result_body::<E>(&result, &run.setup.mismatches).map_err(task_failure)?;
-                Ok((E::Protocol::VERSION.into(), json))
-            };
-            let caught = AssertUnwindSafe(ran).catch_unwind().map(|ran| {
-                ran.unwrap_or_else(|panic| Err(task_failure(panic_text("the task", &*panic).to_string())))
-            });
-            TaskCode { kind: T::KIND, run: caught.boxed() }
-        };
         let compare = |json: &[u8]| Ok(dropped_of_task(json, &read_task::<T>(json)?).findings);
-        Self { kind: T::KIND, type_id: TypeId::of::<T>(), timeout: T::TIMEOUT, code, compare }
+        Self {
+            kind: T::KIND,
+            type_id: TypeId::of::<T>(),
+            timeout: T::TIMEOUT,
+            code: task_code::<E, T>,
+            compare,
+        }
     }
+}
+
+/// Builds the future that parses a task, runs it, and serializes its result. A panic becomes a failure.
+fn task_code<E: Entity, T: Task<Entity = E>>(json: Bytes, run: Run<E>) -> TaskCode {
+    let attempt = async move {
+        let mismatches = &run.setup.mismatches;
+        let unreadable_task = |why| TaskError::Unreadable(truncate_error(why));
+        let task: T = read_task(&json).map_err(unreadable_task)?;
+        mismatches.admit_work("task", &dropped_of_task(&json, &task)).map_err(unreadable_task)?;
+        drop(json);
+        let result = task.run(&run).await.map_err(|error| task_failure(with_causes(&*error)))?;
+        let body = result_body::<E>(&result, mismatches).map_err(task_failure)?;
+        Ok(TaskOutput { version: E::Protocol::VERSION.into(), body })
+    };
+    let guarded = AssertUnwindSafe(attempt).catch_unwind().map(|result| {
+        result.unwrap_or_else(|panic| Err(task_failure(panic_text("the task", &*panic).to_string())))
+    });
+    TaskCode { kind: T::KIND, run: guarded.boxed() }
 }
 
 fn task_failure(error: String) -> TaskError {
@@ -151,7 +164,10 @@ fn unreadable(what: Unreadable, why: String) -> Failure {
     Failure { reason: turn_error(why), unreadable: Some(what) }
 }
 
-pub(crate) struct RunnerOf<E: Entity>(pub(crate) Arc<Setup<E>>);
+/// The [`Runner`] for entities of type `E`.
+pub(crate) struct RunnerOf<E: Entity> {
+    pub(crate) setup: Arc<Setup<E>>,
+}
 
 impl<E: Entity> Runner for RunnerOf<E> {
     fn variant(&self, call: &KeyedCall) -> Option<&'static str> {
@@ -159,25 +175,27 @@ impl<E: Entity> Runner for RunnerOf<E> {
     }
 
     fn run<'a>(&'a self, input: Input<'a>) -> BoxFuture<'a, Result<Outcome, Failure>> {
-        let caught = AssertUnwindSafe(run::<E>(&self.0, input)).catch_unwind();
-        caught
-            .map(|ran| ran.unwrap_or_else(|panic| Err(turn_error(panic_text("the handler", &*panic)).into())))
+        let guarded = AssertUnwindSafe(run_turn::<E>(&self.setup, input)).catch_unwind();
+        guarded
+            .map(|result| {
+                result.unwrap_or_else(|panic| Err(turn_error(panic_text("the handler", &*panic)).into()))
+            })
             .boxed()
     }
 
     fn task_timeout(&self, kind: &str) -> Duration {
-        self.0.task(kind).map_or(Duration::MAX, |task| task.timeout)
+        self.setup.task(kind).map_or(Duration::MAX, |task| task.timeout)
     }
 
     fn task(&self, kind: &str, json: Bytes, context: RunContext) -> TaskCode {
-        let Some(task) = self.0.task(kind) else {
+        let Some(task) = self.setup.task(kind) else {
             let why = unregistered_task(kind);
             return TaskCode {
                 kind: "unknown",
                 run: std::future::ready(Err(TaskError::Unreadable(why))).boxed(),
             };
         };
-        (task.code)(json, Run { setup: self.0.clone(), context })
+        (task.code)(json, Run { setup: self.setup.clone(), context })
     }
 }
 
@@ -218,8 +236,63 @@ impl<E: Entity> LoadedState<E> {
     }
 }
 
+/// The state before the handler ran, which shows whether it has changed, and which fields to preserve.
+struct Baseline {
+    /// What the program writes for the unchanged state. With `None`, any state counts as changed.
+    json: Option<Bytes>,
+    /// The stored row and its blank fields. Empty unless this turn has compared it.
+    row: PreviousRow,
+}
+
+impl Baseline {
+    /// Compares `stored` with the `entity` that was read from it, and remembers its blank fields. Returns
+    /// whether the row is outdated: of an older version, or with a field that is declared as removed.
+    fn compare<E: Entity>(
+        &mut self,
+        stored: &State,
+        entity: &E,
+        mismatches: &Mismatches,
+    ) -> Result<bool, Failure> {
+        let Some(written) = &self.json else { return Ok(false) };
+        let Comparison { findings, blanks, has_removed } =
+            dropped_of_state(stored.version, &stored.json, entity, written);
+        mismatches.admit(&findings).map_err(|why| unreadable(Unreadable::Field, why))?;
+        self.row = PreviousRow { stored: stored.json.clone(), written: written.clone(), blanks };
+        Ok(has_removed || needs_upgrade::<E>(stored))
+    }
+
+    /// Adds `entity` to `outcome` as the new state, unless it equals the baseline.
+    fn store_if_changed<E: Entity>(
+        &self,
+        entity: &E,
+        version: i64,
+        mismatches: &Mismatches,
+        outcome: &mut Outcome,
+    ) -> Result<(), String> {
+        let Some((json, read_back)) = round_trip_if_changed("state", entity, self.json.as_deref())? else {
+            return Ok(());
+        };
+        let compare = |row: &[u8], value: &E, written: &[u8]| dropped_of_state(version, row, value, written);
+        let NewRow { json, is_exact, has_blanks } =
+            new_row("state", json, &read_back, &self.row, mismatches, compare)?;
+        outcome.state = StateChange::Set(State { version, json });
+        outcome.value = Some(Box::new(LoadedState { entity: read_back, is_exact }));
+        outcome.has_blanks |= has_blanks;
+        Ok(())
+    }
+}
+
+/// Parses a stored message. Fails if it is unreadable, or if a strict program would drop one of its fields.
+fn admit_message<E: Entity>(row: &Message, mismatches: &Mismatches) -> Result<E::Protocol, Failure> {
+    let message =
+        read_message::<E>(row.version, &row.body).map_err(|why| unreadable(Unreadable::Message, why))?;
+    let comparison = dropped_of_message::<E>(&row.body, &message);
+    mismatches.admit_work("message", &comparison).map_err(|why| unreadable(Unreadable::Field, why))?;
+    Ok(message)
+}
+
 /// Runs one turn: reads the request and the state, calls the handler, and returns what is to be committed.
-async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outcome, Failure> {
+async fn run_turn<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outcome, Failure> {
     let Input { owner, lineage, mut stored, value, is_compared, trigger } = input;
     let is_to_all = matches!(trigger, Trigger::Row(row) if is_sent_to_all(row));
     if is_to_all && stored.is_none() {
@@ -228,46 +301,33 @@ async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outco
     }
     // An alarm has no request, reply, call id or message row.
     let mut request = None;
-    let mut reply = None;
+    let mut held_reply = None;
     let mut call_id = None;
     let mut row = None;
     match trigger {
         Trigger::Call(call, id) => {
-            let (of_call, reply_to_call) = call.request()?;
-            request = Some(of_call);
-            reply = reply_to_call;
+            let (call_request, reply_to_call) = call.request()?;
+            request = Some(call_request);
+            held_reply = reply_to_call;
             call_id = Some(id.clone());
         }
         Trigger::Row(due) if due.is_alarm() => {}
         Trigger::Row(due) => {
-            let message = read_message::<E>(due.version, &due.body)
-                .map_err(|why| unreadable(Unreadable::Message, why))?;
-            let dropped = dropped_of_message::<E>(&due.body, &message);
-            setup
-                .mismatches
-                .admit_work("message", &dropped)
-                .map_err(|why| unreadable(Unreadable::Field, why))?;
-            request = Some(message);
+            request = Some(admit_message::<E>(due, &setup.mismatches)?);
             row = Some(due);
         }
     }
     let loaded = LoadedState::<E>::new(value, stored.as_mut(), &setup.mismatches)
         .map_err(|why| unreadable(Unreadable::State, why))?;
-    let mut before = loaded.json(stored.as_ref());
+    let mut baseline = Baseline { json: loaded.json(stored.as_ref()), row: PreviousRow::default() };
     let mut entity = loaded.entity;
-    let mut former = PreviousRow::default();
-    if let Some(stored) = &stored
-        && let Some(written) = &before
-        && (!is_compared || is_to_all)
-    {
-        let Comparison { findings, blanks, has_removed } =
-            dropped_of_state(stored.version, &stored.json, &entity, written);
-        setup.mismatches.admit(&findings).map_err(|why| unreadable(Unreadable::Field, why))?;
-        former = PreviousRow { stored: stored.json.clone(), written: written.clone(), blanks };
-        // Any other turn that changes nothing leaves an old row as it is, so that a rollback can still read
-        // it.
-        if is_to_all && (has_removed || needs_upgrade::<E>(stored)) {
-            before = None;
+    let needs_comparison = !is_compared || is_to_all;
+    if needs_comparison && let Some(stored) = &stored {
+        let is_outdated = baseline.compare(stored, &entity, &setup.mismatches)?;
+        // Only `send_to_all` forces an outdated row to be rewritten. Any other turn that changes nothing
+        // leaves it as it is, so that the former program can still read it after a rollback.
+        if is_to_all && is_outdated {
+            baseline.json = None;
         }
     }
 
@@ -280,11 +340,11 @@ async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outco
         sent_at: row.and_then(|row| row.sent_at),
         effects: Effects::default(),
     };
-    let handled = match request {
+    let result = match request {
         Some(request) => entity.handle(request, &mut turn).await,
         None => entity.alarm(&mut turn).await,
     };
-    handled.map_err(|error| turn_error(with_causes(&*error)))?;
+    result.map_err(|error| turn_error(with_causes(&*error)))?;
     let Effects { alarm, deletes, erases, outbox, recorded, events, failure, .. } = turn.effects;
     if let Some(why) = failure {
         return Err(turn_error(why).into());
@@ -295,34 +355,33 @@ async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outco
         mail.erasure = Some(Erasure { slot: slot_of(&turn.lineage.key), call_id, keep: KEEP_RECEIPT });
     }
 
-    let reply = match reply {
-        Some(reply) => check_reply(reply.take())?,
+    let reply = match held_reply {
+        Some(held) => check_reply(held.take())?,
         None => Bytes::from_static(b"null"),
     };
-    let has_blanks = !former.blanks.is_empty();
-    let mut outcome =
-        Outcome { state: None, value: None, has_blanks, alarm, mail, events, entry: None, reply };
+    let has_blanks = !baseline.row.blanks.is_empty();
+    let mut outcome = Outcome {
+        state: StateChange::Keep,
+        value: None,
+        has_blanks,
+        alarm,
+        mail,
+        events,
+        entry: None,
+        reply,
+    };
     if deletes {
-        outcome.state = Some(None);
+        outcome.state = StateChange::Delete;
     } else {
         let version = stored.map_or(0, |stored| stored.version).max(E::VERSION.into());
-        let changed = encode_and_read("state", &entity, before.as_deref()).map_err(turn_error)?;
-        if let Some((json, entity)) = changed {
-            let compare =
-                |json: &[u8], entity: &E, written: &[u8]| dropped_of_state(version, json, entity, written);
-            let NewRow { json, is_exact, has_blanks } =
-                new_row("state", json, &entity, &former, &setup.mismatches, compare).map_err(turn_error)?;
-            outcome.state = Some(Some(State { version, json }));
-            outcome.value = Some(Box::new(LoadedState { entity, is_exact }));
-            outcome.has_blanks |= has_blanks;
-        }
+        baseline.store_if_changed(&entity, version, &setup.mismatches, &mut outcome).map_err(turn_error)?;
     }
     let has_effect = outcome.has_effect() || !recorded.is_empty() || matches!(trigger, Trigger::Row(_));
     if has_effect
         && !erases
         && let Some(keep) = turn.setup.keep_history
     {
-        outcome.entry = Some(Box::new(entry::<E>(trigger, recorded, keep)));
+        outcome.entry = Some(Box::new(history_entry::<E>(trigger, recorded, keep)));
     }
     Ok(outcome)
 }
@@ -341,7 +400,7 @@ fn check_reply(sent: Result<Bytes, Reason>) -> Result<Bytes, Reason> {
 }
 
 /// Builds the entry of a turn in the history of its key.
-fn entry<E: Entity>(trigger: Trigger<'_>, mut recorded: Vec<u8>, keep: Duration) -> NewEntry {
+fn history_entry<E: Entity>(trigger: Trigger<'_>, mut recorded: Vec<u8>, keep: Duration) -> NewEntry {
     let bare = |trigger| NewEntry {
         head: Head::default(),
         trigger,

@@ -48,18 +48,24 @@ use std::{
 /// ```
 #[derive(Clone)]
 pub struct Storage {
+    /// The database, and the background tasks that batch its reads and commits.
     pub(crate) backend: Arc<Backend>,
+    /// Identifies stored work that crashes the process.
     pub(super) probation: Probation,
+    /// The lease stores that this process uses with this database.
     lease_stores: Arc<LeaseStores>,
     /// The bulk sends that were reported as done. Each entry lives as long as its term.
     pub(super) finished_sends: Arc<Mutex<Vec<Weak<FinishedSend>>>>,
     is_read_only: bool,
 }
 
-/// Records that a term has been told that a bulk send is done.
+/// Records that a bulk send was reported as done to the current holder of its lease, so that a second send
+/// under the same lease can be refused.
 #[derive(PartialEq, Eq)]
 pub(super) struct FinishedSend {
+    /// The key of the send's checkpoint.
     pub(super) checkpoint: String,
+    /// The fencing token of the holder.
     pub(super) fence: Fence,
 }
 
@@ -135,6 +141,7 @@ impl Storage {
         storage
     }
 
+    /// Like [`new`](Self::new), but without the periodic maintenance, which writes to the database.
     fn without_upkeep(database: Arc<dyn Database>) -> Self {
         let backend = Backend::start(database);
         Self {

@@ -1,8 +1,12 @@
 //! Reads and changes checkpoints from outside of their workers.
+//!
+//! A worker's saves are fenced by the checkpoint's *owner row*, which has the fencing token of its *term*
+//! (its tenure of the lease). A change from outside raises that token, so a running worker cannot overwrite
+//! it.
 
 use super::{
     checkpoint::{SEPARATOR, key_of, parse_saved},
-    json::encode,
+    json::to_json,
 };
 use crate::{
     Storage, StorageError,
@@ -13,9 +17,9 @@ use leasehold::LeaseName;
 use serde::{Serialize, de::DeserializeOwned};
 use std::sync::Arc;
 
-/// How often a write from outside is tried while new terms claim its rows. An owner row that stays unwritable
-/// must not make it wait for ever.
-const TRIES: usize = 10;
+/// How many times a write is attempted if new terms keep claiming the owner row first. The limit keeps a row
+/// that stays unwritable from blocking the caller for ever.
+const MAX_ATTEMPTS: usize = 10;
 
 /// Reads, resets or deletes a [`Checkpoint`](crate::Checkpoint) without holding its lease. Created by
 /// [`Storage::stored_checkpoint`]. Its methods do not wait for a database that fails.
@@ -64,7 +68,8 @@ impl Storage {
         Ok(keys.into_iter().map(stored).collect())
     }
 
-    /// Removes the other rows of a checkpoint without a value, unless another term has claimed it since.
+    /// Removes the bookkeeping rows of a checkpoint whose value was deleted under `fence`, unless another
+    /// term has claimed it since.
     pub(crate) async fn forget_checkpoint(&self, key: &str, fence: i64) -> Result<(), StorageError> {
         let lease = key.split(SEPARATOR).next().unwrap_or(key);
         Ok(checkpoints::forget(&**self.database(), lease, key, fence).await?)
@@ -115,8 +120,8 @@ impl StoredCheckpoint {
         version: u32,
         value: &T,
     ) -> Result<(), StorageError> {
-        let json = encode("checkpoint", value, None).map_err(StorageError::Invalid)?;
-        self.replace(json.map(|json| State { version: version.into(), json })).await.map(drop)
+        let json = to_json("checkpoint", value).map_err(StorageError::Invalid)?;
+        self.replace(Some(State { version: version.into(), json })).await.map(drop)
     }
 
     /// Removes the checkpoint, if it exists. The next save of a running worker fails.
@@ -133,6 +138,7 @@ impl StoredCheckpoint {
         key_of(lease.as_str(), self.name())
     }
 
+    /// Stores `state`, or deletes the value for `None`. Returns the fencing token of the write.
     async fn replace(&self, state: Option<State>) -> Result<i64, StorageError> {
         self.storage.require_writable()?;
         let key = self.key()?;
@@ -152,16 +158,18 @@ pub(crate) async fn write_as_next_term(
     row: &str,
     writes: impl Fn() -> Part,
 ) -> Result<i64, Fault> {
-    for _ in 0..TRIES {
-        let owner = database.read(vec![Read::whole(kind.into(), row.into(), Table::Owner)]).await;
-        let owner = owner.map_err(|fault| Fault { kind: FaultKind::Unavailable, ..fault })?;
-        let fence = match owner.first() {
+    for _ in 0..MAX_ATTEMPTS {
+        let result = database.read(vec![Read::whole(kind.into(), row.into(), Table::Owner)]).await;
+        // Nothing has been written yet, so a failure must not be reported as an unknown outcome.
+        let records = result.map_err(|fault| Fault { kind: FaultKind::Unavailable, ..fault })?;
+        let fence = match records.first() {
             Some(Some(Record::Owner { fence, .. })) => fence.saturating_add(1),
+            // The row has no owner, so the lowest token claims it.
             _ => 1,
         };
         let part = Part { kind: kind.into(), lease: row.into(), fence, sequence: new_sequence(), ..writes() };
-        let unwritten = database.commit([part].into()).await?;
-        if unwritten.is_empty() {
+        let rejected_parts = database.commit([part].into()).await?;
+        if rejected_parts.is_empty() {
             return Ok(fence);
         }
     }

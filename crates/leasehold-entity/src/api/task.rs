@@ -1,5 +1,5 @@
-//! The trait [`Task`], for slow work that runs outside of an entity's turns, and the [`Run`] that a task is
-//! given.
+//! The trait [`Task`], for slow work that runs outside of an entity's *turns* (the runs of its handlers), and
+//! the [`Run`] that a task is given.
 
 use super::{entity::LONGEST_DELAY, runner::Setup};
 use crate::{Entity, TARGET, key::handler::RunContext, lock};
@@ -136,11 +136,11 @@ impl<E: Entity> Run<E> {
     pub fn publish(&self, event: &<E::Protocol as Protocol>::Event) {
         match serde_json::to_vec(event) {
             Ok(json) if json.len() <= crate::MAX_JSON_BYTES => {
-                self.context.events.publish(Some(&json.into()));
+                self.context.events.publish(&json.into());
             }
             _ => {
                 tracing::warn!(target: TARGET, kind = E::KIND, "the event of a task is too large, or cannot be written as JSON");
-                self.context.events.publish(None);
+                self.context.events.publish_gap();
             }
         }
     }

@@ -3,7 +3,7 @@
 
 use super::{
     history,
-    json::encode,
+    json::to_json,
     mismatch::Mismatches,
     reading::read_state,
     runner::{RunnerOf, Setup},
@@ -18,7 +18,7 @@ use crate::{
     },
     key::{
         CallId,
-        handler::{Failure, Input, Outcome, Runner, Trigger},
+        handler::{AlarmChange, Failure, Input, Outcome, Runner, StateChange, Trigger},
     },
 };
 use bytes::Bytes;
@@ -105,7 +105,7 @@ impl<E: Entity> TestEntity<E> {
             mismatches: Mismatches::new(E::KIND),
         };
         Self {
-            runner: RunnerOf(Arc::new(setup)),
+            runner: RunnerOf { setup: Arc::new(setup) },
             lineage: Lineage::new(key.as_ref().into(), WorkClass::Call),
             stored: None,
             alarm: None,
@@ -122,8 +122,8 @@ impl<E: Entity> TestEntity<E> {
     /// If a turn could not store that state.
     #[must_use]
     pub fn with_state(self, state: &E) -> Self {
-        let json = encode("state", state, None).expect("a state that can be stored");
-        Self { stored: json.map(|json| State { version: E::VERSION.into(), json }), ..self }
+        let json = to_json("state", state).expect("a state that can be stored");
+        Self { stored: Some(State { version: E::VERSION.into(), json }), ..self }
     }
 
     /// Runs one turn, like [`EntityRef::ask`](crate::EntityRef::ask).
@@ -160,11 +160,11 @@ impl<E: Entity> TestEntity<E> {
         sent_at: SystemTime,
         message: E::Protocol,
     ) -> Result<(), CallError> {
-        let json = encode("message", &{ message }, None)
+        let json = to_json("message", &{ message })
             .map_err(|why| CallError::NotDelivered(Reason::Malformed(why)))?;
         let row = Message {
             sender: Some((From::KIND.into(), sender.into())),
-            body: json.unwrap_or_default(),
+            body: json,
             sent_at: Some(sent_at),
             ..Message::default()
         };
@@ -185,7 +185,9 @@ impl<E: Entity> TestEntity<E> {
     /// [`CallError::Failed`] if the turn fails; [`CallError::NotDelivered`] if there is no timer of that
     /// name.
     pub async fn run_timer(&mut self, name: &str) -> Result<(), CallError> {
-        self.deliver(name, None).await
+        let timer = self.find_timer(name).ok_or_else(|| not_found("timer", name))?;
+        let body = timer.body.clone();
+        self.deliver(name, RowType::Timer { name: name.into() }, body).await
     }
 
     /// Runs the turn in which a task's result arrives. Tasks never run here.
@@ -194,45 +196,47 @@ impl<E: Entity> TestEntity<E> {
     /// [`CallError::Failed`] if the turn fails; [`CallError::NotDelivered`] if there is no task of that name,
     /// or the result does not get through JSON.
     pub async fn finish_task(&mut self, name: &str, result: E::Protocol) -> Result<(), CallError> {
-        let json = encode("result", &{ result }, None)
-            .map_err(|why| CallError::NotDelivered(Reason::Malformed(why)))?;
-        self.deliver(name, json).await
+        let json =
+            to_json("result", &{ result }).map_err(|why| CallError::NotDelivered(Reason::Malformed(why)))?;
+        let is_task = self.find_row(name).is_some_and(|row| row.task.is_some());
+        if !is_task {
+            return Err(not_found("task", name));
+        }
+        self.deliver(name, RowType::Result { name: name.into() }, json).await
     }
 
-    async fn deliver(&mut self, name: &str, result: Option<Bytes>) -> Result<(), CallError> {
-        let what = if result.is_some() { "task" } else { "timer" };
-        let missing = || CallError::NotDelivered(Reason::Malformed(format!("there is no {what} `{name}`")));
-        let row =
-            self.named(name).filter(|row| row.task.is_some() == result.is_some()).ok_or_else(missing)?;
+    /// Runs the turn of the timer or task result `name`, whose sender is the entity itself.
+    async fn deliver(&mut self, name: &str, row_type: RowType, body: Bytes) -> Result<(), CallError> {
         let message = Message {
-            row_type: if result.is_some() {
-                RowType::Result { name: name.into() }
-            } else {
-                RowType::Timer { name: name.into() }
-            },
-            sender: Some((E::KIND.into(), row.key.clone())),
-            body: result.unwrap_or_else(|| row.body.clone()),
+            row_type,
+            sender: Some((E::KIND.into(), self.lineage.key.clone())),
+            body,
             sent_at: self.set_at.get(name).copied(),
             ..Message::default()
         };
         self.turn(Trigger::Row(&message)).await.map(drop)
     }
 
-    fn named(&self, name: &str) -> Option<&NewMessage> {
+    fn find_timer(&self, name: &str) -> Option<&NewMessage> {
+        self.find_row(name).filter(|row| row.task.is_none())
+    }
+
+    /// Finds the timer or task of this name.
+    fn find_row(&self, name: &str) -> Option<&NewMessage> {
         self.rows.iter().find(|row| row.name.as_deref() == Some(name))
     }
 
     /// The delay with which a timer was set, or the time until it if it was set for a time.
     #[must_use]
     pub fn timer(&self, name: &str) -> Option<Duration> {
-        let due: Due = self.named(name).filter(|row| row.task.is_none())?.due;
-        Some(due.delay(self.runner.0.clock.time()))
+        let due: Due = self.find_timer(name)?.due;
+        Some(due.delay(self.runner.setup.clock.time()))
     }
 
     /// The task of that name, if it is a `T`, and has been neither cancelled nor finished.
     #[must_use]
     pub fn task<T: Task<Entity = E>>(&self, name: &str) -> Option<T> {
-        let row = self.named(name)?;
+        let row = self.find_row(name)?;
         let (kind, _) = row.task.as_ref()?;
         if *kind == T::KIND { decode(&row.body).ok() } else { None }
     }
@@ -272,10 +276,13 @@ impl<E: Entity> TestEntity<E> {
     /// If a recorded value is not a `V`.
     #[must_use]
     pub fn history<V: DeserializeOwned>(&self) -> Vec<HistoryEntry<V>> {
-        self.history.iter().map(|row| history::typed(row.clone()).expect("values of this type")).collect()
+        self.history
+            .iter()
+            .map(|row| history::parse_entry(row.clone()).expect("values of this type"))
+            .collect()
     }
 
-    fn append(
+    fn append_history(
         &mut self,
         NewEntry { trigger, variant, sender, trace_id, recorded, .. }: NewEntry,
         now: SystemTime,
@@ -293,29 +300,40 @@ impl<E: Entity> TestEntity<E> {
         });
     }
 
+    /// Runs the handler, and applies its outcome if it succeeds. Returns the JSON of the reply.
     async fn turn(&mut self, trigger: Trigger<'_>) -> Result<Bytes, CallError> {
         let stored = self.stored.clone();
         let input =
             Input { owner: None, lineage: &self.lineage, stored, value: None, is_compared: true, trigger };
-        let Outcome { state, alarm, mail, events, entry, reply, .. } =
-            self.runner.run(input).await.map_err(|Failure { reason, .. }| match reason {
-                Reason::Turn(_) => CallError::Failed(reason),
-                _ => CallError::NotDelivered(reason),
-            })?;
-        if let Some(state) = state {
-            self.stored = state;
+        let result = self.runner.run(input).await;
+        match result {
+            Ok(outcome) => Ok(self.commit(trigger, outcome)),
+            Err(Failure { reason: reason @ Reason::Turn(_), .. }) => Err(CallError::Failed(reason)),
+            Err(Failure { reason, .. }) => Err(CallError::NotDelivered(reason)),
         }
-        if let Some(alarm) = alarm {
-            self.alarm = alarm;
-        } else if matches!(trigger, Trigger::Row(row) if row.is_alarm()) {
-            // An alarm that has run is cleared, unless its turn has set it again.
-            self.alarm = None;
+    }
+
+    /// Applies an outcome in memory, as a commit would in the database. Returns the JSON of the reply.
+    fn commit(&mut self, trigger: Trigger<'_>, outcome: Outcome) -> Bytes {
+        let Outcome { state, alarm, mail, events, entry, reply, .. } = outcome;
+        match state {
+            StateChange::Keep => {}
+            StateChange::Set(new) => self.stored = Some(new),
+            StateChange::Delete => self.stored = None,
         }
+        let has_alarm_run = matches!(trigger, Trigger::Row(row) if row.is_alarm());
+        self.alarm = match alarm {
+            AlarmChange::Set(delay) => Some(delay),
+            AlarmChange::Keep if !has_alarm_run => self.alarm,
+            AlarmChange::Keep | AlarmChange::Cancel => None,
+        };
         let mail = mail.unwrap_or_default();
         let is_handled = |name: &str| matches!(trigger, Trigger::Row(row) if row.name() == Some(name));
-        self.rows
-            .retain(|row| row.name.as_deref().is_none_or(|name| !mail.cancels(name) && !is_handled(name)));
-        let now = self.runner.0.clock.time();
+        self.rows.retain(|row| match row.name.as_deref() {
+            Some(name) => !mail.cancels(name) && !is_handled(name),
+            None => true,
+        });
+        let now = self.runner.setup.clock.time();
         for row in &mail.sent {
             if let Some(name) = &row.name {
                 self.set_at.insert(name.clone(), now);
@@ -325,12 +343,16 @@ impl<E: Entity> TestEntity<E> {
             self.history.clear();
         }
         if let Some(entry) = entry {
-            self.append(*entry, now);
+            self.append_history(*entry, now);
         }
         self.rows.extend(mail.sent);
         self.events.extend(events);
-        Ok(reply)
+        reply
     }
+}
+
+fn not_found(what: &str, name: &str) -> CallError {
+    CallError::NotDelivered(Reason::Malformed(format!("there is no {what} `{name}`")))
 }
 
 impl<E: Entity> fmt::Debug for TestEntity<E> {

@@ -1,4 +1,8 @@
 //! A watch of an entity, which yields a reply and then exactly the later events.
+//!
+//! The watch subscribes first, and then sends its request. The reply carries its position in the event
+//! stream, so the events that it already reflects can be skipped. After a *gap*, the notice that events may
+//! be missing, the watch starts over.
 
 use futures_util::future::BoxFuture;
 use leasehold_service::{
@@ -41,7 +45,7 @@ pub(super) struct Start<T, E> {
 
 /// The future that subscribes and asks. It yields `None` if the entity has moved to another group between the
 /// subscription and the request.
-type Asking<T, E> = BoxFuture<'static, Result<Option<Start<T, E>>, CallError>>;
+type StartFuture<T, E> = BoxFuture<'static, Result<Option<Start<T, E>>, CallError>>;
 
 /// Follows one entity. Created by [`EntityRef::watch`](crate::EntityRef::watch). Drop it to unsubscribe.
 ///
@@ -88,10 +92,12 @@ type Asking<T, E> = BoxFuture<'static, Result<Option<Start<T, E>>, CallError>>;
 /// ```
 #[must_use = "dropping it unsubscribes"]
 pub struct Watch<T, E> {
-    ask: Box<dyn Fn() -> Asking<T, E> + Send>,
+    /// Subscribes anew, and repeats the request.
+    ask: Box<dyn Fn() -> StartFuture<T, E> + Send>,
     /// The request for a fresh reply. It is kept here, so that a `recv` that is dropped again and again still
     /// gets its reply.
-    asking: Option<Asking<T, E>>,
+    pending_start: Option<StartFuture<T, E>>,
+    /// The latest reply, until it has been yielded.
     reply: Option<T>,
     events: Subscription<E>,
     /// The position of the latest reply. `None` after a gap.
@@ -99,14 +105,22 @@ pub struct Watch<T, E> {
 }
 
 impl<T, E: DeserializeOwned + Send + 'static> Watch<T, E> {
-    pub(super) async fn start(ask: impl Fn() -> Asking<T, E> + Send + 'static) -> Result<Self, CallError> {
+    pub(super) async fn start(
+        ask: impl Fn() -> StartFuture<T, E> + Send + 'static,
+    ) -> Result<Self, CallError> {
         let Start { events, reply, position } = loop {
-            let asking = ask();
-            if let Some(start) = asking.await? {
+            let pending_start = ask();
+            if let Some(start) = pending_start.await? {
                 break start;
             }
         };
-        Ok(Self { ask: Box::new(ask), asking: None, reply: Some(reply), events, position: Some(position) })
+        Ok(Self {
+            ask: Box::new(ask),
+            pending_start: None,
+            reply: Some(reply),
+            events,
+            position: Some(position),
+        })
     }
 
     /// Waits for the next update. Cancel safe.
@@ -136,24 +150,33 @@ impl<T, E: DeserializeOwned + Send + 'static> Watch<T, E> {
                 return Ok(Progress::Reply(reply));
             }
             let Some(position) = self.position else {
-                let answer = self.asking.get_or_insert_with(&self.ask).await;
-                self.asking = None;
-                // The new subscription skips the backlog, with any further gaps in it.
-                let Some(Start { events, reply, position }) = answer? else { continue };
-                self.events = events;
-                self.reply = Some(reply);
-                self.position = Some(position);
+                let answer = self.pending_start.get_or_insert_with(&self.ask).await;
+                self.pending_start = None;
+                if let Some(start) = answer? {
+                    self.restart_from(start);
+                }
                 continue;
             };
             match extension::recv_with_marks(&mut self.events).await {
                 Ok(event) if position.precedes(&event) => {
-                    return Ok(event.value.map_or_else(Progress::TaskStarted, Progress::Event));
+                    return Ok(match event.value {
+                        Ok(value) => Progress::Event(value),
+                        // This is no failure: the stream marks the start of a task with its name.
+                        Err(task_name) => Progress::TaskStarted(task_name),
+                    });
                 }
-                // The reply already has the effect of this event.
+                // The reply already reflects this event, so skip it.
                 Ok(_) => {}
-                Err(_) => self.position = None,
+                Err(_gap) => self.position = None,
             }
         }
+    }
+
+    /// Continues with a fresh reply. Replacing the subscription discards its backlog, and any gaps in that.
+    fn restart_from(&mut self, start: Start<T, E>) {
+        self.events = start.events;
+        self.reply = Some(start.reply);
+        self.position = Some(start.position);
     }
 }
 

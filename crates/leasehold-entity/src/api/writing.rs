@@ -1,10 +1,12 @@
-//! Writes a state or a checkpoint so that the program accepts its own row, and the blank fields of the former
-//! row stay.
+//! Builds the JSON that is stored for a state or a checkpoint.
+//!
+//! It checks that the program reads its new JSON without losing fields, and carries over the *blanks* of the
+//! previous row: the fields that are unknown to this program, and are empty, zero or `false`.
 
 use super::{
     dropped::Blank,
     json::parse,
-    kept::{Rewrite, carry_over},
+    kept::{CarriedOver, Rewrite, carry_over},
     mismatch::{Comparison, Mismatches},
 };
 use crate::MAX_JSON_BYTES;
@@ -14,6 +16,7 @@ use serde::{Serialize, de::DeserializeOwned};
 /// The row that a write replaces.
 #[derive(Default)]
 pub(super) struct PreviousRow {
+    /// The JSON in the database.
     pub(super) stored: Bytes,
     /// What the program writes for `stored`.
     pub(super) written: Bytes,
@@ -25,6 +28,7 @@ pub(super) struct NewRow {
     pub(super) json: Bytes,
     /// Whether the value that was read again is written as exactly `json`.
     pub(super) is_exact: bool,
+    /// Whether `json` may have blanks, which the next write must find and carry over again.
     pub(super) has_blanks: bool,
 }
 
@@ -35,33 +39,36 @@ pub(super) fn new_row<T: Serialize + DeserializeOwned>(
     what: &'static str,
     json: Bytes,
     value: &T,
-    former: &PreviousRow,
+    previous: &PreviousRow,
     mismatches: &Mismatches,
     compare: impl Fn(&[u8], &T, &[u8]) -> Comparison,
 ) -> Result<NewRow, String> {
     let mut written = Vec::with_capacity(json.len());
     let is_written = serde_json::to_writer(&mut written, value).is_ok();
     let is_exact = is_written && written == json;
-    // A state with a hash map has another order in each turn, which must not cost a comparison.
+    // A hash map is written in a different order each time. To save such states the expensive comparison, it
+    // is skipped if both texts consist of the same bytes.
     let may_differ = is_written && !is_exact && count_bytes(&json) != count_bytes(&written);
-    let own = if may_differ { compare(&json, value, &written) } else { Comparison::default() };
-    mismatches.admit_own(&own.findings)?;
-    if former.blanks.is_empty() {
-        return Ok(NewRow { json, is_exact, has_blanks: !own.blanks.is_empty() });
+    let self_check = if may_differ { compare(&json, value, &written) } else { Comparison::default() };
+    mismatches.admit_new_value(&self_check.findings)?;
+    if previous.blanks.is_empty() {
+        return Ok(NewRow { json, is_exact, has_blanks: !self_check.blanks.is_empty() });
     }
 
-    let ignores = |row: &[u8], blanks: usize| {
-        let Ok(value) = parse::<T>(row) else { return false };
-        let Ok(written) = serde_json::to_vec(&value) else { return false };
-        let comparison = compare(row, &value, &written);
+    // A row with added blanks is acceptable if it is within the size limit, causes no new findings, and the
+    // program ignores each added field.
+    let ignores_blanks = |row: &[u8], added_blanks: usize| {
+        let Ok(parsed) = parse::<T>(row) else { return false };
+        let Ok(rewritten) = serde_json::to_vec(&parsed) else { return false };
+        let comparison = compare(row, &parsed, &rewritten);
         row.len() <= MAX_JSON_BYTES
-            && comparison.findings.len() <= own.findings.len()
-            && comparison.blanks.len() >= own.blanks.len() + blanks
+            && comparison.findings.len() <= self_check.findings.len()
+            && comparison.blanks.len() >= self_check.blanks.len() + added_blanks
     };
-    let rewrite = Rewrite { stored: &former.stored, before: &former.written, after: &json };
-    let (json, lost) = carry_over(rewrite, &former.blanks, &ignores);
+    let rewrite = Rewrite { stored: &previous.stored, before: &previous.written, after: &json };
+    let CarriedOver { json: merged, lost } = carry_over(rewrite, &previous.blanks, &ignores_blanks);
     mismatches.log_lost(what, lost);
-    Ok(NewRow { json: json.into_boxed_slice().into(), is_exact: false, has_blanks: true })
+    Ok(NewRow { json: merged.into_boxed_slice().into(), is_exact: false, has_blanks: true })
 }
 
 /// Counts how often each byte occurs. Two JSON texts that differ only in their order have equal counts.

@@ -1,6 +1,9 @@
 //! Completes a turn when its commit has ended. After a success, it sends the reply and the events, and
 //! schedules the new tasks and timers. After a rejection, it tells the caller, or records the failure of the
 //! row.
+//!
+//! A *turn* is one run of a handler, for a call or a *row* (a stored message, timer, task result or alarm).
+//! The [parent module](super) defines pages, tickets and lineages.
 
 use super::{
     Keys,
@@ -21,13 +24,14 @@ use leasehold_service::Reason;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
 
-/// How long a row waits after its commit was rejected. Each attempt costs the other keys a batch.
+/// How long a row waits after its commit was rejected. Each rejection also fails the batch that it shares
+/// with other keys, so it must not be retried at once.
 pub(super) const REJECTED_PAUSE: Duration = Duration::from_secs(1);
 /// The extra delay before a key is woken for its timer. The database rounds both the time of a timer and the
 /// present to milliseconds. A key that is woken too early finds nothing.
 const TIMER_MARGIN: Duration = Duration::from_millis(2);
-/// Work is named in the log from this many interruptions on. After one crash, all work that was due has had
-/// one.
+/// Work is logged once this many crashes have interrupted it. A single interruption means little, because a
+/// crash interrupts all work that is running.
 const LOGGED_INTERRUPTIONS: i64 = 2;
 
 /// The state of the callback that the batcher runs when a turn's commit has ended.
@@ -47,13 +51,14 @@ pub(super) enum TurnSource {
         row: Box<Message>,
         /// While the ticket lives, the key reads no page, which would bring the row again.
         ticket: Option<Arc<PageTicket>>,
-        /// The suspect, if the turn sets it aside.
+        /// Set if the turn makes the row a dead letter for crashing the process. Its crash count is cleared
+        /// after the commit.
         set_aside: Option<Suspect>,
     },
 }
 
-/// The recovery of a key's machine. It ends when this is dropped, so that the driver never waits for a task
-/// that is gone.
+/// Records the failure of a row whose commit was rejected. The key's driver waits meanwhile. The wait ends
+/// when this is dropped, so that it also ends if the task is aborted.
 struct Recovery {
     keys: Arc<Keys>,
     rejected: Arc<Lineage>,
@@ -80,13 +85,7 @@ impl AfterCommit {
         if let Some(mail) = &committed_mail {
             shard.kind.places.cancel(key, mail);
         }
-        if !events.is_empty() {
-            match commit_result {
-                CommitResult::Committed => shard.outlet.settle(key, &events),
-                CommitResult::Rejected => shard.outlet.settle(key, &[]),
-                CommitResult::Unknown => {}
-            }
-        }
+        publish_events(shard, key, &events, commit_result);
         let (follow_up, recovery) = end_submission(&keys, &lineage, commit_result);
         // The new rows are announced only now, because a page leaves out the names that an uncommitted turn
         // has set.
@@ -110,6 +109,19 @@ impl AfterCommit {
     }
 }
 
+/// Settles the events that the driver has promised to subscribers when it submitted the turn.
+fn publish_events(shard: &Shard, key: &str, events: &[Bytes], commit_result: CommitResult) {
+    if events.is_empty() {
+        return;
+    }
+    match commit_result {
+        CommitResult::Committed => shard.outlet.settle(key, events),
+        CommitResult::Rejected => shard.outlet.settle(key, &[]),
+        // The promise stays open, so subscribers are told that events may be missing when the term ends.
+        CommitResult::Unknown => {}
+    }
+}
+
 /// Tells the machine that its oldest submission has ended, and begins the recovery that it may ask for.
 fn end_submission(
     keys: &Arc<Keys>,
@@ -117,7 +129,7 @@ fn end_submission(
     commit_result: CommitResult,
 ) -> (FollowUp, Option<Recovery>) {
     keys.update(&lineage.key, |active| {
-        let follow_up = active.key.end(commit_result);
+        let follow_up = active.machine.end(commit_result);
         if follow_up != FollowUp::Recover {
             return (follow_up, None);
         }
@@ -152,17 +164,20 @@ impl Recovery {
     async fn run(self, row: Box<Message>, ticket: Option<Arc<PageTicket>>) {
         let shard = &self.keys.shard;
         let key = &self.rejected.key;
-        if let Some(rejection) = self.rejected.rejection.get()
-            && let Some(writes) = self.keys.update(key, |active| {
-                active.key.submit_recovery(&row, rejection, &shard.kind.settings, AttemptId::random)
-            })
-        {
-            log_failure(shard, &row, &rejection.why);
-            // If this is rejected too, the batcher has logged that, and the row comes again as it was.
-            let _ = shard.owner.commit(&Lineage::new(key.clone(), self.rejected.class), writes).await;
+        if let Some(rejection) = self.rejected.rejection.get() {
+            let failure_writes = self.keys.update(key, |active| {
+                active.machine.submit_recovery(&row, rejection, &shard.kind.settings, AttemptId::random)
+            });
+            if let Some(writes) = failure_writes {
+                log_failure(shard, &row, &rejection.why);
+                // An error needs no handling: the batcher logs it, and the row is retried unchanged.
+                let _ = shard.owner.commit(&Lineage::new(key.clone(), self.rejected.class), writes).await;
+            }
         }
+        // Let the driver go on with calls.
         drop(self);
-        // The key reads no page while its ticket lives, so the row pauses even if nothing was written.
+        // The ticket is held through the sleep. The key reads no page meanwhile, so the row is delayed even
+        // if nothing was written. Only the permit is released, for other keys.
         if let Some(ticket) = &ticket {
             ticket.release_permit();
         }
@@ -173,13 +188,13 @@ impl Recovery {
 impl Drop for Recovery {
     fn drop(&mut self) {
         self.keys.update(&self.rejected.key, |active| {
-            active.key.end_recovery();
+            active.machine.end_recovery();
             active.recovery = None;
         });
     }
 }
 
-/// Wakes the key for its new timers, if the search would find them too late.
+/// Wakes the key for those new timers that may be due before the next periodic search of the database.
 fn wake_for_timers(shard: &Shard, key: &Arc<str>, mail: &Mail) {
     for timer in mail.sent.iter().filter(|new| new.name.is_some() && new.task.is_none()) {
         let delay = timer.due.delay(shard.kind.backend.database.clock().time());
@@ -200,7 +215,7 @@ fn wake_for_timers(shard: &Shard, key: &Arc<str>, mail: &Mail) {
 pub(super) fn log_ending(shard: &Shard, row: &Message, ending: &Ending) {
     match ending {
         Ending::Failed { error, .. } => log_failure(shard, row, error),
-        Ending::PutOff { error, .. } => log_put_off(shard, row, error),
+        Ending::Postponed { error, .. } => log_postponed(shard, row, error),
         Ending::SetAside(cause) => log_set_aside(shard, row, cause),
         Ending::Done(_) | Ending::Repeated(_) => {}
     }
@@ -221,7 +236,7 @@ fn log_failure(shard: &Shard, row: &Message, error: &str) {
     }
 }
 
-pub(super) fn log_put_off(shard: &Shard, row: &Message, error: &str) {
+pub(super) fn log_postponed(shard: &Shard, row: &Message, error: &str) {
     let lease = shard.owner.term.name();
     let incidents = shard.kind.instruments.incidents();
     let trigger = row.trigger();
@@ -247,7 +262,7 @@ pub(super) fn log_suspect(shard: &Shard, row: &Message, counts: CrashCounts) {
     }
 }
 
-/// The id of a row for the log. A set alarm has none that an operator could use.
+/// The id of a row for the log. A row of the alarm table has none that an operator could use.
 const fn logged_id(row: &Message) -> Option<i64> {
     if row.is_set_alarm() { None } else { Some(row.id) }
 }

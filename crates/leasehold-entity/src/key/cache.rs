@@ -1,8 +1,9 @@
 //! An LRU cache of the states of idle entities, for all shards of one kind in this process. It shrinks when
 //! keys with work need the memory.
 //!
-//! Each entry belongs to one term, so a shard that comes back reads its entities again. The entries of ended
-//! terms are never used, and so are the first to go.
+//! Each entry belongs to one *term*, an unbroken period in which this replica leads a shard. Another replica
+//! may change the states between two terms, so a new term reads them again. The entries of ended terms are
+//! never used, and age out.
 
 use super::{handler::Value, machine::IdleKey};
 use crate::{commit::room::MemoryBudget, shard::Settings};
@@ -10,8 +11,19 @@ use hashlink::LinkedHashMap;
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
-/// The number of a term in this process, and a key.
-pub(super) type CacheKey = (u64, Arc<str>);
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct CacheKey {
+    /// Identifies the term within this process.
+    pub(super) term: u64,
+    /// The key of the entity.
+    pub(super) entity: Arc<str>,
+}
+
+/// How much the cache holds, not counting parsed values.
+pub(super) struct CacheSize {
+    pub(super) entities: usize,
+    pub(super) bytes: usize,
+}
 
 /// The smallest state whose parsed value is cached. For a smaller one, the value would cost more memory than
 /// it saves time.
@@ -24,7 +36,7 @@ pub(super) struct Cache {
     max_entities: usize,
     max_bytes: usize,
     /// The limit for these states together with what the keys with work have reserved of `budget`.
-    memory: usize,
+    memory_limit: usize,
     budget: Arc<MemoryBudget>,
     max_idle_time: Duration,
     /// The cached states, the least recently used first.
@@ -51,7 +63,7 @@ impl Cache {
         Self {
             max_entities: settings.max_cached,
             max_bytes: settings.max_cached_bytes,
-            memory: settings.memory(),
+            memory_limit: settings.memory(),
             budget,
             max_idle_time: settings.passivate_after,
             entries: LinkedHashMap::new(),
@@ -61,12 +73,14 @@ impl Cache {
         }
     }
 
+    /// Removes and returns the state of a key that becomes active, with its parsed value if that is cached.
     pub(super) fn take(&mut self, key: &CacheKey) -> Option<(IdleKey, Option<Value>)> {
         let taken = self.remove(key);
-        self.fit();
+        self.shrink_to_limits();
         taken
     }
 
+    /// Caches the state of a key that has become idle. The parsed value is kept only for a large state.
     pub(super) fn put(&mut self, key: CacheKey, idle: IdleKey, value: Option<Value>) {
         debug_assert!(!self.entries.contains_key(&key), "a key takes its state out before it has another");
         if let Some(value) = value
@@ -76,23 +90,23 @@ impl Cache {
             self.value_bytes += bytes;
             self.values.insert(key.clone(), CachedValue { value, bytes });
         }
-        self.bytes += size(&key, &idle);
+        self.bytes += entry_bytes(&key, &idle);
         self.entries.insert(key, Entry { idle, last_used: Instant::now() });
-        self.fit();
+        self.shrink_to_limits();
     }
 
     /// Forgets the entities that have been idle for too long. Returns the number and the size of the others.
-    pub(super) fn expire(&mut self) -> (usize, usize) {
+    pub(super) fn expire(&mut self) -> CacheSize {
         let now = Instant::now();
         while self.entries.front().is_some_and(|(_, oldest)| now - oldest.last_used >= self.max_idle_time) {
-            self.evict();
+            self.evict_oldest();
         }
-        (self.entries.len(), self.bytes)
+        CacheSize { entities: self.entries.len(), bytes: self.bytes }
     }
 
     /// Forgets values, and then states, until the cache is within its limits.
-    fn fit(&mut self) {
-        let free_memory = self.memory.saturating_sub(self.budget.held());
+    fn shrink_to_limits(&mut self) {
+        let free_memory = self.memory_limit.saturating_sub(self.budget.held());
         let max_bytes = self.max_bytes.min(free_memory);
         while self.bytes + self.value_bytes > max_bytes
             && let Some((_, oldest)) = self.values.pop_front()
@@ -100,11 +114,11 @@ impl Cache {
             self.value_bytes -= oldest.bytes;
         }
         while self.entries.len() > self.max_entities || self.bytes > max_bytes {
-            self.evict();
+            self.evict_oldest();
         }
     }
 
-    fn evict(&mut self) {
+    fn evict_oldest(&mut self) {
         if let Some(key) = self.entries.front().map(|(key, _)| key.clone()) {
             self.remove(&key);
         }
@@ -112,7 +126,7 @@ impl Cache {
 
     fn remove(&mut self, key: &CacheKey) -> Option<(IdleKey, Option<Value>)> {
         let Entry { idle, .. } = self.entries.remove(key)?;
-        self.bytes -= size(key, &idle);
+        self.bytes -= entry_bytes(key, &idle);
         if may_have_value(&idle)
             && let Some(entry) = self.values.remove(key)
         {
@@ -127,6 +141,6 @@ fn may_have_value(idle: &IdleKey) -> bool {
     idle.state.json.len() >= MIN_BYTES_FOR_VALUE
 }
 
-fn size((_, key): &CacheKey, idle: &IdleKey) -> usize {
-    key.len() + idle.state.json.len()
+fn entry_bytes(key: &CacheKey, idle: &IdleKey) -> usize {
+    key.entity.len() + idle.state.json.len()
 }

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use tracing::Span;
 
 pub(super) struct Call {
+    /// The request, and the channel for its answer.
     pub(super) inner: KeyedCall,
     pub(super) header: Header,
     pub(super) id: CallId,
@@ -21,6 +22,7 @@ pub(super) struct Timing {
     /// The name of the request's variant.
     pub(super) variant: Option<&'static str>,
     pub(super) arrived: Instant,
+    /// The time from the arrival to the caller's deadline.
     pub(super) timeout: Duration,
 }
 
@@ -31,8 +33,8 @@ impl Call {
         Self { inner, id: CallId::of_header(&header), header, timing, parent: Span::current() }
     }
 
-    /// Whether the call must wait because its caller has too many unread replies. Other threads change that
-    /// at any time.
+    /// Whether the call must wait because its caller has too many unread replies. The result is only a
+    /// snapshot, so check it again after each wait.
     pub(super) fn is_parked(&self) -> bool {
         !self.inner.has_room_for_reply()
     }

@@ -1,9 +1,11 @@
-//! The id of a call, which names its receipt.
+//! The id of a call. It names the call's *receipt*, the stored reply that answers a retry.
 //!
-//! The proxies of release 0.1.6 put a *mark* before their ids. On PostgreSQL, its owners keep the receipts of
-//! marked ids in *packs*, which are found by the id alone, whatever the entity. That is right for the
-//! repetition of a proxy's call, and wrong for any other call. So no proxy of this release writes the mark,
-//! no handler sees it, and no id of a user keeps it.
+//! # Compatibility with release 0.1.6
+//!
+//! The proxies of that release prefix their ids with [`MARK`]. On PostgreSQL, its replicas store the receipts
+//! of marked ids in *packs*, which are looked up by the id alone, regardless of the entity. If a handler
+//! passed such an id on to another entity, that call would get the wrong reply. This release therefore never
+//! writes the mark, hides it from handlers, and strips it from the ids of users.
 
 use leasehold::store::AttemptId;
 use leasehold_service::extension::{Attempt, Header};
@@ -30,8 +32,8 @@ pub(crate) enum CallId {
 }
 
 impl CallId {
-    /// Makes the id of a proxy's call. The ids of a process ascend, so their receipts fill the index from one
-    /// place.
+    /// Makes the id of a proxy's call. The ids of a process ascend, so that their receipts are inserted next
+    /// to each other in the database's index.
     pub(crate) fn generate() -> Self {
         static PROCESS: LazyLock<String> = LazyLock::new(|| AttemptId::random().to_hex());
         static NEXT: AtomicU64 = AtomicU64::new(0);
@@ -53,10 +55,10 @@ impl CallId {
     }
 
     /// Builds the header for the first attempt of the call.
-    pub(crate) fn into_header(self, key: Arc<str>, watch: bool) -> Header {
+    pub(crate) fn into_header(self, key: Arc<str>) -> Header {
         match self {
-            Self::Proxy(id) => Header { key, id, attempt: Attempt::First, watch },
-            Self::User(id) => Header { key, id, attempt: Attempt::Once, watch },
+            Self::Proxy(id) => Header { key, id, attempt: Attempt::First, watch: false },
+            Self::User(id) => Header { key, id, attempt: Attempt::Once, watch: false },
         }
     }
 
@@ -88,9 +90,10 @@ pub(super) fn without_mark(id: &str) -> &str {
     }
 }
 
+/// Whether `id` has the format of [`CallId::generate`].
 fn is_generated(id: &str) -> bool {
     let Some((process, call)) = id.split_once('-') else { return false };
-    let is_number =
+    let is_hex =
         |text: &str, digits| text.len() == digits && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    is_number(process, PROCESS_DIGITS) && is_number(call, CALL_DIGITS)
+    is_hex(process, PROCESS_DIGITS) && is_hex(call, CALL_DIGITS)
 }

@@ -1,7 +1,11 @@
 //! The resources that all keys of one kind share in a process: the user's code, the cache of idle states, and
 //! the pacers.
 
-use super::{cache::Cache, handler::Runner, pacer::Pacer};
+use super::{
+    cache::{Cache, CacheSize},
+    handler::Runner,
+    pacer::Pacer,
+};
 use crate::{
     lock,
     shard::{Kind, Takeover},
@@ -16,21 +20,34 @@ use std::{
 };
 use tokio::time::sleep;
 
-/// An entity stays cached for up to this time beyond its limit, and the metrics of the cache lag by as much.
+/// How often idle entities are evicted, and the metrics of the cache are updated.
 const TRIM_CACHE_EVERY: Duration = Duration::from_secs(1);
 
 pub(crate) struct Common {
     pub(super) kind: Arc<Kind>,
     pub(super) runner: Box<dyn Runner>,
     pub(super) cache: Mutex<Cache>,
-    /// Paces the first steps of turns. They parse the state, and so their times differ from those of later
-    /// steps.
+    /// Paces the first poll of each handler. That poll also parses the state, so its time is tracked
+    /// separately.
     pub(super) first_steps: Pacer,
+    /// Paces all further polls.
     pub(super) later_steps: Pacer,
-    /// Counts the keys that are held up: each of them holds a clone.
-    pub(super) held_up: Arc<()>,
+    /// Counts the keys that are in a long wait. The more there are, the less often each checks for late
+    /// calls.
+    pub(super) stalled_keys: StalledKeys,
     /// How many states were read from the database since the last report.
     pub(super) loads: AtomicU64,
+}
+
+/// A counter that is raised by cloning it, and lowered by dropping the clone.
+#[derive(Clone, Default)]
+pub(super) struct StalledKeys(Arc<()>);
+
+impl StalledKeys {
+    /// The number of handles: one for each stalled key, and the one in [`Common`].
+    pub(super) fn count(&self) -> usize {
+        Arc::strong_count(&self.0)
+    }
 }
 
 impl Common {
@@ -42,12 +59,12 @@ impl Common {
             cache,
             first_steps: Pacer::new(),
             later_steps: Pacer::new(),
-            held_up: Arc::default(),
+            stalled_keys: StalledKeys::default(),
             loads: 0.into(),
         })
     }
 
-    /// Lets terms claim their rows, and starts the tasks that end with the kind.
+    /// Starts the kind's background tasks, and lets its shards begin to serve.
     pub(crate) fn start(self: &Arc<Self>, takeover: Takeover) {
         let common = Arc::downgrade(self);
         let instruments = self.kind.instruments.clone();
@@ -66,13 +83,14 @@ async fn trim_cache(common: Weak<Common>, instruments: Instruments, layout: Layo
     loop {
         sleep(TRIM_CACHE_EVERY).await;
         let Some(common) = common.upgrade() else { break };
-        let (entities, bytes) = lock(&common.cache).expire();
+        let CacheSize { entities, bytes } = lock(&common.cache).expire();
         let loads = common.loads.swap(0, Relaxed);
-        let new_entities = entities as i64 - reported_entities;
-        let new_bytes = bytes as i64 - reported_bytes;
-        instruments.entity_cache(layout.name(), new_entities, new_bytes, loads);
-        reported_entities += new_entities;
-        reported_bytes += new_bytes;
+        let entities_delta = entities as i64 - reported_entities;
+        let bytes_delta = bytes as i64 - reported_bytes;
+        instruments.entity_cache(layout.name(), entities_delta, bytes_delta, loads);
+        reported_entities += entities_delta;
+        reported_bytes += bytes_delta;
     }
+    // The cache is gone, so remove its share from the metrics.
     instruments.entity_cache(layout.name(), -reported_entities, -reported_bytes, 0);
 }

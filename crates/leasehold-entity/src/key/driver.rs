@@ -3,6 +3,10 @@
 //!
 //! Every turn takes the path in this file, whatever its trigger. [`room`] reserves memory and reads the
 //! state, [`pages`] reads due rows, and [`shedding`] ends waits that have become pointless.
+//!
+//! A *turn* is one run of a handler. Its result is *submitted* to the batcher, which commits it in the
+//! background. A *suspect* is stored work that may have crashed a process. The [parent module](super) defines
+//! rows, pages and lineages.
 
 mod pages;
 mod room;
@@ -48,8 +52,8 @@ pub(super) struct Driver {
     page: Option<OpenPage>,
     /// The timing of the call that has left the queue, until its turn begins.
     preparing: Option<Timing>,
-    /// How long the calls of each variant take. The driver ends when the key is idle, and an overload ends
-    /// with it.
+    /// How long the calls of each request variant take, for load shedding. The estimates end with the driver,
+    /// because a key that has become idle is no longer overloaded.
     estimates: Mutex<Vec<(Option<&'static str>, Estimate)>>,
     /// The latest call, until it is in `estimates`. Most drivers end after one call, and so need no estimate.
     sample: Option<Sample>,
@@ -68,7 +72,7 @@ struct FinishedTurn {
     /// The time that the handler has taken.
     took: Duration,
     /// The memory that is reserved for the commit.
-    room: Option<Reservation>,
+    reservation: Option<Reservation>,
 }
 
 impl Driver {
@@ -83,8 +87,8 @@ impl Driver {
             if !matches!(next, Next::Stop) {
                 self.add_sample();
             }
-            // The waits are boxed, because each active key has this future, and an allocator is much slower
-            // above 1 KiB.
+            // The futures are boxed to keep this one small: it is allocated for each active key, and
+            // allocations above 1 KiB are much slower.
             match next {
                 Next::Turn(work) => Box::pin(self.turn(work)).await,
                 Next::ReadPage => Box::pin(self.read_page()).await,
@@ -118,7 +122,7 @@ impl Driver {
     fn restart(&mut self) {
         self.lineage = Lineage::new(self.lineage.key.clone(), self.lineage.class);
         self.update(|active| {
-            active.key.restart();
+            active.machine.restart();
             active.lineage = self.lineage.clone();
             active.reservation = None;
         });
@@ -126,24 +130,24 @@ impl Driver {
 
     /// Runs one turn, and then submits it, refuses it or puts it back. Nothing is awaited in between.
     async fn turn(&mut self, mut work: Work) {
-        let span = self.shard().kind.instruments.own(self.span(&work));
+        let span = self.shard().kind.instruments.own(self.new_span(&work));
         // A suspect is rare, so its box keeps this future small.
         let suspect = self.count_turn(&work).map(Box::new);
         match self.try_turn(&mut work, suspect.as_deref(), &span).await {
             Ok(Some(turn)) => self.submit(work, turn, suspect.map(|suspect| *suspect), span),
             Ok(None) => match work {
-                Work::Call(call) => self.update(|active| active.key.put_back(call)),
-                Work::Row(row) => self.update(|active| active.key.put_back_row(&row)),
+                Work::Call(call) => self.update(|active| active.machine.put_back(call)),
+                Work::Row(row) => self.update(|active| active.machine.put_back_row(&row)),
             },
             Err(reason) => match work {
                 Work::Call(call) => call.inner.refuse(reason),
-                Work::Row(_) => self.update(|active| active.key.skip_page()),
+                Work::Row(_) => self.update(|active| active.machine.skip_page()),
             },
         }
     }
 
-    /// Takes a turn up to its submission. Returns `None` if its work is to wait in line again, so that others
-    /// can pass. After an error, it is as if the turn had not begun.
+    /// Prepares a turn, and runs its handler. Returns `None` if the work must be queued again, so that other
+    /// work can pass it. After an error, the turn has had no effect.
     async fn try_turn(
         &mut self,
         work: &mut Work,
@@ -171,14 +175,18 @@ impl Driver {
         if let Some(ending) = ending {
             let outcome = if matches!(*ending, Ending::Repeated(Ok(_))) { "repeated" } else { "failed" };
             self.report(work, span, outcome, Duration::ZERO);
-            return Ok(Some(FinishedTurn { ending: *ending, took: Duration::ZERO, room: Some(permit.room) }));
+            return Ok(Some(FinishedTurn {
+                ending: *ending,
+                took: Duration::ZERO,
+                reservation: Some(permit.reservation),
+            }));
         }
 
         let began = Instant::now();
-        let is_held_back = AtomicBool::new(false);
+        let waits_for_driver = AtomicBool::new(false);
         let turn = {
-            let handler_run = pin!(self.run_handler(work, permit, suspect, &is_held_back, span));
-            let reason_to_drop = self.reason_to_drop(work, &is_held_back);
+            let handler_run = pin!(self.run_handler(work, permit, suspect, &waits_for_driver, span));
+            let reason_to_drop = self.reason_to_drop(work, &waits_for_driver);
             self.wait(handler_run, reason_to_drop).instrument(span.clone()).await.flatten()
         };
         let took = began.elapsed();
@@ -188,13 +196,13 @@ impl Driver {
     }
 
     /// Runs the handler. Each poll needs a [`PollPermit`], so that memory is reserved before the handler
-    /// writes. `is_held_back` is set while the turn waits for the driver, and not for its own code.
+    /// writes. `waits_for_driver` is set while the turn waits for the driver, and not for its own code.
     async fn run_handler(
         &self,
         work: &Work,
         mut permit: PollPermit,
         suspect: Option<&Suspect>,
-        is_held_back: &AtomicBool,
+        waits_for_driver: &AtomicBool,
         span: &Span,
     ) -> Result<FinishedTurn, Reason> {
         let common = &self.keys.common;
@@ -202,15 +210,15 @@ impl Driver {
         let mut is_compared = false;
         let (stored, value) = self.update(|active| {
             active.has_had_turn = true;
-            is_compared = active.key.is_compared();
-            active.key.begin()
+            is_compared = active.machine.is_compared();
+            active.machine.begin()
         });
         let state_bytes = stored.as_ref().map_or(0, |state| state.json.len());
         let trigger = match work {
             Work::Call(call) => Trigger::Call(&call.inner, &call.id),
             Work::Row(row) => Trigger::Row(row),
         };
-        let code = common.runner.run(Input {
+        let handler = common.runner.run(Input {
             owner: Some(owner),
             lineage: &self.lineage,
             stored,
@@ -218,16 +226,17 @@ impl Driver {
             is_compared,
             trigger,
         });
-        let mut steps = Steps::new(code, kind.settings.turn_timeout);
+        let mut steps = Steps::new(handler, kind.settings.turn_timeout);
         let mut lane = common.first_steps.lane(state_bytes);
-        let mut room = None;
+        let mut reservation = None;
         let mut result = loop {
             let (polled, took) = steps.step();
             lane.record(took);
             if let Poll::Ready(result) = polled {
-                room = Some(permit.into_room());
+                reservation = Some(permit.into_reservation());
                 break result;
             }
+            // The handler may wait for long, so release what other keys need meanwhile.
             drop(permit);
             if let Some(page) = &self.page {
                 page.ticket.release_permit();
@@ -236,29 +245,42 @@ impl Driver {
                 break Err(turn_error(why).into());
             }
             lane = common.later_steps.lane(state_bytes);
-            is_held_back.store(true, Relaxed);
+            waits_for_driver.store(true, Relaxed);
             permit = Box::pin(self.later_permit(work, state_bytes, lane, suspect)).await;
-            is_held_back.store(false, Relaxed);
+            waits_for_driver.store(false, Relaxed);
         };
 
-        is_held_back.store(true, Relaxed);
+        waits_for_driver.store(true, Relaxed);
         if let Ok(outcome) = &mut result
             && outcome.mail.is_some()
             && let Err(reason) = Box::pin(self.check_mail(outcome, work, span)).await
         {
             result = Err(reason.into());
         }
-        if let Ok(Outcome { entry: Some(entry), .. }) = &mut result {
-            entry.trace_id = self.trace_id(span);
-        }
-        let ending = match result {
-            Ok(outcome) => Ending::Done(outcome),
-            Err(Failure { reason: Reason::Turn(error), unreadable }) => {
-                self.ending_of_failure(work, error, unreadable)
+        let ending = self.ending_of(work, result, span)?;
+        Ok(FinishedTurn { ending, took: steps.spent, reservation })
+    }
+
+    /// Converts the handler's result into an ending to submit. A failure that the user's code has not caused
+    /// is returned as an error instead, so that it is not counted against the work.
+    fn ending_of(
+        &self,
+        work: &Work,
+        result: Result<Outcome, Failure>,
+        span: &Span,
+    ) -> Result<Ending, Reason> {
+        match result {
+            Ok(mut outcome) => {
+                if let Some(entry) = &mut outcome.entry {
+                    entry.trace_id = self.trace_id(span);
+                }
+                Ok(Ending::Done(outcome))
             }
-            Err(Failure { reason, .. }) => return Err(reason),
-        };
-        Ok(FinishedTurn { ending, took: steps.spent, room })
+            Err(Failure { reason: Reason::Turn(error), unreadable }) => {
+                Ok(self.ending_of_failure(work, error, unreadable))
+            }
+            Err(Failure { reason, .. }) => Err(reason),
+        }
     }
 
     fn trace_id(&self, span: &Span) -> Option<String> {
@@ -267,6 +289,8 @@ impl Driver {
         context.traceparent()?.split('-').nth(1).map(str::to_owned)
     }
 
+    /// Decides whether a failure counts as an attempt, or the row is postponed for a program that can read
+    /// it.
     fn ending_of_failure(&self, work: &Work, error: String, unreadable: Option<Unreadable>) -> Ending {
         if let Work::Row(row) = work
             && let Some(unreadable) = unreadable
@@ -276,18 +300,19 @@ impl Driver {
             // letter.
             let is_refused_message = unreadable == Unreadable::Field && row.is_message();
             if is_refused_message || row::awaits_other_program(row, unreadable, now) {
-                return Ending::PutOff { error, pause: row::unreadable_pause(row, now) };
+                return Ending::Postponed { error, pause: row::unreadable_pause(row, now) };
             }
         }
         Ending::Failed { error, unreadable }
     }
 
-    /// Checks that the new rows of a turn can be stored and are wanted, and gives them its trace.
+    /// Checks that the receivers of a turn's messages exist and are not full, and attaches the turn's trace.
     async fn check_mail(&self, outcome: &mut Outcome, work: &Work, span: &Span) -> Result<(), Reason> {
         let kind = &self.shard().kind;
         let Some(mail) = &mut outcome.mail else { return Ok(()) };
         kind.backend.check_destinations(&mail.sent).await.map_err(turn_error)?;
-        // Other turns are never refused, because two full mailboxes could then block each other.
+        // Only calls are refused. If rows were too, two full mailboxes that send to each other would
+        // deadlock.
         if work.call().is_some() && kind.backend.destinations.is_full(&mail.sent) {
             return Err(Reason::Overloaded);
         }
@@ -301,17 +326,20 @@ impl Driver {
     /// Applies a finished turn, and queues its commit. This is the only caller of
     /// [`Key::submit`](machine::Key::submit).
     fn submit(&self, work: Work, turn: FinishedTurn, suspect: Option<Suspect>, span: OwnedSpan) {
-        let FinishedTurn { ending, took, room } = turn;
+        let FinishedTurn { ending, took, reservation } = turn;
         let shard = self.shard();
         let has_run = matches!(ending, Ending::Done(_));
         if let Work::Row(row) = &work {
             after_commit::log_ending(shard, row, &ending);
         }
         let Submission { writes, events, answer, keeps_mark } = self.update(|active| {
-            let submission = active.key.submit(&work, ending, took, &shard.kind.settings, AttemptId::random);
+            let submission =
+                active.machine.submit(&work, ending, took, &shard.kind.settings, AttemptId::random);
             active.grow_reservation();
             submission
         });
+        // A suspect that has survived its turn is cleared now. One that becomes a dead letter is cleared only
+        // after the commit.
         let set_aside = match suspect {
             Some(suspect) if !keeps_mark => {
                 suspect.clear();
@@ -328,30 +356,33 @@ impl Driver {
                 TurnSource::Call(call, answer)
             }
             Work::Row(mut row) => {
-                // The room of the commit does not count the body, which is needed no more.
+                // The body is no longer needed, and the commit's reservation does not cover it, so free it
+                // now.
                 row.body = bytes::Bytes::new();
                 let ticket = self.page.as_ref().map(|page| page.ticket.clone());
                 TurnSource::Row { row, ticket, set_aside }
             }
         };
         if !events.is_empty() {
+            // If the term ends before the commit is confirmed, subscribers must learn that events may be
+            // missing.
             shard.outlet.promise();
         }
-        let after = AfterCommit {
+        let after_commit = AfterCommit {
             keys: self.keys.clone(),
             lineage: self.lineage.clone(),
             mail: writes.mail.clone(),
             events,
             source,
         };
-        shard.owner.submit(&self.lineage, writes, room, Span::clone(&span), move |result| {
-            after.run(result);
+        shard.owner.submit(&self.lineage, writes, reservation, Span::clone(&span), move |result| {
+            after_commit.run(result);
             drop(span);
         });
     }
 
     /// Creates the span of a turn. It lasts until the commit, and is linked to the commit's span.
-    fn span(&self, work: &Work) -> Span {
+    fn new_span(&self, work: &Work) -> Span {
         let Shard { kind, owner, .. } = self.shard();
         let span = tracing::info_span!(
             target: TARGET, parent: work.call().and_then(|call| call.parent.id()), "entity.turn",
@@ -375,6 +406,7 @@ impl Driver {
         instruments.entity_attempt(group, row.trigger(), row.failures);
     }
 
+    /// Adds the latest call's timing, if there is one, to the estimate for its variant.
     fn add_sample(&mut self) {
         let Some(Sample { timing, began, took }) = self.sample.take() else { return };
         let wait_time = began - timing.arrived;
@@ -383,13 +415,16 @@ impl Driver {
         });
     }
 
+    /// Records how a handler has ended, in the span and the metrics.
     fn report_end(&self, work: &Work, turn: &Result<FinishedTurn, Reason>, span: &Span, took: Duration) {
         let reason = match turn.as_ref().map(|turn| &turn.ending) {
             Ok(Ending::Done(outcome)) => {
                 let label = if outcome.has_effect() { "changed" } else { "read" };
                 return self.report(work, span, label, took);
             }
-            Ok(Ending::Failed { error, .. } | Ending::PutOff { error, .. }) => &Reason::Turn(error.clone()),
+            Ok(Ending::Failed { error, .. } | Ending::Postponed { error, .. }) => {
+                &Reason::Turn(error.clone())
+            }
             // The turn was dropped, and runs again.
             Ok(_) | Err(Reason::NotReady | Reason::Database(_)) => return,
             Err(reason) => reason,

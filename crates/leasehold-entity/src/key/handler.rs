@@ -1,5 +1,8 @@
 //! The interface between a key and the user's code, with the user's types erased to JSON. The code gets a
 //! copy of the state, and only returns the changes that it wants. `api/runner.rs` implements it.
+//!
+//! One run of a handler is a *turn*. A *task* is slow work that a turn has stored, and that runs outside of
+//! the turns.
 
 use super::CallId;
 use crate::{
@@ -28,12 +31,16 @@ pub(crate) type Value = Box<dyn Any + Send>;
 
 /// Runs the handlers and tasks of one kind of entity.
 pub(crate) trait Runner: Send + Sync {
+    /// Returns the name of the request's enum variant, if it can be determined.
     fn variant(&self, call: &KeyedCall) -> Option<&'static str>;
 
+    /// Runs one turn. A panic of the handler becomes a [`Failure`].
     fn run<'a>(&'a self, input: Input<'a>) -> BoxFuture<'a, Result<Outcome, Failure>>;
 
+    /// Returns the time limit for one run of a task of this type.
     fn task_timeout(&self, kind: &str) -> Duration;
 
+    /// Prepares one run of a stored task. If its type is not registered, that run fails as unreadable.
     fn task(&self, kind: &str, json: Bytes, context: RunContext) -> TaskCode;
 }
 
@@ -41,7 +48,9 @@ pub(crate) trait Runner: Send + Sync {
 pub(crate) struct Input<'a> {
     /// The claim on the shard's rows. `None` in a test of the handler alone.
     pub(crate) owner: Option<&'a Arc<Owner>>,
+    /// The key, and its chain of changes that build on each other.
     pub(crate) lineage: &'a Arc<Lineage>,
+    /// The current state, or `None` if the entity has none.
     pub(crate) stored: Option<State>,
     /// The value of `stored`, if that was read before.
     pub(crate) value: Option<Value>,
@@ -51,24 +60,44 @@ pub(crate) struct Input<'a> {
     pub(crate) trigger: Trigger<'a>,
 }
 
+/// What has started a turn.
 #[derive(Clone, Copy)]
 pub(crate) enum Trigger<'a> {
     Call(&'a KeyedCall, &'a CallId),
+    /// A stored message, timer, task result or alarm.
     Row(&'a Message),
+}
+
+/// What a turn does to the stored state.
+#[derive(Default)]
+pub(crate) enum StateChange {
+    #[default]
+    Keep,
+    Set(State),
+    Delete,
+}
+
+/// What a turn does to the entity's alarm.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum AlarmChange {
+    #[default]
+    Keep,
+    /// The alarm becomes due this long after the commit.
+    Set(Duration),
+    Cancel,
 }
 
 /// What a turn that has succeeded asks for.
 #[derive(Default)]
 pub(crate) struct Outcome {
-    /// The new state. `None` if the state is unchanged; `Some(None)` if it is deleted.
-    pub(crate) state: Option<Option<State>>,
+    pub(crate) state: StateChange,
     /// The value of the new state.
     pub(crate) value: Option<Value>,
-    /// Whether the row may have blank fields that the program lacks. The next turn must find them again, to
-    /// keep them.
+    /// Whether the row may have *blank* fields: unknown ones that are empty, zero or `false`. The next turn
+    /// must then look for them again, in order to preserve them.
     pub(crate) has_blanks: bool,
-    /// The delay of the new alarm. `Some(None)` cancels the alarm.
-    pub(crate) alarm: Option<Option<Duration>>,
+    pub(crate) alarm: AlarmChange,
+    /// The messages, timers and tasks to add or cancel.
     pub(crate) mail: Option<Box<Mail>>,
     pub(crate) events: Vec<Bytes>,
     /// The entry for the history. Each turn with an effect has one, and so has each turn of a row.
@@ -79,8 +108,8 @@ pub(crate) struct Outcome {
 impl Outcome {
     pub(crate) const fn has_effect(&self) -> bool {
         let has_recorded = matches!(&self.entry, Some(entry) if entry.recorded.is_some());
-        self.state.is_some()
-            || self.alarm.is_some()
+        !matches!(self.state, StateChange::Keep)
+            || !matches!(self.alarm, AlarmChange::Keep)
             || self.mail.is_some()
             || !self.events.is_empty()
             || has_recorded
@@ -113,8 +142,14 @@ impl From<Reason> for Failure {
 pub(crate) struct TaskCode {
     /// The name of the task in spans and metrics.
     pub(crate) kind: &'static str,
-    /// The future yields the version and the JSON of the result.
-    pub(crate) run: BoxFuture<'static, Result<(i64, Bytes), TaskError>>,
+    pub(crate) run: BoxFuture<'static, Result<TaskOutput, TaskError>>,
+}
+
+/// The result of a task, which is delivered to its entity as a message.
+pub(crate) struct TaskOutput {
+    /// The version of the entity's protocol.
+    pub(crate) version: i64,
+    pub(crate) body: Bytes,
 }
 
 pub(crate) enum TaskError {
@@ -126,6 +161,7 @@ pub(crate) enum TaskError {
 /// The part of a task's `Run` that does not depend on the type of its entity.
 pub(crate) struct RunContext {
     pub(crate) key: Arc<str>,
+    /// The idempotency key, which is the same in all runs of the task.
     pub(crate) id: String,
     pub(crate) failures: i64,
     pub(crate) events: RunEvents,
@@ -135,7 +171,10 @@ pub(crate) struct RunContext {
 
 /// Publishes the events of a task's run, until the task is cancelled.
 #[derive(Clone)]
-pub(crate) struct RunEvents(Arc<Mutex<Option<Publisher>>>);
+pub(crate) struct RunEvents {
+    /// `None` once the task has been cancelled.
+    publisher: Arc<Mutex<Option<Publisher>>>,
+}
 
 struct Publisher {
     outlet: Outlet,
@@ -147,23 +186,29 @@ struct Publisher {
 impl RunEvents {
     pub(super) fn new(outlet: Outlet, key: Arc<str>, name: Arc<str>) -> Self {
         let publisher = Publisher { outlet, key, name: Some(name) };
-        Self(Arc::new(Mutex::new(Some(publisher))))
+        Self { publisher: Arc::new(Mutex::new(Some(publisher))) }
     }
 
-    /// Publishes an event, or a gap for `None`. The lock is held throughout, so that nothing comes after the
-    /// events of the turn that cancels the task.
-    pub(crate) fn publish(&self, event: Option<&Bytes>) {
-        let Some(Publisher { outlet, key, name }) = &mut *lock(&self.0) else { return };
+    pub(crate) fn publish(&self, event: &Bytes) {
+        self.with_outlet(|outlet, key| outlet.publish(key, event));
+    }
+
+    /// Tells subscribers that an event is missing.
+    pub(crate) fn publish_gap(&self) {
+        self.with_outlet(|outlet, _key| outlet.publish_gap());
+    }
+
+    /// Calls `send` unless the task is cancelled, and announces the run before its first event. The lock is
+    /// held throughout, so that nothing follows the events of the turn that cancels the task.
+    fn with_outlet(&self, send: impl FnOnce(&Outlet, &Arc<str>)) {
+        let Some(Publisher { outlet, key, name }) = &mut *lock(&self.publisher) else { return };
         if let Some(name) = name.take() {
             outlet.mark(key, &name);
         }
-        match event {
-            Some(event) => outlet.publish(key, event),
-            None => outlet.publish_gap(),
-        }
+        send(outlet, key);
     }
 
     pub(super) fn close(&self) {
-        *lock(&self.0) = None;
+        *lock(&self.publisher) = None;
     }
 }

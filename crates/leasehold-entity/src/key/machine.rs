@@ -18,6 +18,10 @@
 //! The lower path of a turn is that of a suspect, and the lower path of a rejection is that of a row. A
 //! method that is called out of this order panics, because the key could otherwise lose a turn, or run it
 //! twice.
+//!
+//! A *turn* is one run of a handler, and a *submission* is its writes on their way to the database. A
+//! *suspect* is a row that may have crashed a process. Its *mark* stores its crash counts, and a *precaution*
+//! postpones it before it runs, in case it crashes again.
 
 mod submission;
 #[cfg(test)]
@@ -40,7 +44,7 @@ use crate::{
         history::Head,
         messages::{Mail, Message, Rows},
     },
-    shard::{CrashCounts, FIRST_ALLOWANCE, Settings, weight},
+    shard::{CrashCounts, FIRST_ALLOWANCE, Settings, active_key_bytes},
 };
 use bytes::Bytes;
 use leasehold::store::AttemptId;
@@ -59,10 +63,10 @@ const SMALL_RECEIPT: usize = 1 << 10;
 /// The state machine of one key. `C` is the type of its calls, which the tests replace.
 pub(super) struct Key<C> {
     name: Arc<str>,
-    /// The state with the changes of all submitted turns. `None` while it is unknown; `Some(None)` if the
-    /// table has none.
-    state: Option<Option<State>>,
-    /// The value of `state`. A turn takes it away, so no handler's change can stay in it.
+    /// The state with the changes of all submitted turns.
+    state: KnownState,
+    /// The parsed form of `state`. A turn takes it, so that the changes of a failed handler cannot remain in
+    /// it.
     value: Option<Value>,
     /// Whether a turn has compared `state` with the program, and has found no blank field to keep. Later
     /// turns need not do so again.
@@ -75,7 +79,7 @@ pub(super) struct Key<C> {
     /// What is known of the receipts of queued calls, by their ids: the text, or that there is none.
     receipts: HashMap<Arc<str>, Option<Bytes>>,
     /// The size of the present call's receipt, if that is not small.
-    large_receipt: usize,
+    large_receipt_bytes: usize,
     calls: VecDeque<C>,
     page: Option<Page>,
     /// Whether the page comes before the calls. They alternate, so that neither starves the other.
@@ -84,6 +88,23 @@ pub(super) struct Key<C> {
     /// The submissions that have not ended, the oldest first.
     uncommitted: VecDeque<PendingCommit>,
     rejection_state: RejectionState,
+}
+
+/// What a key knows of its state.
+#[derive(Default)]
+enum KnownState {
+    /// The state must be read before the next turn.
+    #[default]
+    Unread,
+    /// The entity has no stored state.
+    Absent,
+    Present(State),
+}
+
+impl From<Option<State>> for KnownState {
+    fn from(state: Option<State>) -> Self {
+        state.map_or(Self::Absent, Self::Present)
+    }
 }
 
 /// How far the turn has come that [`Key::next`] has chosen.
@@ -212,7 +233,11 @@ impl<C: QueuedCall> Key<C> {
     pub(super) fn begin(&mut self) -> (Option<State>, Option<Value>) {
         self.advance(Stage::Chosen, Stage::Begun);
         assert!(self.head.is_some() || !self.keeps_history, "the head of the history was not read");
-        let state = self.state.clone().expect("the state was not read");
+        let state = match &self.state {
+            KnownState::Present(state) => Some(state.clone()),
+            KnownState::Absent => None,
+            KnownState::Unread => panic!("the state was not read"),
+        };
         (state, self.value.take())
     }
 
@@ -232,7 +257,7 @@ impl<C: QueuedCall> Key<C> {
         new_id: impl FnOnce() -> AttemptId,
     ) -> Submission {
         let stage = match ending {
-            Ending::Done(_) | Ending::Failed { .. } | Ending::PutOff { .. } => Stage::Begun,
+            Ending::Done(_) | Ending::Failed { .. } | Ending::Postponed { .. } => Stage::Begun,
             Ending::Repeated(_) => Stage::Chosen,
             Ending::SetAside(_) => Stage::MustSetAside,
         };
@@ -248,7 +273,7 @@ impl<C: QueuedCall> Key<C> {
         let may_await_repair = matches!(
             ending,
             Ending::Failed { unreadable: Some(Unreadable::State | Unreadable::Field), .. }
-                | Ending::PutOff { .. }
+                | Ending::Postponed { .. }
         );
         let (mut submission, value) = match work {
             Work::Call(call) => submission::of_call(&self.name, call, ending, settings.keep_receipts),
@@ -260,12 +285,12 @@ impl<C: QueuedCall> Key<C> {
         // A crash before the commit of the dead letter must find the verdict still there.
         submission.keeps_mark = origin == Origin::SetAside;
         self.number_entry(&mut submission.writes);
-        if submission.writes.state.is_some() {
-            self.state = submission.writes.state.clone();
+        if let Some(new_state) = &submission.writes.state {
+            self.state = KnownState::from(new_state.clone());
             self.value = value;
         } else if may_await_repair && !self.has_uncommitted_state() {
             // The next turn reads the state again, so that a repair of it is found at once.
-            self.state = None;
+            self.state = KnownState::Unread;
         }
         self.add_uncommitted(origin, &submission.writes);
         submission
@@ -316,17 +341,18 @@ impl<C: QueuedCall> Key<C> {
         self.stage = to;
     }
 
+    /// Charges a row's turn to its page. If a message has not succeeded, the later ones are held back, to
+    /// keep their order.
     fn note_turn_of_page(&mut self, row: &Message, ending: &Ending, took: Duration, settings: &Settings) {
         let page = self.page.as_mut().expect("a row comes from a page");
         page.spend(took);
-        let is_message = row.is_message();
-        if is_message && !matches!(ending, Ending::Done(_)) {
-            let is_dead = match ending {
+        if row.is_message() && !matches!(ending, Ending::Done(_)) {
+            let is_dead_letter = match ending {
                 Ending::SetAside(_) => true,
                 Ending::Failed { .. } => row::is_last_try(row, settings.max_failures),
                 _ => false,
             };
-            page.hold_messages(is_dead);
+            page.hold_messages(is_dead_letter);
         }
     }
 
@@ -391,7 +417,7 @@ impl<C: QueuedCall> Key<C> {
         new_id: impl FnOnce() -> AttemptId,
     ) -> Writes {
         self.advance(Stage::NeedsPrecaution, Stage::AwaitsPrecaution);
-        let writes = row::put_off(&self.name, row, &precaution.error, precaution.pause, new_id);
+        let writes = row::postpone(&self.name, row, &precaution.error, precaution.pause, new_id);
         self.add_uncommitted(Origin::Precaution, &writes);
         writes
     }
@@ -419,7 +445,8 @@ impl<C: QueuedCall> Key<C> {
                 self.rejection_state = RejectionState::NeedsRecovery;
                 FollowUp::Recover
             }
-            // A caller learns of the rejection. The handler of a row has not run before its precaution.
+            // Neither has a failure to store: a caller gets the error itself, and a precaution comes before
+            // the handler has run.
             Origin::Call | Origin::Precaution => {
                 self.rejection_state = RejectionState::NeedsRestart;
                 FollowUp::Nothing
@@ -458,6 +485,10 @@ impl<C: QueuedCall> Key<C> {
         *self = Self { calls, ..Self::new(self.name.clone(), self.keeps_history) };
     }
 
+    fn is_rejected(&self) -> bool {
+        self.rejection_state != RejectionState::NotRejected
+    }
+
     const fn is_recovering(&self) -> bool {
         matches!(self.rejection_state, RejectionState::NeedsRecovery | RejectionState::AwaitsRecovery)
     }
@@ -468,14 +499,14 @@ impl<C: QueuedCall> Key<C> {
     pub(super) fn new(name: Arc<str>, keeps_history: bool) -> Self {
         Self {
             name,
-            state: None,
+            state: KnownState::Unread,
             value: None,
             is_compared: false,
             keeps_history,
             head: None,
             state_allowance: FIRST_ALLOWANCE,
             receipts: HashMap::new(),
-            large_receipt: 0,
+            large_receipt_bytes: 0,
             calls: VecDeque::new(),
             page: None,
             is_page_next: false,
@@ -526,10 +557,11 @@ impl<C: QueuedCall> Key<C> {
         if !has_page && self.calls.is_empty() {
             return Next::Stop;
         }
-        if self.rejection_state != RejectionState::NotRejected {
+        if self.is_rejected() {
             return self.next_after_rejection();
         }
-        // No later turn may find an erased reply or message, or have its own erased.
+        // Wait for an erasure to commit. A later turn could otherwise read a reply or message that is being
+        // erased, or have its own writes erased.
         if self.uncommitted.back().is_some_and(PendingCommit::erases) {
             return Next::Settle;
         }
@@ -560,14 +592,14 @@ impl<C: QueuedCall> Key<C> {
 
     /// Drops the large receipts, for which memory is reserved only during the turn of their own call.
     fn forget_large_receipts(&mut self) {
-        self.large_receipt = 0;
+        self.large_receipt_bytes = 0;
         self.receipts.retain(|_, receipt| receipt.as_ref().is_none_or(|text| text.len() <= SMALL_RECEIPT));
     }
 
     /// Closes the page if none of its rows is to have a turn any more.
     fn close_page(&mut self) -> Option<Leftover> {
         let page = self.page.as_ref()?;
-        if self.rejection_state != RejectionState::NotRejected {
+        if self.is_rejected() {
             // No row may pass the rejected one, not even in the next page. The search finds them again.
             self.page = None;
             return Some(Leftover::default());
@@ -593,15 +625,15 @@ impl<C: QueuedCall> Key<C> {
 /// What is known of the database.
 impl<C: QueuedCall> Key<C> {
     pub(super) const fn knows_state(&self) -> bool {
-        self.state.is_some()
+        !matches!(self.state, KnownState::Unread)
     }
 
     /// The size of the state if that is known, and otherwise what a read may bring.
     pub(super) fn state_bytes(&self) -> usize {
         match &self.state {
-            Some(Some(state)) => state.json.len(),
-            Some(None) => 0,
-            None => self.state_allowance,
+            KnownState::Present(state) => state.json.len(),
+            KnownState::Absent => 0,
+            KnownState::Unread => self.state_allowance,
         }
     }
 
@@ -612,9 +644,9 @@ impl<C: QueuedCall> Key<C> {
 
     /// Returns the bytes to reserve for all that the key holds, and for what
     /// [`needed_reads`](Self::needed_reads) may bring.
-    pub(super) fn room(&self) -> usize {
+    pub(super) fn memory_needed(&self) -> usize {
         let page_bytes = self.page.as_ref().map_or(0, |page| page.bytes);
-        weight(self.state_bytes()) + self.large_receipt + page_bytes
+        active_key_bytes(self.state_bytes()) + self.large_receipt_bytes + page_bytes
     }
 
     /// Takes a committed state from the cache.
@@ -634,8 +666,8 @@ impl<C: QueuedCall> Key<C> {
         }
         let head = self.head.take();
         let value = self.value.take();
-        let state = self.state.take().flatten()?;
-        if self.rejection_state != RejectionState::NotRejected {
+        let KnownState::Present(state) = std::mem::take(&mut self.state) else { return None };
+        if self.is_rejected() {
             return None;
         }
         Some((IdleKey { state, is_compared: self.is_compared, head }, value))
@@ -647,7 +679,7 @@ impl<C: QueuedCall> Key<C> {
             Some(call) => self.receipt_reads(call),
             None => Vec::new(),
         };
-        if self.state.is_none() {
+        if !self.knows_state() {
             needed_reads.push((Table::State, self.state_allowance));
         }
         if self.keeps_history && self.head.is_none() {
@@ -659,8 +691,8 @@ impl<C: QueuedCall> Key<C> {
     /// Returns the reads of receipts that a call needs. If the receipt of `call` has to be read, those of all
     /// queued calls are read with it.
     fn receipt_reads(&mut self, call: &C) -> Vec<(Table, usize)> {
-        let own_id = call.id().stored();
-        if !may_have_receipt(call) || self.receipts.contains_key(own_id) {
+        let current_id = call.id().stored();
+        if !may_have_receipt(call) || self.receipts.contains_key(current_id) {
             return Vec::new();
         }
         let calls = self.calls.iter().filter(|queued| may_have_receipt(*queued)).chain([call]);
@@ -673,14 +705,14 @@ impl<C: QueuedCall> Key<C> {
                 self.receipts.insert(receipt.id.clone(), Some(receipt.reply.clone()));
             }
         }
-        if self.receipts.contains_key(own_id) {
+        if self.receipts.contains_key(current_id) {
             return Vec::new();
         }
         // Any other receipt is in the table by now, or does not exist.
-        let own_allowance = self.large_receipt.max(SMALL_RECEIPT);
+        let current_allowance = self.large_receipt_bytes.max(SMALL_RECEIPT);
         let mut needed_reads = Vec::new();
         for (stored, id) in unknown {
-            let allowance = if stored == own_id { own_allowance } else { SMALL_RECEIPT };
+            let allowance = if stored == current_id { current_allowance } else { SMALL_RECEIPT };
             needed_reads.push((Table::Receipt(stored.clone()), allowance));
             // The marked id comes second, so that its answer can correct the first.
             if let Some(marked) = id.marked() {
@@ -690,8 +722,8 @@ impl<C: QueuedCall> Key<C> {
         needed_reads
     }
 
-    /// Takes the answers to the latest [`needed_reads`](Self::needed_reads). No turn may have begun since
-    /// those.
+    /// Stores the results of the latest [`needed_reads`](Self::needed_reads). No turn may have begun in
+    /// between.
     pub(super) fn learn(&mut self, call: Option<&C>, answers: impl Iterator<Item = (Table, Option<Record>)>) {
         assert_ne!(self.stage, Stage::Begun, "a handler has begun before the answers");
         for answer in answers {
@@ -721,7 +753,7 @@ impl<C: QueuedCall> Key<C> {
 
     fn set_committed_state(&mut self, state: Option<State>, value: Option<Value>) {
         assert!(!self.knows_state(), "a committed state would replace a later one");
-        self.state = Some(state);
+        self.state = KnownState::from(state);
         self.value = value;
         self.is_compared = false;
     }
@@ -731,7 +763,7 @@ impl<C: QueuedCall> Key<C> {
     fn expect_receipt(&mut self, call: Option<&C>, id: &str, bytes: usize) {
         self.receipts.remove(id);
         if call.is_some_and(|call| &**call.id().stored() == id) {
-            self.large_receipt = self.large_receipt.max(bytes);
+            self.large_receipt_bytes = self.large_receipt_bytes.max(bytes);
         }
     }
 

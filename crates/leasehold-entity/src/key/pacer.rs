@@ -1,8 +1,9 @@
-//! Keeps a burst of turns from filling the runtime's queue, where renewals would wait behind all of them.
+//! Keeps a burst of CPU-heavy handlers from filling the runtime's queue, where lease renewals would wait
+//! behind all of them.
 //!
-//! A piece of work takes a permit for each microsecond that it is expected to keep its thread. The permits
-//! come back once the runtime has polled its sockets, its timers and its other tasks. There is no timer, so
-//! no thread idles while work waits.
+//! Before a handler is polled, it takes a permit for each microsecond for which it is expected to occupy its
+//! thread. The permits are returned once the runtime has polled its sockets, its timers and its other tasks.
+//! No timer is involved, so no thread idles while work is waiting.
 
 use std::{
     sync::{
@@ -21,12 +22,15 @@ const MIN_PACED_MICROS: u32 = 25;
 /// The average follows about this many of the latest times. So it ignores one slow turn, and still adapts
 /// within a burst.
 const SAMPLES: u32 = 16;
-/// A state below the first of these sizes uses the first lane, and so on. Larger states use a further one.
+/// The exclusive upper bounds of the lanes' state sizes, in bytes. One more lane takes all larger states.
 const LANE_LIMITS: [usize; 4] = [1 << 10, 4 << 10, 16 << 10, 64 << 10];
 
 /// One lane for each range of state sizes, so that small states do not wait behind large ones.
-pub(super) struct Pacer([Lane; LANE_LIMITS.len() + 1]);
+pub(super) struct Pacer {
+    lanes: [Lane; LANE_LIMITS.len() + 1],
+}
 
+/// Paces the work on states of similar size.
 pub(super) struct Lane {
     permits: Arc<Semaphore>,
     /// The moving average of the time of its work, in microseconds, times [`SAMPLES`].
@@ -38,12 +42,12 @@ impl Pacer {
         let threads = Handle::current().metrics().num_workers();
         let permits = threads * PERMITS_PER_THREAD as usize;
         let lane = |_| Lane { permits: Arc::new(Semaphore::new(permits)), scaled_average: 0.into() };
-        Self(std::array::from_fn(lane))
+        Self { lanes: std::array::from_fn(lane) }
     }
 
     pub(super) fn lane(&self, state_bytes: usize) -> &Lane {
         let index = LANE_LIMITS.partition_point(|limit| *limit <= state_bytes);
-        &self.0[index]
+        &self.lanes[index]
     }
 }
 
@@ -65,9 +69,9 @@ impl Lane {
 
     /// Records how long a piece of work has kept its thread.
     pub(super) fn record(&self, took: Duration) {
-        // One long stall of the process must not slow the lane down for long.
+        // Cap the sample, so that one long stall of the process does not inflate the average for long.
         let micros = took.as_micros().min((PERMITS_PER_THREAD * SAMPLES).into()) as u32;
-        // A sample that another thread overwrites is no loss.
+        // The update is not atomic. A concurrent sample may be lost, which is harmless for an estimate.
         let scaled = self.scaled_average.load(Relaxed);
         self.scaled_average.store(scaled - scaled / SAMPLES + micros, Relaxed);
     }

@@ -1,5 +1,5 @@
-//! A *page* holds the due rows of a key from their read until their turns, and decides their order. It is a
-//! part of the key's [machine](super::machine).
+//! A *page* holds the due *rows* of a key (its messages, timers and alarm) from their read until their
+//! handlers run, and decides their order. It is a part of the key's [machine](super::machine).
 
 use crate::database::messages::{Mail, Message, PAGE_BYTES, PAGE_ROWS, ROW_BYTES, Rows};
 use std::{cmp::Reverse, collections::VecDeque, time::Duration};
@@ -7,25 +7,59 @@ use std::{cmp::Reverse, collections::VecDeque, time::Duration};
 /// A queue whose handlers have taken this long leaves its other rows to the next page. So the key soon gives
 /// way to others, and sees what has become due since.
 const PAGE_TIME: Duration = Duration::from_millis(250);
-/// The allowance for a queue that has as many rows and bytes as a page can.
+/// The byte limit with which a read can return a full page.
 const FULL_ALLOWANCE: usize = PAGE_BYTES as usize + PAGE_ROWS as usize * ROW_BYTES;
 
-// The indices of the queues, in the order in which they are served.
-const ALARM: usize = 0;
-/// The results of tasks count as timers.
-const TIMERS: usize = 1;
-const MESSAGES: usize = 2;
-const QUEUES: usize = 3;
+/// Identifies one of the queues of a page.
+#[derive(Clone, Copy)]
+enum Source {
+    Alarm,
+    /// The timers, and the results of tasks.
+    Timers,
+    Messages,
+}
+
+impl Source {
+    /// All sources in round-robin order, beginning after this one.
+    const fn successors(self) -> [Self; 3] {
+        match self {
+            Self::Alarm => [Self::Timers, Self::Messages, Self::Alarm],
+            Self::Timers => [Self::Messages, Self::Alarm, Self::Timers],
+            Self::Messages => [Self::Alarm, Self::Timers, Self::Messages],
+        }
+    }
+}
+
+struct Queue {
+    rows: VecDeque<Message>,
+    /// The time that the handlers of this queue have taken.
+    spent: Duration,
+}
+
+impl Queue {
+    const fn new(rows: VecDeque<Message>) -> Self {
+        Self { rows, spent: Duration::ZERO }
+    }
+
+    fn has_next(&self) -> bool {
+        !self.rows.is_empty() && self.spent < PAGE_TIME
+    }
+
+    /// Drops the rows, and frees their memory. Returns whether there were any.
+    fn discard(&mut self) -> bool {
+        !std::mem::take(&mut self.rows).is_empty()
+    }
+}
 
 /// The alarm, the timers and the messages have a queue each. The queues alternate, so that none waits for the
 /// backlog of another.
 pub(super) struct Page {
-    queues: [VecDeque<Message>; QUEUES],
+    alarm: Queue,
+    timers: Queue,
+    messages: Queue,
     /// The queue of the row that was popped last.
-    last_queue: usize,
-    /// The time that the handlers of each queue have taken.
-    spent: [Duration; QUEUES],
-    /// The room that the rows need.
+    last_source: Source,
+    /// The memory that the rows need.
     pub(super) bytes: usize,
     leftover: Leftover,
 }
@@ -33,9 +67,10 @@ pub(super) struct Page {
 /// What a page leaves for the next one.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Leftover {
+    /// Whether more messages, timers or tasks may be due.
     pub(super) has_rows: bool,
     pub(super) has_alarm: bool,
-    /// The allowance that the next read needs. It is zero if the last one was enough.
+    /// The byte limit that the next read needs. It is zero if the last limit was enough.
     pub(super) allowance: usize,
 }
 
@@ -47,14 +82,14 @@ impl Page {
         let is_full = rows.len() >= PAGE_ROWS as usize || body_bytes >= PAGE_BYTES as usize;
         let mut leftover = Leftover::default();
         if is_full || withheld.is_some() {
-            // The next rows are probably like these.
+            // More rows are due, and are probably of similar size, so let the next read fit the largest one.
             let largest_body = rows.iter().map(|row| row.body.len()).chain(withheld).max().unwrap_or(0);
             leftover.has_rows = true;
             leftover.allowance = (largest_body + ROW_BYTES).next_power_of_two().max(FULL_ALLOWANCE);
         }
 
-        // The rows with a name come first, the most overdue at the front. The messages follow in the order of
-        // their ids.
+        // Timers and tasks come first, the most overdue at the front. Messages follow in the order of their
+        // ids.
         rows.sort_by_key(|row| {
             let overdue = if row.is_message() { None } else { Some(row.late) };
             (Reverse(overdue), row.id)
@@ -62,28 +97,51 @@ impl Page {
         let tasks = rows.extract_if(.., |row| row.task_kind().is_some()).collect();
         let first_message = rows.partition_point(|row| !row.is_message());
         let messages = rows.split_off(first_message);
-        let timers = rows;
-        let queues = [alarm.into_iter().collect(), timers.into(), messages.into()];
-        (Self { queues, last_queue: MESSAGES, spent: Default::default(), bytes, leftover }, tasks)
+        let page = Self {
+            alarm: Queue::new(alarm.into_iter().collect()),
+            timers: Queue::new(rows.into()),
+            messages: Queue::new(messages.into()),
+            // This makes the alarm come first.
+            last_source: Source::Messages,
+            bytes,
+            leftover,
+        };
+        (page, tasks)
     }
 
     pub(super) fn empty() -> Self {
-        Self::new(Rows::default(), None).0
+        let (page, _tasks) = Self::new(Rows::default(), None);
+        page
     }
 
-    fn next_queue(&self) -> Option<usize> {
-        let mut in_order = (1..=QUEUES).map(|offset| (self.last_queue + offset) % QUEUES);
-        in_order.find(|queue| !self.queues[*queue].is_empty() && self.spent[*queue] < PAGE_TIME)
+    const fn queue(&self, source: Source) -> &Queue {
+        match source {
+            Source::Alarm => &self.alarm,
+            Source::Timers => &self.timers,
+            Source::Messages => &self.messages,
+        }
+    }
+
+    const fn last_queue_mut(&mut self) -> &mut Queue {
+        match self.last_source {
+            Source::Alarm => &mut self.alarm,
+            Source::Timers => &mut self.timers,
+            Source::Messages => &mut self.messages,
+        }
+    }
+
+    fn next_source(&self) -> Option<Source> {
+        self.last_source.successors().into_iter().find(|source| self.queue(*source).has_next())
     }
 
     /// Whether a further row is to have its turn.
     pub(super) fn has_next(&self) -> bool {
-        self.next_queue().is_some()
+        self.next_source().is_some()
     }
 
     pub(super) fn pop(&mut self) -> Option<Message> {
-        self.last_queue = self.next_queue()?;
-        self.queues[self.last_queue].pop_front()
+        self.last_source = self.next_source()?;
+        self.last_queue_mut().rows.pop_front()
     }
 
     pub(super) fn close(mut self) -> Leftover {
@@ -93,7 +151,7 @@ impl Page {
 
     /// Counts the time of the handler of the row that was popped last.
     pub(super) fn spend(&mut self, time: Duration) {
-        self.spent[self.last_queue] += time;
+        self.last_queue_mut().spent += time;
     }
 
     /// Leaves the row that was popped last, and all others, to the next page.
@@ -108,31 +166,32 @@ impl Page {
 
     /// Drops all rows. The next page brings them again.
     pub(super) fn leave_for_next(&mut self) {
-        let [alarm, timers, messages] = std::mem::take(&mut self.queues);
-        self.leftover.has_alarm |= !alarm.is_empty();
-        self.leftover.has_rows |= !timers.is_empty() || !messages.is_empty();
+        self.leftover.has_alarm |= self.alarm.discard();
+        self.leftover.has_rows |= self.timers.discard();
+        self.leftover.has_rows |= self.messages.discard();
         self.bytes = 0;
     }
 
     /// Drops the remaining messages, which must wait for one that has failed. If that is a dead letter now,
     /// they come in the next page.
-    pub(super) fn hold_messages(&mut self, is_dead: bool) {
-        self.queues[MESSAGES].clear();
-        self.leftover.has_rows |= is_dead;
+    pub(super) fn hold_messages(&mut self, is_dead_letter: bool) {
+        self.messages.rows.clear();
+        self.leftover.has_rows |= is_dead_letter;
     }
 
     /// Drops the rows that a turn has replaced, cancelled or erased, so that no later turn gets them.
     pub(super) fn forget(&mut self, sets_alarm: bool, mail: Option<&Mail>) {
         if sets_alarm {
-            self.queues[ALARM].clear();
+            self.alarm.rows.clear();
         }
-        // Most turns cancel nothing. An erasure cancels all.
+        // Most handlers cancel nothing, and skip the scan. An erasure always sets `cancels_all`, so it is not
+        // skipped.
         if let Some(mail) = mail
             && (mail.cancels_all || !mail.cancelled.is_empty())
         {
-            self.queues[TIMERS].retain(|row| !is_cancelled(row, mail));
+            self.timers.rows.retain(|row| !is_cancelled(row, mail));
             if mail.erasure.is_some() {
-                self.queues[MESSAGES].clear();
+                self.messages.rows.clear();
             }
         }
     }

@@ -22,6 +22,7 @@ const PROXY_SUFFIX: &[u8] = b" ";
 /// The digits of a hash: the four characters that JSON counts as white space.
 const DIGITS: &[u8; 4] = b" \t\n\r";
 
+/// Builds the receipt for `reply`. `variant` is the name of the request's enum variant, if that is known.
 pub(super) fn encode(reply: &Bytes, id: &CallId, variant: Option<&str>) -> Bytes {
     match (id, variant) {
         (CallId::Proxy(_), _) => [reply, PROXY_SUFFIX].concat().into(),
@@ -33,12 +34,14 @@ pub(super) fn encode(reply: &Bytes, id: &CallId, variant: Option<&str>) -> Bytes
 /// Whether a receipt is erased or has a hash. Such a receipt cannot come from a [pack](super::call_id) of
 /// release 0.1.6.
 pub(super) fn is_of_user(receipt: &[u8]) -> bool {
-    receipt.is_empty() || is_hash(split(receipt).1)
+    let (_reply, suffix) = split(receipt);
+    receipt.is_empty() || is_hash(suffix)
 }
 
 /// Returns the reply in a receipt. Fails if the reply was erased, or is known to answer another request.
 pub(super) fn reply_for(receipt: &Bytes, id: &CallId, variant: Option<&str>) -> Result<Bytes, Reason> {
     let (reply, suffix) = split(receipt);
+    // Erasing an entity empties its receipts, and no JSON is empty otherwise.
     if reply.is_empty() {
         return Err(turn_error(
             "an earlier call with this id has taken effect, and the entity was then erased",
@@ -50,9 +53,9 @@ pub(super) fn reply_for(receipt: &Bytes, id: &CallId, variant: Option<&str>) -> 
         (CallId::User(_), None) => suffix == PROXY_SUFFIX,
     };
     if is_of_other_request {
-        let this = variant.map_or_else(|| "this one".to_owned(), |variant| format!("`{variant}`"));
+        let request = variant.map_or_else(|| "this one".to_owned(), |variant| format!("`{variant}`"));
         return Err(Reason::Malformed(format!(
-            "its call id was used for another request than {this}: give each its own id"
+            "its call id was used for another request than {request}: give each its own id"
         )));
     }
     Ok(receipt.slice_ref(reply))
@@ -69,8 +72,8 @@ const fn is_hash(suffix: &[u8]) -> bool {
 
 /// FNV-1a with 32 bits, in base 4, the lowest digit first.
 fn hash(variant: &str) -> [u8; 16] {
-    let hash = checksum(variant);
-    std::array::from_fn(|position| DIGITS[(hash >> (2 * position)) as usize % 4])
+    let bits = checksum(variant);
+    std::array::from_fn(|position| DIGITS[(bits >> (2 * position)) as usize % 4])
 }
 
 #[test]

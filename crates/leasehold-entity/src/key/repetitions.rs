@@ -1,8 +1,11 @@
-//! Remembers the calls that proxies have repeated in this term. The keys of a shard share this set, and pass
-//! it to their [machines](super::machine).
+//! Remembers which calls have been retried since this replica began to lead a shard.
 //!
-//! A first attempt whose turn comes after that of its repetition must find the receipt too, also if the key
-//! was idle in between. Such an attempt can only come to this term: an earlier one could not commit it.
+//! The first attempt of a call normally skips the lookup of its *receipt*, the stored reply. But a retry can
+//! overtake the first attempt, which would then take effect a second time. So a first attempt whose id is in
+//! this set looks for a receipt too.
+//!
+//! The set belongs to the shard, because the key may be idle between the two attempts. It need not be stored:
+//! an earlier leader that still has the first attempt can no longer commit it.
 
 use super::receipt::KEEP_RECEIPT;
 use hashlink::LinkedHashMap;
@@ -12,20 +15,22 @@ use tokio::time::Instant;
 
 /// The arrival of each repetition, by its id. The oldest comes first.
 #[derive(Default)]
-pub(super) struct Repetitions(LinkedHashMap<Arc<str>, Instant>);
+pub(super) struct Repetitions {
+    arrivals: LinkedHashMap<Arc<str>, Instant>,
+}
 
 impl Repetitions {
     /// Records a call if it is a repetition, and forgets those whose receipts may have expired.
     pub(super) fn on_arrival(&mut self, header: &Header, now: Instant) {
         if header.attempt == Attempt::Repeated {
-            self.0.insert(header.id.clone(), now);
+            self.arrivals.insert(header.id.clone(), now);
         }
-        while self.0.front().is_some_and(|(_, arrived)| now.duration_since(*arrived) > KEEP_RECEIPT) {
-            self.0.pop_front();
+        while self.arrivals.front().is_some_and(|(_, arrived)| now.duration_since(*arrived) > KEEP_RECEIPT) {
+            self.arrivals.pop_front();
         }
     }
 
     pub(super) fn contains(&self, id: &str) -> bool {
-        self.0.contains_key(id)
+        self.arrivals.contains_key(id)
     }
 }

@@ -1,8 +1,9 @@
-//! The retry policy for a message, timer, task or alarm that has failed or could not run: how long it pauses,
-//! and when it becomes a dead letter. Both the [machine](super::machine) and the runs of tasks use it.
+//! The retry policy for a *row* (a stored message, timer, task or alarm) that has failed or could not run:
+//! how long it pauses, and when it becomes a dead letter. Both the [machine](super::machine) and the runs of
+//! tasks use it.
 //!
-//! An alarm keeps its error in a receipt. The argument `new_id` names that receipt, and is not called for any
-//! other row.
+//! The alarm table has no column for an error, so an alarm's error is stored as a *receipt*, in the table of
+//! stored replies. The argument `new_id` names that receipt, and is not called for any other row.
 
 use super::handler::Unreadable;
 use crate::{
@@ -25,12 +26,12 @@ const LONGEST_RETRY_PAUSE: Duration = Duration::from_mins(5);
 /// The error of an alarm is kept for much longer than its longest pause, so that a failing alarm always shows
 /// one.
 const KEEP_ALARM_ERROR: Duration = Duration::from_hours(1);
-/// Work whose process has ended during this many of its runs pauses as after failures, although it may not be
-/// the cause. Fewer kills are common, and must delay nothing.
+/// Work that was running at this many crashes backs off as if it had failed, although it may not be their
+/// cause. A few kills are common, and must not delay it.
 const MAX_INTERRUPTIONS: i64 = 4;
-/// How long after it was sent a message waits for a program that can read it. No deploy takes longer, and it
-/// holds up its key.
-const AWAIT_PROGRAM_FOR: Duration = Duration::from_hours(1);
+/// How long after it was sent an unreadable message waits for a program that can read it. That is enough for
+/// a deploy. The wait needs a limit, because the message blocks the later ones of its key.
+const MAX_WAIT_FOR_DEPLOY: Duration = Duration::from_hours(1);
 /// Work that cannot be read pauses at least as long as after a first failure, because each attempt costs a
 /// commit.
 const SHORTEST_UNREADABLE_PAUSE: Duration = Duration::from_secs(1);
@@ -40,7 +41,7 @@ const LONGEST_UNREADABLE_PAUSE: Duration = Duration::from_mins(1);
 /// trace without one.
 const HOPS_PER_TRACE: i64 = 32;
 
-/// Whether a suspect may run.
+/// Whether a *suspect*, which is work that may have crashed a process, may run again.
 pub(super) enum Verdict {
     Run,
     RunAfter(Precaution),
@@ -48,7 +49,8 @@ pub(super) enum Verdict {
     SetAside(String),
 }
 
-/// Puts a suspect off before its run, so that it does not run at once after one more crash.
+/// Postpones a suspect in the database before it runs. If the process crashes again, the next one does not
+/// retry it at once.
 pub(super) struct Precaution {
     pub(super) error: String,
     pub(super) pause: Duration,
@@ -62,7 +64,8 @@ pub(super) fn verdict(counts: CrashCounts) -> Verdict {
             "its process has ended {crashes} times while its code ran, as by an abort, a stack overflow or a lack of memory"
         ));
     }
-    // Work that has crashed itself is likely to be set aside soon, although other such work interrupts it.
+    // Each crash within the work's own code excuses some interruptions. Such work will probably soon be a
+    // dead letter, and backing off would only delay that.
     let unexplained = interruptions - MAX_INTERRUPTIONS * crashes;
     if unexplained < MAX_INTERRUPTIONS {
         return Verdict::Run;
@@ -115,7 +118,7 @@ pub(super) fn failure_with_pause(
 pub(super) fn awaits_other_program(row: &Message, unreadable: Unreadable, now: SystemTime) -> bool {
     let is_from_program = unreadable == Unreadable::State || row.version.is_some();
     // Without its age, a message could hold up its key for ever.
-    let is_young = age(row, now).is_some_and(|age| age < AWAIT_PROGRAM_FOR);
+    let is_young = age(row, now).is_some_and(|age| age < MAX_WAIT_FOR_DEPLOY);
     row.is_message() && is_from_program && is_young
 }
 
@@ -134,16 +137,17 @@ fn age(row: &Message, now: SystemTime) -> Option<Duration> {
 }
 
 /// Lets a row pause, and counts no further failure.
-pub(super) fn put_off(
+pub(super) fn postpone(
     key: &str,
     row: &Message,
     error: &str,
     pause: Duration,
     new_id: impl FnOnce() -> AttemptId,
 ) -> Writes {
-    // Without a failure, a message counts as due, and an alarm shows no trouble.
-    let needs_failure = row.is_message() || row.is_set_alarm();
-    let failures = row.failures.max(i64::from(needs_failure));
+    // A message or alarm gets a count of at least one. With zero, the message would count as due despite its
+    // pause, and the alarm would not be shown as failing.
+    let min_failures = if row.is_message() || row.is_set_alarm() { 1 } else { 0 };
+    let failures = row.failures.max(min_failures);
     pause_row(key, row, failures, error, pause, new_id)
 }
 
@@ -152,8 +156,9 @@ pub(super) fn dead_letter(kind: &'static str, key: &str, row: &Message, error: &
     if !row.is_set_alarm() {
         return update_row(row, row.failures.saturating_add(1), error, None);
     }
-    // The table of alarms has no dead letters, so one among the messages stands for it. A new row has no
-    // error, but a body.
+    // The alarm table cannot hold dead letters. So the alarm is deleted, and replaced by a message that is
+    // never due, under the empty name, which no user can choose. A new row cannot have an error, so the error
+    // goes into its body.
     let name = Arc::<str>::from("");
     let letter = NewMessage {
         kind,
@@ -169,6 +174,7 @@ pub(super) fn dead_letter(kind: &'static str, key: &str, row: &Message, error: &
     Writes { alarm: Some(None), mail: Some(mail.into()), ..Writes::default() }
 }
 
+/// Returns the writes that store a row's failure count and error, and make it due again after `pause`.
 fn pause_row(
     key: &str,
     row: &Message,
@@ -180,8 +186,8 @@ fn pause_row(
     if !row.is_set_alarm() {
         return update_row(row, failures, error, Some(pause));
     }
-    // Release 0.1.5 could not write to a table of alarms with a further column. A receipt also expires, and
-    // is erased with its key.
+    // A new column for the error would break the writes of release 0.1.5, so the error is stored as a
+    // receipt. That also lets it expire, and be erased with its key.
     let receipt = Receipt {
         id: format!("{ALARM_ERROR}{}", new_id().to_hex()).into(),
         reply: serde_json::Value::from(error).to_string().into(),

@@ -1,8 +1,8 @@
-//! Polls the user's future one *step* at a time, so that the caller can reserve memory or mark a suspect
-//! before each poll.
+//! Polls the user's future one *step* (one poll) at a time. Before each step, the caller can reserve memory,
+//! or record that this future is to blame if the process crashes.
 //!
 //! Only the future's own time counts towards its timeout. Time in which the caller holds it back does not,
-//! nor does a pause of the process.
+//! nor does time in which the process is suspended.
 
 use futures_util::{future::BoxFuture, task::AtomicWaker};
 use std::{
@@ -19,15 +19,16 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// A wait is counted in slices of this length, and a pause of the process counts as only one. Shorter ones
-/// would cost more timers.
+/// A wait is measured in slices of at most this length, so a suspension of the process costs at most one
+/// slice. Shorter slices would need more timers.
 const SLICE: Duration = Duration::from_secs(1);
-/// What a slice counts as at most while the code waits for the database. If it counted as zero, a loop of
-/// such waits would never end.
-const EXCUSED_SLICE: Duration = Duration::from_millis(2);
+/// The most that a slice costs while the future waits for a commit. It is not zero, so that an endless loop
+/// of such waits still times out.
+const COMMIT_WAIT_CHARGE: Duration = Duration::from_millis(2);
 
+/// A future that is polled explicitly, within a time limit.
 pub(super) struct Steps<'a, T> {
-    code: BoxFuture<'a, T>,
+    future: BoxFuture<'a, T>,
     signal: Arc<Signal>,
     limit: Duration,
     /// The time that counts towards `limit`.
@@ -49,38 +50,38 @@ impl Wake for Signal {
 }
 
 impl<'a, T> Steps<'a, T> {
-    pub(super) fn new(code: BoxFuture<'a, T>, limit: Duration) -> Self {
-        Self { code, signal: Arc::default(), limit, spent: Duration::ZERO }
+    pub(super) fn new(future: BoxFuture<'a, T>, limit: Duration) -> Self {
+        Self { future, signal: Arc::default(), limit, spent: Duration::ZERO }
     }
 
-    /// Runs the code until it waits or ends. Also returns how long that has taken.
+    /// Polls the future once. Returns the result, and how long the poll has taken.
     pub(super) fn step(&mut self) -> (Poll<T>, Duration) {
         let began = Instant::now();
         let waker = Waker::from(self.signal.clone());
         self.signal.is_set.store(false, SeqCst);
-        let poll = self.code.as_mut().poll(&mut Context::from_waker(&waker));
+        let poll = self.future.as_mut().poll(&mut Context::from_waker(&waker));
         let took = began.elapsed();
         self.spent += took;
         (poll, took)
     }
 
-    /// Waits until the code can go on, and fails if its time is up before. Time hardly counts while it
-    /// `waits_for_commit`.
+    /// Waits until the future is woken, and fails if its time limit is reached first. While
+    /// `waits_for_commit` returns `true`, a slice costs only [`COMMIT_WAIT_CHARGE`].
     pub(super) async fn until_ready(&mut self, waits_for_commit: impl Fn() -> bool) -> Result<(), String> {
         let signal = &*self.signal;
-        // Code that wakes itself must not keep the thread.
+        // Yield if the future has woken itself, so that it cannot monopolize the thread.
         if signal.is_set.load(SeqCst) {
             yield_now().await;
         }
         while self.spent < self.limit {
             let began = Instant::now();
             let slice = SLICE.min(self.limit - self.spent);
-            let max_counted = if waits_for_commit() { EXCUSED_SLICE } else { slice };
-            let is_set = poll_fn(|cx| {
+            let max_counted = if waits_for_commit() { COMMIT_WAIT_CHARGE } else { slice };
+            let wakeup = poll_fn(|cx| {
                 signal.task.register(cx.waker());
                 if signal.is_set.load(SeqCst) { Poll::Ready(()) } else { Poll::Pending }
             });
-            let is_ready = timeout(slice, is_set).await.is_ok();
+            let is_ready = timeout(slice, wakeup).await.is_ok();
             self.spent += began.elapsed().min(max_counted);
             if is_ready {
                 return Ok(());

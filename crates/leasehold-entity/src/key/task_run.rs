@@ -1,10 +1,16 @@
-//! Runs a task that has got a [`TaskPlace`], and commits its result. The commit makes the row a due timer, so
-//! a handler that fails does not repeat the work, and the result of a cancelled task finds no row.
+//! Runs a stored task, and commits its result. The task holds a [`TaskPlace`], which limits how many run at
+//! once.
+//!
+//! The commit turns the task's row into a due timer that carries the result. If the entity's handler then
+//! fails, only the delivery is retried, and not the task. If the task was cancelled, its row is gone, and the
+//! result is discarded.
+//!
+//! A *suspect* is a task that may have crashed a process. Its crash counts decide whether it runs again.
 
 use super::{
     Keys,
-    after_commit::{REJECTED_PAUSE, log_put_off, log_set_aside, log_suspect},
-    handler::{RunContext, RunEvents, TaskCode, TaskError},
+    after_commit::{REJECTED_PAUSE, log_postponed, log_set_aside, log_suspect},
+    handler::{RunContext, RunEvents, TaskCode, TaskError, TaskOutput},
     row::{self, Precaution, Verdict},
     steps::Steps,
 };
@@ -15,7 +21,6 @@ use crate::{
     lock,
     shard::{PageRequest, RunningTask, Shard, Suspect, TaskPlace},
 };
-use bytes::Bytes;
 use futures_util::future::{AbortHandle, Abortable};
 use leasehold::store::AttemptId;
 use leasehold_service::extension::Hold;
@@ -34,13 +39,13 @@ struct TaskRun {
     key: Arc<str>,
     row: Message,
     /// The type of the task.
-    kind: String,
+    task_type: String,
     /// The idempotency key of the task.
     id: String,
-    timeout: Duration,
+    time_limit: Duration,
 }
 
-/// Reports a run, also one that is dropped.
+/// Records a run's outcome and duration on drop, so that a cancelled run is reported too.
 struct RunReport<'a> {
     shard: &'a Shard,
     span: &'a Span,
@@ -58,14 +63,14 @@ pub(super) fn start(
     suspect: Option<Suspect>,
 ) {
     let shard = &keys.shard;
-    let Some(hold) = shard.outlet.hold() else { return };
+    let Some(handoff_guard) = shard.outlet.hold() else { return };
     if shard.kind.places.running(key).contains(&row.id) {
         return;
     }
 
     let RowType::Task { name, kind, id } = &row.row_type else { return };
     let name = name.clone();
-    let kind = kind.clone();
+    let task_type = kind.clone();
     let id = id.clone();
     let events = RunEvents::new(shard.outlet.clone(), key.clone(), name.clone());
     let events_to_close = events.clone();
@@ -75,22 +80,22 @@ pub(super) fn start(
         abort.abort();
     });
 
-    let timeout = keys.common.runner.task_timeout(&kind);
+    let time_limit = keys.common.runner.task_timeout(&task_type);
     place.occupy(RunningTask {
         row: row.id,
         name,
         failures: row.failures,
         began: Instant::now(),
-        timeout,
+        timeout: time_limit,
         cancel,
     });
 
-    let run = TaskRun { keys: keys.clone(), key: key.clone(), row, kind, id, timeout };
+    let run = TaskRun { keys: keys.clone(), key: key.clone(), row, task_type, id, time_limit };
     let due = shard.kind.due.clone();
     let key = key.clone();
     shard.spawn_while_owner(async move {
-        let has_result = Abortable::new(run.run(events, suspect, hold), registration).await;
-        // A page leaves out the rows that have a place.
+        let has_result = Abortable::new(run.run(events, suspect, handoff_guard), registration).await;
+        // Free the place before waking the key, whose read skips the rows of running tasks.
         drop(place);
         if has_result == Ok(true) {
             due.wake(WorkClass::Announced, key, PageRequest::rows());
@@ -100,7 +105,7 @@ pub(super) fn start(
 
 impl TaskRun {
     /// Runs the task, and stores its outcome. Returns `true` if a result was committed.
-    async fn run(mut self, events: RunEvents, suspect: Option<Suspect>, hold: Hold) -> bool {
+    async fn run(mut self, events: RunEvents, suspect: Option<Suspect>, handoff_guard: Hold) -> bool {
         let body = std::mem::take(&mut self.row.body);
         let Self { keys, key, row, .. } = &self;
         let shard = &*keys.shard;
@@ -120,49 +125,53 @@ impl TaskRun {
             }
         }
 
-        let pause = Arc::default();
+        let pause_slot = Arc::default();
         let context = RunContext {
             key: key.clone(),
             id: self.id.clone(),
             failures: row.failures,
             events,
-            pause: Arc::clone(&pause),
+            pause: Arc::clone(&pause_slot),
         };
-        let code = keys.common.runner.task(&self.kind, body, context);
+        let code = keys.common.runner.task(&self.task_type, body, context);
         let task = code.kind;
         let span = shard.kind.instruments.own(self.span(task));
         shard.kind.instruments.entity_attempt(shard.kind.layout.name(), "task", row.failures);
 
         let mut report = RunReport { shard, span: &span, task, outcome: "dropped", began: Instant::now() };
-        let result = run_in_steps(code, self.timeout, suspect.as_ref(), &span).await;
+        let result = run_in_steps(code, self.time_limit, suspect.as_ref(), &span).await;
         report.outcome = if result.is_ok() { "ok" } else { "failed" };
         drop(report);
         if let Some(suspect) = suspect {
             suspect.clear();
         }
 
-        let pause = *lock(&pause);
-        let mut store_future = pin!(self.store(result, pause, task, &span));
+        let chosen_pause = *lock(&pause_slot);
+        // A handoff of the shard waits for the commit, so that the successor need not repeat the task. After
+        // `COMMIT_WITHIN`, the handoff is let through, and the commit goes on.
+        let mut store_future = pin!(self.store(result, chosen_pause, task, &span));
         let in_time = timeout(COMMIT_WITHIN, &mut store_future).await;
-        drop(hold);
+        drop(handoff_guard);
         match in_time {
             Ok(has_result) => has_result,
             Err(_) => store_future.await,
         }
     }
 
+    /// Postpones the task's row before the run, so that it is not retried at once after another crash.
     async fn commit_precaution(&self, precaution: &Precaution) -> Result<(), StorageError> {
         let writes =
-            row::put_off(&self.key, &self.row, &precaution.error, precaution.pause, AttemptId::random);
+            row::postpone(&self.key, &self.row, &precaution.error, precaution.pause, AttemptId::random);
         self.keys.shard.owner.commit(&self.new_lineage(), writes).await
     }
 
+    /// Makes a task that keeps crashing the process a dead letter.
     async fn set_aside(&self, cause: &str, suspect: Option<Suspect>) {
         let shard = &self.keys.shard;
         log_set_aside(shard, &self.row, cause);
         let outcome =
             self.commit(|| row::dead_letter(shard.kind.settings.kind, &self.key, &self.row, cause)).await;
-        // A crash before the commit must find the verdict still there.
+        // Clear the crash counts only after the commit. Until then, they keep the task from running again.
         if outcome.is_ok()
             && let Some(suspect) = suspect
         {
@@ -173,15 +182,15 @@ impl TaskRun {
     /// Commits the result, or else the failure. Returns `true` if a result was committed.
     async fn store(
         &self,
-        result: Result<(i64, Bytes), TaskError>,
-        pause: Option<Duration>,
+        result: Result<TaskOutput, TaskError>,
+        chosen_pause: Option<Duration>,
         task: &'static str,
         span: &Span,
     ) -> bool {
         let Self { key, row, .. } = self;
         let Shard { kind, owner, .. } = &*self.keys.shard;
         let error = match result {
-            Ok((version, body)) => {
+            Ok(TaskOutput { version, body }) => {
                 let writes = || {
                     let update = Some(Update::Result { id: row.id, version, body: body.clone() });
                     let trace = trace_text(&kind.instruments.context_of(span));
@@ -197,9 +206,9 @@ impl TaskRun {
             Err(TaskError::Failed(error)) => error,
             Err(TaskError::Unreadable(error)) => {
                 leasehold::extension::record_error(span, "unreadable", &error);
-                log_put_off(&self.keys.shard, row, &error);
+                log_postponed(&self.keys.shard, row, &error);
                 let pause = row::unreadable_pause(row, kind.backend.database.clock().time());
-                self.commit_pause(|| row::put_off(key, row, &error, pause, AttemptId::random)).await;
+                self.commit_pause(|| row::postpone(key, row, &error, pause, AttemptId::random)).await;
                 return false;
             }
         };
@@ -209,7 +218,7 @@ impl TaskRun {
         leasehold::extension::record_error(span, "failed", &error);
         let cause = format!("{task}: {error}");
         leasehold::log_or_count!(warn, target: TARGET, kind.instruments.incidents(), lease, cause: cause, "a task has failed, and will run again", task, error, failures);
-        let failure = || match pause {
+        let failure = || match chosen_pause {
             Some(pause) => row::failure_with_pause(key, row, &error, pause, AttemptId::random),
             None => row::failure(key, row, &error, kind.settings.max_failures, AttemptId::random),
         };
@@ -225,8 +234,8 @@ impl TaskRun {
         }
     }
 
-    /// Commits `writes`, and retries a rejection that their content has not caused, because the task must not
-    /// run again for that.
+    /// Commits `writes`. A rejection for any reason other than their content is retried, because giving up
+    /// would run the task again.
     async fn commit(&self, writes: impl Fn() -> Writes) -> Result<(), StorageError> {
         loop {
             let lineage = self.new_lineage();
@@ -254,13 +263,14 @@ impl TaskRun {
     }
 }
 
+/// Polls a task to completion. A crash during a poll is counted against `suspect`.
 async fn run_in_steps(
     code: TaskCode,
-    timeout: Duration,
+    time_limit: Duration,
     suspect: Option<&Suspect>,
     span: &Span,
-) -> Result<(i64, Bytes), TaskError> {
-    let mut steps = Steps::new(code.run, timeout);
+) -> Result<TaskOutput, TaskError> {
+    let mut steps = Steps::new(code.run, time_limit);
     loop {
         let step = if let Some(suspect) = suspect { suspect.step().await } else { None };
         let (poll, _) = span.in_scope(|| steps.step());
@@ -275,7 +285,7 @@ async fn run_in_steps(
 impl Drop for RunReport<'_> {
     fn drop(&mut self) {
         let kind = &self.shard.kind;
-        // The exporter takes the last exit from a span as its end.
+        // Enter the span once more, because the exporter takes the last exit from a span as its end.
         self.span.in_scope(|| self.span.record("outcome", self.outcome));
         kind.instruments.entity_task(kind.layout.name(), self.task, self.outcome, self.began.elapsed());
     }

@@ -4,6 +4,9 @@
 //! A group that has lost its kind is *retired*. It keeps its leases, so that it can tell its callers where
 //! the kind is. If the group that has the kind is less fit to serve, a retired group takes the kind back.
 //! None of this is needed for safety: the owner rows let only one group commit.
+//!
+//! A *kind* is all entities of one type. A group is *unfit* if its replicas cannot be called, or cannot use
+//! the database.
 
 mod comeback;
 mod formers;
@@ -12,7 +15,7 @@ mod start;
 
 pub(crate) use start::{Applicant, Takeover};
 
-use super::{Kind, lease_store::Scope};
+use super::{Kind, Shard, lease_store::Scope};
 use crate::{
     StorageError, TARGET,
     commit::{health::Check, upkeep::Upkeep},
@@ -32,7 +35,10 @@ use leasehold_service::{
     extension::successor::{self, Fitness},
 };
 use rename_detector::RenameDetector;
-use std::{sync::Weak, time::Duration};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 use tokio::time::sleep;
 
 /// How often a kind is checked. An idle replica and its subscribers learn of a replacement or a restore only
@@ -49,44 +55,47 @@ const CHECKS_AFTER_OWN_FAULT: u32 = 20;
 
 /// What the table `assignment` says to one group about its kind.
 enum Assignment {
-    Own,
+    ThisGroup,
     Other(Layout),
     /// No group has the kind. It is new, or a restore has removed it.
     Missing,
     /// The group cannot serve the kind until an operator acts. The text has the cause and the remedy.
-    Barred(String),
+    Blocked(String),
 }
 
 impl Assignment {
-    async fn read(database: &dyn Database, kind: &str, own: &Layout) -> Result<Self, Fault> {
+    async fn read(database: &dyn Database, kind: &str, this_group: &Layout) -> Result<Self, Fault> {
         let assignment = match group_of(database, kind).await? {
-            Some([group, count]) => Self::of(kind, &group, count.parse().unwrap_or_default(), own),
+            Some([group, count]) => Self::of(kind, &group, count.parse().unwrap_or_default(), this_group),
             None => Self::Missing,
         };
         // Earlier releases could give a group two kinds. Such a kind goes on working.
-        if matches!(assignment, Self::Own | Self::Barred(_)) {
+        if matches!(assignment, Self::ThisGroup | Self::Blocked(_)) {
             return Ok(assignment);
         }
-        let group = own.name();
+        let group = this_group.name();
         let kinds = kinds_of(database, group.as_str()).await?;
         let Some(other) = kinds.iter().find(|other| *other != kind) else { return Ok(assignment) };
-        Ok(Self::Barred(format!(
+        Ok(Self::Blocked(format!(
             "the group `{group}` is there to serve the kind `{other}`, not `{kind}`: give each kind a group of its own. If you are \
              changing `KIND`, stop the group, and run `leasehold entity rename {other} {kind}`. If you have renamed `{kind}` \
              already, this program is outdated"
         )))
     }
 
-    fn of(kind: &str, group: &str, count: u32, own: &Layout) -> Self {
+    /// Interprets a row of the table, which assigns `kind` to `group` with `count` shards.
+    fn of(kind: &str, group: &str, count: u32, this_group: &Layout) -> Self {
         if let Some(command) = unfinished_command(group) {
-            return Self::Barred(format!(
+            return Self::Blocked(format!(
                 "the kind `{kind}` is being renamed: let `{command}` finish, or repeat it"
             ));
         }
         match Layout::new(group, count) {
-            Ok(layout) if layout == *own => Self::Own,
+            Ok(layout) if layout == *this_group => Self::ThisGroup,
             Ok(layout) => Self::Other(layout),
-            Err(error) => Self::Barred(format!("the kind `{kind}` is assigned to an invalid group: {error}")),
+            Err(error) => {
+                Self::Blocked(format!("the kind `{kind}` is assigned to an invalid group: {error}"))
+            }
         }
     }
 }
@@ -96,26 +105,28 @@ impl Kind {
     /// then told.
     pub(super) async fn check_assignment(&self) -> Result<Option<Reason>, StorageError> {
         let assignment = Assignment::read(&*self.backend.database, &self.name, &self.layout).await?;
-        self.note_assignment(&assignment).await
+        self.apply_assignment(&assignment).await
     }
 
-    async fn note_assignment(&self, assignment: &Assignment) -> Result<Option<Reason>, StorageError> {
+    /// Updates the kind's readiness and retirement. Returns the reason to refuse calls with, or `None` if
+    /// this group may serve them.
+    async fn apply_assignment(&self, assignment: &Assignment) -> Result<Option<Reason>, StorageError> {
         let scope = Scope::Kind(&self.name);
-        let of_store = match assignment {
-            Assignment::Own | Assignment::Missing => self.lease_store.bind(scope).await,
+        let store_check = match assignment {
+            Assignment::ThisGroup | Assignment::Missing => self.lease_store.bind(scope).await,
             // Callers cannot follow the kind to a group in another store.
             Assignment::Other(_) => self.lease_store.check(scope).await,
-            Assignment::Barred(why) => Err(StorageError::Config(why.clone())),
+            Assignment::Blocked(why) => Err(StorageError::Config(why.clone())),
         };
-        let obstacle = match of_store {
+        let config_error = match store_check {
             Err(StorageError::Config(why)) => Some(truncate_error(why)),
             Err(error) => return Err(error),
             Ok(()) => None,
         };
-        let is_failure = obstacle.is_some() || matches!(assignment, Assignment::Missing);
-        *lock(&self.unready) = is_failure.then(|| self.readiness.fail());
+        let is_failure = config_error.is_some() || matches!(assignment, Assignment::Missing);
+        *lock(&self.unready) = if is_failure { Some(self.readiness.fail()) } else { None };
 
-        let retirement = match (obstacle, assignment) {
+        let retirement = match (config_error, assignment) {
             (Some(why), _) => Some(Reason::Database(why)),
             (None, Assignment::Other(group)) => Some(self.refusal_for(group)),
             (None, _) => None,
@@ -134,6 +145,7 @@ impl Kind {
         Ok(retirement)
     }
 
+    /// Builds the refusal that redirects a caller to the group `present`.
     fn refusal_for(&self, present: &Layout) -> Reason {
         let remark = format!(" for the entities of the kind `{}`", self.name);
         successor::refusal(present, self.layout.name(), &remark)
@@ -163,12 +175,12 @@ impl Kind {
             return None;
         }
         let ours = successor::fitness(store, &self.layout).await.ok()?;
-        (theirs < ours).then_some(theirs)
+        if theirs < ours { Some(theirs) } else { None }
     }
 
-    /// Lets the groups of a kind check whether they reach each other. The only replica of a group has no
-    /// other witnesses.
-    async fn witness_rivals(&self, present: Option<&Layout>, formers: &FormerGroups) {
+    /// Adds the replicas of the rival groups to this replica's reachability checks. Otherwise nobody would
+    /// check the only replica of a group.
+    async fn update_rival_peers(&self, present: Option<&Layout>, formers: &FormerGroups) {
         let rivals: Vec<_> = match present {
             Some(present) if *present != self.layout => vec![present.clone()],
             _ => self.settings.former_groups().into_iter().chain(formers.rivals().cloned()).collect(),
@@ -190,14 +202,14 @@ impl Kind {
         if self.settings.replacing.is_empty() {
             return;
         }
-        let is_fit = is_fit(self.node.store_handle(), &self.layout).await;
-        if !is_fit {
+        let is_group_fit = is_fit(self.node.store_handle(), &self.layout).await;
+        if !is_group_fit {
             takeover_policy.on_unfit();
         }
         let from = present.name().as_str();
-        if takeover_policy.is_due(*present == self.layout, is_fit && !self.network_health.is_unproven())
-            && self.replaces(present)
-        {
+        let has_kind = *present == self.layout;
+        let is_ready = is_group_fit && !self.network_health.is_unproven();
+        if takeover_policy.on_check(has_kind, is_ready) && self.replaces(present) {
             tracing::info!(target: TARGET, kind = &*self.name, group = %self.layout.name(), from, "this group is now fit to serve, and takes its entities");
             // After a failure, the next check tries again.
             let _ = self.backend.database.assign(&self.name, &self.layout, Some(from)).await;
@@ -220,13 +232,19 @@ impl Kind {
         for shard in self.led_shards() {
             match (shard.outlet.retirement(), retirement) {
                 (None, Some(reason)) => shard.retire(reason.clone()),
-                (told, reason) if told != reason => {
+                (current, new) if current != new => {
                     shard.fail("the group of its kind has changed again".into());
                 }
                 _ => {}
             }
         }
     }
+}
+
+/// Ends the term of each shard with subscribers whose commits the database has lost, as after a restore.
+async fn verify_subscribed(shards: &[Arc<Shard>]) {
+    let subscribed = shards.iter().filter(|shard| shard.outlet.has_subscribers());
+    join_all(subscribed.map(|shard| shard.verify_commits())).await;
 }
 
 async fn is_fit(store: &StoreHandle, group: &Layout) -> bool {
@@ -240,42 +258,46 @@ pub(super) async fn follow(kind: Weak<Kind>, takeover: Takeover, check: Check) {
     let mut formers = FormerGroups::default();
     let Some(mut rename_detector) = kind.upgrade().map(|kind| RenameDetector::of(&kind)) else { return };
     let mut pause = CHECK_EVERY;
-    let mut checks_less_fit = 0;
+    let mut less_fit_streak = 0;
     let mut takeover_policy = TakeoverPolicy::new(takeover);
     loop {
         sleep(pause).await;
         pause = CHECK_EVERY;
-        let checks_before = std::mem::take(&mut checks_less_fit);
+        // The streak is reset, unless this check extends it below.
+        let previous_streak = std::mem::take(&mut less_fit_streak);
         let Some(kind) = kind.upgrade() else { return };
         let database = &*kind.backend.database;
-        let assignment = Assignment::read(database, &kind.name, &kind.layout);
-        let Some(assignment) = upkeep.run(database, assignment).await else {
+        let read = Assignment::read(database, &kind.name, &kind.layout);
+        let Some(assignment) = upkeep.run(database, read).await else {
             takeover_policy.on_unfit();
             if kind.retire_if_announced().await {
-                formers.point_to(None, &kind).await;
+                formers.announce_successor(None, &kind).await;
             }
             continue;
         };
-        // The store reports its own failures, and the search for contests those of this table.
-        let Ok(retirement) = kind.note_assignment(&assignment).await else { continue };
+        // The error is not logged here: the lease store and the task in `lease_store` report the same
+        // failures.
+        let Ok(retirement) = kind.apply_assignment(&assignment).await else { continue };
         kind.update_shards(retirement.as_ref());
         let shards = kind.led_shards();
-        let subscribed = shards.iter().filter(|shard| shard.outlet.has_subscribers());
-        join_all(subscribed.map(|shard| shard.verify_commits())).await;
+        verify_subscribed(&shards).await;
 
+        // The group that serves the kind now, if callers can use it.
         let present = match (&assignment, &retirement) {
-            (Assignment::Own, None) => Some(&kind.layout),
+            (Assignment::ThisGroup, None) => Some(&kind.layout),
             (Assignment::Other(other), Some(Reason::Layout(_))) => Some(other),
             _ => None,
         };
-        if let Some(other) = present.filter(|present| **present != kind.layout)
+        if let Some(other) = present
+            && *other != kind.layout
             && let Some(fitness) = kind.lower_fitness_of(other).await
         {
             formers.add_rival(other);
-            checks_less_fit = checks_before + 1;
+            less_fit_streak = previous_streak + 1;
             let has_failed = takeover_policy.has_lost_by_fault() && kind.replaces(other);
-            let checks = if has_failed { CHECKS_AFTER_OWN_FAULT } else { CHECKS_TO_TAKE_BACK };
-            if (fitness == Fitness::Absent || checks_less_fit >= checks) && kind.take_back_from(other).await {
+            let required_streak = if has_failed { CHECKS_AFTER_OWN_FAULT } else { CHECKS_TO_TAKE_BACK };
+            let should_take_back = fitness == Fitness::Absent || less_fit_streak >= required_streak;
+            if should_take_back && kind.take_back_from(other).await {
                 // Check again at once, because calls are waiting.
                 pause = Duration::ZERO;
                 continue;
@@ -287,8 +309,8 @@ pub(super) async fn follow(kind: Weak<Kind>, takeover: Takeover, check: Check) {
         if present == Some(&kind.layout) {
             formers.find_rivals(&kind).await;
         }
-        formers.point_to(present, &kind).await;
-        kind.witness_rivals(present, &formers).await;
+        formers.announce_successor(present, &kind).await;
+        kind.update_rival_peers(present, &formers).await;
         rename_detector.check_if_due(&kind).await;
     }
 }

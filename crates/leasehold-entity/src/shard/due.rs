@@ -1,8 +1,8 @@
 //! Decides which keys of a kind read their due work next: their messages, timers, tasks and alarms.
 //!
 //! That work waits in the database, and there can be more than fits into memory. So a key reads it one *page*
-//! at a time, and only when it has reserved *room* in the [`MemoryBudget`] for that page and for its state.
-//! This file keeps the keys that wait for their turn to do so.
+//! at a time, and only when it has reserved memory (*room*) in the [`MemoryBudget`] for that page and for its
+//! state. This file keeps the keys that wait for their turn to do so.
 //!
 //! ```text
 //!         wake            room is granted          the ticket is dropped
@@ -45,8 +45,10 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SetOnce, futures::Not
 /// The bytes that a read may bring while their size is unknown. It is small, so that many keys fit into the
 /// room. For more, the key takes more room, and reads again.
 pub(crate) const FIRST_ALLOWANCE: usize = 16 << 10;
+/// The owner of a [`Party`] that all shards of a kind share. The numbers of real owners begin at 1.
+pub(crate) const NO_OWNER: u64 = 0;
 /// How many open keys of a line wait for the database at once. More would only lengthen its queues.
-const MAX_AT_DATABASE: usize = 512;
+const MAX_CONCURRENT_PAGES: usize = 512;
 /// How many keys may wait in the small line of a class. A waiting key takes no room, so only this bounds the
 /// memory of a backlog.
 pub(super) const MAX_WAITING: usize = 8 << 10;
@@ -58,7 +60,7 @@ const CLASSES: [WorkClass; 4] =
 const LINES: usize = 2 * CLASSES.len();
 
 /// Estimates the bytes of memory that a key with work needs, excluding its page.
-pub(crate) const fn weight(state_bytes: usize) -> usize {
+pub(crate) const fn active_key_bytes(state_bytes: usize) -> usize {
     /// An estimate for the key's tokio task and the future of its handler.
     const TASK_BYTES: usize = 8 << 10;
     /// A state is in memory as it is stored, as a value, and as it is written.
@@ -86,7 +88,7 @@ pub(crate) struct PageRequest {
     pub(crate) rows: bool,
     /// Whether the key is to read its alarm.
     pub(crate) alarm: bool,
-    /// The places that the key has got. It reads one task for each.
+    /// The permits to run a task that the key has been granted. It reads one task for each.
     pub(crate) places: Vec<TaskPlace>,
     /// The size of the key's state. 0 if that is unknown.
     pub(crate) state_bytes: usize,
@@ -124,7 +126,7 @@ impl PageRequest {
     }
 
     /// Returns the bytes to reserve for all parts of the page.
-    pub(crate) fn room_for_page(&self) -> usize {
+    pub(crate) fn memory_for_page(&self) -> usize {
         if !self.rows {
             return 0;
         }
@@ -134,12 +136,12 @@ impl PageRequest {
     }
 
     /// The room that the key must get before it is opened.
-    fn room(&self) -> usize {
-        weight(self.state_bytes.max(FIRST_ALLOWANCE)) + self.room_for_page()
+    fn memory_needed(&self) -> usize {
+        active_key_bytes(self.state_bytes.max(FIRST_ALLOWANCE)) + self.memory_for_page()
     }
 
     /// Merges a further wake-up, so that one page serves both.
-    fn add(&mut self, other: Self) {
+    fn merge(&mut self, other: Self) {
         self.rows |= other.rows;
         self.alarm |= other.alarm;
         self.places.extend(other.places);
@@ -156,9 +158,9 @@ pub(crate) struct DueKeys {
     /// takes this lock again.
     state: Mutex<State>,
     /// Tells the dispatcher that a key has joined a line, by [`Line::index`].
-    has_joined: [Notify; LINES],
+    key_queued: [Notify; LINES],
     /// Tells the searches that a key has left its lines, so that they may bring more.
-    pub(super) has_advanced: Notify,
+    pub(super) key_dequeued: Notify,
     /// Ends the pause of a search early, by [`Source`].
     search_requests: [Notify; Source::ALL.len()],
     /// Set when the kind is gone.
@@ -181,6 +183,7 @@ struct DueKey {
     /// In the lines of which classes the key waits, or will wait when it is no longer open. The index is that
     /// of [`CLASSES`].
     classes: [bool; CLASSES.len()],
+    /// What the key's current page reads. `None` while the key is waiting.
     open: Option<PageContents>,
 }
 
@@ -191,8 +194,8 @@ struct PageContents {
     alarm: bool,
 }
 
-/// Identifies a line. Each line is a [`Party`] of its own in the memory budget, so neither another class nor
-/// a key that needs much room holds up the keys of a line.
+/// Identifies a *line*, a FIFO queue of keys. Each line is a separate [`Party`] in the memory budget, so its
+/// keys are held up neither by another class nor by keys that need much more memory.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Line {
     class: WorkClass,
@@ -210,14 +213,16 @@ impl Line {
     }
 
     fn for_request(class: WorkClass, request: &PageRequest) -> Self {
-        Self { class, is_large: request.room() > LARGE }
+        Self { class, is_large: request.memory_needed() > LARGE }
     }
 
+    /// The line's position in the arrays of lines. The small line of each class is followed by its large one.
     fn index(self) -> usize {
         2 * class_index(self.class) + usize::from(self.is_large)
     }
 }
 
+/// The position of a class in [`CLASSES`]. Only calls are not listed there, and they never get here.
 fn class_index(class: WorkClass) -> usize {
     CLASSES.iter().position(|other| *other == class).unwrap_or_default()
 }
@@ -239,8 +244,8 @@ pub(crate) struct PageTicket {
     /// The class of the line in which the key has come first.
     pub(crate) class: WorkClass,
     pub(crate) request: PageRequest,
-    /// One of the [`MAX_AT_DATABASE`] permits of that line, until the key releases it.
-    at_database: Mutex<Option<OwnedSemaphorePermit>>,
+    /// One of the [`MAX_CONCURRENT_PAGES`] permits of that line, until the key releases it.
+    permit: Mutex<Option<OwnedSemaphorePermit>>,
     due: Arc<DueKeys>,
 }
 
@@ -248,7 +253,7 @@ impl PageTicket {
     /// Releases the permit, and so lets the next key of the line begin, because this one waits for something
     /// other than the database. It stays open, and keeps its room.
     pub(crate) fn release_permit(&self) {
-        *lock(&self.at_database) = None;
+        *lock(&self.permit) = None;
     }
 
     /// Asks for another page after this one, behind those of the keys that wait.
@@ -265,6 +270,7 @@ impl Drop for PageTicket {
 
 /// The life cycle of a key: from a wake-up, through its lines, to the end of its page.
 impl DueKeys {
+    /// Queues a key to read the work in `request`, or merges that into its pending request.
     pub(crate) fn wake(&self, class: WorkClass, key: Arc<str>, request: PageRequest) {
         self.wake_locked(&mut lock(&self.state), class, key, request);
     }
@@ -297,7 +303,7 @@ impl DueKeys {
         }
 
         let due_key = keys.entry(key.clone()).or_default();
-        due_key.request.add(request);
+        due_key.request.merge(request);
         if due_key.is_woken_for(class) {
             // The key keeps its position.
             return;
@@ -310,14 +316,14 @@ impl DueKeys {
 
     fn enqueue(&self, lines: &mut [LinkedHashSet<Arc<str>>; LINES], line: Line, key: Arc<str>) {
         lines[line.index()].insert(key);
-        self.has_joined[line.index()].notify_one();
+        self.key_queued[line.index()].notify_one();
     }
 
     /// The room that the first key of a line needs. `None` if the line is empty.
-    fn room_for_first(&self, line: Line) -> Option<usize> {
+    fn memory_for_first(&self, line: Line) -> Option<usize> {
         let state = lock(&self.state);
         let first = state.lines[line.index()].front()?;
-        Some(state.keys.get(first)?.request.room())
+        Some(state.keys.get(first)?.request.memory_needed())
     }
 
     /// Opens the first key of a line. Its page serves all classes for which it was woken, so it leaves its
@@ -335,14 +341,8 @@ impl DueKeys {
                 lines[other.index()].remove(&key);
             }
         }
-        self.has_advanced.notify_waiters();
-        Some(PageTicket {
-            key,
-            class: line.class,
-            request,
-            at_database: Mutex::new(permit),
-            due: self.clone(),
-        })
+        self.key_dequeued.notify_waiters();
+        Some(PageTicket { key, class: line.class, request, permit: Mutex::new(permit), due: self.clone() })
     }
 
     /// Forgets an open key, or puts it at the end of the lines for which it was woken meanwhile.
@@ -416,18 +416,16 @@ pub(super) async fn dispatch(kind: Weak<Kind>, due: Arc<DueKeys>, budget: Arc<Me
     }
 }
 
+/// Opens the keys of one line in order, each as soon as a permit and its memory are available. Never returns.
 async fn serve_line(line: Line, kind: &Weak<Kind>, due: &Arc<DueKeys>, budget: &Arc<MemoryBudget>) {
-    /// A line has the keys of all shards, so its party belongs to none of their owners, whose numbers begin
-    /// at 1.
-    const NO_OWNER: u64 = 0;
-    let at_database = Arc::new(Semaphore::new(MAX_AT_DATABASE));
+    let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_PAGES));
     loop {
-        let Some(bytes) = due.room_for_first(line) else {
-            due.has_joined[line.index()].notified().await;
+        let Some(bytes) = due.memory_for_first(line) else {
+            due.key_queued[line.index()].notified().await;
             continue;
         };
 
-        let permit = at_database.clone().acquire_owned().await.ok();
+        let permit = permits.clone().acquire_owned().await.ok();
         let reservation = budget.take(Party::new(NO_OWNER, line.class, bytes), bytes).await;
 
         // During these waits, another line may have opened that key. The next one then gets the reservation.

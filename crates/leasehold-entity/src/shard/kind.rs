@@ -1,5 +1,7 @@
 //! The state that all shards of one kind of entity share in a process, and the start of the kind's background
 //! tasks.
+//!
+//! A *kind* is all entities of one Rust type, and one *group* of shards serves it at a time.
 
 use super::{
     PageRequest, Probation, Shard, Takeover, assignment,
@@ -30,8 +32,12 @@ use std::{
 use tokio::sync::SetOnce;
 use tracing::Span;
 
-/// What the keys with work get beyond the limit of the cache, so that a small cache does not stop them.
+/// The memory that active keys may use beyond the limit of the cache, so that a small cache does not stall
+/// them.
 const SPARE_BYTES: usize = 16 << 20;
+
+/// The placeholder in the [`Layout`] of a group of which only the name is known and needed.
+pub(super) const UNKNOWN_SHARD_COUNT: u32 = 1;
 
 /// The settings of a kind. The methods of `Host` document them.
 #[derive(Debug)]
@@ -53,9 +59,9 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// The groups that this one replaces. Their counts are unknown, and given as 1.
+    /// The groups that this one replaces. Only their names are meaningful.
     pub(crate) fn former_groups(&self) -> Vec<Layout> {
-        self.replacing.iter().filter_map(|name| Layout::new(name, 1).ok()).collect()
+        self.replacing.iter().filter_map(|name| Layout::new(name, UNKNOWN_SHARD_COUNT).ok()).collect()
     }
 
     /// The limit of bytes for all keys in memory, idle or not.
@@ -64,7 +70,7 @@ impl Settings {
     }
 }
 
-/// What a kind uses, and shares with the other kinds of its process.
+/// The dependencies of a [`Kind`], whose fields of the same names describe them.
 pub(crate) struct Services<'a> {
     pub(crate) node: &'a Node,
     pub(crate) hints: Hints,
@@ -86,28 +92,34 @@ pub(crate) struct Kind {
     pub(crate) instruments: Instruments,
     /// The memory budget for the states and pages of the keys with work.
     pub(crate) budget: Arc<MemoryBudget>,
+    /// The keys that wait to read their due work.
     pub(crate) due: Arc<DueKeys>,
+    /// Limits how many tasks run at once.
     pub(crate) places: Arc<TaskPlaces>,
     pub(super) replica: ReplicaId,
     pub(super) node: Node,
     /// The replicas of the other groups that could serve this kind.
     pub(super) rivals: Ring,
     pub(super) network_health: Health,
+    /// Notifies other replicas that their keys have new messages.
     hints: Hints,
+    /// Receives such notifications until it is dropped.
     _listening: Listening,
+    /// Identifies stored work that crashes the process.
     pub(super) probation: Probation,
     /// The shards that have claimed their rows, by their index.
     pub(super) shards: Mutex<HashMap<u32, Weak<Shard>>>,
     pub(super) lease_store: Arc<LeaseStore>,
     /// Whether the database had no such kind when this replica started.
     pub(super) is_new: bool,
-    /// Terms wait for this, because a group is joined before it gets its kind.
+    /// Set once startup has tried to assign the kind. Shards wait for it, because the group is joined first.
     pub(super) is_assigned: SetOnce<()>,
     /// The refusal for callers, while the kind belongs to another group or store.
     pub(super) retirement: Mutex<Option<Reason>>,
     pub(super) readiness: Readiness,
     /// Set while calls to the kind fail until an operator acts.
     pub(super) unready: Mutex<Option<Unready>>,
+    /// Keeps this replica's database and kind visible in the lease store, for other replicas to compare.
     _announced: Vec<RosterEntry>,
 }
 
@@ -131,11 +143,11 @@ impl Kind {
             lease_store,
         } = services;
         let due = Arc::<DueKeys>::default();
-        let hinted = due.clone();
-        let wake = move |keys, has_more| {
-            hinted.wake_all(WorkClass::Announced, keys, PageRequest::rows);
+        let due_keys = due.clone();
+        let on_hint = move |keys, has_more| {
+            due_keys.wake_all(WorkClass::Announced, keys, PageRequest::rows);
             if has_more {
-                hinted.request_search(Source::Messages);
+                due_keys.request_search(Source::Messages);
             }
         };
         Arc::new(Self {
@@ -144,7 +156,7 @@ impl Kind {
             replica: node.replica().clone(),
             budget: MemoryBudget::new(settings.memory()),
             places: TaskPlaces::new(settings.max_running_tasks, settings.task_types, &due),
-            _listening: hints.listen(layout.name(), wake),
+            _listening: hints.listen(layout.name(), on_hint),
             shards: Mutex::default(),
             is_assigned: SetOnce::new(),
             retirement: Mutex::default(),
@@ -165,7 +177,7 @@ impl Kind {
         })
     }
 
-    /// Lets terms claim their rows, and starts the tasks that end with the kind.
+    /// Lets the shards begin to serve, and starts the background tasks, which end when the kind is dropped.
     pub(crate) fn start(self: &Arc<Self>, takeover: Takeover) {
         let _ = self.is_assigned.set(());
         let health = &self.backend.health;
@@ -192,7 +204,7 @@ impl Kind {
         self.backend.destinations.serve(&(self.clone() as _), self.layout.clone());
     }
 
-    /// Returns the shard of a slot, if turns can begin in it here.
+    /// Returns the shard of a key's hash `slot`, if this replica leads it and it accepts work.
     pub(super) fn serving_shard(&self, slot: u32) -> Option<Arc<Shard>> {
         let shard = lock(&self.shards).get(&(slot % self.layout.count()))?.upgrade()?;
         if shard.refusal().is_none() { Some(shard) } else { None }
@@ -249,6 +261,7 @@ impl Receiver for Kind {
 impl Drop for Kind {
     fn drop(&mut self) {
         self.due.close();
+        // Reset the gauges, which would otherwise keep their last values.
         self.report(&Backlog::default());
         if self.settings.task_types > 0 {
             self.instruments.entity_tasks(self.layout.name(), [0; 3], Duration::ZERO);

@@ -1,10 +1,16 @@
-//! Binds each kind and each checkpoint to one store of leases. The fencing tokens of two stores are
-//! unrelated, so their terms would outrank each other without end.
+//! Binds each kind of entity and each checkpoint to one lease store. The fencing tokens of two stores are
+//! unrelated, so their leaders would keep fencing each other out.
 //!
-//! The table `lease_store` names a store for each kind and each checkpoint, by a random id that the store
-//! keeps in a roster. A store that lacks the id is another one, or has lost its data. To find out, a process
-//! marks the row as contested. Running replicas of the row's store object, and announce the id again. If
-//! there are none, the address decides.
+//! A store is identified by a random id, which it keeps in a *roster* (a list whose entries expire). A
+//! *binding*, a row of the table `lease_store`, has that id and the store's address. If a process does not
+//! find the bound id in its store, it either uses another store, or the store has lost its data. A *contest*
+//! tells these apart:
+//!
+//! 1. The process marks the binding as contested, and waits.
+//! 2. Running replicas of the bound store *object*: they raise a counter in the row, and announce the id
+//! again.
+//! 3. If the id now appears in the process's store, it is the same store.
+//! 4. Otherwise the process takes the binding over only if nobody has objected, and the addresses are equal.
 
 use crate::{
     StorageError, TARGET,
@@ -32,8 +38,8 @@ const ANNOUNCEMENTS_PER_TTL: u32 = 24;
 /// How often a process looks for contests. A contest lasts at least three times as long, so a running replica
 /// objects in time.
 const OBJECT_EVERY: Duration = Duration::from_secs(1);
-/// How often a contested row is read. The reads are counted, and not the time, so a slow database or store
-/// gives the others more time.
+/// How many times a contested row is read. A count, unlike a deadline, gives other replicas more time to
+/// object when the database or the store is slow.
 const CONTEST_READS: u32 = 12;
 /// The pause before each of these reads. Together they take 3 s.
 const CONTEST_PAUSE: Duration = Duration::from_millis(250);
@@ -59,6 +65,7 @@ pub(crate) enum Scope<'a> {
 }
 
 impl<'a> Scope<'a> {
+    /// The kind and the lease that identify the binding. The binding of a kind has no lease.
     fn key(self) -> lease_stores::Key<'a> {
         match self {
             Self::Kind(kind) => [kind, ""],
@@ -67,10 +74,18 @@ impl<'a> Scope<'a> {
     }
 }
 
+/// What to do with rows that belong to no store yet.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum IfUnbound {
+    Leave,
+    Bind,
+}
+
 /// A row of the table `lease_store`.
 struct Binding {
     id: AttemptId,
     address: String,
+    /// A counter that the replicas of the bound store raise to answer a contest.
     objections: i64,
 }
 
@@ -79,6 +94,7 @@ struct Binding {
 pub(crate) struct LeaseStores(Mutex<Vec<Weak<LeaseStore>>>);
 
 impl LeaseStores {
+    /// Returns the handle for `store`. The first call also starts the task that answers contests.
     pub(crate) fn get(&self, backend: &Backend, store: &SharedStore) -> Arc<LeaseStore> {
         let mut stores = lock(&self.0);
         stores.retain(|entry| entry.strong_count() > 0);
@@ -103,20 +119,20 @@ impl LeaseStores {
 impl LeaseStore {
     /// Fails with [`StorageError::Config`] if the rows belong to another store.
     pub(crate) async fn check(&self, scope: Scope<'_>) -> Result<(), StorageError> {
-        self.check_or_bind(scope, false).await
+        self.check_or_bind(scope, IfUnbound::Leave).await
     }
 
     /// Like [`check`](Self::check), and takes rows that belong to no store.
     pub(crate) async fn bind(&self, scope: Scope<'_>) -> Result<(), StorageError> {
-        self.check_or_bind(scope, true).await
+        self.check_or_bind(scope, IfUnbound::Bind).await
     }
 
-    async fn check_or_bind(&self, scope: Scope<'_>, may_bind: bool) -> Result<(), StorageError> {
+    async fn check_or_bind(&self, scope: Scope<'_>, if_unbound: IfUnbound) -> Result<(), StorageError> {
         for _ in 0..MAX_ROUNDS {
             match self.read_binding(scope).await? {
-                Some(binding) if self.is_own(&binding).await? => return Ok(()),
+                Some(binding) if self.is_this_store(&binding).await? => return Ok(()),
                 Some(binding) => self.contest(scope, binding).await?,
-                None if may_bind => self.write_binding(scope, None).await?,
+                None if if_unbound == IfUnbound::Bind => self.write_binding(scope, None).await?,
                 None => return Ok(()),
             }
         }
@@ -134,7 +150,7 @@ impl LeaseStore {
                 return Ok(());
             }
             // A replica that objects also announces the id again, which shows whether its store is this one.
-            if self.is_own(&current_binding).await? {
+            if self.is_this_store(&current_binding).await? {
                 return Ok(());
             }
             has_replicas = current_binding.objections != binding.objections;
@@ -147,7 +163,7 @@ impl LeaseStore {
         self.write_binding(scope, Some(binding.id)).await
     }
 
-    fn refusal(&self, scope: Scope<'_>, theirs: &Binding, has_replicas: bool) -> StorageError {
+    fn refusal(&self, scope: Scope<'_>, binding: &Binding, has_replicas: bool) -> StorageError {
         let quote = |text: &str| text.replace('\'', "''");
         let what = match scope {
             Scope::Kind(kind) => format!("the entities of the kind `{kind}`"),
@@ -163,7 +179,7 @@ impl LeaseStore {
              {condition}",
             self.database.address(),
             if has_replicas { "the running replicas of " } else { "" },
-            theirs.address,
+            binding.address,
             self.store.address(),
             self.database.table("lease_store"),
         ))
@@ -182,31 +198,34 @@ impl LeaseStore {
 
     /// Gives the rows to this store, if they still belong to `former`.
     async fn write_binding(&self, scope: Scope<'_>, former: Option<AttemptId>) -> Result<(), StorageError> {
-        let cached_id = lock(&self.ids).first().copied();
-        let id = match cached_id {
-            Some(id) => id,
-            None => {
-                let stored_id = self.stored_ids().await?.first().copied();
-                let id = {
-                    // Of the terms that ask at once, the first one chooses.
-                    let mut ids = lock(&self.ids);
-                    let id = ids.first().copied().or(stored_id).unwrap_or_else(AttemptId::random);
-                    ids.insert(id);
-                    id
-                };
-                self.announce().await?;
-                id
-            }
-        };
-
-        let former = former.map(|id| id.to_hex()).unwrap_or_default();
-        lease_stores::put(&*self.database, scope.key(), &id.to_hex(), self.store.address(), &former).await?;
+        let id = self.get_or_create_id().await?;
+        let former_hex = former.map(|id| id.to_hex()).unwrap_or_default();
+        lease_stores::put(&*self.database, scope.key(), &id.to_hex(), self.store.address(), &former_hex)
+            .await?;
         Ok(())
+    }
+
+    /// Returns an id of this store: a cached one, else one from its roster, else a new one.
+    async fn get_or_create_id(&self) -> Result<AttemptId, StorageError> {
+        let cached_id = lock(&self.ids).first().copied();
+        if let Some(id) = cached_id {
+            return Ok(id);
+        }
+        let stored_id = self.stored_ids().await?.first().copied();
+        let id = {
+            // Another task may have chosen an id during the read. If so, that one wins.
+            let mut ids = lock(&self.ids);
+            let id = ids.first().copied().or(stored_id).unwrap_or_else(AttemptId::random);
+            ids.insert(id);
+            id
+        };
+        self.announce().await?;
+        Ok(id)
     }
 
     /// Whether a binding names this store. If the store has an id that is new to this process, the process
     /// adopts it.
-    async fn is_own(&self, Binding { id, address, .. }: &Binding) -> Result<bool, StorageError> {
+    async fn is_this_store(&self, Binding { id, address, .. }: &Binding) -> Result<bool, StorageError> {
         if lock(&self.ids).contains(id) {
             return Ok(true);
         }
@@ -232,6 +251,7 @@ impl LeaseStore {
         ID_TTL.min(self.store.capabilities().max_ttl)
     }
 
+    /// Writes all known ids to the store's roster, or refreshes them.
     async fn announce(&self) -> Result<(), StorageError> {
         let replica = ReplicaId::new("store").expect("a valid name");
         let entry = |id: &AttemptId| {

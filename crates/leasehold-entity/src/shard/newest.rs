@@ -1,8 +1,9 @@
-//! Finds new messages while the search for mailboxes has a backlog to go through.
+//! Lets new messages bypass a backlog.
 //!
-//! The mailbox search goes round-robin, and one round can take minutes. So this one looks at the highest ids,
-//! and leaves out what large transactions have sent. Its keys wait with those that commits have announced. It
-//! only saves time: the mailbox search finds all that it misses.
+//! The regular search visits the mailboxes round-robin, and with a backlog, one round can take minutes. This
+//! search looks only at the highest message ids, and skips the bulk of large transactions. The keys that it
+//! finds are queued as [`WorkClass::Announced`], apart from the backlog. It is only an optimization: the
+//! regular search finds whatever this one misses.
 
 use super::Kind;
 use crate::{
@@ -21,21 +22,21 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
 /// A search begins this many ids below the highest one of the search before it, because ids can commit out of
 /// order.
 const OVERLAP: i64 = 4096;
-/// The maximum number of ids that a search looks at. A message that commits just before a large transaction
-/// lies beneath the last rows of that, so this is more than SQL can send during the longest pause of the
-/// mailbox search.
+/// The maximum number of ids that a search looks at. A large transaction can bury a new message under its own
+/// rows, so this is more than SQL can insert between two searches.
 const MAX_DEPTH: i64 = 128 << 10;
 /// A transaction that has sent more messages than this is a backlog itself. A search finds only its last
 /// ones.
-const MAX_OF_TRANSACTION: u32 = 8;
+const MAX_PER_TRANSACTION: u32 = 8;
 
+/// What one search for new messages remembers for the next.
 #[derive(Default)]
 pub(super) struct Newest {
-    /// The highest id at the last search that has found all it was looking for.
-    seen: i64,
+    /// The highest id at the time of the last search that was not cut short by its limit.
+    high_water_mark: i64,
     /// The ids that the last search has found, and whose keys were woken for them. A message behind a failing
     /// one is found again and again, and must wake its key only once.
-    woken: BTreeSet<i64>,
+    woken_ids: BTreeSet<i64>,
     searched_at: Option<Instant>,
 }
 
@@ -59,27 +60,28 @@ impl Newest {
     async fn search_now(&mut self, kind: &Kind, shards: &[i64], limit: usize) -> Result<Vec<String>, Fault> {
         let database = &*kind.backend.database;
         let highest = newest::highest_id(database).await?;
-        // The highest id falls when its row is handled, and after a restore.
-        let above = (self.seen.min(highest) - OVERLAP).max(highest - MAX_DEPTH);
+        // The highest id can fall, when its row is handled or after a restore, so the mark is capped by it.
+        let resume_at = self.high_water_mark.min(highest) - OVERLAP;
+        let above = resume_at.max(highest - MAX_DEPTH);
         let search = NewestSearch {
             kind: &kind.name,
             count: kind.layout.count(),
             shards,
             above,
-            of_transaction: MAX_OF_TRANSACTION,
+            of_transaction: MAX_PER_TRANSACTION,
             limit,
         };
         let found = newest::keys(database, search).await?;
         if found.len() < limit {
-            self.seen = highest;
+            self.high_water_mark = highest;
         }
-        let new = found.iter().filter(|(_, id)| !self.woken.contains(id));
+        let new = found.iter().filter(|(_, id)| !self.woken_ids.contains(id));
         let mut keys: Vec<_> = new.map(|(key, _)| key.clone()).collect();
-        // The page of an open key may be older than the message, which therefore stays new for the next
-        // search.
+        // Skip the keys that are handling messages right now. They may have read their mailbox before this
+        // message came, so its id is not recorded, and the next search finds it again.
         kind.due.remove_open(WorkClass::Announced, &mut keys);
-        let woken = found.iter().filter(|(key, id)| self.woken.contains(id) || keys.contains(key));
-        self.woken = woken.map(|(_, id)| *id).collect();
+        let woken = found.iter().filter(|(key, id)| self.woken_ids.contains(id) || keys.contains(key));
+        self.woken_ids = woken.map(|(_, id)| *id).collect();
         Ok(keys)
     }
 }

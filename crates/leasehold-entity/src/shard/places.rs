@@ -1,10 +1,13 @@
-//! Limits how many tasks of a kind run at once. Each running task holds a *place*, like the permit of a
-//! semaphore. Places are shared fairly, so that no key or type of tasks starves the others (invariant I21).
+//! Limits how many tasks of one kind of entity run at once. Each running task holds a *place*, like the
+//! permit of a semaphore. These rules keep any key or task type from starving the others (I21 in
+//! `docs/invariants.md`):
 //!
-//! A key may take another place while it holds fewer than are left for it. So may a type of tasks, if there
-//! are several. There can be any number of keys, so the last quarter is kept for those that have none. A free
-//! place goes to the type that holds the fewest, and there to the next key in line. That key is woken, and
-//! reads a task for the place.
+//! * A key gets another place only while it holds fewer than are still available to it.
+//! * The same applies to a task type, if there are several.
+//! * The last quarter of a type's places is reserved for keys that hold none.
+//! * A free place goes to the type that holds the fewest, and there to the first eligible key in its queue.
+//!
+//! The key is then woken, and reads a task from the database for that place.
 
 use super::{PageRequest, due::DueKeys};
 use crate::{
@@ -20,11 +23,12 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// How many keys may wait in the line of a type. Further tasks wait in the database, and cost no memory.
+/// How many keys may wait in the queue of a type. Further tasks wait in the database, and cost no memory.
 const MAX_WAITING: usize = 1024;
-/// New tasks fill only half of a line, so that the search can always bring in the oldest.
+/// New tasks fill only half of a queue, so that the search can always bring in the oldest.
 const MAX_WAITING_FOR_NEW: usize = MAX_WAITING / 2;
 
+/// The places of one kind in this process.
 pub(crate) struct TaskPlaces {
     allocation: Mutex<Allocation>,
     due: Weak<DueKeys>,
@@ -45,20 +49,27 @@ pub(crate) struct TaskPlace {
 struct Allocation {
     free: usize,
     registered_types: usize,
-    types: HashMap<Arc<str>, TypeAllocation>,
+    types: HashMap<Arc<str>, TypeShare>,
     /// How many places were handed out. This numbers the grants.
     grants: u64,
 }
 
+/// The places that one task type holds, and the keys that wait for one.
 #[derive(Default)]
-struct TypeAllocation {
+struct TypeShare {
     held: usize,
     /// The number of the type's latest grant. Of two types that hold equally many places, the one with the
     /// older grant goes first.
     last_grant: u64,
     /// The keys that wait, each with the number of its tasks.
-    line: LinkedHashMap<Arc<str>, usize>,
+    queue: LinkedHashMap<Arc<str>, usize>,
     holders: HashMap<Arc<str>, Holder>,
+}
+
+/// A place that has been assigned to a key, for one type of task.
+struct Grant {
+    task: Arc<str>,
+    key: Arc<str>,
 }
 
 /// The places of one key for one type.
@@ -69,8 +80,8 @@ struct Holder {
     running: Vec<RunningTask>,
 }
 
-impl TypeAllocation {
-    /// The first key in line that may take one of the places that are `left` for this type.
+impl TypeShare {
+    /// The first queued key that may take one of the places that are `left` for this type.
     fn next_key(&self, left: usize) -> Option<&Arc<str>> {
         if left == 0 {
             return None;
@@ -80,7 +91,7 @@ impl TypeAllocation {
             Some(holder) => holder.held < left && !is_last_quarter,
             None => true,
         };
-        self.line.keys().find(may_take)
+        self.queue.keys().find(may_take)
     }
 }
 
@@ -96,68 +107,66 @@ pub(crate) struct RunningTask {
 }
 
 impl Allocation {
-    /// Lets one more task of a key wait. Returns false if the key is new, and the line already has
-    /// `most_keys`.
-    fn add(&mut self, task: &str, key: Arc<str>, most_keys: usize) -> bool {
-        let line = &mut self.types.entry(task.into()).or_default().line;
-        let has_room = line.len() < most_keys;
-        match line.get_mut(&key) {
+    /// Lets one more task of a key wait. Returns false if the key is new, and the queue already has
+    /// `max_keys`.
+    fn enqueue(&mut self, task: &str, key: Arc<str>, max_keys: usize) -> bool {
+        let queue = &mut self.types.entry(task.into()).or_default().queue;
+        let has_room = queue.len() < max_keys;
+        match queue.get_mut(&key) {
             Some(count) => *count += 1,
             None if has_room => {
-                line.insert(key, 1);
+                queue.insert(key, 1);
             }
             None => return false,
         }
         true
     }
 
-    /// Hands out one place, if any key may take it. Returns the type and the key.
-    fn grant(&mut self) -> Option<(Arc<str>, Arc<str>)> {
+    /// Hands out one place, if any key may take it.
+    fn grant(&mut self) -> Option<Grant> {
         let free = self.free;
         let is_shared = self.registered_types > 1;
-        let candidates = self.types.iter_mut().filter_map(|(task, of_type)| {
+        let candidates = self.types.iter_mut().filter_map(|(task, share)| {
             // One of several types stops when it holds as many places as are free, so half of the difference
             // is left for it.
-            let left = if is_shared { free.saturating_sub(of_type.held).div_ceil(2) } else { free };
-            let key = of_type.next_key(left)?.clone();
-            Some((task, of_type, key))
+            let left = if is_shared { free.saturating_sub(share.held).div_ceil(2) } else { free };
+            let key = share.next_key(left)?.clone();
+            Some((task, share, key))
         });
-        let (task, of_type, key) =
-            candidates.min_by_key(|(_, of_type, _)| (of_type.held, of_type.last_grant))?;
-        // A key with further tasks goes to the end of the line.
-        let waiting_tasks = of_type.line.remove(&key).unwrap_or(0);
+        let (task, share, key) = candidates.min_by_key(|(_, share, _)| (share.held, share.last_grant))?;
+        // A key with further tasks goes to the end of the queue.
+        let waiting_tasks = share.queue.remove(&key).unwrap_or(0);
         if waiting_tasks > 1 {
-            of_type.line.insert(key.clone(), waiting_tasks - 1);
+            share.queue.insert(key.clone(), waiting_tasks - 1);
         }
-        of_type.holders.entry(key.clone()).or_default().held += 1;
-        of_type.held += 1;
+        share.holders.entry(key.clone()).or_default().held += 1;
+        share.held += 1;
         self.free -= 1;
         self.grants += 1;
-        of_type.last_grant = self.grants;
-        Some((task.clone(), key))
+        share.last_grant = self.grants;
+        Some(Grant { task: task.clone(), key })
     }
 
-    fn give_back(&mut self, task: &str, key: &str, row: Option<i64>) {
-        let Some(of_type) = self.types.get_mut(task) else { return };
-        let Some(holder) = of_type.holders.get_mut(key) else { return };
+    /// Frees a place. `row` is the id of the task that has occupied it, if any has.
+    fn release(&mut self, task: &str, key: &str, row: Option<i64>) {
+        let Some(share) = self.types.get_mut(task) else { return };
+        let Some(holder) = share.holders.get_mut(key) else { return };
         self.free += 1;
-        of_type.held -= 1;
+        share.held -= 1;
         holder.held -= 1;
         holder.running.retain(|running| Some(running.row) != row);
         if holder.held == 0 {
-            of_type.holders.remove(key);
+            share.holders.remove(key);
         }
     }
 
     fn running<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a RunningTask> {
-        self.types
-            .values()
-            .filter_map(move |of_type| of_type.holders.get(key))
-            .flat_map(|holder| &holder.running)
+        self.types.values().filter_map(move |share| share.holders.get(key)).flat_map(|holder| &holder.running)
     }
 
+    /// The task types whose queues accept no further key.
     fn full_types(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.types.iter().filter(|(_, of_type)| of_type.line.len() >= MAX_WAITING).map(|(task, _)| task)
+        self.types.iter().filter(|(_, share)| share.queue.len() >= MAX_WAITING).map(|(task, _)| task)
     }
 }
 
@@ -168,14 +177,14 @@ impl TaskPlaces {
     }
 
     /// Changes the allocation, and hands out the places that this allows.
-    fn change<T>(self: &Arc<Self>, change: impl FnOnce(&mut Allocation) -> T) -> T {
+    fn update_and_grant<T>(self: &Arc<Self>, change: impl FnOnce(&mut Allocation) -> T) -> T {
         let due = self.due.upgrade();
         let mut allocation = lock(&self.allocation);
         let result = change(&mut allocation);
         let Some(due) = due else { return result };
         let grants: Vec<_> = std::iter::from_fn(|| allocation.grant()).collect();
         drop(allocation);
-        for (task, key) in grants {
+        for Grant { task, key } in grants {
             let places = vec![TaskPlace { task, key: key.clone(), row: None, places: self.clone() }];
             due.wake(WorkClass::Announced, key, PageRequest { places, ..PageRequest::rows() });
         }
@@ -199,45 +208,47 @@ impl TaskPlaces {
     pub(crate) fn add_started(self: &Arc<Self>, key: &Arc<str>, mail: &Mail) {
         let mut tasks = mail.sent.iter().filter_map(|new| new.task.as_ref()).peekable();
         if tasks.peek().is_some() {
-            self.change(|allocation| {
+            self.update_and_grant(|allocation| {
                 for (task, _id) in tasks {
-                    allocation.add(task, key.clone(), MAX_WAITING_FOR_NEW);
+                    // If the queue is full, the task stays in the database, where the search finds it.
+                    allocation.enqueue(task, key.clone(), MAX_WAITING_FOR_NEW);
                 }
             });
         }
     }
 
     /// Takes the key and the type of each task that a search has found. Returns whether any could join its
-    /// line.
+    /// queue.
     pub(super) fn add_found(self: &Arc<Self>, found: Vec<(String, String)>) -> bool {
-        self.change(|allocation| {
+        self.update_and_grant(|allocation| {
             let mut has_any_joined = false;
             for (key, task) in found {
-                let has_joined = allocation.add(&task, key.as_str().into(), MAX_WAITING);
+                let has_joined = allocation.enqueue(&task, key.as_str().into(), MAX_WAITING);
                 has_any_joined |= has_joined;
             }
             has_any_joined
         })
     }
 
-    pub(super) fn are_all_lines_full(&self) -> bool {
+    pub(super) fn are_all_queues_full(&self) -> bool {
         let allocation = lock(&self.allocation);
         allocation.full_types().count() >= allocation.registered_types.max(1)
     }
 
-    /// The tasks that the search need not find.
+    /// The tasks that the database search can skip, because they are running or queued, or their queue is
+    /// full.
     pub(super) fn known(&self) -> KnownTasks {
         let allocation = lock(&self.allocation);
         let mut known_tasks = KnownTasks {
             types: allocation.full_types().map(ToString::to_string).collect(),
             ..KnownTasks::default()
         };
-        for (task, of_type) in &allocation.types {
-            let running = of_type.holders.values().flat_map(|holder| &holder.running);
+        for (task, share) in &allocation.types {
+            let running = share.holders.values().flat_map(|holder| &holder.running);
             known_tasks.running.extend(running.map(|running| running.row));
             // A key with a place that no task occupies has been woken, and is about to read its task.
-            let woken = of_type.holders.iter().filter(|(_, holder)| holder.held > holder.running.len());
-            let keys = of_type.line.keys().chain(woken.map(|(key, _)| key));
+            let woken = share.holders.iter().filter(|(_, holder)| holder.held > holder.running.len());
+            let keys = share.queue.keys().chain(woken.map(|(key, _)| key));
             known_tasks.of_keys.extend(keys.map(|key| (task.to_string(), key.to_string())));
         }
         known_tasks
@@ -246,7 +257,7 @@ impl TaskPlaces {
     /// Calls `visit` for each running task, and collects the results.
     pub(super) fn visit<T>(&self, visit: impl FnMut(&RunningTask) -> T) -> Vec<T> {
         let allocation = lock(&self.allocation);
-        let holders = allocation.types.values().flat_map(|of_type| of_type.holders.values());
+        let holders = allocation.types.values().flat_map(|share| share.holders.values());
         holders.flat_map(|holder| &holder.running).map(visit).collect()
     }
 
@@ -257,11 +268,12 @@ impl TaskPlaces {
 }
 
 impl TaskPlace {
+    /// Registers the task that runs in this place, so that it can be listed and cancelled.
     pub(crate) fn occupy(&mut self, running: RunningTask) {
         self.row = Some(running.row);
         let mut allocation = lock(&self.places.allocation);
         if let Some(holder) =
-            allocation.types.get_mut(&self.task).and_then(|of_type| of_type.holders.get_mut(&self.key))
+            allocation.types.get_mut(&self.task).and_then(|share| share.holders.get_mut(&self.key))
         {
             holder.running.push(running);
         }
@@ -270,6 +282,6 @@ impl TaskPlace {
 
 impl Drop for TaskPlace {
     fn drop(&mut self) {
-        self.places.change(|allocation| allocation.give_back(&self.task, &self.key, self.row));
+        self.places.update_and_grant(|allocation| allocation.release(&self.task, &self.key, self.row));
     }
 }

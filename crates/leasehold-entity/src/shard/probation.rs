@@ -1,15 +1,14 @@
 //! Finds the poison message, timer, task or alarm that crashes its process, without blaming work that only
 //! ran at the same time.
 //!
-//! After a crash, the work that was due before it is *suspect*. Its code runs in *steps*, each from one wait
-//! to the next. The table `suspect` counts a crash against it before each step, and takes that back after the
-//! step. So only a crash within its own code stays counted. Work with such a crash steps alone, and ever more
-//! rarely, so that a kill from outside seldom falls into a step. Decision 0043 in
-//! `docs/contributing/decisions` has the reasons.
+//! After a crash, the work that was due before it is *suspect*, and gets a *mark*: a row in the table
+//! `suspect` with its [crash counts](CrashCounts). Each poll of its future is a *step*. The crash count is
+//! raised before each step and lowered after it, so only a crash within the suspect's own code stays counted.
+//! A suspect with such a crash is then polled alone, with growing pauses, so that an unrelated kill is
+//! unlikely to hit one of its steps. Decision 0043 in `docs/contributing/decisions` has the reasons.
 //!
-//! This file writes the *marks*, the rows of that table. They belong to no key's commit, and are not fenced.
-//! The machine of a key reads their [counts](CrashCounts), and decides whether a suspect runs, and when its
-//! mark is cleared.
+//! This module only writes the marks, outside of any key's commit and without fencing. The state machine of a
+//! key decides whether a suspect runs, and when its mark is cleared.
 
 use crate::{
     TARGET,
@@ -52,16 +51,18 @@ const SHORTEST_STEP: Duration = Duration::from_millis(1);
 /// suspects for minutes.
 const LONGEST_REST: Duration = Duration::from_secs(3);
 /// The time between two steps of one suspect, by its crashes. Each further crash is less likely to be chance.
-const GAPS: [Duration; MAX_CRASHES as usize] =
+const STEP_DELAY_BY_CRASHES: [Duration; MAX_CRASHES as usize] =
     [Duration::ZERO, Duration::ZERO, Duration::from_millis(200), Duration::from_secs(1)];
-/// The first lone step waits for up to this time. Whatever ends a process just after its start must not fall
-/// into it each time.
+/// The first lone step is delayed by a random time up to this. Otherwise anything that always kills the
+/// process just after its start would be blamed on the suspect.
 const FIRST_STEP_WITHIN: Duration = Duration::from_secs(1);
 
 /// The handle of the one background task of a process that lets suspects step. That task waits while there
 /// are none.
 #[derive(Clone)]
-pub(crate) struct Probation(mpsc::UnboundedSender<Request>);
+pub(crate) struct Probation {
+    requests: mpsc::UnboundedSender<Request>,
+}
 
 enum Request {
     Step(StepRequest),
@@ -77,14 +78,17 @@ struct StepRequest {
     grant: oneshot::Sender<Step>,
 }
 
-/// Lets a suspect's code run until it waits. It must be dropped then.
+/// The permission to poll a suspect once. Drop it right after the poll, because the scheduler waits for that.
 pub(crate) struct Step {
     _ended: oneshot::Sender<()>,
 }
 
 /// What one term knows of the suspects of its kind.
 #[derive(Clone)]
-pub(crate) struct Suspects(Option<Arc<MarkSnapshot>>);
+pub(crate) struct Suspects {
+    /// `None` if the marks could not be read. Nothing is suspect then.
+    snapshot: Option<Arc<MarkSnapshot>>,
+}
 
 struct MarkSnapshot {
     probation: Probation,
@@ -102,6 +106,7 @@ pub(crate) struct Suspect {
     snapshot: Arc<MarkSnapshot>,
     /// The mark before this run.
     before: Mark,
+    /// Whether a step has been requested, so that the stored mark may have changed.
     has_begun: AtomicBool,
     is_cleared: bool,
 }
@@ -119,7 +124,7 @@ impl Probation {
     pub(crate) fn start(backend: &Backend) -> Self {
         let (sender, requests) = mpsc::unbounded_channel();
         let database = backend.database.clone();
-        // The requests outlast a panic of the task.
+        // The receiver is shared, so that the task gets it back when it is restarted after a panic.
         let requests = Arc::new(tokio::sync::Mutex::new(requests));
         backend.health.supervise("the marks of suspects", move |_| {
             let database = database.clone();
@@ -129,13 +134,17 @@ impl Probation {
                 StepScheduler::default().run(&*database, &mut requests).await;
             }
         });
-        Self(sender)
+        Self { requests: sender }
     }
 
-    /// Leaves the last mark of a run. One without interruptions is deleted.
+    /// Queues the final mark of a run for writing. The database deletes a mark that has no interruptions.
     fn end_run(&self, mark: Mark) {
         // Sending fails only if the runtime has ended.
-        let _ = self.0.send(Request::End(mark));
+        let _ = self.requests.send(Request::End(mark));
+    }
+
+    fn delete_mark(&self, mark: Mark) {
+        self.end_run(Mark { interruptions: 0, ..mark });
     }
 
     /// Reads the marks of a kind. If that fails, nothing is suspect, because work must not wait for this
@@ -152,11 +161,11 @@ impl Probation {
                     listed,
                     began,
                 };
-                Suspects(Some(Arc::new(snapshot)))
+                Suspects { snapshot: Some(Arc::new(snapshot)) }
             }
             Err(fault) => {
                 tracing::warn!(target: TARGET, error = fault.why, "this term cannot find out which work ends its process");
-                Suspects(None)
+                Suspects { snapshot: None }
             }
         }
     }
@@ -177,7 +186,7 @@ impl Suspects {
     /// Returns a row as a suspect if it has a mark, or needs one. `may_have_run` says whether the term before
     /// this one could have been running the row at its end.
     pub(crate) fn of(&self, key: &str, row: &Message, may_have_run: bool) -> Option<Suspect> {
-        let snapshot = self.0.as_ref()?;
+        let snapshot = self.snapshot.as_ref()?;
         let needs_mark = snapshot.follows_crash && may_have_run;
         let mut listed = lock(&snapshot.listed);
         if !needs_mark && listed.is_empty() {
@@ -186,7 +195,7 @@ impl Suspects {
         let work = if row.is_set_alarm() { name_of_alarm(key) } else { row.id.to_string() };
         let is_outdated = listed.get(&*work).is_some_and(|entry| snapshot.is_of_earlier_alarm(entry, row));
         if is_outdated && let Some(outdated) = listed.remove(&*work) {
-            snapshot.probation.end_run(Mark { interruptions: 0, ..outdated.mark });
+            snapshot.probation.delete_mark(outdated.mark);
         }
         let before = match listed.get(&*work) {
             Some(entry) => entry.mark.clone(),
@@ -219,18 +228,18 @@ impl Suspect {
         let CrashCounts { crashes, interruptions } = self.counts();
         let has_begun = self.has_begun.swap(true, Relaxed);
         if crashes > 0 {
-            let gap = if has_begun {
-                GAPS[crashes.min(MAX_CRASHES - 1) as usize]
+            let delay = if has_begun {
+                STEP_DELAY_BY_CRASHES[crashes.min(MAX_CRASHES - 1) as usize]
             } else {
                 retry_pauses().jitter(FIRST_STEP_WITHIN)
             };
-            sleep(gap).await;
+            sleep(delay).await;
         }
         // The run counts as interrupted until it ends.
         let after = Mark { interruptions: interruptions.saturating_add(1), ..self.before.clone() };
         let during = Mark { crashes: crashes.saturating_add(1), ..after.clone() };
         let (grant, granted) = oneshot::channel();
-        self.snapshot.probation.0.send(Request::Step(StepRequest { during, after, grant })).ok()?;
+        self.snapshot.probation.requests.send(Request::Step(StepRequest { during, after, grant })).ok()?;
         granted.await.ok()
     }
 
@@ -244,7 +253,7 @@ impl Suspect {
 impl Drop for Suspect {
     fn drop(&mut self) {
         if self.is_cleared {
-            self.snapshot.probation.end_run(Mark { interruptions: 0, ..self.before.clone() });
+            self.snapshot.probation.delete_mark(self.before.clone());
         } else if *self.has_begun.get_mut() {
             self.snapshot.probation.end_run(self.before.clone());
         }
@@ -281,21 +290,23 @@ impl StepScheduler {
             let group = take_waiting(&mut self.together, GROUP_SIZE);
             if !group.is_empty() {
                 // The next write takes the crashes of this group back.
-                self.step(database, group).await;
+                self.run_steps(database, group).await;
                 continue;
             }
-            self.write(database).await;
+            self.flush_marks(database).await;
+            // No suspect can step now. Wait for a request, the end of the rest, or the time to retry a failed
+            // write.
             let retry_at =
                 if self.unwritten.is_empty() { None } else { Some(Instant::now() + pauses.next_delay()) };
             let wake_at = [retry_at, self.rests_until].into_iter().flatten().min();
-            let request = match wake_at {
+            let received = match wake_at {
                 Some(wake_at) => timeout_at(wake_at, requests.recv()).await,
                 None => Ok(requests.recv().await),
             };
-            match request {
+            match received {
                 Ok(Some(request)) => self.receive(request),
                 Ok(None) => return,
-                Err(_) => {}
+                Err(_elapsed) => {}
             }
         }
     }
@@ -311,9 +322,9 @@ impl StepScheduler {
 
     async fn step_alone(&mut self, database: &dyn Database, lone: Vec<StepRequest>) {
         let began = Instant::now();
-        self.step(database, lone).await;
+        self.run_steps(database, lone).await;
         // The crash is taken back before any other code steps.
-        self.write(database).await;
+        self.flush_marks(database).await;
         let took = began.elapsed().max(SHORTEST_STEP);
         let rest = (took * REST_FACTOR).min(LONGEST_REST);
         self.rests_until = Some(Instant::now() + rest);
@@ -323,24 +334,24 @@ impl StepScheduler {
         match request {
             Request::Step(step) if step.after.crashes > 0 => self.alone.push_back(step),
             Request::Step(step) => self.together.push_back(step),
-            Request::End(mark) => self.mark(mark),
+            Request::End(mark) => self.queue_mark(mark),
         }
     }
 
-    fn mark(&mut self, mark: Mark) {
+    fn queue_mark(&mut self, mark: Mark) {
         self.unwritten.insert((mark.kind.clone(), mark.work.clone()), mark);
     }
 
     /// Marks the suspects, and waits until each has had its step. They step also if their marks cannot be
     /// written. A crash is then not counted.
-    async fn step(&mut self, database: &dyn Database, requests: Vec<StepRequest>) {
+    async fn run_steps(&mut self, database: &dyn Database, requests: Vec<StepRequest>) {
         for request in &requests {
-            self.mark(request.during.clone());
+            self.queue_mark(request.during.clone());
         }
-        self.write(database).await;
+        self.flush_marks(database).await;
         let mut steps = Vec::with_capacity(requests.len());
         for request in requests {
-            self.mark(request.after);
+            self.queue_mark(request.after);
             let (sender, ended) = oneshot::channel();
             // If the run was dropped meanwhile, so is its step.
             let _ = request.grant.send(Step { _ended: sender });
@@ -349,7 +360,8 @@ impl StepScheduler {
         join_all(steps).await;
     }
 
-    async fn write(&mut self, database: &dyn Database) {
+    /// Writes the queued marks. After a failure, they stay queued for the next call.
+    async fn flush_marks(&mut self, database: &dyn Database) {
         if self.unwritten.is_empty() {
             return;
         }

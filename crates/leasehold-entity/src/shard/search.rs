@@ -1,9 +1,12 @@
 //! Polls the database for due work in this process's shards, and wakes the keys that have some. Each key then
 //! reads its rows itself, so an outdated result is harmless.
 //!
-//! Commits and hints wake most keys sooner. The searches find the rest: what has become due with time, what
-//! SQL has sent, what a former owner has left, and each wake-up that was lost. Each [`Source`] has a task
-//! that searches, and then pauses. If its answer was full, it only waits until the lines have room for more.
+//! Most keys are woken sooner, by a local commit or a notification from another replica. The searches find
+//! the rest: timers that have become due, messages inserted with SQL, work that a former leader has left, and
+//! lost wake-ups.
+//!
+//! A woken key waits in a *line*, the queue for its [`WorkClass`]. Each [`Source`] has a task that searches,
+//! and then pauses. If a search has reached its row limit, the task only waits until a line is short again.
 
 use super::{
     Kind, PageRequest, Shard,
@@ -59,18 +62,18 @@ pub(super) async fn run(source: Source, kind: Weak<Kind>, due: Arc<DueKeys>, che
         check,
     };
     // The time of the searches since the last pause.
-    let mut took = Duration::ZERO;
+    let mut search_time = Duration::ZERO;
     loop {
         let Some(kind) = kind.upgrade() else { return };
         let began = Instant::now();
-        let unfinished_classes = search.next(source, &kind).await.unwrap_or_default();
+        let unfinished_classes = search.search_once(source, &kind).await.unwrap_or_default();
         drop(kind);
-        took += began.elapsed();
+        search_time += began.elapsed();
 
         if unfinished_classes.is_empty() {
             let idle = search.found_at.map_or(Duration::MAX, |at| at.elapsed());
-            pause(source, &due, took, idle).await;
-            took = Duration::ZERO;
+            pause(source, &due, search_time, idle).await;
+            search_time = Duration::ZERO;
         } else {
             // The wait is limited, because another class may have work by then.
             let _ = timeout(LONGEST_PAUSE, until_line_is_short(&due, &unfinished_classes)).await;
@@ -78,27 +81,29 @@ pub(super) async fn run(source: Source, kind: Weak<Kind>, due: Arc<DueKeys>, che
     }
 }
 
-/// Pauses after searches that `took` so long, and have found nothing for the time `idle`. A request for a
-/// search shortens the pause.
-async fn pause(source: Source, due: &DueKeys, took: Duration, idle: Duration) {
+/// Pauses between searches. The pause grows with `search_time`, and with `idle`, the time since work was last
+/// found. A request for a search cuts it short, but not below a minimum.
+async fn pause(source: Source, due: &DueKeys, search_time: Duration, idle: Duration) {
     let shortest = if source == Source::Alarms { LONGEST_PAUSE } else { MIN_PAUSE };
-    let min_pause = took.clamp(shortest, LONGEST_PAUSE);
-    let max_pause = (idle / PAUSE_RATIO).max(took * PAUSE_RATIO).clamp(min_pause, LONGEST_PAUSE);
+    let min_pause = search_time.clamp(shortest, LONGEST_PAUSE);
+    let max_pause = (idle / PAUSE_RATIO).max(search_time * PAUSE_RATIO).clamp(min_pause, LONGEST_PAUSE);
     let _ = tokio::join!(sleep(min_pause), timeout(max_pause, due.search_requested(source)));
 }
 
 /// Waits until fewer keys wait for one of these classes than a search finds.
 async fn until_line_is_short(due: &DueKeys, classes: &[WorkClass]) {
     loop {
-        let has_advanced = due.has_advanced.notified();
+        let key_dequeued = due.key_dequeued.notified();
         if classes.iter().any(|class| due.waiting(*class) < SEARCH_KEYS) {
             return;
         }
-        has_advanced.await;
+        key_dequeued.await;
     }
 }
 
+/// The state of the task that polls one [`Source`].
 struct Search {
+    /// The adaptive row limit of the query.
     limit: Limit,
     /// The last mailbox that was visited. They are visited round-robin, so that neither a long nor a blocked
     /// one hides others.
@@ -106,13 +111,14 @@ struct Search {
     newest: Newest,
     /// When the search has last found something.
     found_at: Option<Instant>,
+    /// The health check to which failures are reported.
     check: Check,
 }
 
 impl Search {
     /// Searches once. Returns the classes of which more may be due, or `None` if the search was skipped or
     /// has failed.
-    async fn next(&mut self, source: Source, kind: &Kind) -> Option<Vec<WorkClass>> {
+    async fn search_once(&mut self, source: Source, kind: &Kind) -> Option<Vec<WorkClass>> {
         // The tasks of a shard that is being handed over cannot start, and would be found again and again.
         let is_served = |shard: &&Arc<Shard>| {
             shard.refusal().is_none() && !(source == Source::Tasks && shard.outlet.is_draining())
@@ -127,21 +133,21 @@ impl Search {
 
         match source {
             Source::Alarms => self.search_alarms(kind, shards).await,
-            Source::Tasks if kind.places.are_all_lines_full() => None,
+            Source::Tasks if kind.places.are_all_queues_full() => None,
             Source::Tasks => self.search_tasks(kind, shards).await,
             Source::Messages => self.search_messages(kind, shards).await,
         }
     }
 
-    /// Runs the query `ask` with the current row limit. A failure is recorded in the health check, because a
-    /// replica that cannot find due work cannot serve its shards.
+    /// Runs `query` with the current row limit. A failure is recorded in the health check, because a replica
+    /// that cannot find due work cannot serve its shards.
     async fn fetch_page<'a, T>(
         limit: &mut Limit,
         check: &Check,
-        ask: impl Fn(u32) -> Answer<'a, T>,
+        query: impl Fn(u32) -> Answer<'a, T>,
         count: fn(&T) -> usize,
     ) -> Option<LimitedAnswer<T>> {
-        match limit.page(check, ask, count).await {
+        match limit.page(check, query, count).await {
             Ok(page) => Some(page),
             Err(fault) => {
                 check.record(Some(&fault.why));
@@ -151,7 +157,7 @@ impl Search {
     }
 
     async fn search_alarms(&mut self, kind: &Kind, shards: Vec<i64>) -> Option<Vec<WorkClass>> {
-        let ask = |limit| {
+        let query = |limit| {
             kind.backend.database.due(AlarmSearch {
                 kind: kind.name.clone(),
                 count: kind.layout.count(),
@@ -161,7 +167,7 @@ impl Search {
             })
         };
         let LimitedAnswer { answer: alarms, is_full } =
-            Self::fetch_page(&mut self.limit, &self.check, ask, Vec::len).await?;
+            Self::fetch_page(&mut self.limit, &self.check, query, Vec::len).await?;
         let served_alarms = alarms.into_iter().filter(|(_, slot)| kind.serving_shard(*slot).is_some());
         let keys = served_alarms.map(|(key, _)| key).collect();
         kind.due.wake_all(WorkClass::Alarm, keys, PageRequest::alarm);
@@ -169,7 +175,7 @@ impl Search {
     }
 
     async fn search_tasks(&mut self, kind: &Kind, shards: Vec<i64>) -> Option<Vec<WorkClass>> {
-        let ask = |limit| {
+        let query = |limit| {
             kind.backend.database.due_tasks(TaskSearch {
                 kind: kind.name.clone(),
                 count: kind.layout.count(),
@@ -179,7 +185,7 @@ impl Search {
             })
         };
         let LimitedAnswer { answer: tasks, is_full } =
-            Self::fetch_page(&mut self.limit, &self.check, ask, Vec::len).await?;
+            Self::fetch_page(&mut self.limit, &self.check, query, Vec::len).await?;
         if !tasks.is_empty() {
             self.found_at = Some(Instant::now());
         }
@@ -189,7 +195,7 @@ impl Search {
     }
 
     async fn search_messages(&mut self, kind: &Kind, shards: Vec<i64>) -> Option<Vec<WorkClass>> {
-        let ask = |limit| {
+        let query = |limit| {
             kind.backend.database.search(MessageSearch {
                 kind: kind.name.clone(),
                 count: kind.layout.count(),
@@ -202,7 +208,7 @@ impl Search {
         let first_limit = self.limit.get();
         let count = |found: &Found| found.mailboxes.len().max(found.timers.len());
         let Found { mailboxes, timers } =
-            Self::fetch_page(&mut self.limit, &self.check, ask, count).await?.answer;
+            Self::fetch_page(&mut self.limit, &self.check, query, count).await?.answer;
 
         // The limit can change within the search, so the smaller value counts.
         let is_round_complete = mailboxes.len() < first_limit.min(self.limit.get());
@@ -214,11 +220,12 @@ impl Search {
             unfinished_classes.push(WorkClass::Timer);
         }
 
-        // If the line cannot take all these keys, the next search begins at the same position. So no mailbox
-        // is passed over.
-        if kind.due.waiting(WorkClass::Mailbox) + mailboxes.len() <= MAX_WAITING {
+        // If the line cannot take all these keys, the next search begins at the same position, so that no
+        // mailbox is skipped.
+        let do_all_fit = kind.due.waiting(WorkClass::Mailbox) + mailboxes.len() <= MAX_WAITING;
+        if do_all_fit {
             self.after = match mailboxes.last() {
-                Some((last, _)) if !is_round_complete => last.clone(),
+                Some((position, _is_due)) if !is_round_complete => position.clone(),
                 _ => Position::default(),
             };
         }
@@ -235,8 +242,8 @@ impl Search {
         Some(unfinished_classes)
     }
 
-    /// Lets the keys of new messages pass a backlog. A failure only delays them, so it is no evidence against
-    /// this replica.
+    /// Lets the keys of new messages bypass a backlog. A failure only delays them, so it does not fail the
+    /// health check.
     async fn wake_newest(&mut self, kind: &Kind, shards: &[i64]) {
         match self.check.wait(self.newest.search(kind, shards, self.limit.get())).await {
             Ok(keys) => self.wake(kind, WorkClass::Announced, keys),
@@ -246,6 +253,7 @@ impl Search {
         }
     }
 
+    /// Wakes the keys, except for those that are already handling work of this class.
     fn wake(&mut self, kind: &Kind, class: WorkClass, mut keys: Vec<String>) {
         kind.due.remove_open(class, &mut keys);
         if !keys.is_empty() {

@@ -1,5 +1,6 @@
-//! Lets operators see and end the tasks that run on this replica. No turn or task depends on it, so a failure
-//! is only logged.
+//! Lets operators see and cancel the tasks that run on this replica. A background loop publishes the running
+//! tasks in the database, updates their metrics, and cancels those whose rows an operator has removed.
+//! Nothing else depends on it, so a failure is only logged.
 
 use super::{Kind, RunningTask};
 use crate::{
@@ -20,19 +21,20 @@ const LISTS_PER_COUNT: u32 = 3;
 
 /// Periodically cancels the removed tasks, and lists and counts the others, until the kind is dropped.
 pub(super) async fn follow(kind: Weak<Kind>) {
-    let mut is_listed = false;
+    let mut has_stored_list = false;
     let mut has_failed = false;
     for round in (0..LISTS_PER_COUNT).cycle() {
         sleep(LIST_EVERY).await;
         let Some(kind) = kind.upgrade() else { return };
-        let followed = async {
-            kind.end_removed_tasks().await?;
+        let update = async {
+            kind.cancel_removed_tasks().await?;
             if round == 0 {
                 kind.count_tasks().await?;
             }
-            kind.list_runs(&mut is_listed).await
+            kind.publish_runs(&mut has_stored_list).await
         };
-        let failure = followed.await.err();
+        let failure = update.await.err();
+        // Log only the first of consecutive failures.
         if !has_failed && let Some(fault) = &failure {
             tracing::warn!(target: TARGET, error = fault.why, "the running tasks cannot be listed");
         }
@@ -45,8 +47,8 @@ impl Kind {
         self.places.visit(|running| running.row)
     }
 
-    /// Drops the runs whose rows an operator has dropped or set aside.
-    async fn end_removed_tasks(&self) -> Result<(), Fault> {
+    /// Cancels the runs whose rows an operator has deleted, or made dead letters.
+    async fn cancel_removed_tasks(&self) -> Result<(), Fault> {
         let rows = self.running_rows();
         if !rows.is_empty() {
             let removed = task_runs::removed(&*self.backend.database, &rows).await?;
@@ -59,10 +61,15 @@ impl Kind {
         Ok(())
     }
 
+    /// Updates the gauges of running, slow and waiting tasks. A task is slow once it has used half of its
+    /// timeout.
     async fn count_tasks(&self) -> Result<(), Fault> {
-        let led = self.led_shards();
-        let shards: Vec<_> =
-            led.into_iter().filter(|shard| shard.refusal().is_none()).map(|shard| shard.index).collect();
+        let led_shards = self.led_shards();
+        let shards: Vec<_> = led_shards
+            .into_iter()
+            .filter(|shard| shard.refusal().is_none())
+            .map(|shard| shard.index)
+            .collect();
         let waiting = if shards.is_empty() {
             Waiting::default()
         } else {
@@ -78,18 +85,20 @@ impl Kind {
         Ok(())
     }
 
-    /// Stores the list of this replica's running tasks. Nothing is written while no task runs.
-    async fn list_runs(&self, is_listed: &mut bool) -> Result<(), Fault> {
+    /// Stores the list of this replica's running tasks, or removes it when the last one has ended.
+    /// `has_stored_list` tracks whether the database may have a list, so that an idle replica writes nothing.
+    async fn publish_runs(&self, has_stored_list: &mut bool) -> Result<(), Fault> {
         let runs = self.places.visit(|RunningTask { row, failures, began, .. }| {
             (*row, *failures, began.elapsed().as_millis() as u64)
         });
         let database = &*self.backend.database;
         let replica = self.replica.as_str();
-        if runs.is_empty() && *is_listed {
+        if runs.is_empty() && *has_stored_list {
             task_runs::remove_list(database, &self.name, replica).await?;
-            *is_listed = false;
+            *has_stored_list = false;
         } else if !runs.is_empty() {
-            *is_listed = true;
+            // Set before the write, which may take effect even if it fails.
+            *has_stored_list = true;
             task_runs::put_list(database, &self.name, replica, &runs).await?;
         }
         Ok(())

@@ -1,8 +1,11 @@
-//! Reads a *page*, the due rows of one key, and starts the tasks among them. A key needs a [`PageTicket`] for
-//! that.
+//! Reads a *page*, the due messages, timers, tasks and alarm of one key, and starts the tasks among them. A
+//! key needs a [`PageTicket`] for that, and each task needs a [`TaskPlace`], which limits how many run at
+//! once.
 //!
-//! The turns of a page do not wait for each other's commits. But each keeps the ticket until then, so that no
-//! page has a row twice.
+//! The *turns* (handler runs) of a page do not wait for each other's commits. Each holds the ticket until it
+//! is committed, so that the next page cannot contain the same row again.
+//!
+//! A row that may have been running when a process crashed is a *suspect*, and is judged before it runs.
 
 use super::{Driver, Work};
 use crate::{
@@ -27,17 +30,18 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 use tracing::Span;
 
-/// The most rows that can be uncommitted. A key has at most a page of messages and one of timers uncommitted.
-/// So later rows cannot have been running at a crash.
-const UNCOMMITTED_ROWS: u32 = 2 * PAGE_ROWS;
+/// How many rows of a key can be uncommitted at once: a page of messages, and one of timers. Rows further
+/// back cannot have been running at a crash.
+const MAX_UNCOMMITTED_ROWS: u32 = 2 * PAGE_ROWS;
 
 /// The driver's state for the page whose turns are running.
 pub(super) struct OpenPage {
     pub(super) ticket: Arc<PageTicket>,
-    /// The places of the tasks that the allowance has left out. The next page gets them.
+    /// The places of the tasks that did not fit into the read's byte limit. They are passed to the next page.
     places: Vec<TaskPlace>,
     suspects: Suspects,
-    /// The age of the term just before the read. A row that is later than that was due before the term.
+    /// How long this replica had led the shard just before the read. A row that is overdue by more than that
+    /// was already due before.
     term_age: Duration,
     /// How many turns this page has had, together with the pages just before it.
     turns: u32,
@@ -46,16 +50,18 @@ pub(super) struct OpenPage {
 /// What the driver keeps of the read of a page. The machine has the rest.
 struct PageTasks {
     tasks: Vec<Message>,
-    /// Whether the allowance has left a task out.
+    /// Whether a task did not fit into the read's byte limit.
     withholds_task: bool,
     suspects: Suspects,
 }
 
 impl OpenPage {
+    /// Returns the row as a suspect if it has a crash record, or may have been running at the last crash.
     fn suspect(&self, row: &Message) -> Option<Suspect> {
-        let was_due = row.late > self.term_age;
-        let was_in_reach = self.turns <= UNCOMMITTED_ROWS || row.task_kind().is_some() || row.is_alarm();
-        self.suspects.of(&self.ticket.key, row, was_due && was_in_reach)
+        let was_due_before_term = row.late > self.term_age;
+        let may_have_started =
+            self.turns <= MAX_UNCOMMITTED_ROWS || row.task_kind().is_some() || row.is_alarm();
+        self.suspects.of(&self.ticket.key, row, was_due_before_term && may_have_started)
     }
 
     fn take_place(&mut self, task: &Message) -> Option<TaskPlace> {
@@ -65,27 +71,29 @@ impl OpenPage {
 }
 
 impl Driver {
+    /// Uses the key's ticket to read a page, and starts its tasks.
     pub(super) async fn read_page(&mut self) {
         let Some(ticket_and_reservation) = self.update(|active| active.ticket.take()) else { return };
         let (mut ticket, reservation) = *ticket_and_reservation;
         let mut request = std::mem::take(&mut ticket.request);
-        let has_room = self.update(|active| {
+        let is_reserved = self.update(|active| {
             active.set_reservation(reservation);
-            active.key.expect_state(request.state_bytes);
-            self.try_reserve(active, ticket.class, request.room_for_page())
+            active.machine.expect_state(request.state_bytes);
+            self.try_reserve(active, ticket.class, request.memory_for_page())
         });
-        if !has_room {
-            // The key waits in its line again, for as much room as its state needs.
-            request.state_bytes = self.update(|active| active.key.state_bytes());
-            let released = self.wait(pin!(self.release_memory()), || self.obstacle()).await.flatten();
+        if !is_reserved {
+            // The state needs more memory than came with the ticket. Release everything, and queue again for
+            // the right amount.
+            request.state_bytes = self.update(|active| active.machine.state_bytes());
+            let released = self.wait(pin!(self.release_memory()), || self.reason_to_stop()).await.flatten();
             if released.is_ok() {
                 ticket.request_next_page(ticket.class, request);
             }
             return;
         }
         let term_age = self.shard().began.elapsed();
-        let fetched = self.wait(pin!(self.fetch(&request)), || self.obstacle()).await.flatten();
-        // After an error, the search finds the key again.
+        let fetched = self.wait(pin!(self.fetch(&request)), || self.reason_to_stop()).await.flatten();
+        // An error needs no retry here, because the periodic search finds the key again.
         let Ok(PageTasks { tasks, withholds_task, suspects }) = fetched else { return };
         let mut page = OpenPage {
             ticket: Arc::new(ticket),
@@ -94,18 +102,23 @@ impl Driver {
             term_age,
             turns: request.turns,
         };
+        self.start_tasks(&mut page, tasks);
+        if !withholds_task {
+            page.places.clear();
+        }
+        self.page = Some(page);
+    }
+
+    /// Starts each task for which the page has a place. The others stay due in the database.
+    fn start_tasks(&self, page: &mut OpenPage, tasks: Vec<Message>) {
         for task in tasks {
-            if self.obstacle().is_none()
+            if self.reason_to_stop().is_none()
                 && let Some(place) = page.take_place(&task)
             {
                 let suspect = page.suspect(&task);
                 task_run::start(&self.keys, &self.lineage.key, task, place, suspect);
             }
         }
-        if !withholds_task {
-            page.places.clear();
-        }
-        self.page = Some(page);
     }
 
     /// Reads a page, and gives it to the machine.
@@ -113,9 +126,9 @@ impl Driver {
         let shard = self.shard();
         let key = &self.lineage.key;
         let suspects = shard.suspects().await.clone();
-        let (before, mut needed_reads) = self.update(|active| {
-            let before = active.key.uncommitted();
-            (before, active.key.needed_reads(None))
+        let (uncommitted, mut needed_reads) = self.update(|active| {
+            let uncommitted = active.machine.uncommitted();
+            (uncommitted, active.machine.needed_reads(None))
         });
         if request.rows {
             // The running tasks are listed before the read, whose snapshot may be older than their results.
@@ -140,19 +153,19 @@ impl Driver {
         }
         let withholds_task = rows.withholds_task;
         let tasks = self.update(|active| {
-            active.key.learn(None, other_answers.into_iter());
-            let tasks = active.key.open(rows, alarm, &before);
+            active.machine.learn(None, other_answers.into_iter());
+            let tasks = active.machine.open(rows, alarm, &uncommitted);
             active.shrink_reservation();
             tasks
         });
         Ok(PageTasks { tasks, withholds_task, suspects })
     }
 
-    /// Gives the room of the page back, and asks for another page if this one has left anything.
+    /// Releases the page's memory, and asks for another page if due work is left.
     pub(super) fn close_page(&mut self, leftover: Leftover) {
         let state_bytes = self.update(|active| {
             active.shrink_reservation();
-            active.key.state_bytes()
+            active.machine.state_bytes()
         });
         let Some(page) = self.page.take() else { return };
         if !leftover.has_rows && !leftover.has_alarm {
@@ -175,7 +188,7 @@ impl Driver {
     /// at once after another crash.
     pub(super) async fn judge(&self, row: &Message, suspect: &Suspect) -> Result<Option<Ending>, Reason> {
         let counts = suspect.counts();
-        match self.update(|active| active.key.judge(counts)) {
+        match self.update(|active| active.machine.judge(counts)) {
             Verdict::SetAside(cause) => return Ok(Some(Ending::SetAside(cause))),
             Verdict::Run => log_suspect(self.shard(), row, counts),
             Verdict::RunAfter(precaution) => {
@@ -188,15 +201,16 @@ impl Driver {
 
     async fn commit_precaution(&self, row: &Message, precaution: &Precaution) -> Result<(), Reason> {
         let owner = &self.shard().owner;
-        // A precaution has no body, so the least room is enough.
-        let room = owner.reserve(self.lineage.class, 0).await;
-        let writes = self.update(|active| active.key.submit_precaution(row, precaution, AttemptId::random));
+        // A precaution writes no state or body, so it needs no bytes beyond the minimum.
+        let reservation = owner.reserve(self.lineage.class, 0).await;
+        let writes =
+            self.update(|active| active.machine.submit_precaution(row, precaution, AttemptId::random));
         let keys = self.keys.clone();
         let key = self.lineage.key.clone();
         let (sender, committed) = oneshot::channel();
         // The batcher tells the machine, because this future can be dropped before the end.
-        owner.submit(&self.lineage, writes, Some(room), Span::current(), move |result| {
-            keys.update(&key, |active| active.key.end(commit_result_of(&result)));
+        owner.submit(&self.lineage, writes, Some(reservation), Span::current(), move |result| {
+            keys.update(&key, |active| active.machine.end(commit_result_of(&result)));
             let _ = sender.send(result);
         });
         match committed.await {

@@ -2,6 +2,10 @@
 //! receipts, and gets a permit for each poll of the handler.
 //!
 //! Each condition is checked again after a wait, because it may have changed meanwhile.
+//!
+//! A *turn* is one run of a handler, and a *receipt* is the stored reply of an earlier attempt of a call. A
+//! call is *parked* while its caller has too many unread replies. A *suspect* is stored work that may have
+//! crashed a process.
 
 use super::{Driver, Work};
 use crate::{
@@ -11,7 +15,7 @@ use crate::{
     },
     database::{Record, Table},
     key::{ActiveKey, machine::Ending, pacer::Lane},
-    shard::{Step, Suspect},
+    shard::{NO_OWNER, Step, Suspect},
 };
 use bytes::Bytes;
 use leasehold::store::{backoff::Backoff, driver::link::backoff};
@@ -28,7 +32,7 @@ const LONGEST_PARKED_PAUSE: Duration = Duration::from_millis(200);
 /// The permission to poll a handler once. One poll is called a *step*.
 pub(super) struct PollPermit {
     /// The room for the commit of the turn, if this is its last step.
-    pub(super) room: Reservation,
+    pub(super) reservation: Reservation,
     /// While this lives, a crash counts against the suspect.
     _step: Option<Step>,
 }
@@ -43,8 +47,9 @@ pub(super) struct PreparedTurn {
 
 /// What a key still needs for a turn.
 enum Need {
-    Room,
-    Answers(Vec<(Table, usize)>),
+    Memory,
+    /// The tables to read, each with its byte limit.
+    Reads(Vec<(Table, usize)>),
     Nothing {
         /// The answer to a call that has had its turn before.
         repetition: Option<Result<Bytes, Reason>>,
@@ -53,13 +58,13 @@ enum Need {
 }
 
 impl PollPermit {
-    pub(super) fn into_room(self) -> Reservation {
-        self.room
+    pub(super) fn into_reservation(self) -> Reservation {
+        self.reservation
     }
 }
 
-/// The pauses between two checks of whether a caller has read its replies. To wake its calls for each reply
-/// would slow down the callers that do read.
+/// The backoff with which a parked call polls whether its caller has read its replies. Notifying it of each
+/// reply instead would slow down the callers that keep up.
 pub(super) fn parked_pauses() -> Backoff {
     backoff(SHORTEST_PARKED_PAUSE, LONGEST_PARKED_PAUSE)
 }
@@ -83,10 +88,11 @@ impl Driver {
                     ending = repetition.map(|answer| Box::new(Ending::Repeated(answer)));
                     break state_bytes;
                 }
-                Need::Answers(needed_reads) => Box::pin(self.ask(work, needed_reads)).await?,
-                Need::Room if work.call().is_some() => Box::pin(self.wait_for_room()).await?,
-                // A row waits for room in its line, so that calls go on.
-                Need::Room => {
+                Need::Reads(needed_reads) => Box::pin(self.read_into_machine(work, needed_reads)).await?,
+                Need::Memory if work.call().is_some() => Box::pin(self.wait_for_memory()).await?,
+                // A row does not wait here, which would block the key's calls. It comes again in a later
+                // page.
+                Need::Memory => {
                     Box::pin(self.release_memory()).await?;
                     return Ok(None);
                 }
@@ -97,7 +103,7 @@ impl Driver {
         {
             ending = Box::pin(self.judge(row, suspect)).await?.map(Box::new);
         }
-        // A suspect whose handler does not run needs no mark.
+        // A suspect cannot cause a crash if its handler does not run, so it need not be tracked.
         let suspect = if ending.is_none() { suspect } else { None };
         let lane = self.keys.common.first_steps.lane(state_bytes);
         let health = &self.shard().kind.backend.health;
@@ -105,7 +111,7 @@ impl Driver {
             // A call waits out an outage here. It has not begun, so it can be told the cause, and that it has
             // had no effect.
             health.until_up().await;
-            let permit = self.permit(state_bytes, lane, suspect).await;
+            let permit = self.acquire_permit(state_bytes, lane, suspect).await;
             if health.is_down() {
                 continue;
             }
@@ -123,14 +129,14 @@ impl Driver {
             _ => WorkClass::Call,
         };
         if !self.try_reserve(active, class, 0) {
-            return Need::Room;
+            return Need::Memory;
         }
-        let needed_reads = active.key.needed_reads(work.call());
+        let needed_reads = active.machine.needed_reads(work.call());
         if !needed_reads.is_empty() {
-            return Need::Answers(needed_reads);
+            return Need::Reads(needed_reads);
         }
-        let repetition = work.call().and_then(|call| active.key.repetition(call));
-        Need::Nothing { repetition, state_bytes: active.key.state_bytes() }
+        let repetition = work.call().and_then(|call| active.machine.repetition(call));
+        Need::Nothing { repetition, state_bytes: active.machine.state_bytes() }
     }
 
     /// Waits for the permit for a further step. A turn that has begun cannot go back into its queue, so it
@@ -148,31 +154,33 @@ impl Driver {
                 let time = pauses.get_or_insert_with(parked_pauses).next_delay();
                 sleep(time).await;
             }
-            let permit = self.permit(state_bytes, lane, suspect).await;
+            let permit = self.acquire_permit(state_bytes, lane, suspect).await;
             if !is_parked(work) {
                 return permit;
             }
         }
     }
 
-    async fn permit(&self, state_bytes: usize, lane: &Lane, suspect: Option<&Suspect>) -> PollPermit {
+    /// Waits for the memory of a commit, for the pacer, and until a crash would be counted against `suspect`.
+    async fn acquire_permit(&self, state_bytes: usize, lane: &Lane, suspect: Option<&Suspect>) -> PollPermit {
         loop {
-            let room = self.shard().owner.reserve(self.lineage.class, state_bytes).await;
+            let reservation = self.shard().owner.reserve(self.lineage.class, state_bytes).await;
             lane.ready().await;
             let step = if let Some(suspect) = suspect { Box::pin(suspect.step()).await } else { None };
-            // Other turns may have written much more than they had taken.
-            if !room.is_overdrawn() {
-                return PollPermit { room, _step: step };
+            // During these waits, other turns may have exceeded the budget. If so, release everything and
+            // queue again.
+            if !reservation.is_overdrawn() {
+                return PollPermit { reservation, _step: step };
             }
         }
     }
 
-    /// Tries to reserve what the key needs plus `more` bytes, without waiting. Returns whether the key has
+    /// Tries to reserve what the key needs plus `extra_bytes`, without waiting. Returns whether the key has
     /// that memory. A key that has had a turn does not keep its reservation while others wait, unless its
     /// page is still open.
-    pub(super) fn try_reserve(&self, active: &mut ActiveKey, class: WorkClass, more: usize) -> bool {
+    pub(super) fn try_reserve(&self, active: &mut ActiveKey, class: WorkClass, extra_bytes: usize) -> bool {
         self.keys.load(active);
-        let bytes = active.key.room() + more;
+        let bytes = active.machine.memory_needed() + extra_bytes;
         let is_yielding = active.has_had_turn && self.page.is_none();
         if let Some(reservation) = &active.reservation
             && reservation.bytes() >= bytes
@@ -180,7 +188,8 @@ impl Driver {
         {
             return true;
         }
-        let Some(reservation) = self.shard().kind.budget.try_take(Party::new(0, class, bytes), bytes) else {
+        let Some(reservation) = self.shard().kind.budget.try_take(Party::new(NO_OWNER, class, bytes), bytes)
+        else {
             return false;
         };
         active.set_reservation(reservation);
@@ -189,21 +198,22 @@ impl Driver {
 
     /// Releases the key's memory, and then waits for as much as it needs. Keys that held memory while they
     /// wait could block each other.
-    async fn wait_for_room(&self) -> Result<(), Reason> {
+    async fn wait_for_memory(&self) -> Result<(), Reason> {
         let bytes = self.release_memory().await?;
-        let reservation = self.shard().kind.budget.take(Party::new(0, WorkClass::Call, bytes), bytes).await;
+        let reservation =
+            self.shard().kind.budget.take(Party::new(NO_OWNER, WorkClass::Call, bytes), bytes).await;
         self.update(|active| active.set_reservation(reservation));
         Ok(())
     }
 
     /// Moves the state to the cache. Returns the room that the key needs to go on.
     pub(super) async fn release_memory(&self) -> Result<usize, Reason> {
-        if !self.update(|active| active.key.is_settled()) {
+        if !self.update(|active| active.machine.is_settled()) {
             self.settle().await?;
         }
         Ok(self.update(|active| {
             self.keys.unload(active);
-            active.key.room()
+            active.machine.memory_needed()
         }))
     }
 
@@ -212,10 +222,10 @@ impl Driver {
         self.shard().owner.confirm(&self.lineage).await.map_err(|_| self.failure_reason())
     }
 
-    async fn ask(&self, work: &Work, needed_reads: Vec<(Table, usize)>) -> Result<(), Reason> {
+    async fn read_into_machine(&self, work: &Work, needed_reads: Vec<(Table, usize)>) -> Result<(), Reason> {
         let answers = self.read(needed_reads).await?;
         self.update(|active| {
-            active.key.learn(work.call(), answers.into_iter());
+            active.machine.learn(work.call(), answers.into_iter());
             active.shrink_reservation();
         });
         Ok(())
@@ -244,6 +254,7 @@ impl ActiveKey {
         self.has_had_turn = false;
     }
 
+    /// Whether others are waiting for memory that this key holds.
     pub(super) fn is_memory_wanted(&self) -> bool {
         self.reservation.as_ref().is_some_and(Reservation::is_wanted)
     }
@@ -251,14 +262,14 @@ impl ActiveKey {
     /// Takes more room if a turn has made the state larger.
     pub(super) fn grow_reservation(&mut self) {
         if let Some(reservation) = &mut self.reservation {
-            reservation.resize(reservation.bytes().max(self.key.room()));
+            reservation.resize(reservation.bytes().max(self.machine.memory_needed()));
         }
     }
 
     /// Shrinks the reservation to what the key needs, after a read or at the end of a page.
     pub(super) fn shrink_reservation(&mut self) {
         if let Some(reservation) = &mut self.reservation {
-            reservation.resize(reservation.bytes().min(self.key.room()));
+            reservation.resize(reservation.bytes().min(self.machine.memory_needed()));
         }
     }
 }

@@ -1,5 +1,11 @@
-//! Load shedding. It ends a key's waits when the term ends or is handed over, and a call's wait when the call
-//! is cancelled or times out.
+//! Load shedding: gives up on work that can no longer succeed.
+//!
+//! The driver wraps its waits in [`Driver::wait`]. Once a wait has lasted for [`SHORTEST_SHED_PAUSE`], the
+//! key counts as *stalled*. It then periodically refuses the queued calls that are cancelled or cannot finish
+//! before their deadline, and checks whether to abandon the wait itself, as when the shard moves to another
+//! replica.
+//!
+//! A *turn* is one run of a handler. A call is *parked* while its caller has too many unread replies.
 
 use super::{Driver, Work, room::is_parked};
 use crate::{
@@ -13,10 +19,7 @@ use leasehold_service::{Reason, extension::Estimate};
 use std::{
     future::poll_fn,
     pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::SeqCst},
-    },
+    sync::atomic::{AtomicBool, Ordering::SeqCst},
     task::Poll,
     time::Duration,
 };
@@ -25,15 +28,15 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout_at},
 };
 
-/// A key that is held up checks for calls that are cancelled, or that it can no longer answer in time. This
+/// A key that is stalled checks for calls that are cancelled, or that it can no longer answer in time. This
 /// is the shortest pause before each check. Most waits are shorter, and so cost no check.
 const SHORTEST_SHED_PAUSE: Duration = Duration::from_millis(50);
-/// However many keys are held up, each notices a cancelled call within this time.
+/// However many keys are stalled, each notices a cancelled call within this time.
 const LONGEST_SHED_PAUSE: Duration = Duration::from_secs(1);
 /// The shortest pause if a call that is about to be late brings the next check forward. Without it, the key
 /// would spin.
 const URGENT_SHED_PAUSE: Duration = Duration::from_millis(5);
-/// The pause grows by this with each key that is held up. Otherwise thousands of them would keep the threads
+/// The pause grows by this with each key that is stalled. Otherwise thousands of them would keep the threads
 /// busy.
 const SHED_SPACING: Duration = Duration::from_micros(500);
 /// How long a turn may hold up the handoff of its shard, for which all other keys of the shard wait. The turn
@@ -60,29 +63,32 @@ impl Driver {
         }
     }
 
-    /// Waits for at most `time`, or until the key has other work. Its room goes to those who wait for some.
+    /// Sleeps for at most `time`, or until the key has new work. First releases the key's memory if others
+    /// wait for it.
     pub(super) async fn pause(&self, time: Duration) {
-        if self.update(|active| active.key.is_settled() && active.is_memory_wanted()) {
+        if self.update(|active| active.machine.is_settled() && active.is_memory_wanted()) {
             self.update(|active| self.keys.unload(active));
         }
-        let (next_check, woken) = self.shed(time);
+        let (next_check, new_work) = self.shed(time);
         if self.update(|active| active.ticket.is_none() && !active.has_ready_call()) {
-            let _ = timeout_at(next_check, woken).await;
+            let _ = timeout_at(next_check, new_work).await;
         }
     }
 
+    /// Sheds queued calls periodically until `give_up` returns a reason, and returns that.
     async fn shed_until(&self, mut give_up: impl FnMut() -> Option<Reason>) -> Reason {
         sleep(SHORTEST_SHED_PAUSE).await;
-        let held_up = self.keys.common.held_up.clone();
+        // This key counts as stalled for as long as it holds the clone.
+        let stalled_keys = self.keys.common.stalled_keys.clone();
         loop {
             let now = Instant::now();
-            let held_up_keys = Arc::strong_count(&held_up) as u32;
-            let pause = (SHED_SPACING * held_up_keys).clamp(SHORTEST_SHED_PAUSE, LONGEST_SHED_PAUSE);
-            let (next_check, woken) = self.shed(pause);
+            let stalled_count = stalled_keys.count() as u32;
+            let pause = (SHED_SPACING * stalled_count).clamp(SHORTEST_SHED_PAUSE, LONGEST_SHED_PAUSE);
+            let (next_check, new_work) = self.shed(pause);
             if let Some(reason) = give_up() {
                 return reason;
             }
-            let has_new_work = timeout_at(next_check, woken).await.is_ok();
+            let has_new_work = timeout_at(next_check, new_work).await.is_ok();
             if has_new_work {
                 // A flood of calls must not cost a check for each.
                 sleep_until(next_check.min(now + SHORTEST_SHED_PAUSE)).await;
@@ -94,7 +100,7 @@ impl Driver {
     /// signals new work before that.
     fn shed(&self, pause: Duration) -> (Instant, oneshot::Receiver<()>) {
         let now = Instant::now();
-        let (wake, woken) = oneshot::channel();
+        let (wake, new_work) = oneshot::channel();
         // The refusal of a call with a short timeout must not be late too.
         let check_time_for = |timing| self.latest_start(timing, now).max(now + URGENT_SHED_PAUSE);
         let mut next_check = now + pause;
@@ -104,7 +110,7 @@ impl Driver {
         self.update(|active| {
             // In a shard that closes, the sender is dropped at once, so that the key does not sleep for long.
             active.wake = if self.shard().outlet.is_closed() { None } else { Some(wake) };
-            active.key.shed(|call| {
+            active.machine.shed(|call| {
                 if let Some(reason) = self.call_refusal(&call) {
                     call.inner.refuse(reason);
                     return None;
@@ -113,30 +119,30 @@ impl Driver {
                 Some(call)
             });
         });
-        (next_check, woken)
+        (next_check, new_work)
     }
 
-    /// Returns why no turn may begin in this lineage, or `None` if turns may begin.
-    pub(super) fn obstacle(&self) -> Option<Reason> {
+    /// Returns why no turn may begin, if the shard has stopped serving, or a commit of this key was rejected.
+    pub(super) fn reason_to_stop(&self) -> Option<Reason> {
         self.shard().refusal().or_else(|| self.lineage.rejection.get().map(Rejection::reason))
     }
 
-    /// The reason to give callers after an error of a read or a commit. The owner or the lineage has ended
-    /// with it.
+    /// The reason to give callers after a read or a commit has failed. Such a failure stops the shard or
+    /// rejects the key's pending changes, so the reason is taken from there.
     pub(super) fn failure_reason(&self) -> Reason {
-        self.obstacle().unwrap_or(Reason::NotReady)
+        self.reason_to_stop().unwrap_or(Reason::NotReady)
     }
 
     /// Returns the reason to refuse a turn before it begins, if there is one.
     pub(super) fn refusal(&self, work: &Work) -> Option<Reason> {
         match work {
             Work::Call(call) => self.call_refusal(call),
-            Work::Row(_) => self.obstacle(),
+            Work::Row(_) => self.reason_to_stop(),
         }
     }
 
-    /// Returns the reason to refuse a call, if there is one. A rejected commit is no reason, because a call
-    /// can wait for the next lineage.
+    /// Returns the reason to refuse a call, if there is one. A rejected commit is none, because the call can
+    /// run once the key has reloaded its state.
     fn call_refusal(&self, call: &Call) -> Option<Reason> {
         if let Some(reason) = self.shard().refusal() {
             return Some(reason);
@@ -147,11 +153,12 @@ impl Driver {
         None
     }
 
-    /// Returns a function that says why a turn that has begun is to be dropped.
+    /// Returns the `give_up` function for a running turn. `waits_for_driver` is set while the driver, and not
+    /// the user's code, delays that turn.
     pub(super) fn reason_to_drop(
         &self,
         work: &Work,
-        is_held_back: &AtomicBool,
+        waits_for_driver: &AtomicBool,
     ) -> impl FnMut() -> Option<Reason> {
         let mut closed_since: Option<Instant> = None;
         move || {
@@ -165,7 +172,7 @@ impl Driver {
             }
             let call = work.call()?;
             // A call is given up only while its handler waits for the driver or the database.
-            if !is_held_back.load(SeqCst) && !self.lineage.is_awaited() {
+            if !waits_for_driver.load(SeqCst) && !self.lineage.is_awaited() {
                 return None;
             }
             // The last tenth of the timeout is left for the refusal to reach the caller.
@@ -182,29 +189,32 @@ impl Driver {
         is_parked(work) && self.update(|active| active.has_ready_call() || active.is_memory_wanted())
     }
 
+    /// The reason for refusing a late call: the database's error if there is one, and otherwise overload.
     fn cause_of_delay(&self) -> Reason {
         let failure =
             self.shard().kind.backend.health.failure().or_else(|| lock(&self.lineage.read_error).clone());
         failure.map_or(Reason::Overloaded, |why| Reason::Database(truncate_error(why)))
     }
 
-    /// Whether a call can no longer begin in time. If so, its estimate learns of that.
-    fn check_lateness(&self, call: Timing) -> bool {
+    /// Returns whether a call can no longer begin in time, and if so, records that in its variant's estimate.
+    fn check_lateness(&self, timing: Timing) -> bool {
         let now = Instant::now();
-        let is_late = now > self.latest_start(call, now);
+        let is_late = now > self.latest_start(timing, now);
         if is_late {
-            self.change_estimate(call.variant, |estimate| estimate.on_late(call.timeout, now));
+            self.change_estimate(timing.variant, |estimate| estimate.on_late(timing.timeout, now));
         }
         is_late
     }
 
-    fn latest_start(&self, call: Timing, now: Instant) -> Instant {
+    /// The last moment at which a call may begin, judging by how long earlier calls of its variant have
+    /// taken.
+    fn latest_start(&self, timing: Timing, now: Instant) -> Instant {
         let estimates = lock(&self.estimates);
-        let allowed_wait = match estimates.iter().find(|(variant, _)| *variant == call.variant) {
-            Some((_, estimate)) => estimate.allowed_wait(call.timeout, now),
-            None => Estimate::default().allowed_wait(call.timeout, now),
+        let allowed_wait = match estimates.iter().find(|(variant, _)| *variant == timing.variant) {
+            Some((_, estimate)) => estimate.allowed_wait(timing.timeout, now),
+            None => Estimate::default().allowed_wait(timing.timeout, now),
         };
-        call.arrived + allowed_wait
+        timing.arrived + allowed_wait
     }
 
     pub(super) fn change_estimate(&self, variant: Option<&'static str>, change: impl FnOnce(&mut Estimate)) {

@@ -1,5 +1,8 @@
 //! Converts the [`Ending`] of a turn into a [`Submission`]: the writes to commit, and the answer to send
 //! afterwards. These functions need nothing of the key but its name.
+//!
+//! A *turn* is one run of a handler, for a call or for a *row* (a stored message, timer, task result or
+//! alarm). A *receipt* is the stored reply of a call, which answers its retries.
 
 use crate::{
     commit::Writes,
@@ -7,7 +10,7 @@ use crate::{
     error::turn_error,
     key::{
         CallId,
-        handler::{Outcome, Unreadable, Value},
+        handler::{AlarmChange, Outcome, StateChange, Unreadable, Value},
         receipt::{self, KEEP_RECEIPT},
         row,
     },
@@ -37,13 +40,14 @@ pub(in crate::key) enum Ending {
         unreadable: Option<Unreadable>,
     },
     /// The handler has not run, and the message waits for a program that can read it and its state.
-    PutOff {
+    Postponed {
         error: String,
         pause: Duration,
     },
     /// The handler has not run, because the call has a receipt with this answer.
     Repeated(Result<Bytes, Reason>),
-    /// The handler has not run, because the row keeps ending its process. The text says so.
+    /// The handler has not run, because the row keeps crashing the process. It becomes a dead letter with
+    /// this error.
     SetAside(String),
 }
 
@@ -51,13 +55,14 @@ pub(in crate::key) enum Ending {
 pub(in crate::key) struct Submission {
     pub(in crate::key) writes: Writes,
     pub(in crate::key) events: Vec<Bytes>,
-    /// The answer to a call. An error may reveal uncommitted state, so it waits like a reply.
+    /// The answer to a call. An error may reveal uncommitted state, so it too is sent only after the commit.
     pub(in crate::key) answer: Result<Bytes, Reason>,
-    /// Whether the row's mark of probation stays until the machine says otherwise. If not, it is cleared at
+    /// Whether the row's *mark*, its stored crash count, must stay until the commit. If not, it is cleared at
     /// once.
     pub(in crate::key) keeps_mark: bool,
 }
 
+/// Whether an earlier attempt of the call may have been committed.
 pub(super) fn may_have_receipt(call: &impl QueuedCall) -> bool {
     call.header().attempt != Attempt::First
 }
@@ -78,16 +83,17 @@ pub(super) fn of_call(
             return with_effects(key, outcome, receipt);
         }
         Ending::Repeated(answer) => answer,
-        Ending::Failed { error, .. } | Ending::PutOff { error, .. } | Ending::SetAside(error) => {
+        Ending::Failed { error, .. } | Ending::Postponed { error, .. } | Ending::SetAside(error) => {
             Err(turn_error(error))
         }
     };
     without_effect(Writes::default(), answer)
 }
 
+/// Returns the receipt to store for a successful call, or `None` for a first attempt that only reads.
 fn receipt_of(call: &impl QueuedCall, outcome: &Outcome, keep_receipts: Duration) -> Option<Receipt> {
-    // A repetition leaves a receipt even without an effect, or an attempt that arrives later could still have
-    // one.
+    // A retry leaves a receipt even if it had no effect. Otherwise the delayed first attempt could still run
+    // after it, and have one.
     if !outcome.has_effect() && !may_have_receipt(call) {
         return None;
     }
@@ -116,30 +122,42 @@ pub(super) fn of_row(
             return with_effects(key, outcome, None);
         }
         Ending::Failed { error, .. } => row::failure(key, row, &error, settings.max_failures, new_id),
-        Ending::PutOff { error, pause } => row::put_off(key, row, &error, pause, new_id),
+        Ending::Postponed { error, pause } => row::postpone(key, row, &error, pause, new_id),
         Ending::SetAside(cause) => row::dead_letter(settings.kind, key, row, &cause),
         Ending::Repeated(_) => Writes::default(),
     };
     without_effect(writes, Ok(Bytes::new()))
 }
 
+/// Adds the deletion of the handled row to `outcome`.
 fn remove_row(row: &Message, outcome: &mut Outcome) {
     if row.is_set_alarm() {
-        // An alarm that the turn has set replaces this one.
-        outcome.alarm.get_or_insert(None);
+        // The alarm that has fired is removed, unless the turn has replaced it.
+        if outcome.alarm == AlarmChange::Keep {
+            outcome.alarm = AlarmChange::Cancel;
+        }
     } else {
         let mail = outcome.mail.get_or_insert_default();
         mail.handled = Some(row.id);
+        // The hops count the messages in one trace, so they restart with a new trace.
         mail.hops = if row::continues_trace(row) { row.hops.saturating_add(1) } else { 1 };
     }
 }
 
 fn with_effects(key: &str, outcome: Outcome, receipt: Option<Receipt>) -> (Submission, Option<Value>) {
     let Outcome { state, value, alarm, mail, events, entry, reply, has_blanks: _ } = outcome;
-    let new_alarm = |delay| Alarm { slot: slot_of(key), delay, failures: 0 };
+    // In `Writes`, the outer option says whether to write at all, and an inner `None` deletes.
     let writes = Writes {
-        state,
-        alarm: alarm.map(|delay| delay.map(new_alarm)),
+        state: match state {
+            StateChange::Keep => None,
+            StateChange::Set(new) => Some(Some(new)),
+            StateChange::Delete => Some(None),
+        },
+        alarm: match alarm {
+            AlarmChange::Keep => None,
+            AlarmChange::Set(delay) => Some(Some(Alarm { slot: slot_of(key), delay, failures: 0 })),
+            AlarmChange::Cancel => Some(None),
+        },
         receipt,
         mail: mail.map(Arc::from),
         entry: entry.map(Arc::from),

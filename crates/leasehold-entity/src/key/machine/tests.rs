@@ -14,7 +14,7 @@ use crate::{
         receipt::{self, KEEP_RECEIPT},
         repetitions::Repetitions,
     },
-    shard::{FIRST_ALLOWANCE, MAX_CRASHES, weight},
+    shard::{FIRST_ALLOWANCE, MAX_CRASHES, active_key_bytes},
 };
 use bytes::Bytes;
 use leasehold_service::extension::Attempt;
@@ -143,11 +143,11 @@ fn a_large_state_and_a_large_receipt_are_read_with_more_room() {
     world.tables.state = state_of(&[&"x".repeat(2 * FIRST_ALLOWANCE)]);
     world.tables.receipts.insert("b".into(), reply.clone());
     world.run(&Act::Read);
-    let room = world.key.room();
+    let room = world.key.memory_needed();
     world.run(&Act::Read);
-    assert_eq!(world.key.room(), room + reply.len());
+    assert_eq!(world.key.memory_needed(), room + reply.len());
     world.run(&Act::Read);
-    assert_eq!(world.key.room(), room);
+    assert_eq!(world.key.memory_needed(), room);
     assert!(!world.key.receipts.contains_key("b"), "the large receipt stays without room");
     world.finish();
     assert_eq!(replies(&world)[1], reply);
@@ -171,7 +171,7 @@ fn a_key_that_gives_way_drops_its_page_and_remembers_the_size_of_its_state() {
     world.commit();
     let state_bytes = world.key.state_bytes();
     world.unload();
-    assert_eq!(world.key.room(), weight(state_bytes));
+    assert_eq!(world.key.memory_needed(), active_key_bytes(state_bytes));
     world.next();
     assert!(world.has_more_rows);
 }

@@ -1,6 +1,9 @@
 //! Decides when a running group takes its kind over from a group that it replaces. That happens if it was not
 //! ready at its start, or if it has lost the kind while it was unfit. It must take the kind again after
 //! recovering, because the former program may be unable to read what the new one has written.
+//!
+//! A *kind* is all entities of one type, and one *group* of shards serves it at a time. A group is *unfit* if
+//! its replicas cannot be called, or cannot use the database.
 
 use super::start::Takeover;
 use std::time::Duration;
@@ -8,15 +11,17 @@ use tokio::time::Instant;
 
 /// How long the group must be fit before it takes the kind again. The time doubles each time, because a group
 /// without work can seem fitter than it is.
-const FIRST_PAUSE: Duration = Duration::from_secs(30);
-const LONGEST_PAUSE: Duration = Duration::from_mins(16);
-/// A kind that is lost later than this after a fault was taken on purpose, by a rollback.
-const FAULT_COUNTS_FOR: Duration = Duration::from_secs(10);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(30);
+const MAX_BACKOFF: Duration = Duration::from_mins(16);
+/// Losing the kind within this time of being unfit is attributed to that fault. A later loss is taken for a
+/// deliberate rollback, and is not undone.
+const FAULT_WINDOW: Duration = Duration::from_secs(10);
 
 pub(super) struct TakeoverPolicy {
     state: State,
     last_unfit: Option<Instant>,
-    pause: Duration,
+    /// How long the group must stay fit before it takes back a kind that it has lost by a fault.
+    backoff: Duration,
 }
 
 #[derive(PartialEq, Eq)]
@@ -33,33 +38,33 @@ enum State {
 impl TakeoverPolicy {
     pub(super) fn new(takeover: Takeover) -> Self {
         let state = if takeover == Takeover::Postponed { State::Postponed } else { State::Serving };
-        Self { state, last_unfit: None, pause: FIRST_PAUSE }
+        Self { state, last_unfit: None, backoff: INITIAL_BACKOFF }
     }
 
     pub(super) fn on_unfit(&mut self) {
         self.last_unfit = Some(Instant::now());
     }
 
-    /// Whether the group was unfit when it last had work, which no idle time can disprove.
+    /// Whether the group lost the kind because it was unfit. Looking fit while idle does not reset this.
     pub(super) fn has_lost_by_fault(&self) -> bool {
         self.state == State::LostByFault
     }
 
-    /// Takes the result of a check, and returns whether to take the kind now. `is_ready` says that the group
-    /// is fit, and this replica was reached.
-    pub(super) fn is_due(&mut self, has_kind: bool, is_ready: bool) -> bool {
+    /// Updates the state after a periodic check, and returns whether to take the kind now. `is_ready` means
+    /// that the group is fit, and another process has connected to this replica.
+    pub(super) fn on_check(&mut self, has_kind: bool, is_ready: bool) -> bool {
         let fit_for = self.last_unfit.map_or(Duration::MAX, |at| at.elapsed());
         if has_kind {
             if self.state == State::LostByFault {
-                self.pause = LONGEST_PAUSE.min(self.pause * 2);
+                self.backoff = MAX_BACKOFF.min(self.backoff * 2);
             }
             self.state = State::Serving;
         } else if self.state == State::Serving {
-            self.state = if fit_for < FAULT_COUNTS_FOR { State::LostByFault } else { State::Replaced };
+            self.state = if fit_for < FAULT_WINDOW { State::LostByFault } else { State::Replaced };
         }
         match self.state {
             State::Postponed => is_ready,
-            State::LostByFault => fit_for >= self.pause,
+            State::LostByFault => fit_for >= self.backoff,
             State::Serving | State::Replaced => false,
         }
     }

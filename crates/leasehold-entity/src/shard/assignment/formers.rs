@@ -1,16 +1,29 @@
 //! Announces in the store which group now serves a kind. The callers of a replaced group can then find the
 //! kind, even if that group has no replica left to redirect them.
+//!
+//! A *kind* is all entities of one type, and one *group* of shards serves it at a time. An announcement is a
+//! [`RosterEntry`], which is refreshed in the lease store until it is dropped.
 
-use crate::{database::rename::kinds_of, shard::Kind};
+use crate::{
+    database::rename::kinds_of,
+    shard::{Kind, kind::UNKNOWN_SHARD_COUNT},
+};
 use leasehold::{RosterEntry, shards::Layout};
 use leasehold_service::extension::successor;
 use std::collections::BTreeMap;
 
+struct Announcement {
+    successor: Layout,
+    _entry: RosterEntry,
+}
+
+/// The groups whose callers this replica redirects.
 #[derive(Default)]
 pub(super) struct FormerGroups {
     /// For each former group, the successor that this replica has announced.
-    announced: BTreeMap<String, (Layout, RosterEntry)>,
-    /// The other groups that want the kind. They may be unable to send their callers on.
+    announced: BTreeMap<String, Announcement>,
+    /// The other groups that compete for the kind, by name. They may be unable to redirect their callers
+    /// themselves.
     rivals: BTreeMap<String, Layout>,
 }
 
@@ -36,25 +49,36 @@ impl FormerGroups {
 
     /// Announces `present` as the successor of each former group. `present` is the group that has the kind,
     /// if callers can use it. A step that fails is tried again by the next call.
-    pub(super) async fn point_to(&mut self, present: Option<&Layout>, kind: &Kind) {
-        self.announced.retain(|_, (announced, _)| Some(&*announced) == present);
+    pub(super) async fn announce_successor(&mut self, present: Option<&Layout>, kind: &Kind) {
+        self.announced.retain(|_, announcement| Some(&announcement.successor) == present);
         let Some(present) = present else { return };
-        for (name, group) in self.rivals.clone() {
-            if successor::has_members(kind.node.store_handle(), &group).await.is_ok_and(|has| !has) {
-                self.rivals.remove(&name);
-                self.announced.remove(&name);
-            }
-        }
+        self.forget_empty_rivals(kind).await;
         for name in kind.settings.replacing.iter().chain(self.rivals.keys()) {
             let Ok(kinds) = kinds_of(&*kind.backend.database, name).await else { continue };
-            // That group has got this kind back, or its name now serves another.
             if !kinds.is_empty() {
+                // That group serves a kind again, this one or another, so its callers must not be redirected.
                 self.announced.remove(name);
-            } else if !self.announced.contains_key(name)
-                && let Ok(former) = Layout::new(name, 1)
-                && let Ok(entry) = successor::announce(&kind.node, &former, present).await
-            {
-                self.announced.insert(name.clone(), (present.clone(), entry));
+                continue;
+            }
+            if self.announced.contains_key(name) {
+                continue;
+            }
+            let Ok(former) = Layout::new(name, UNKNOWN_SHARD_COUNT) else { continue };
+            if let Ok(entry) = successor::announce(&kind.node, &former, present).await {
+                self.announced
+                    .insert(name.clone(), Announcement { successor: present.clone(), _entry: entry });
+            }
+        }
+    }
+
+    /// Forgets the rivals that are known to have no replica left.
+    async fn forget_empty_rivals(&mut self, kind: &Kind) {
+        for (name, group) in self.rivals.clone() {
+            let is_empty =
+                matches!(successor::has_members(kind.node.store_handle(), &group).await, Ok(false));
+            if is_empty {
+                self.rivals.remove(&name);
+                self.announced.remove(&name);
             }
         }
     }

@@ -1,15 +1,21 @@
-//! Warns of a kind that may have been renamed together with its group.
+//! Warns if a *kind* (the stored name of an entity type) may have been changed in the code, together with the
+//! name of its group of shards, but not in the database.
 //!
-//! Such a kind looks like a new one. The only sign is that another kind loses its last replica at about the
-//! same time.
+//! Such a kind looks like a new one, and its entities start empty. The only sign is that another kind loses
+//! its last replica at about the same time.
 
-use crate::{TARGET, database::waits, shard::Kind};
+use crate::{
+    TARGET,
+    database::waits,
+    shard::{Kind, kind::UNKNOWN_SHARD_COUNT},
+};
 use leasehold::shards::Layout;
 use leasehold_service::extension::successor;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The pause before each check. A program has started all its kinds by then.
+/// The pause before each check. It gives the program time to start its other kinds, which would otherwise
+/// look abandoned.
 const CHECK_EVERY: Duration = Duration::from_secs(30);
 /// This many checks cover ten minutes, in which a rolling deploy stops the replicas of the former program.
 const MAX_CHECKS: u32 = 20;
@@ -25,6 +31,8 @@ impl RenameDetector {
         Self { checked_at: Instant::now(), checks_left: if kind.is_new { MAX_CHECKS } else { 0 } }
     }
 
+    /// Looks for kinds without replicas, at most once per [`CHECK_EVERY`]. Stops for good after the first
+    /// warning.
     pub(super) async fn check_if_due(&mut self, kind: &Kind) {
         if self.checks_left == 0 || self.checked_at.elapsed() < CHECK_EVERY {
             return;
@@ -34,13 +42,15 @@ impl RenameDetector {
         let Ok(mut others) = waits::of_all_kinds(&*kind.backend.database).await else { return };
         others.retain(|other| other.kind != *kind.name);
         if others.is_empty() {
+            // There is no kind that this one could have been renamed from.
             self.checks_left = 0;
         }
         let mut unserved = Vec::new();
         for other in others {
-            if let Ok(group) = Layout::new(other.group, 1)
-                && successor::has_members(kind.node.store_handle(), &group).await.is_ok_and(|has| !has)
-            {
+            let Ok(group) = Layout::new(other.group, UNKNOWN_SHARD_COUNT) else { continue };
+            let has_no_replicas =
+                matches!(successor::has_members(kind.node.store_handle(), &group).await, Ok(false));
+            if has_no_replicas {
                 unserved.push(other.kind);
             }
         }

@@ -1,4 +1,8 @@
 //! Decides at startup whether a replica may join its group, and assigns the kind to that group.
+//!
+//! A *kind* is all entities of one type, and one *group* of shards serves it at a time. A new group can
+//! *replace* a former one in a rolling deploy. A group is *fit* if its replicas can be called, and can use
+//! the database.
 
 use super::{Assignment, is_fit};
 use crate::{
@@ -12,11 +16,11 @@ use leasehold_service::extension::successor;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 
-/// How often a kind is assigned while the outcome is unknown. Giving up at once could leave the kind with no
-/// running group.
+/// How many times the assignment is attempted while its outcome is unknown. Giving up at once could leave the
+/// kind with a group that is not running.
 const ASSIGN_TRIES: u32 = 5;
-/// How long a start waits to be reached. The former group makes two checks within this time, and the terms of
-/// the new one wait twice as long.
+/// How long startup waits for another process to connect to this replica. It covers two checks of the former
+/// group, and is half of the time for which the new group's shards wait for the assignment.
 const READY_WITHIN: Duration = Duration::from_secs(5);
 const READY_CHECK_EVERY: Duration = Duration::from_millis(250);
 
@@ -61,14 +65,15 @@ impl Applicant {
             }
             // A store that has lost its data has forgotten the group, but its successor has not.
             if !has_run {
-                applicant.has_run = applicant.successor(store).await?.as_ref() == Some(other);
+                applicant.has_run = applicant.read_successor(store).await?.as_ref() == Some(other);
             }
         }
-        applicant.accept(assignment)?;
+        applicant.check_may_start(assignment)?;
         Ok(applicant)
     }
 
-    async fn successor(&self, store: &StoreHandle) -> Result<Option<Layout>, StorageError> {
+    /// Reads the group to which the store redirects this group's callers, if there is one.
+    async fn read_successor(&self, store: &StoreHandle) -> Result<Option<Layout>, StorageError> {
         successor::read(store, &self.layout).await.map_err(|error| StorageError::Database(error.to_string()))
     }
 
@@ -85,7 +90,7 @@ impl Applicant {
         }
         let mut groups = self.replacing.clone();
         if self.has_run
-            && let Some(later) = self.successor(store).await?
+            && let Some(later) = self.read_successor(store).await?
         {
             groups.push(later.name().as_str().to_owned());
         }
@@ -109,10 +114,11 @@ impl Applicant {
         self.replacing.iter().any(|former| former == other.name().as_str())
     }
 
-    fn accept(&self, assignment: Assignment) -> Result<(), StorageError> {
+    /// Fails unless this group has the kind, can get it, or has run before and so has callers to redirect.
+    fn check_may_start(&self, assignment: Assignment) -> Result<(), StorageError> {
         let other = match assignment {
-            Assignment::Own | Assignment::Missing => return Ok(()),
-            Assignment::Barred(why) => return Err(StorageError::Config(why)),
+            Assignment::ThisGroup | Assignment::Missing => return Ok(()),
+            Assignment::Blocked(why) => return Err(StorageError::Config(why)),
             Assignment::Other(other) => other,
         };
         if self.has_run && other.name() != self.layout.name() {
@@ -145,11 +151,12 @@ impl Applicant {
             }
             assignment = self.assign_in_place_of(Some(former.name().as_str())).await?;
         }
-        self.accept(assignment)?;
+        self.check_may_start(assignment)?;
         Ok(Takeover::Done)
     }
 
-    /// Waits until this group is known to be as good as a former one that is fit.
+    /// Waits up to [`READY_WITHIN`] for this group to be fit and reachable. Returns whether it may take the
+    /// kind from `former`, which is fit.
     async fn may_take_from(&self, former: &Layout, store: &StoreHandle, health: &Health) -> bool {
         let ready = async {
             while health.is_unproven() || !is_fit(store, &self.layout).await {
@@ -159,12 +166,16 @@ impl Applicant {
         if timeout(READY_WITHIN, ready).await.is_ok() {
             return true;
         }
-        // A group that tries to reach this one also names itself as its successor. A group of release 0.1.7
-        // does neither, so there is no point in waiting for it.
-        let is_tried = self.successor(store).await.is_ok_and(|successor| successor.as_ref() == Some(former));
-        !is_tried && is_fit(store, &self.layout).await
+        // A former group that probes this one also announces itself as its successor. Release 0.1.7 does
+        // neither. So without that announcement, the lack of a connection proves nothing, and being fit is
+        // enough.
+        let is_probed_by_former =
+            self.read_successor(store).await.is_ok_and(|successor| successor.as_ref() == Some(former));
+        !is_probed_by_former && is_fit(store, &self.layout).await
     }
 
+    /// Assigns the kind to this group if it is unassigned, or belongs to `former`. Returns the resulting
+    /// assignment.
     async fn assign_in_place_of(&self, former: Option<&str>) -> Result<Assignment, StorageError> {
         let mut pauses = retry_pauses();
         let mut tries = 1;

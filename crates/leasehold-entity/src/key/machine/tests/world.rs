@@ -10,7 +10,7 @@ use crate::{
     },
     key::{
         CallId,
-        handler::{Outcome, Unreadable, Value},
+        handler::{AlarmChange, Outcome, StateChange, Unreadable, Value},
         machine::{CommitResult, Ending, FollowUp, IdleKey, Key, Next, QueuedCall, Work},
         receipt::KEEP_RECEIPT,
         repetitions::Repetitions,
@@ -351,9 +351,9 @@ impl World {
             Act::Read => return Ending::Done(Outcome { reply: items.len().to_string().into(), ..outcome }),
             Act::Fail => return Ending::Failed { error, unreadable: None },
             Act::CannotReadState => return Ending::Failed { error, unreadable: Some(Unreadable::State) },
-            Act::PutOff => return Ending::PutOff { error, pause: Duration::from_secs(1) },
+            Act::PutOff => return Ending::Postponed { error, pause: Duration::from_secs(1) },
             Act::Add => {}
-            Act::SetAlarm => outcome.alarm = Some(Some(Duration::ZERO)),
+            Act::SetAlarm => outcome.alarm = AlarmChange::Set(Duration::ZERO),
             Act::Cancel(name) => {
                 outcome.mail = Some(Box::new(Mail { cancelled: vec![name.clone()], ..Mail::default() }));
             }
@@ -363,7 +363,8 @@ impl World {
             }
         }
         items.push(item_of(work));
-        outcome.state = Some(Some(State { version: 1, json: serde_json::to_vec(&items).unwrap().into() }));
+        outcome.state =
+            StateChange::Set(State { version: 1, json: serde_json::to_vec(&items).unwrap().into() });
         outcome.reply = items.len().to_string().into();
         outcome.value = Some(Box::new(items));
         outcome.entry = Some(Box::new(NewEntry {
