@@ -1,74 +1,117 @@
 //! Gauges for the waiting messages and tasks of entities. Each reports its last count for a limited time.
+//!
+//! An entity is a virtual actor whose messages and tasks are queued in a database. They are counted for each
+//! group of shards.
 
 use leasehold::{
     LeaseName,
     store::{Clock, Moment, sync::lock},
 };
-use opentelemetry::{KeyValue, metrics::Meter};
+use opentelemetry::{
+    KeyValue,
+    metrics::{AsyncInstrument, Meter},
+};
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
-/// How long a count is reported. Queries take the maximum, so the last count of a replica that has lost its
-/// database would otherwise hide those of the others.
+/// How long a count is reported. Metric queries take the maximum over all replicas, so the stale count of a
+/// replica that has lost its database must expire, or it would hide the current ones.
 const COUNT_LIFETIME: Duration = Duration::from_mins(5);
 
-/// The name, the unit and the description of a gauge.
-type Gauge = (&'static str, &'static str, &'static str);
+/// The definition of a gauge.
+pub(crate) struct Gauge {
+    name: &'static str,
+    unit: &'static str,
+    description: &'static str,
+}
 
-/// For each group: when its count expires, its label, and the value of each gauge.
-type Counts<const N: usize> = HashMap<LeaseName, (Moment, KeyValue, [f64; N])>;
+/// The last count of one group.
+#[derive(Debug)]
+struct Count<const N: usize> {
+    expires_at: Moment,
+    label: KeyValue,
+    /// One value for each gauge, in the order of their registration.
+    values: [f64; N],
+}
 
 /// Gauges that are counted together, for each group.
 #[derive(Debug)]
 pub(crate) struct Backlogs<const N: usize> {
     clock: Arc<dyn Clock>,
-    counts: Mutex<Counts<N>>,
+    counts: Mutex<HashMap<LeaseName, Count<N>>>,
 }
 
 impl<const N: usize> Backlogs<N> {
     /// Registers `gauges` with `meter`, and returns the counts that they report.
-    pub(crate) fn observe(meter: &Meter, clock: Arc<dyn Clock>, gauges: [Gauge; N]) -> Arc<Self> {
+    pub(crate) fn register(meter: &Meter, clock: Arc<dyn Clock>, gauges: [Gauge; N]) -> Arc<Self> {
         let backlogs = Arc::new(Self { clock, counts: Mutex::default() });
-        for (index, (name, unit, description)) in gauges.into_iter().enumerate() {
+        for (index, Gauge { name, unit, description }) in gauges.into_iter().enumerate() {
             let backlogs = backlogs.clone();
-            let gauge = meter.f64_observable_gauge(name).with_unit(unit).with_description(description);
-            gauge
-                .with_callback(move |gauge| {
-                    let now = backlogs.clock.now();
-                    let counts = lock(&backlogs.counts);
-                    for (_, label, values) in counts.values().filter(|(until, ..)| *until > now) {
-                        gauge.observe(values[index], std::slice::from_ref(label));
-                    }
-                })
+            meter
+                .f64_observable_gauge(name)
+                .with_unit(unit)
+                .with_description(description)
+                .with_callback(move |gauge| backlogs.observe(index, gauge))
                 .build();
         }
         backlogs
     }
 
+    /// Reports the unexpired values of the gauge that was registered at `index`.
+    fn observe(&self, index: usize, gauge: &dyn AsyncInstrument<f64>) {
+        let now = self.clock.now();
+        for count in lock(&self.counts).values() {
+            if count.expires_at > now {
+                gauge.observe(count.values[index], std::slice::from_ref(&count.label));
+            }
+        }
+    }
+
+    /// Replaces the count of a group. `values` are in the order in which the gauges were registered.
     pub(crate) fn set(&self, group: &LeaseName, label: KeyValue, values: [f64; N]) {
-        let until = self.clock.now().after(COUNT_LIFETIME);
-        lock(&self.counts).insert(group.clone(), (until, label, values));
+        let expires_at = self.clock.now().after(COUNT_LIFETIME);
+        lock(&self.counts).insert(group.clone(), Count { expires_at, label, values });
     }
 }
 
 pub(crate) const MESSAGES: [Gauge; 3] = [
-    ("leasehold.entity.backlog", "", "The waiting messages of all shards."),
-    ("leasehold.entity.dead_letters", "", "The dead letters of all shards."),
-    ("leasehold.entity.backlog.age", "s", "The wait of the oldest message, due timer or result."),
+    Gauge { name: "leasehold.entity.backlog", unit: "", description: "The waiting messages of all shards." },
+    Gauge { name: "leasehold.entity.dead_letters", unit: "", description: "The dead letters of all shards." },
+    Gauge {
+        name: "leasehold.entity.backlog.age",
+        unit: "s",
+        description: "The wait of the oldest message, due timer or result.",
+    },
 ];
 
 pub(crate) const TASKS: [Gauge; 4] = [
-    ("leasehold.entity.tasks.running", "", "The tasks that run on this replica."),
-    ("leasehold.entity.tasks.slow", "", "The running tasks that have used more than half of their timeout."),
-    ("leasehold.entity.tasks.waiting", "", "The due tasks of this replica's shards that do not run."),
-    ("leasehold.entity.tasks.waiting.age", "s", "The wait of the oldest of these."),
+    Gauge {
+        name: "leasehold.entity.tasks.running",
+        unit: "",
+        description: "The tasks that run on this replica.",
+    },
+    Gauge {
+        name: "leasehold.entity.tasks.slow",
+        unit: "",
+        description: "The running tasks that have used more than half of their timeout.",
+    },
+    Gauge {
+        name: "leasehold.entity.tasks.waiting",
+        unit: "",
+        description: "The due tasks of this replica's shards that do not run.",
+    },
+    Gauge {
+        name: "leasehold.entity.tasks.waiting.age",
+        unit: "s",
+        description: "The wait of the oldest of these.",
+    },
 ];
 
-pub(crate) const UNSERVED: [Gauge; 1] = [(
-    "leasehold.entity.unserved.age",
-    "s",
-    "The wait of due work of a kind that this replica does not serve.",
-)];
+pub(crate) const UNSERVED: [Gauge; 1] = [Gauge {
+    name: "leasehold.entity.unserved.age",
+    unit: "s",
+    description: "The wait of due work of a kind that this replica does not serve.",
+}];

@@ -8,7 +8,7 @@ pub(crate) use listeners::Listener;
 
 use crate::{
     backlogs::{self, Backlogs},
-    groups::{Counts, Groups},
+    groups::{GroupGauges, Groups},
     positions::Positions,
     schedules::{ScheduleGauges, Schedules},
     shared_holds::SharedHolds,
@@ -27,15 +27,15 @@ use std::sync::{
 /// The name of this crate's meter and tracer.
 pub(crate) const SCOPE: &str = "leasehold";
 
-/// Bucket boundaries in seconds, from half a millisecond to a minute, which suit leases. They include half of
-/// a ttl of 10 s, and a third of one of 30 s. The defaults of the SDK are meant for milliseconds.
-const SECONDS: [f64; 16] =
+/// Bucket boundaries in seconds, from half a millisecond to a minute. They replace the SDK's defaults, which
+/// are meant for milliseconds, and include half of a 10 s ttl and a third of a 30 s ttl.
+const DURATION_BUCKETS: [f64; 16] =
     [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0];
 
 /// Whether the last reload of a crontab has failed. Unset in a process without one.
 pub(crate) type ReloadFailed = Arc<OnceLock<AtomicBool>>;
 
-/// The synchronous instruments. The observable ones are registered with the meter.
+/// The counters and histograms, and the shared state that the callbacks of the gauges read at collection.
 #[derive(Debug)]
 pub(crate) struct Catalogue {
     pub(crate) renewal_duration: Histogram<f64>,
@@ -67,9 +67,9 @@ pub(crate) struct Catalogue {
     pub(crate) entity_retries: Counter<u64>,
     pub(crate) entity_mismatches: Counter<u64>,
     pub(crate) entity_disk_full: Counter<u64>,
-    pub(crate) backlogs: Arc<Backlogs<3>>,
-    pub(crate) tasks: Arc<Backlogs<4>>,
-    pub(crate) unserved: Arc<Backlogs<1>>,
+    pub(crate) backlogs: Arc<Backlogs<{ backlogs::MESSAGES.len() }>>,
+    pub(crate) tasks: Arc<Backlogs<{ backlogs::TASKS.len() }>>,
+    pub(crate) unserved: Arc<Backlogs<{ backlogs::UNSERVED.len() }>>,
     pub(crate) slot_runs: Counter<u64>,
     pub(crate) schedules: Schedules,
     pub(crate) groups: Groups,
@@ -82,16 +82,16 @@ impl Catalogue {
     pub(crate) fn new(meter: &Meter, positions: &Arc<Positions>, clock: Arc<dyn Clock>) -> Self {
         let groups = observe_groups(meter);
         let listeners = observe_certificates(meter);
-        observe(meter, positions, &groups);
+        observe_leases(meter, positions, &groups);
         observe_faults(meter, positions, &groups, &listeners);
         let seconds = |name, description| {
             let histogram = meter.f64_histogram(name).with_unit("s").with_description(description);
-            histogram.with_boundaries(SECONDS.to_vec()).build()
+            histogram.with_boundaries(DURATION_BUCKETS.to_vec()).build()
         };
-        let count = |name, unit, description| {
+        let counter = |name, unit, description| {
             meter.u64_counter(name).with_unit(unit).with_description(description).build()
         };
-        let level = |name, unit, description| {
+        let up_down_counter = |name, unit, description| {
             meter.i64_up_down_counter(name).with_unit(unit).with_description(description).build()
         };
         Self {
@@ -101,18 +101,22 @@ impl Catalogue {
             ),
             renewal_gap: seconds("leasehold.renewal.gap", "Between the requests of two successful renewals."),
             acquire_wait: seconds("leasehold.acquire.wait", "From the beginning of a campaign to its grant."),
-            acquire_attempts: count(
+            acquire_attempts: counter(
                 "leasehold.acquire.attempts",
                 "{attempt}",
                 "Acquire requests by their answer.",
             ),
-            transitions: count(
+            transitions: counter(
                 "leasehold.transitions",
                 "{transition}",
                 "Terms that began here, by how the term before ended.",
             ),
-            losses: count("leasehold.losses", "{loss}", "Terms that ended here because the lease was lost."),
-            fence_refusals: count(
+            losses: counter(
+                "leasehold.losses",
+                "{loss}",
+                "Terms that ended here because the lease was lost.",
+            ),
+            fence_refusals: counter(
                 "leasehold.fence.refusals",
                 "{refusal}",
                 "Writes refused for a stale fence.",
@@ -128,18 +132,26 @@ impl Catalogue {
             ),
             runtime_lag: seconds("leasehold.runtime.lag", "How late timers fire."),
             call_duration: seconds("leasehold.call.duration", "Calls to an elected actor, at the caller."),
-            cold_standbys: level("leasehold.standbys.cold", "{standby}", "Standbys that would start cold."),
-            calls_waiting: level("leasehold.calls.waiting", "{call}", "Calls that wait in a leader's line."),
+            cold_standbys: up_down_counter(
+                "leasehold.standbys.cold",
+                "{standby}",
+                "Standbys that would start cold.",
+            ),
+            calls_waiting: up_down_counter(
+                "leasehold.calls.waiting",
+                "{call}",
+                "Calls that wait in a leader's line.",
+            ),
             call_queue_duration: seconds(
                 "leasehold.call.queue.duration",
                 "The time that admitted calls spent in a leader's line.",
             ),
-            calls_refused: count(
+            calls_refused: counter(
                 "leasehold.calls.refused",
                 "{call}",
                 "Calls that a leader did not admit, by reason.",
             ),
-            subscription_gaps: count(
+            subscription_gaps: counter(
                 "leasehold.subscription.gaps",
                 "{gap}",
                 "Possible losses of events that subscribers were told of.",
@@ -158,13 +170,17 @@ impl Catalogue {
                 .with_description("The turns in a batch.")
                 .with_boundaries(vec![1.0, 4.0, 16.0, 64.0, 256.0, 1024.0])
                 .build(),
-            entities_cached: level("leasehold.entity.cached", "{entity}", "Idle entities in memory."),
-            entity_cache_size: level(
+            entities_cached: up_down_counter(
+                "leasehold.entity.cached",
+                "{entity}",
+                "Idle entities in memory.",
+            ),
+            entity_cache_size: up_down_counter(
                 "leasehold.entity.cache.size",
                 "By",
                 "The keys and JSON of idle entities.",
             ),
-            entity_loads: count(
+            entity_loads: counter(
                 "leasehold.entity.loads",
                 "{entity}",
                 "Entities that were read from the database.",
@@ -178,30 +194,30 @@ impl Catalogue {
                 "From when a message, timer or result was due to its turn.",
             ),
             entity_task_duration: seconds("leasehold.entity.task.duration", "The runs of tasks."),
-            entity_retries: count(
+            entity_retries: counter(
                 "leasehold.entity.retries",
                 "{retry}",
                 "Further attempts of alarms, messages, timers, tasks and results.",
             ),
-            entity_mismatches: count(
+            entity_mismatches: counter(
                 "leasehold.entity.mismatches",
                 "{mismatch}",
                 "Different stored fields and variants that this program would drop, or cannot read.",
             ),
-            entity_disk_full: count(
+            entity_disk_full: counter(
                 "leasehold.entity.disk_full",
                 "{commit}",
                 "Commits that the database has refused, because its disk is full.",
             ),
-            backlogs: Backlogs::observe(meter, clock.clone(), backlogs::MESSAGES),
-            tasks: Backlogs::observe(meter, clock.clone(), backlogs::TASKS),
-            unserved: Backlogs::observe(meter, clock, backlogs::UNSERVED),
+            backlogs: Backlogs::register(meter, clock.clone(), backlogs::MESSAGES),
+            tasks: Backlogs::register(meter, clock.clone(), backlogs::TASKS),
+            unserved: Backlogs::register(meter, clock, backlogs::UNSERVED),
             shared_holds: observe_shared_holds(meter),
             schedules: observe_schedules(meter),
             groups,
             listeners,
             reload_failed: observe_reloads(meter),
-            slot_runs: count(
+            slot_runs: counter(
                 "leasehold.slot.runs",
                 "{run}",
                 "Slots of schedules that were tried or skipped, by result.",
@@ -210,30 +226,35 @@ impl Catalogue {
     }
 }
 
-/// Registers the gauges, which are computed at collection. Each describes one lease, so leases without their
-/// own label have none.
-fn observe(meter: &Meter, positions: &Arc<Positions>, groups: &Groups) {
+/// Registers the gauges of individual leases. Leases beyond the label limit are not reported.
+///
+/// A holder *trusts* its lease until shortly before it would expire at the store. A *fence* is a fencing
+/// token.
+fn observe_leases(meter: &Meter, positions: &Arc<Positions>, groups: &Groups) {
     let observed = positions.clone();
     meter
         .u64_observable_gauge("leasehold.leader")
         .with_description("1 while this replica holds the lease and trusts it, else 0.")
         .with_callback(move |gauge| {
-            observed
-                .now()
-                .iter()
-                .for_each(|position| gauge.observe((!position.remaining.is_zero()).into(), &position.labels));
+            for position in observed.snapshot() {
+                gauge.observe(position.is_leader().into(), &position.labels);
+            }
         })
         .build();
+
     let observed = positions.clone();
     meter
         .u64_observable_gauge("leasehold.fence")
         .with_description("The fence of the present or last term.")
         .with_callback(move |gauge| {
-            observed.now().iter().for_each(|position| {
-                position.fence.iter().for_each(|fence| gauge.observe(*fence, &position.labels));
-            });
+            for position in observed.snapshot() {
+                if let Some(fence) = position.fence {
+                    gauge.observe(fence, &position.labels);
+                }
+            }
         })
         .build();
+
     let observed = positions.clone();
     let groups = groups.clone();
     meter
@@ -241,25 +262,27 @@ fn observe(meter: &Meter, positions: &Arc<Positions>, groups: &Groups) {
         .with_unit("s")
         .with_description("Until the end of trust, if no renewal succeeds; 0 if it does not lead.")
         .with_callback(move |gauge| {
-            observed
-                .now()
-                .iter()
-                .for_each(|position| gauge.observe(position.remaining.as_secs_f64(), &position.labels));
-            let least = observed.least_trust(|lease| groups.of(lease));
-            for (member, counts) in groups.counts().iter() {
-                gauge.observe(least.get(member).copied().unwrap_or_default().as_secs_f64(), &counts.labels);
+            for position in observed.snapshot() {
+                gauge.observe(position.remaining.as_secs_f64(), &position.labels);
+            }
+            // A group of shards reports the shard whose trust ends first.
+            let minimums = observed.least_trust(|lease| groups.group_of(lease));
+            for (member, group) in groups.gauges().iter() {
+                let remaining = minimums.get(member).copied().unwrap_or_default();
+                gauge.observe(remaining.as_secs_f64(), &group.labels);
             }
         })
         .build();
+
     let observed = positions.clone();
     meter
         .f64_observable_gauge("leasehold.ttl")
         .with_unit("s")
         .with_description("How long the store keeps the lease without a renewal.")
         .with_callback(move |gauge| {
-            observed.ttls().iter().for_each(|(lease, ttl)| {
-                gauge.observe(ttl.as_secs_f64(), std::slice::from_ref(lease));
-            });
+            for (label, ttl) in observed.ttls() {
+                gauge.observe(ttl.as_secs_f64(), &[label]);
+            }
         })
         .build();
 }
@@ -275,17 +298,20 @@ fn observe_shared_holds(meter: &Meter) -> SharedHolds {
     holds
 }
 
+/// Registers the gauges of schedules, and returns the state that they read.
 fn observe_schedules(meter: &Meter) -> Schedules {
     let schedules = Schedules::default();
-    let register = |name, unit, description, value: fn(&ScheduleGauges) -> Option<i64>| {
+    let register = |name, unit, description, value_of: fn(&ScheduleGauges) -> Option<i64>| {
         let schedules = schedules.clone();
-        let gauge = meter.i64_observable_gauge(name).with_unit(unit).with_description(description);
-        let gauge = gauge.with_callback(move |gauge| {
+        let builder = meter.i64_observable_gauge(name).with_unit(unit).with_description(description);
+        let builder = builder.with_callback(move |gauge| {
             for gauges in schedules.lock().values() {
-                value(gauges).into_iter().for_each(|value| gauge.observe(value, &gauges.labels));
+                if let Some(value) = value_of(gauges) {
+                    gauge.observe(value, &gauges.labels);
+                }
             }
         });
-        gauge.build();
+        builder.build();
     };
     register("leasehold.schedule.last_success", "s", "When the last successful run ended.", |gauges| {
         gauges.last_success
@@ -320,50 +346,52 @@ fn observe_reloads(meter: &Meter) -> ReloadFailed {
     state
 }
 
+/// Registers the gauges of shard groups, and returns the state that they read.
 fn observe_groups(meter: &Meter) -> Groups {
     let groups = Groups::default();
-    let register = |name, description, value: fn(&Counts) -> usize| {
+    let register = |name, description, value_of: fn(&GroupGauges) -> usize| {
         let groups = groups.clone();
-        let gauge =
+        let builder =
             meter.u64_observable_gauge(name).with_description(description).with_callback(move |gauge| {
-                groups
-                    .counts()
-                    .values()
-                    .for_each(|counts| gauge.observe(value(counts) as u64, &counts.labels));
+                for group in groups.gauges().values() {
+                    gauge.observe(value_of(group) as u64, &group.labels);
+                }
             });
-        gauge.build();
+        builder.build();
     };
-    register("leasehold.shards", "The shards or partitions of a group.", |counts| counts.all);
-    register("leasehold.shards.led", "The shards that this replica leads.", |counts| counts.led);
-    register("leasehold.shards.quarantined", "1 while this replica is in quarantine.", |counts| {
-        counts.quarantined.into()
+    register("leasehold.shards", "The shards or partitions of a group.", |group| group.total);
+    register("leasehold.shards.led", "The shards that this replica leads.", |group| group.led);
+    register("leasehold.shards.quarantined", "1 while this replica is in quarantine.", |group| {
+        group.quarantined.into()
     });
-    register("leasehold.shards.vacant", "The shards that no living member is known to hold.", |counts| {
-        counts.vacant
+    register("leasehold.shards.vacant", "The shards that no living member is known to hold.", |group| {
+        group.vacant
     });
-    register("leasehold.shards.crashes", "The recent crashes in a row of this replica.", |counts| {
-        counts.crashes
+    register("leasehold.shards.crashes", "The recent crashes in a row of this replica.", |group| {
+        group.crashes
     });
+
     let observed = groups.clone();
     meter
         .f64_observable_gauge("leasehold.shards.load")
         .with_description("The load of the shards that this replica leads, if it balances by load.")
         .with_callback(move |gauge| {
-            for counts in observed.counts().values() {
-                if let Some(load) = counts.load {
-                    gauge.observe(load, &counts.labels);
+            for group in observed.gauges().values() {
+                if let Some(load) = group.load {
+                    gauge.observe(load, &group.labels);
                 }
             }
         })
         .build();
+
     let observed = groups.clone();
     meter
         .u64_observable_gauge("leasehold.shards.paused")
         .with_description("1 while this shard is paused, because its holders have died.")
         .with_callback(move |gauge| {
-            for counts in observed.counts().values() {
-                for shard in &counts.paused {
-                    let [lease, replica] = counts.labels.clone();
+            for group in observed.gauges().values() {
+                for shard in &group.paused {
+                    let [lease, replica] = group.labels.clone();
                     gauge.observe(1, &[lease, replica, KeyValue::new("shard", shard.clone())]);
                 }
             }
@@ -372,17 +400,20 @@ fn observe_groups(meter: &Meter) -> Groups {
     groups
 }
 
+/// Registers the gauges of the listeners' certificates, and returns the state that they read.
 fn observe_certificates(meter: &Meter) -> Listeners {
     let listeners = Listeners::default();
-    let register = |name, unit, description, value: fn(&Listener) -> Option<u64>| {
+    let register = |name, unit, description, value_of: fn(&Listener) -> Option<u64>| {
         let listeners = listeners.clone();
-        let gauge = meter.u64_observable_gauge(name).with_unit(unit).with_description(description);
-        let gauge = gauge.with_callback(move |gauge| {
-            listeners.lock().values().for_each(|state| {
-                value(state).into_iter().for_each(|value| gauge.observe(value, &state.labels));
-            });
+        let builder = meter.u64_observable_gauge(name).with_unit(unit).with_description(description);
+        let builder = builder.with_callback(move |gauge| {
+            for listener in listeners.lock().values() {
+                if let Some(value) = value_of(listener) {
+                    gauge.observe(value, &listener.labels);
+                }
+            }
         });
-        gauge.build();
+        builder.build();
     };
     register("leasehold.certificate.remaining", "s", "Until a listener's certificate expires.", |state| {
         Some(state.expires_in?.as_secs())
@@ -393,6 +424,7 @@ fn observe_certificates(meter: &Meter) -> Listeners {
     listeners
 }
 
+/// Registers the gauges that show why a replica should not lead, or cannot campaign.
 fn observe_faults(meter: &Meter, positions: &Arc<Positions>, groups: &Groups, listeners: &Listeners) {
     let groups = groups.clone();
     let listeners = listeners.clone();
@@ -403,17 +435,18 @@ fn observe_faults(meter: &Meter, positions: &Arc<Positions>, groups: &Groups, li
             let observe = |[first, second]: [KeyValue; 2], cause: &'static str, is_unfit: bool| {
                 gauge.observe(is_unfit.into(), &[first, second, KeyValue::new("cause", cause)]);
             };
-            for state in groups.counts().values() {
+            for state in groups.gauges().values() {
                 observe(state.labels.clone(), "database", state.lacks_database);
                 observe(state.labels.clone(), "warm-up", state.fails_warm_ups);
             }
             for state in listeners.lock().values() {
                 for cause in ["certificate", "address"] {
-                    observe(state.labels.clone(), cause, state.unfit == Some(cause));
+                    observe(state.labels.clone(), cause, state.unfit_cause == Some(cause));
                 }
             }
         })
         .build();
+
     let observed = positions.clone();
     meter
         .u64_observable_gauge("leasehold.obstructed")

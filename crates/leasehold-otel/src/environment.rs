@@ -1,8 +1,11 @@
 //! Reads the standard `OTEL_*` environment variables that the SDK ignores or misreads. An empty variable
 //! counts as unset.
 //!
-//! As the specification says, a choice may be written in any case, and an unknown one is ignored with a
-//! warning.
+//! Most OTLP settings have a variable for each signal, such as `OTEL_EXPORTER_OTLP_TRACES_TIMEOUT`, which
+//! overrides the general one, `OTEL_EXPORTER_OTLP_TIMEOUT`.
+//!
+//! As the OpenTelemetry specification requires, enum values are case-insensitive, and an unknown value is
+//! ignored with a warning.
 
 use crate::{Protocol, SetupError};
 use axum::http::Uri;
@@ -18,27 +21,30 @@ use std::{
     time::Duration,
 };
 
-/// Looks up environment variables. Tests substitute their own lookup function.
-pub(crate) struct Environment(pub(crate) fn(&str) -> Option<String>);
+/// The default port of OTLP over gRPC.
+const GRPC_PORT: u16 = 4317;
+/// The default port of OTLP over HTTP.
+const HTTP_PORT: u16 = 4318;
+/// The default port at which metrics are served to Prometheus.
+const PROMETHEUS_PORT: u16 = 9464;
+/// The default time limit of one export.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Stands in for "no timeout", because the exporters need a finite one. It is about 24 days.
+const UNLIMITED_TIMEOUT: Duration = Duration::from_millis(i32::MAX as u64);
+/// The default of the ratio samplers, which keeps all traces.
+const DEFAULT_SAMPLING_RATIO: f64 = 1.0;
+
+/// A source of environment variables.
+pub(crate) struct Environment {
+    /// Returns the value of a variable. Tests substitute their own function.
+    lookup: fn(&str) -> Option<String>,
+}
 
 /// A kind of telemetry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Signal {
     Traces,
     Metrics,
-}
-
-/// Where and how a signal is exported. `Debug` does not show the endpoint or the headers.
-#[derive(Clone)]
-pub(crate) struct Route {
-    pub(crate) protocol: Protocol,
-    pub(crate) endpoint: String,
-    /// The headers, whose values are still percent-encoded. The SDK reads them too, but lets an empty
-    /// variable hide the general one.
-    pub(crate) headers: HashMap<String, String>,
-    pub(crate) timeout: Duration,
-    /// The certificates; `None` without encryption.
-    pub(crate) tls: Option<Tls>,
 }
 
 impl Signal {
@@ -50,33 +56,83 @@ impl Signal {
     }
 }
 
-/// Expands to the names of the signal-specific and the general variable with this suffix, in order of
-/// precedence.
+/// Where and how a signal is exported. `Debug` does not show the endpoint or the headers.
+#[derive(Clone)]
+pub(crate) struct Route {
+    pub(crate) protocol: Protocol,
+    pub(crate) endpoint: String,
+    /// The headers, whose values are still percent-encoded. They are read here because the SDK lets an empty
+    /// signal-specific variable override the general one.
+    pub(crate) headers: HashMap<String, String>,
+    pub(crate) timeout: Duration,
+    /// The certificates; `None` without encryption.
+    pub(crate) tls: Option<Tls>,
+}
+
+/// The exporters that `OTEL_METRICS_EXPORTER` selects.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct MetricExporters {
+    /// Whether metrics are sent to a collector.
+    pub(crate) otlp: bool,
+    /// The address at which metrics are served to Prometheus, if they are.
+    pub(crate) prometheus: Option<SocketAddr>,
+}
+
+/// The address of a collector as the user gave it. It may still lack the scheme or the signal's path.
+struct Endpoint {
+    /// The setting that the address came from. Errors show this, because the address may contain a secret.
+    source: &'static str,
+    text: String,
+    uri: Uri,
+    /// Whether the address was given for one signal only.
+    is_signal_specific: bool,
+}
+
+/// The names of the two variables of an OTLP setting.
+#[derive(Clone, Copy)]
+struct Variables {
+    specific: &'static str,
+    general: &'static str,
+}
+
+impl Variables {
+    const fn by_precedence(self) -> [&'static str; 2] {
+        [self.specific, self.general]
+    }
+}
+
+/// Expands to the [`Variables`] with this suffix. It is a macro because errors need `'static` names.
 macro_rules! variables {
     ($signal:expr, $suffix:literal) => {{
         let specific = match $signal {
             Signal::Traces => concat!("OTEL_EXPORTER_OTLP_TRACES_", $suffix),
             Signal::Metrics => concat!("OTEL_EXPORTER_OTLP_METRICS_", $suffix),
         };
-        [specific, concat!("OTEL_EXPORTER_OTLP_", $suffix)]
+        Variables { specific, general: concat!("OTEL_EXPORTER_OTLP_", $suffix) }
     }};
 }
 
-/// The values that were ignored. They are logged later, because there is no subscriber yet.
-pub(crate) type IgnoredValues = Vec<String>;
+/// Warnings about ignored values. They are collected and logged later, because no `tracing` subscriber is
+/// installed yet when the environment is read.
+pub(crate) type Warnings = Vec<String>;
 
 impl Environment {
-    pub(crate) const fn of_process() -> Self {
-        Self(|name| std::env::var(name).ok())
+    const fn new(lookup: fn(&str) -> Option<String>) -> Self {
+        Self { lookup }
     }
 
+    pub(crate) const fn of_process() -> Self {
+        Self::new(|name| std::env::var(name).ok())
+    }
+
+    /// Returns the trimmed value of a variable, or `None` if it is unset or empty.
     fn get(&self, name: &str) -> Option<String> {
-        (self.0)(name).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
+        (self.lookup)(name).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
     }
 
     /// Returns the name and value of the first of these variables that is set.
-    fn first(&self, names: [&'static str; 2]) -> Option<(&'static str, String)> {
-        names.into_iter().find_map(|name| Some((name, self.get(name)?)))
+    fn first_set(&self, variables: Variables) -> Option<(&'static str, String)> {
+        variables.by_precedence().into_iter().find_map(|name| Some((name, self.get(name)?)))
     }
 
     /// Whether telemetry is disabled completely.
@@ -90,22 +146,25 @@ impl Environment {
         let list = self.get("OTEL_RESOURCE_ATTRIBUTES").unwrap_or_default();
         let mut attributes: HashMap<_, _> =
             parse_pairs(&list).map(|(key, value)| (percent_decode(key), percent_decode(value))).collect();
-        attributes.extend(self.get("OTEL_SERVICE_NAME").map(|name| ("service.name".to_owned(), name)));
+        if let Some(name) = self.get("OTEL_SERVICE_NAME") {
+            attributes.insert("service.name".to_owned(), name);
+        }
         attributes
     }
 
     fn headers(&self, signal: Signal) -> HashMap<String, String> {
-        let (_, list) = self.first(variables!(signal, "HEADERS")).unwrap_or_default();
+        let (_, list) = self.first_set(variables!(signal, "HEADERS")).unwrap_or_default();
         let headers = parse_pairs(&list).filter(|(_, value)| !value.is_empty());
         headers.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
     }
 
-    /// Returns the `supported` choices that a variable lists, and adds any other value to `ignored`.
-    fn choices(
+    /// Reads a comma-separated list of enum values. Returns those that are `supported`, and warns of the
+    /// others.
+    fn enum_list(
         &self,
         name: &str,
         supported: &[&'static str],
-        ignored: &mut IgnoredValues,
+        warnings: &mut Warnings,
     ) -> Vec<&'static str> {
         let list = self.get(name).unwrap_or_default();
         let mut choices = Vec::new();
@@ -115,41 +174,45 @@ impl Environment {
                 None => {
                     let value = masked(value);
                     let supported = supported.join(", ");
-                    ignored.push(format!("`{value}` in {name} is ignored; supported values are {supported}"));
+                    warnings
+                        .push(format!("`{value}` in {name} is ignored; supported values are {supported}"));
                 }
             }
         }
         choices
     }
 
-    /// Returns the first choice of the first variable that has one.
-    fn choice(
+    /// Reads a single enum value. Falls back to the general variable if the signal-specific one has no
+    /// supported value.
+    fn enum_value(
         &self,
-        names: [&str; 2],
+        variables: Variables,
         supported: &[&'static str],
-        ignored: &mut IgnoredValues,
+        warnings: &mut Warnings,
     ) -> Option<&'static str> {
-        names.into_iter().find_map(|name| self.choices(name, supported, ignored).first().copied())
+        variables
+            .by_precedence()
+            .into_iter()
+            .find_map(|name| self.enum_list(name, supported, warnings).first().copied())
     }
 
     /// Whether spans are sent to a collector.
-    pub(crate) fn traces(&self, ignored: &mut IgnoredValues) -> bool {
-        let exporters = self.choices("OTEL_TRACES_EXPORTER", &["otlp", "none"], ignored);
+    pub(crate) fn exports_traces(&self, warnings: &mut Warnings) -> bool {
+        let exporters = self.enum_list("OTEL_TRACES_EXPORTER", &["otlp", "none"], warnings);
         exporters.is_empty() || exporters.contains(&"otlp")
     }
 
-    /// Whether metrics are sent to a collector, and the address at which Prometheus can read them.
-    pub(crate) fn metrics(
-        &self,
-        ignored: &mut IgnoredValues,
-    ) -> Result<(bool, Option<SocketAddr>), SetupError> {
-        let exporters = self.choices("OTEL_METRICS_EXPORTER", &["otlp", "prometheus", "none"], ignored);
-        let prometheus = exporters.contains(&"prometheus").then(|| self.prometheus_address()).transpose()?;
-        Ok((exporters.is_empty() || exporters.contains(&"otlp"), prometheus))
+    /// Returns the selected exporters of metrics. The default is OTLP alone.
+    pub(crate) fn metric_exporters(&self, warnings: &mut Warnings) -> Result<MetricExporters, SetupError> {
+        let exporters = self.enum_list("OTEL_METRICS_EXPORTER", &["otlp", "prometheus", "none"], warnings);
+        let otlp = exporters.is_empty() || exporters.contains(&"otlp");
+        let prometheus =
+            if exporters.contains(&"prometheus") { Some(self.prometheus_address()?) } else { None };
+        Ok(MetricExporters { otlp, prometheus })
     }
 
     /// Returns the sampler that the environment selects. The SDK would silently ignore an invalid value.
-    pub(crate) fn sampler(&self, ignored: &mut IgnoredValues) -> Sampler {
+    pub(crate) fn sampler(&self, warnings: &mut Warnings) -> Sampler {
         const SAMPLERS: [&str; 6] = [
             "always_on",
             "always_off",
@@ -159,42 +222,47 @@ impl Environment {
             "parentbased_traceidratio",
         ];
         let name = self
-            .choices("OTEL_TRACES_SAMPLER", &SAMPLERS, ignored)
+            .enum_list("OTEL_TRACES_SAMPLER", &SAMPLERS, warnings)
             .first()
             .copied()
             .unwrap_or("parentbased_always_on");
 
         let root = match name.trim_start_matches("parentbased_") {
             "always_off" => Sampler::AlwaysOff,
-            "traceidratio" => Sampler::TraceIdRatioBased(self.ratio(ignored)),
+            "traceidratio" => Sampler::TraceIdRatioBased(self.sampling_ratio(warnings)),
             _ => Sampler::AlwaysOn,
         };
         if name.starts_with("parentbased_") { Sampler::ParentBased(Box::new(root)) } else { root }
     }
 
-    fn ratio(&self, ignored: &mut IgnoredValues) -> f64 {
-        let Some(text) = self.get("OTEL_TRACES_SAMPLER_ARG") else { return 1.0 };
-        text.parse().ok().filter(|ratio| (0.0..=1.0).contains(ratio)).unwrap_or_else(|| {
-            ignored.push(format!(
-                "`{}` in OTEL_TRACES_SAMPLER_ARG is ignored; it must be a number from 0 to 1",
-                masked(&text)
-            ));
-            1.0
-        })
+    /// Returns the share of traces that a ratio sampler keeps.
+    fn sampling_ratio(&self, warnings: &mut Warnings) -> f64 {
+        let Some(text) = self.get("OTEL_TRACES_SAMPLER_ARG") else { return DEFAULT_SAMPLING_RATIO };
+        if let Ok(ratio) = text.parse::<f64>()
+            && (0.0..=1.0).contains(&ratio)
+        {
+            return ratio;
+        }
+        warnings.push(format!(
+            "`{}` in OTEL_TRACES_SAMPLER_ARG is ignored; it must be a number from 0 to 1",
+            masked(&text)
+        ));
+        DEFAULT_SAMPLING_RATIO
     }
 
-    pub(crate) fn keeps_leader_changes(&self, ignored: &mut IgnoredValues) -> bool {
-        let choices = self.choices("LEASEHOLD_KEEP_LEADER_CHANGES", &["true", "false", "1", "0"], ignored);
+    /// Whether the traces of leader changes are to be kept, whatever the sampler decides.
+    pub(crate) fn keeps_leader_changes(&self, warnings: &mut Warnings) -> bool {
+        let choices = self.enum_list("LEASEHOLD_KEEP_LEADER_CHANGES", &["true", "false", "1", "0"], warnings);
         matches!(choices.first(), Some(&("true" | "1")))
     }
 
-    /// Warns of a compression setting. This crate enables no compression, although another crate of the build
-    /// may.
-    pub(crate) fn check_compression(&self, signal: Signal, ignored: &mut IgnoredValues) {
-        if let Some((name, value)) = self.first(variables!(signal, "COMPRESSION"))
+    /// Warns if compression is requested. This crate enables no compression feature of `opentelemetry-otlp`,
+    /// so the setting works only if another crate in the build does.
+    pub(crate) fn check_compression(&self, signal: Signal, warnings: &mut Warnings) {
+        if let Some((name, value)) = self.first_set(variables!(signal, "COMPRESSION"))
             && !value.eq_ignore_ascii_case("none")
         {
-            ignored.push(format!(
+            warnings.push(format!(
                 "`{}` in {name} is ignored, unless this build has added that feature to opentelemetry-otlp",
                 masked(&value)
             ));
@@ -203,98 +271,137 @@ impl Environment {
 
     /// Whether a variable names the collector of a signal.
     pub(crate) fn has_endpoint(&self, signal: Signal) -> bool {
-        self.first(variables!(signal, "ENDPOINT")).is_some()
+        self.first_set(variables!(signal, "ENDPOINT")).is_some()
     }
 
+    /// Resolves the address at which metrics are served to Prometheus.
     fn prometheus_address(&self) -> Result<SocketAddr, SetupError> {
-        let host_name = "OTEL_EXPORTER_PROMETHEUS_HOST";
-        let port_name = "OTEL_EXPORTER_PROMETHEUS_PORT";
-        let port = self.get(port_name).unwrap_or_else(|| "9464".to_owned());
-        let unknown = |name, value, known| SetupError::Unknown { name, value, known };
-        let Ok(number) = port.parse::<u16>() else { return Err(unknown(port_name, port, "0 to 65535")) };
+        const HOST_VARIABLE: &str = "OTEL_EXPORTER_PROMETHEUS_HOST";
+        const PORT_VARIABLE: &str = "OTEL_EXPORTER_PROMETHEUS_PORT";
+        let invalid = |name, value, known| SetupError::Unknown { name, value, known };
 
-        let host = self.get(host_name).unwrap_or_else(|| "localhost".to_owned());
-        let address = (host.as_str(), number).to_socket_addrs().ok().and_then(|mut all| all.next());
-        address.ok_or_else(|| unknown(host_name, host, "addresses and names of this host"))
+        let port = match self.get(PORT_VARIABLE) {
+            Some(text) => text.parse::<u16>().map_err(|_| invalid(PORT_VARIABLE, text, "0 to 65535"))?,
+            None => PROMETHEUS_PORT,
+        };
+        let host = self.get(HOST_VARIABLE).unwrap_or_else(|| "localhost".to_owned());
+        let address = (host.as_str(), port).to_socket_addrs().ok().and_then(|mut addresses| addresses.next());
+        address.ok_or_else(|| invalid(HOST_VARIABLE, host, "addresses and names of this host"))
     }
 
-    /// Returns the route of a signal. The `endpoint` and `protocol` arguments override the environment, where
-    /// the signal-specific variable overrides the general one.
+    /// Returns where and how a signal is exported. The two overrides take precedence over the environment.
     pub(crate) fn route(
         &self,
         signal: Signal,
-        endpoint: Option<&str>,
-        protocol: Option<Protocol>,
-        ignored: &mut IgnoredValues,
+        endpoint_override: Option<&str>,
+        protocol_override: Option<Protocol>,
+        warnings: &mut Warnings,
     ) -> Result<Route, SetupError> {
-        let endpoints @ [signal_variable, _] = variables!(signal, "ENDPOINT");
-        let (name, base) = match endpoint {
-            Some(url) => ("the endpoint", Some(url.to_owned())),
-            None => self.first(endpoints).map_or((signal_variable, None), |(n, v)| (n, Some(v))),
+        let endpoint = self.endpoint(signal, endpoint_override)?;
+        let protocol =
+            protocol_override.unwrap_or_else(|| self.protocol(signal, endpoint.as_ref(), warnings));
+        let url = match endpoint {
+            Some(endpoint) => self.complete_url(signal, protocol, endpoint, warnings)?,
+            None => default_url(signal, protocol),
         };
-        let uri =
-            base.as_deref().map(str::parse::<Uri>).transpose().map_err(|_| SetupError::Endpoint { name })?;
-
-        let protocol = protocol.unwrap_or_else(|| {
-            match self.choice(variables!(signal, "PROTOCOL"), &["grpc", "http/protobuf"], ignored) {
-                Some("grpc") => Protocol::Grpc,
-                // The registered port of OTLP over gRPC. An endpoint with this port and no protocol means
-                // gRPC.
-                None if uri.as_ref().and_then(Uri::port_u16) == Some(4317) => Protocol::Grpc,
-                _ => Protocol::Http,
-            }
-        });
-
-        // Fill in the default address, the scheme or the signal's path, where they are missing.
-        let endpoint = match (protocol, base.zip(uri)) {
-            (Protocol::Grpc, None) => "http://localhost:4317".to_owned(),
-            (Protocol::Http, None) => format!("http://localhost:4318/v1/{}", signal.name()),
-            (Protocol::Grpc, Some((base, uri)))
-                if uri.scheme().is_none() && uri.host().is_some() && !base.contains('@') =>
-            {
-                let insecure = self.choice(variables!(signal, "INSECURE"), &["true", "false"], ignored);
-                format!("{}://{base}", if insecure == Some("true") { "http" } else { "https" })
-            }
-            (_, Some((_, uri)))
-                if !matches!(uri.scheme_str(), Some("http" | "https")) || uri.host().is_none() =>
-            {
-                return Err(SetupError::Endpoint { name });
-            }
-            (Protocol::Http, Some((base, _))) if name != signal_variable => {
-                format!("{}/v1/{}", base.trim_end_matches('/'), signal.name())
-            }
-            // A signal's own endpoint is used unchanged, as the specification requires.
-            (_, Some((url, _))) => url,
-        };
-
-        let is_secure = endpoint.get(..8).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https://"));
-        let tls = is_secure.then(|| self.tls(signal)).transpose()?;
-
-        let timeout = self.first(variables!(signal, "TIMEOUT")).and_then(|(_, ms)| ms.parse().ok());
-        // Zero means no limit. The exporters need a number, so they get 24 days.
-        let timeout =
-            timeout.map_or(10_000, |ms| if ms == 0 { u64::from(i32::MAX.unsigned_abs()) } else { ms });
-
-        Ok(Route {
-            protocol,
-            endpoint,
-            headers: self.headers(signal),
-            timeout: Duration::from_millis(timeout),
-            tls,
-        })
+        let tls = if is_https(&url) { Some(self.tls(signal)?) } else { None };
+        let timeout = self.timeout(signal);
+        Ok(Route { protocol, endpoint: url, headers: self.headers(signal), timeout, tls })
     }
 
+    /// Parses the collector's address. Returns `None` if none is configured.
+    fn endpoint(
+        &self,
+        signal: Signal,
+        endpoint_override: Option<&str>,
+    ) -> Result<Option<Endpoint>, SetupError> {
+        let variables = variables!(signal, "ENDPOINT");
+        let setting = match endpoint_override {
+            Some(text) => Some(("the endpoint", text.to_owned())),
+            None => self.first_set(variables),
+        };
+        let Some((source, text)) = setting else { return Ok(None) };
+        let uri = text.parse::<Uri>().map_err(|_| SetupError::Endpoint { name: source })?;
+        Ok(Some(Endpoint { source, text, uri, is_signal_specific: source == variables.specific }))
+    }
+
+    /// Returns the configured protocol. If there is none, it is inferred from the endpoint's port.
+    fn protocol(&self, signal: Signal, endpoint: Option<&Endpoint>, warnings: &mut Warnings) -> Protocol {
+        let port = endpoint.and_then(|endpoint| endpoint.uri.port_u16());
+        match self.enum_value(variables!(signal, "PROTOCOL"), &["grpc", "http/protobuf"], warnings) {
+            Some("grpc") => Protocol::Grpc,
+            None if port == Some(GRPC_PORT) => Protocol::Grpc,
+            _ => Protocol::Http,
+        }
+    }
+
+    /// Validates an endpoint, and adds the scheme or the signal's path where it is needed.
+    fn complete_url(
+        &self,
+        signal: Signal,
+        protocol: Protocol,
+        endpoint: Endpoint,
+        warnings: &mut Warnings,
+    ) -> Result<String, SetupError> {
+        let Endpoint { source, text, uri, is_signal_specific } = endpoint;
+
+        // Only gRPC accepts a bare `HOST:PORT`. It then uses TLS unless that is turned off.
+        let is_bare_host = uri.scheme().is_none() && uri.host().is_some() && !text.contains('@');
+        if protocol == Protocol::Grpc && is_bare_host {
+            let insecure = self.enum_value(variables!(signal, "INSECURE"), &["true", "false"], warnings);
+            let scheme = if insecure == Some("true") { "http" } else { "https" };
+            return Ok(format!("{scheme}://{text}"));
+        }
+
+        let is_http_url = matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some();
+        if !is_http_url {
+            return Err(SetupError::Endpoint { name: source });
+        }
+
+        // By the specification, a general HTTP endpoint is a base URL, and a signal-specific one is complete.
+        if protocol == Protocol::Http && !is_signal_specific {
+            return Ok(format!("{}/v1/{}", text.trim_end_matches('/'), signal.name()));
+        }
+        Ok(text)
+    }
+
+    /// Returns the time limit of one export. The variable is in milliseconds, and zero means no limit.
+    fn timeout(&self, signal: Signal) -> Duration {
+        let Some((_, text)) = self.first_set(variables!(signal, "TIMEOUT")) else { return DEFAULT_TIMEOUT };
+        match text.parse::<u64>() {
+            Ok(0) => UNLIMITED_TIMEOUT,
+            Ok(millis) => Duration::from_millis(millis),
+            Err(_) => DEFAULT_TIMEOUT,
+        }
+    }
+
+    /// Reads the certificate files that the environment names.
     fn tls(&self, signal: Signal) -> Result<Tls, SetupError> {
+        // An unset file needs a variable name too, so that an error can say which one is missing.
+        let name_and_path = |variables: Variables| match self.first_set(variables) {
+            Some((name, path)) => (name, Some(path)),
+            None => (variables.general, None),
+        };
         let files = [
-            variables!(signal, "CERTIFICATE"),
-            variables!(signal, "CLIENT_CERTIFICATE"),
-            variables!(signal, "CLIENT_KEY"),
+            name_and_path(variables!(signal, "CERTIFICATE")),
+            name_and_path(variables!(signal, "CLIENT_CERTIFICATE")),
+            name_and_path(variables!(signal, "CLIENT_KEY")),
         ];
-        let files =
-            files.map(|names| self.first(names).map_or((names[1], None), |(name, path)| (name, Some(path))));
         Tls::in_files(files)
             .map_err(|error| SetupError::Exporter { signal: signal.name(), reason: error.to_string() })
     }
+}
+
+/// Returns the URL of a collector on this host.
+fn default_url(signal: Signal, protocol: Protocol) -> String {
+    match protocol {
+        Protocol::Grpc => format!("http://localhost:{GRPC_PORT}"),
+        Protocol::Http => format!("http://localhost:{HTTP_PORT}/v1/{}", signal.name()),
+    }
+}
+
+fn is_https(url: &str) -> bool {
+    url.split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case("https"))
 }
 
 /// Parses the items of a list like `a=1, b=2`.

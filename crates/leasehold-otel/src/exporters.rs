@@ -29,15 +29,21 @@ macro_rules! exporter {
         let Route { protocol, endpoint, headers, timeout, tls } = $route;
         let mut client = TlsClient::default();
         client.files = tls.clone().unwrap_or_default();
-        // The configuration is also built for gRPC, which does not use it, because its error says what is
-        // wrong with a certificate.
+        // Only HTTP uses this TLS configuration. It is built for gRPC too, in order to reject an invalid
+        // certificate with a helpful error.
         let config = client.config().map_err(|reason| exporter_error($signal, &reason))?;
 
         let result = match protocol {
             Protocol::Grpc => {
-                let exporter = $builder.with_tonic().with_endpoint(endpoint).with_timeout(*timeout);
-                let exporter = exporter.with_metadata(metadata(headers));
-                tls.iter().map(grpc_tls_config).fold(exporter, WithTonicConfig::with_tls_config).build()
+                let mut builder = $builder
+                    .with_tonic()
+                    .with_endpoint(endpoint)
+                    .with_timeout(*timeout)
+                    .with_metadata(metadata(headers));
+                if let Some(tls) = tls {
+                    builder = builder.with_tls_config(grpc_tls_config(tls));
+                }
+                builder.build()
             }
             Protocol::Http => $builder
                 .with_http()
@@ -62,7 +68,8 @@ pub(crate) fn metrics(route: &Route, runtime: &Handle) -> Result<MetricExporter,
     exporter!(MetricExporter::builder(), Signal::Metrics, route, runtime)
 }
 
-/// Decodes the values and skips invalid headers, as the exporter for HTTP does itself.
+/// Converts headers to gRPC metadata. Like the HTTP exporter, it percent-decodes the values and skips invalid
+/// headers.
 fn metadata(headers: &HashMap<String, String>) -> MetadataMap {
     let valid_headers = headers.iter().filter_map(|(name, value)| {
         Some((name.parse::<HeaderName>().ok()?, percent_decode(value).parse::<HeaderValue>().ok()?))

@@ -13,17 +13,26 @@ use tokio::runtime::{Builder, Handle, Runtime};
 /// The providers to flush, and the runtime that they need.
 #[derive(Debug, Default)]
 pub(crate) struct Flush {
-    pub(crate) traces: Option<(SdkTracerProvider, Option<Delivery>)>,
-    pub(crate) metrics: Option<(SdkMeterProvider, Option<Delivery>)>,
+    pub(crate) traces: Option<Pipeline<SdkTracerProvider>>,
+    pub(crate) metrics: Option<Pipeline<SdkMeterProvider>>,
     pub(crate) export_runtime: Option<ExportRuntime>,
     /// Flushes the log, blocking for at most the given time.
     pub(crate) log: Option<fn(Duration)>,
+}
+
+/// The provider of one signal, and the status of its exports.
+#[derive(Debug)]
+pub(crate) struct Pipeline<P> {
+    pub(crate) provider: P,
+    /// `None` if the provider sends nothing to a collector, and so needs no flush.
+    pub(crate) delivery: Option<Delivery>,
 }
 
 /// The runtime for the exporters and the Prometheus endpoint. It has one thread, because both mostly wait. It
 /// can be dropped in any context, and then does not wait.
 #[derive(Debug)]
 pub(crate) struct ExportRuntime {
+    /// Always `Some` until `drop` takes it.
     runtime: Option<Runtime>,
     handle: Handle,
 }
@@ -57,11 +66,11 @@ impl Flush {
         let mut pending = Vec::new();
 
         // Both shutdowns run at the same time, so that one cannot use up the time of the other.
-        if let Some((provider, Some(delivery))) = self.traces {
+        if let Some(Pipeline { provider, delivery: Some(delivery) }) = self.traces {
             pending.push(delivery.signal());
             spawn_shutdown(result_tx.clone(), delivery, move || provider.shutdown_with_timeout(within));
         }
-        if let Some((provider, Some(delivery))) = self.metrics {
+        if let Some(Pipeline { provider, delivery: Some(delivery) }) = self.metrics {
             pending.push(delivery.signal());
             spawn_shutdown(result_tx, delivery, move || provider.shutdown_with_timeout(within));
         }
@@ -71,13 +80,13 @@ impl Flush {
             let Ok((delivery, result)) = result_rx.recv_timeout(deadline.since(BootClock.now())) else {
                 break;
             };
-            // An export that still hangs has not failed yet. Only the SDK's own timeout shows it.
-            let shutdown_error = result.err().filter(|error| !matches!(error, OTelSdkError::AlreadyShutdown));
-            let failure = match (delivery.failure(), shutdown_error) {
-                (None, Some(_)) if BootClock.now() >= deadline => continue,
-                (failure, shutdown_error) => {
-                    failure.or_else(|| shutdown_error.map(|error| error.to_string()))
-                }
+            let failure = match (delivery.failure(), result) {
+                (Some(reason), _) => Some(reason),
+                (None, Ok(()) | Err(OTelSdkError::AlreadyShutdown)) => None,
+                // The SDK gave up on an export that still hangs. The signal stays pending, so that it is
+                // reported as a timeout below.
+                (None, Err(_)) if BootClock.now() >= deadline => continue,
+                (None, Err(error)) => Some(error.to_string()),
             };
 
             pending.retain(|signal| *signal != delivery.signal());
@@ -98,12 +107,13 @@ impl Flush {
     }
 }
 
+/// Runs the blocking `shutdown` on a new thread, and sends its result to `result_tx`.
 fn spawn_shutdown(
     result_tx: mpsc::Sender<(Delivery, OTelSdkResult)>,
     delivery: Delivery,
     shutdown: impl FnOnce() -> OTelSdkResult + Send + 'static,
 ) {
     let flush = move || drop(result_tx.send((delivery, shutdown())));
-    // Without a thread, nothing can be sent. The sender is dropped, so the wait ends at once.
+    // If the thread cannot be spawned, no result arrives, and the signal is reported as undelivered.
     drop(thread::Builder::new().name("telemetry-flush".to_owned()).spawn(flush));
 }

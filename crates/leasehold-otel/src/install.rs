@@ -28,7 +28,9 @@ impl Telemetry {
     /// [`InstallError`] if there is a subscriber already. It stays in use.
     pub fn install(&self) -> Result<(), InstallError> {
         let filter = EnvFilter::builder().with_default_directive(LevelFilter::INFO.into()).from_env_lossy();
-        #[allow(clippy::expect_used, reason = "a constant that each test parses")]
+        // ractor's spans last as long as their actors, and would keep the span open in which a node was
+        // started.
+        #[allow(clippy::expect_used, reason = "the directive is a valid constant")]
         let filter = filter.add_directive("ractor=off".parse().expect("a directive"));
         let mut log_layer = tracing_subscriber::fmt::layer().with_writer(|| Stderr);
         if !io::stderr().is_terminal() {

@@ -9,26 +9,28 @@ use std::{
 /// The label value of all names above the limit.
 const OTHER: &str = "other";
 
-/// The names with their own label: the first ones that were seen.
+/// The values of the label `key`. The first `limit` names get a dedicated value, and all others share one.
 #[derive(Debug)]
 pub(crate) struct Labels {
     key: &'static str,
     limit: usize,
-    own: RwLock<HashMap<Arc<str>, StringValue>>,
+    values: RwLock<HashMap<Arc<str>, StringValue>>,
 }
 
 impl Labels {
     pub(crate) fn new(key: &'static str, limit: usize) -> Self {
-        Self { key, limit, own: RwLock::default() }
+        Self { key, limit, values: RwLock::default() }
     }
 
-    /// Returns the name's own label, and assigns one if the limit allows. Returns `None` otherwise.
-    pub(crate) fn own(&self, name: &str) -> Option<KeyValue> {
-        if let Some(value) = self.own.read().unwrap_or_else(PoisonError::into_inner).get(name) {
+    /// Returns the dedicated label of `name`, which is assigned on first use. Returns `None` if the name is
+    /// new and the limit is reached.
+    pub(crate) fn dedicated(&self, name: &str) -> Option<KeyValue> {
+        if let Some(value) = self.values.read().unwrap_or_else(PoisonError::into_inner).get(name) {
             return Some(KeyValue::new(self.key, value.clone()));
         }
 
-        let mut values = self.own.write().unwrap_or_else(PoisonError::into_inner);
+        let mut values = self.values.write().unwrap_or_else(PoisonError::into_inner);
+        // Another thread may have added the name since the read lock was released.
         if values.len() >= self.limit && !values.contains_key(name) {
             return None;
         }
@@ -37,9 +39,9 @@ impl Labels {
         Some(KeyValue::new(self.key, value.clone()))
     }
 
-    /// Returns the name's own label, or else the shared label `other`.
-    pub(crate) fn of(&self, name: &str) -> KeyValue {
-        self.own(name).unwrap_or_else(|| KeyValue::new(self.key, OTHER))
+    /// Returns the name's dedicated label, or else the shared label `other`.
+    pub(crate) fn dedicated_or_other(&self, name: &str) -> KeyValue {
+        self.dedicated(name).unwrap_or_else(|| KeyValue::new(self.key, OTHER))
     }
 }
 
@@ -50,9 +52,9 @@ mod tests {
     #[test]
     fn names_beyond_the_cap_share_one_label() {
         let labels = Labels::new("lease", 2);
-        let of = |name| labels.of(name).value.to_string();
+        let of = |name| labels.dedicated_or_other(name).value.to_string();
         assert_eq!(["a", "b", "c", "a", "d"].map(of), ["a", "b", "other", "a", "other"]);
-        assert_eq!(labels.own("c"), None);
-        assert_eq!(Labels::new("lease", 0).of("a").value.as_str(), "other");
+        assert_eq!(labels.dedicated("c"), None);
+        assert_eq!(Labels::new("lease", 0).dedicated_or_other("a").value.as_str(), "other");
     }
 }

@@ -1,4 +1,5 @@
-//! Layers for `tracing`: spans for the exporter, and a counter for refusals outside of any node.
+//! Layers for `tracing`. One exports spans, and the other counts the writes that a resource has refused for a
+//! stale fencing token.
 
 use crate::meter::Meter;
 use leasehold::store::Stale;
@@ -21,6 +22,7 @@ use tracing_subscriber::{
 const EXCLUDED_TARGETS: [&str; 8] =
     ["ractor", "opentelemetry", "h2", "hyper", "hyper_util", "rustls", "tonic", "tower"];
 
+/// Returns a layer that exports the spans and events of `level` and above.
 pub(crate) fn spans<S>(tracer: SdkTracer, level: LevelFilter) -> impl Layer<S> + Send + Sync
 where
     S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
@@ -36,11 +38,12 @@ where
         .with_filter(Targets::new().with_default(level).with_targets(excluded))
 }
 
+/// Returns a layer that counts refused writes by their log events. This covers refusals that no node sees.
 pub(crate) fn refusals<S>(meter: Arc<Meter>) -> impl Layer<S> + Send + Sync
 where
     S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
 {
-    RefusalCounter(meter)
+    RefusalCounter { meter }
         .with_filter(filter_fn(|metadata| metadata.is_event() && metadata.target() == Stale::LOG_TARGET))
 }
 
@@ -59,30 +62,34 @@ where
     }
 }
 
-struct RefusalCounter(Arc<Meter>);
+struct RefusalCounter {
+    meter: Arc<Meter>,
+}
 
 impl<S: Subscriber> Layer<S> for RefusalCounter {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let mut resource = Resource::default();
-        event.record(&mut resource);
-        self.0.record_refusal(resource.0.as_deref().unwrap_or_default());
+        let mut visitor = ResourceVisitor::default();
+        event.record(&mut visitor);
+        self.meter.record_refusal(visitor.resource.as_deref().unwrap_or_default());
     }
 }
 
 /// Extracts the field `resource` of an event, whether it was recorded as a string or with `Debug`.
 #[derive(Default)]
-struct Resource(Option<String>);
+struct ResourceVisitor {
+    resource: Option<String>,
+}
 
-impl Visit for Resource {
+impl Visit for ResourceVisitor {
     fn record_str(&mut self, field: &Field, value: &str) {
         if field.name() == "resource" {
-            self.0 = Some(value.to_owned());
+            self.resource = Some(value.to_owned());
         }
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         if field.name() == "resource" {
-            self.0 = Some(format!("{value:?}"));
+            self.resource = Some(format!("{value:?}"));
         }
     }
 }

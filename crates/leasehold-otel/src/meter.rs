@@ -1,9 +1,12 @@
 //! Updates metrics from events and measurements. It runs in the actors of a node, so it holds no lock for
 //! long, and never waits.
+//!
+//! To bound the number of time series, only a limited number of leases get a dedicated label. The others
+//! share one label in counters and histograms, and have no gauges.
 
 use crate::{
     catalogue::{Catalogue, Listener, ReloadFailed},
-    groups::{Counts, MAX_PAUSED},
+    groups::{GroupGauges, MAX_PAUSED},
     labels::Labels,
     positions::Positions,
     schedules::ScheduleGauges,
@@ -20,8 +23,8 @@ use std::{sync::Arc, time::Duration};
 
 /// The number of resources with their own label.
 const MAX_RESOURCE_LABELS: usize = 100;
-/// The number of consecutive failures from which a streak is labelled `long`. A streak reaches this length
-/// after about nine minutes.
+/// The number of consecutive failures from which an entity's retries are labelled `long`. It is reached after
+/// about nine minutes.
 const LONG_STREAK: u64 = 9;
 
 /// Records the events and measurements of nodes in the metrics of the catalogue.
@@ -34,13 +37,13 @@ pub(crate) struct Meter {
 }
 
 impl Meter {
-    /// Registers all metrics with `meter`. `leases` is the number of lease names with their own label.
-    pub(crate) fn new(meter: &metrics::Meter, leases: usize, clock: Arc<dyn Clock>) -> Self {
+    /// Registers all metrics with `meter`.
+    pub(crate) fn new(meter: &metrics::Meter, max_lease_labels: usize, clock: Arc<dyn Clock>) -> Self {
         let positions = Arc::new(Positions::new(clock.clone()));
         Self {
             catalogue: Catalogue::new(meter, &positions, clock),
             positions,
-            leases: Labels::new("lease", leases),
+            leases: Labels::new("lease", max_lease_labels),
             resources: Labels::new("resource", MAX_RESOURCE_LABELS),
         }
     }
@@ -53,7 +56,7 @@ impl Meter {
         &self.catalogue.reload_failed
     }
 
-    pub(crate) fn event(&self, event: &Event) {
+    pub(crate) fn record_event(&self, event: &Event) {
         let lease = self.label(&event.lease);
         let catalogue = &self.catalogue;
         match &event.what {
@@ -61,7 +64,8 @@ impl Meter {
             Happening::Acquired { predecessor, waited, trusted } => {
                 self.record_position(event, *trusted);
                 catalogue.acquire_wait.record(waited.as_secs_f64(), std::slice::from_ref(&lease));
-                // Each sharer is told the same predecessor, so one crash would count many times.
+                // All holders of a shared lease report the same previous term. They are skipped, so that one
+                // crash does not count many times.
                 if !event.is_shared {
                     catalogue
                         .transitions
@@ -95,42 +99,52 @@ impl Meter {
         }
     }
 
-    pub(crate) fn measurement(&self, measurement: &Measurement<'_>) {
+    /// Records a measurement. Each helper handles the variants of one area, and ignores the rest.
+    pub(crate) fn record_measurement(&self, measurement: &Measurement<'_>) {
+        self.update_lease_metrics(measurement);
+        self.update_schedule_metrics(measurement);
+        self.update_service_metrics(measurement);
+        self.update_entity_metrics(measurement);
+        self.update_backlog_metrics(measurement);
+        self.update_group_metrics(measurement);
+    }
+
+    /// Records the measurements of leases and their workers.
+    fn update_lease_metrics(&self, measurement: &Measurement<'_>) {
         let catalogue = &self.catalogue;
         match measurement {
             Measurement::Acquire { lease, outcome, .. } => {
                 let labels = [self.label(lease), KeyValue::new("outcome", *outcome)];
                 catalogue.acquire_attempts.add(1, &labels);
             }
-            // Only the duration is recorded for a shared lease: its holders may have different TTLs, and the
-            // alerts assume one TTL per lease.
-            Measurement::Renewal { lease, outcome, took, .. } if catalogue.shared_holds.contains(lease) => {
-                let labels = [self.label(lease), KeyValue::new("outcome", *outcome)];
-                catalogue.renewal_duration.record(took.as_secs_f64(), &labels);
-            }
-            Measurement::Renewal { lease, outcome, took, gap, ttl } => {
-                let group = catalogue.groups.of(lease);
-                let lease = group.as_ref().unwrap_or(lease);
-                if let Some(label) = self.leases.own(lease.as_str()) {
-                    self.positions.set_ttl(lease, label, *ttl);
-                }
-                let labels = [self.label(lease), KeyValue::new("outcome", *outcome)];
-                catalogue.renewal_duration.record(took.as_secs_f64(), &labels);
-                if let Some(gap) = gap {
-                    catalogue.renewal_gap.record(gap.as_secs_f64(), &labels[..1]);
-                }
+            &Measurement::Renewal { lease, outcome, took, gap, ttl } => {
+                self.record_renewal(lease, outcome, took, gap, ttl);
             }
             Measurement::WorkerStop { lease, took } => {
                 catalogue.worker_stop_duration.record(took.as_secs_f64(), &[self.label(lease)]);
             }
             Measurement::Obstructed { lease, replica, by, .. } => {
-                self.positions.obstruct((lease, replica), *by);
+                self.positions.set_obstacle((lease, replica), *by);
             }
             Measurement::Left { lease, replica } => self.positions.leave((lease, replica)),
             &Measurement::SharedHolds { lease, change, .. } => {
-                catalogue.shared_holds.add(lease, self.leases.own(lease.as_str()), change);
+                catalogue.shared_holds.add(lease, self.leases.dedicated(lease.as_str()), change);
             }
-            &Measurement::Schedule {
+            Measurement::ColdStandbys { lease, change, .. } => {
+                catalogue.cold_standbys.add(*change, &[self.label(lease)]);
+            }
+            Measurement::RuntimeLag { runtime, late } => {
+                catalogue.runtime_lag.record(late.as_secs_f64(), &[KeyValue::new("runtime", *runtime)]);
+            }
+            _ => {}
+        }
+    }
+
+    /// Records the measurements of schedules.
+    fn update_schedule_metrics(&self, measurement: &Measurement<'_>) {
+        let catalogue = &self.catalogue;
+        match *measurement {
+            Measurement::Schedule {
                 schedule,
                 replica,
                 last_success,
@@ -139,7 +153,7 @@ impl Meter {
                 is_mismatched,
                 ..
             } => {
-                let Some(label) = self.leases.own(schedule.as_str()) else { return };
+                let Some(label) = self.leases.dedicated(schedule.as_str()) else { return };
                 let gauges = ScheduleGauges {
                     labels: [label, KeyValue::new("replica", replica.to_string())],
                     last_success: last_success.map(Slot::unix),
@@ -149,18 +163,26 @@ impl Meter {
                 };
                 catalogue.schedules.lock().insert((schedule.clone(), replica.clone()), gauges);
             }
-            &Measurement::ScheduleEnded { schedule, replica } => {
+            Measurement::ScheduleEnded { schedule, replica } => {
                 catalogue.schedules.lock().remove(&(schedule.clone(), replica.clone()));
             }
+            _ => {}
+        }
+    }
+
+    /// Records the measurements of calls, subscriptions and listeners.
+    fn update_service_metrics(&self, measurement: &Measurement<'_>) {
+        let catalogue = &self.catalogue;
+        match measurement {
             Measurement::CallEnded { lease, outcome, error, took, .. } => {
-                let error_type = KeyValue::new("error.type", error.unwrap_or_default());
-                let labels = [self.label(lease), KeyValue::new("outcome", *outcome), error_type];
-                catalogue
-                    .call_duration
-                    .record(took.as_secs_f64(), &labels[..if error.is_some() { 3 } else { 2 }]);
-            }
-            Measurement::ColdStandbys { lease, change, .. } => {
-                catalogue.cold_standbys.add(*change, &[self.label(lease)]);
+                let lease = self.label(lease);
+                let outcome = KeyValue::new("outcome", *outcome);
+                if let Some(error) = *error {
+                    let labels = [lease, outcome, KeyValue::new("error.type", error)];
+                    catalogue.call_duration.record(took.as_secs_f64(), &labels);
+                } else {
+                    catalogue.call_duration.record(took.as_secs_f64(), &[lease, outcome]);
+                }
             }
             Measurement::CallsWaiting { lease, change, .. } => {
                 catalogue.calls_waiting.add(*change, &[self.label(lease)]);
@@ -171,6 +193,28 @@ impl Meter {
             Measurement::CallAdmission { lease, refusal: Some(reason), .. } => {
                 catalogue.calls_refused.add(1, &[self.label(lease), KeyValue::new("error.type", *reason)]);
             }
+            &Measurement::Listener { replica, url, unfit, expires_in, is_expiring, .. } => {
+                let labels = [
+                    KeyValue::new("replica", replica.to_string()),
+                    KeyValue::new("listener", url.to_owned()),
+                ];
+                let listener = Listener { labels, unfit_cause: unfit, expires_in, is_expiring };
+                catalogue.listeners.lock().insert((replica.clone(), url.to_owned()), listener);
+            }
+            &Measurement::ListenerEnded { replica, url, .. } => {
+                catalogue.listeners.lock().remove(&(replica.clone(), url.to_owned()));
+            }
+            Measurement::Gap { lease, cause } => {
+                catalogue.subscription_gaps.add(1, &[self.label(lease), KeyValue::new("cause", *cause)]);
+            }
+            _ => {}
+        }
+    }
+
+    /// Records the measurements of the work of entities (virtual actors).
+    fn update_entity_metrics(&self, measurement: &Measurement<'_>) {
+        let catalogue = &self.catalogue;
+        match measurement {
             Measurement::EntityTurn { group, trigger, outcome, took, .. } => {
                 let labels = [
                     self.label(group),
@@ -211,41 +255,43 @@ impl Meter {
                     .entity_retries
                     .add(1, &[self.label(group), KeyValue::new("trigger", trigger), streak]);
             }
-            &Measurement::Listener { replica, url, unfit, expires_in, is_expiring, .. } => {
-                let labels = [
-                    KeyValue::new("replica", replica.to_string()),
-                    KeyValue::new("listener", url.to_owned()),
-                ];
-                let listener = Listener { labels, unfit, expires_in, is_expiring };
-                catalogue.listeners.lock().insert((replica.clone(), url.to_owned()), listener);
+            &Measurement::EntityMismatch { group, stored, .. } => {
+                catalogue.entity_mismatches.add(1, &[self.label(group), KeyValue::new("stored", stored)]);
             }
-            &Measurement::ListenerEnded { replica, url, .. } => {
-                catalogue.listeners.lock().remove(&(replica.clone(), url.to_owned()));
-            }
-            &Measurement::EntityBacklog { group, waiting, dead, oldest, .. } => {
-                let Some(label) = self.leases.own(group.as_str()) else { return };
+            Measurement::EntityDiskFull { .. } => catalogue.entity_disk_full.add(1, &[]),
+            _ => {}
+        }
+    }
+
+    /// Records the measurements of the queued work of entities.
+    fn update_backlog_metrics(&self, measurement: &Measurement<'_>) {
+        let catalogue = &self.catalogue;
+        match *measurement {
+            Measurement::EntityBacklog { group, waiting, dead, oldest, .. } => {
+                let Some(label) = self.leases.dedicated(group.as_str()) else { return };
                 catalogue.backlogs.set(group, label, [waiting as f64, dead as f64, oldest.as_secs_f64()]);
             }
-            &Measurement::EntityTasks { group, running, slow, waiting, oldest, .. } => {
-                let Some(label) = self.leases.own(group.as_str()) else { return };
+            Measurement::EntityTasks { group, running, slow, waiting, oldest, .. } => {
+                let Some(label) = self.leases.dedicated(group.as_str()) else { return };
                 catalogue.tasks.set(
                     group,
                     label,
                     [running as f64, slow as f64, waiting as f64, oldest.as_secs_f64()],
                 );
             }
-            &Measurement::EntityUnserved { group, waited, .. } => {
-                let Some(label) = self.leases.own(group.as_str()) else { return };
+            Measurement::EntityUnserved { group, waited, .. } => {
+                let Some(label) = self.leases.dedicated(group.as_str()) else { return };
                 catalogue.unserved.set(group, label, [waited.as_secs_f64()]);
             }
-            &Measurement::EntityMismatch { group, stored, .. } => {
-                catalogue.entity_mismatches.add(1, &[self.label(group), KeyValue::new("stored", stored)]);
-            }
-            Measurement::EntityDiskFull { .. } => catalogue.entity_disk_full.add(1, &[]),
-            Measurement::Gap { lease, cause } => {
-                catalogue.subscription_gaps.add(1, &[self.label(lease), KeyValue::new("cause", *cause)]);
-            }
-            &Measurement::Shards {
+            _ => {}
+        }
+    }
+
+    /// Records the measurements of groups of shards.
+    fn update_group_metrics(&self, measurement: &Measurement<'_>) {
+        let catalogue = &self.catalogue;
+        match *measurement {
+            Measurement::Shards {
                 group,
                 replica,
                 prefix,
@@ -260,16 +306,17 @@ impl Meter {
                 paused,
                 ..
             } => {
-                let Some(label) = self.leases.own(group.as_str()) else { return };
+                let Some(label) = self.leases.dedicated(group.as_str()) else { return };
                 let labels = [label, KeyValue::new("replica", replica.to_string())];
                 let keys = paused.iter().filter_map(|lease| lease.as_str().strip_prefix(prefix));
                 let paused = keys.take(MAX_PAUSED).map(str::to_owned).collect();
                 catalogue.groups.set(
-                    (group, replica),
+                    group,
+                    replica,
                     prefix,
-                    Counts {
+                    GroupGauges {
                         labels,
-                        all: count,
+                        total: count,
                         led,
                         vacant,
                         quarantined,
@@ -281,49 +328,81 @@ impl Meter {
                     },
                 );
             }
-            &Measurement::ShardsEnded { group, replica, .. } => {
-                catalogue.groups.counts().remove(&(group.clone(), replica.clone()));
-            }
-            Measurement::RuntimeLag { runtime, late } => {
-                catalogue.runtime_lag.record(late.as_secs_f64(), &[KeyValue::new("runtime", *runtime)]);
+            Measurement::ShardsEnded { group, replica, .. } => {
+                catalogue.groups.gauges().remove(&(group.clone(), replica.clone()));
             }
             _ => {}
         }
     }
 
+    /// Records a renewal. `gap` is the time since the previous successful one, if this one succeeded.
+    fn record_renewal(
+        &self,
+        lease: &LeaseName,
+        outcome: &'static str,
+        took: Duration,
+        gap: Option<Duration>,
+        ttl: Duration,
+    ) {
+        let catalogue = &self.catalogue;
+        let outcome = KeyValue::new("outcome", outcome);
+        // Only the duration is recorded for a shared lease: its holders may have different TTLs, and the
+        // alerts assume one TTL per lease.
+        if catalogue.shared_holds.contains(lease) {
+            catalogue.renewal_duration.record(took.as_secs_f64(), &[self.label(lease), outcome]);
+            return;
+        }
+
+        let group = catalogue.groups.group_of(lease);
+        let name = group.as_ref().unwrap_or(lease);
+        if let Some(label) = self.leases.dedicated(name.as_str()) {
+            self.positions.set_ttl(name, label, ttl);
+        }
+        let labels = [self.label(name), outcome];
+        catalogue.renewal_duration.record(took.as_secs_f64(), &labels);
+        if let Some(gap) = gap {
+            let [lease_label, _] = labels;
+            catalogue.renewal_gap.record(gap.as_secs_f64(), &[lease_label]);
+        }
+    }
+
     /// Returns the label of a lease. A shard has the label of its group.
     fn label(&self, lease: &LeaseName) -> KeyValue {
-        self.leases.of(self.catalogue.groups.of(lease).as_ref().unwrap_or(lease).as_str())
+        let group = self.catalogue.groups.group_of(lease);
+        self.leases.dedicated_or_other(group.as_ref().unwrap_or(lease).as_str())
     }
 
+    /// Counts a write that `resource` refused for its stale fencing token.
     pub(crate) fn record_refusal(&self, resource: &str) {
-        self.catalogue.fence_refusals.add(1, &[self.resources.of(resource)]);
+        self.catalogue.fence_refusals.add(1, &[self.resources.dedicated_or_other(resource)]);
     }
 
-    /// Records that a term is over. Its candidate may have left by then.
+    /// Records that a replica no longer leads. Unlike `record_position`, this does not add the replica as a
+    /// candidate, because it may already have left the election.
     fn on_term_ended(&self, event: &Event) {
         if let Some(fence) = event.fence
             && !event.is_shared
         {
-            self.positions.set((&event.lease, &event.replica), fence.get(), Duration::ZERO);
+            self.positions.set_term((&event.lease, &event.replica), fence.get(), Duration::ZERO);
         }
     }
 
-    /// Records which replica leads. A sharer is neither a leader nor a candidate.
-    fn record_position(&self, event: &Event, trusted: Duration) {
+    /// Records the event's replica as a candidate and, if it has a fencing token, as the leader for the next
+    /// `trusted_for`. Shared leases are skipped, because they have no leader.
+    fn record_position(&self, event: &Event, trusted_for: Duration) {
         if event.is_shared {
             return;
         }
         let key = (&event.lease, &event.replica);
-        let is_shard = self.catalogue.groups.of(&event.lease).is_some();
-        let label = if is_shard { None } else { self.leases.own(event.lease.as_str()) };
+        let is_shard = self.catalogue.groups.group_of(&event.lease).is_some();
+        let label = if is_shard { None } else { self.leases.dedicated(event.lease.as_str()) };
         match (label, event.fence) {
             (Some(label), Some(fence)) => {
                 self.positions.join(key, label);
-                self.positions.set(key, fence.get(), trusted);
+                self.positions.set_term(key, fence.get(), trusted_for);
             }
             (Some(label), None) => self.positions.join(key, label),
-            (None, Some(fence)) => self.positions.lead_unlabelled(key, fence.get(), trusted),
+            (None, Some(fence)) => self.positions.lead_unlabelled(key, fence.get(), trusted_for),
             (None, None) => {}
         }
     }

@@ -1,7 +1,11 @@
 //! The HTTP endpoint for Prometheus and for health probes. It runs on this crate's runtime, so that it
 //! answers even if the application's is busy.
 
-use crate::{catalogue::ReloadFailed, error::SetupError, positions::Positions};
+use crate::{
+    catalogue::ReloadFailed,
+    error::SetupError,
+    positions::{Positions, obstacle_kind},
+};
 use axum::{
     Router,
     extract::Path,
@@ -21,6 +25,7 @@ use tokio::runtime::Handle;
 /// The state from which the HTTP endpoint answers.
 pub(crate) struct Page {
     pub(crate) registry: Registry,
+    /// The leases that this process leads or campaigns for.
     pub(crate) positions: Arc<Positions>,
     pub(crate) reload_failed: ReloadFailed,
     pub(crate) ready: Box<dyn Fn() -> bool + Send + Sync>,
@@ -33,14 +38,19 @@ pub(crate) fn serve(page: Page, address: SocketAddr, runtime: &Handle) -> Result
         listener.set_nonblocking(true)?;
         Ok((listener.local_addr()?, tokio::net::TcpListener::from_std(listener)?))
     });
-    let (address, listener) = bound.map_err(|source| SetupError::Bind { address, source })?;
+    let (local_address, listener) = bound.map_err(|source| SetupError::Bind { address, source })?;
 
-    let page = Arc::new(page);
+    let app = router(Arc::new(page));
+    runtime.spawn(async move { axum::serve(listener, app).await });
+    Ok(local_address)
+}
+
+fn router(page: Arc<Page>) -> Router {
     let health = page.clone();
     let ready = page.clone();
     let leader = page.clone();
     let lease_leader = page.clone();
-    let router = Router::new()
+    Router::new()
         .route("/metrics", get(move || std::future::ready(page.metrics())))
         .route("/healthz", get(move || std::future::ready(health.health())))
         .route("/readyz", get(move || std::future::ready(ready.readiness())))
@@ -48,10 +58,14 @@ pub(crate) fn serve(page: Page, address: SocketAddr, runtime: &Handle) -> Result
         .route(
             "/leader/{*lease}",
             get(move |Path(lease): Path<String>| std::future::ready(lease_leader.leadership(Some(&lease)))),
-        );
+        )
+}
 
-    runtime.spawn(async move { axum::serve(listener, router).await });
-    Ok(address)
+/// Whether an obstacle is a permanent error, or one of credentials or certificates, rather than an outage.
+fn may_clear_on_restart(obstacle: &Obstacle) -> bool {
+    let Obstacle::Store(error) = obstacle else { return false };
+    error.retry() == Retry::Never
+        || matches!(error.kind(), StoreErrorKind::Denied | StoreErrorKind::Untrusted(_))
 }
 
 impl Page {
@@ -73,16 +87,13 @@ impl Page {
         let mut restart_may_help = false;
         for (lease, obstacle) in self.positions.obstacles() {
             // Only the kind of the error is shown, because anyone may read this page.
-            let mut cause = "late-grant";
-            if let Obstacle::Store(error) = obstacle {
-                cause = error.kind().as_str();
-                restart_may_help |= error.retry() == Retry::Never
-                    || matches!(error.kind(), StoreErrorKind::Denied | StoreErrorKind::Untrusted(_));
-            }
+            let cause = obstacle_kind(&obstacle);
+            restart_may_help |= may_clear_on_restart(&obstacle);
             let _ = writeln!(text, "cannot campaign for {lease}: {cause}");
         }
 
-        // The status stays 200: a restart would fail on the same file, and end the jobs that still run.
+        // A failed reload of the crontab is reported, but does not fail the probe: a restart would fail on
+        // the same file, and end the jobs that still run.
         if self.reload_failed.get().is_some_and(|has_failed| has_failed.load(Ordering::Relaxed)) {
             text.push_str("the crontab was not reloaded; the earlier jobs go on\n");
         }
@@ -101,10 +112,10 @@ impl Page {
         for (lease, fence) in self.positions.held_leases(name) {
             let _ = writeln!(text, "leads {lease} under fence {fence}");
         }
-        match text.is_empty() {
-            true => (StatusCode::SERVICE_UNAVAILABLE, "does not lead\n".to_owned()),
-            false => (StatusCode::OK, text),
+        if text.is_empty() {
+            return (StatusCode::SERVICE_UNAVAILABLE, "does not lead\n".to_owned());
         }
+        (StatusCode::OK, text)
     }
 
     /// Answers `/readyz` with whether this process accepts requests. A replica that waits for its lease is
@@ -114,9 +125,9 @@ impl Page {
             return (StatusCode::SERVICE_UNAVAILABLE, "not ready\n".to_owned());
         }
         let mut text = "ready\n".to_owned();
-        for position in self.positions.now() {
+        for position in self.positions.snapshot() {
             let [lease, _] = &position.labels;
-            let role = if position.remaining.is_zero() { "waits for" } else { "leads" };
+            let role = if position.is_leader() { "leads" } else { "waits for" };
             let _ = writeln!(text, "{role} {}", lease.value);
         }
         (StatusCode::OK, text)

@@ -1,4 +1,7 @@
 //! Which replicas lead and until when: recorded from events, and compared with the clock when it is read.
+//!
+//! A leader *trusts* its lease until shortly before it would expire at the store. A *term* is one unbroken
+//! period of leadership, identified by its fencing token (`fence`).
 
 use leasehold::{
     LeaseName, ReplicaId,
@@ -21,17 +24,29 @@ pub(crate) struct Positions {
 
 #[derive(Debug, Default)]
 struct State {
+    /// The replicas that lead or campaign for a lease with a metric label of its own.
     candidates: HashMap<(LeaseName, ReplicaId), Candidate>,
     /// The fencing tokens and deadlines of held leases that have no metric label of their own: shards, and
     /// leases beyond the label limit.
-    unlabelled: HashMap<(LeaseName, ReplicaId), (u64, Moment)>,
+    unlabelled: HashMap<(LeaseName, ReplicaId), Term>,
+    /// What keeps each replica from campaigning for a lease.
     obstacles: HashMap<(LeaseName, ReplicaId), Obstacle>,
+    /// The metric label and the last reported ttl of each lease.
     ttls: HashMap<LeaseName, (KeyValue, Duration)>,
+}
+
+/// A term and the end of its trust. Ordered by fencing token first, so that a later term is always greater.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Term {
+    fence: u64,
+    until: Moment,
 }
 
 #[derive(Debug)]
 struct Candidate {
+    /// The labels `lease` and `replica`.
     labels: [KeyValue; 2],
+    /// The fencing token of the current or last term; `None` if the replica has not led yet.
     fence: Option<u64>,
     /// Until when the lease can be trusted; the clock's origin if the replica does not lead.
     until: Moment,
@@ -40,10 +55,18 @@ struct Candidate {
 /// Whether one replica leads one lease, and for how much longer.
 #[derive(Debug)]
 pub(crate) struct Position {
+    /// The labels `lease` and `replica`.
     pub(crate) labels: [KeyValue; 2],
+    /// The fencing token of the current or last term; `None` if the replica has not led yet.
     pub(crate) fence: Option<u64>,
     /// How long the lease can still be trusted; zero if the replica does not lead.
     pub(crate) remaining: Duration,
+}
+
+impl Position {
+    pub(crate) const fn is_leader(&self) -> bool {
+        !self.remaining.is_zero()
+    }
 }
 
 impl Positions {
@@ -63,34 +86,48 @@ impl Positions {
         });
     }
 
-    /// Records that a candidate leads under a fencing token, for `trusted` from now on; zero means that it no
+    /// Records that a candidate leads under a fencing token for the next `trusted_for`. Zero means that it no
     /// longer leads. Late reports of earlier terms are ignored.
-    pub(crate) fn set(&self, key: (&LeaseName, &ReplicaId), fence: u64, trusted: Duration) {
-        let until = if trusted.is_zero() { Moment::ORIGIN } else { self.clock.now().after(trusted) };
+    pub(crate) fn set_term(
+        &self,
+        (lease, replica): (&LeaseName, &ReplicaId),
+        fence: u64,
+        trusted_for: Duration,
+    ) {
+        let has_ended = trusted_for.is_zero();
+        let until = if has_ended { Moment::ORIGIN } else { self.clock.now().after(trusted_for) };
         let mut state = lock(&self.state);
-        let key = (key.0.clone(), key.1.clone());
-        if trusted.is_zero() && state.unlabelled.get(&key).is_some_and(|(held_fence, _)| *held_fence <= fence)
-        {
+        let key = (lease.clone(), replica.clone());
+        if has_ended && state.unlabelled.get(&key).is_some_and(|term| term.fence <= fence) {
             state.unlabelled.remove(&key);
         }
-        let candidate = state.candidates.get_mut(&key);
-        if let Some(candidate) = candidate.filter(|candidate| candidate.fence <= Some(fence)) {
+        if let Some(candidate) = state.candidates.get_mut(&key)
+            && candidate.fence.is_none_or(|latest| latest <= fence)
+        {
             candidate.until = until;
             candidate.fence = Some(fence);
         }
     }
 
     /// Records a leader whose lease has no metric label of its own, so that `/leader` still reports it.
-    pub(crate) fn lead_unlabelled(&self, key: (&LeaseName, &ReplicaId), fence: u64, trusted: Duration) {
+    pub(crate) fn lead_unlabelled(
+        &self,
+        (lease, replica): (&LeaseName, &ReplicaId),
+        fence: u64,
+        trusted_for: Duration,
+    ) {
         let now = self.clock.now();
         let terms = &mut lock(&self.state).unlabelled;
         if terms.len() == terms.capacity() {
             // The end of a term may never be reported, so expired terms are evicted before the map grows.
-            terms.retain(|_, (_, until)| *until > now);
+            terms.retain(|_, term| term.until > now);
+            // Leave as many free slots as there are live terms, which amortizes the cost of the scan.
             terms.reserve(terms.len());
         }
-        let term = terms.entry((key.0.clone(), key.1.clone())).or_insert((fence, now));
-        *term = (fence, now.after(trusted)).max(*term);
+        let term = terms.entry((lease.clone(), replica.clone())).or_insert(Term { fence, until: now });
+        // A late report must neither replace a newer term nor shorten this one.
+        let reported = Term { fence, until: now.after(trusted_for) };
+        *term = reported.max(*term);
     }
 
     /// Returns the leases that this process leads now, with their fencing tokens. If `name` is given, returns
@@ -98,32 +135,44 @@ impl Positions {
     pub(crate) fn held_leases(&self, name: Option<&str>) -> Vec<(LeaseName, u64)> {
         let now = self.clock.now();
         let state = lock(&self.state);
-        let labelled = state
-            .candidates
-            .iter()
-            .filter_map(|(key, candidate)| Some((key, (candidate.fence?, candidate.until))));
-        labelled
-            .chain(state.unlabelled.iter().map(|(key, term)| (key, *term)))
-            .filter(|((lease, _), (_, until))| *until > now && name.is_none_or(|name| lease.as_str() == name))
-            .map(|((lease, _), (fence, _))| (lease.clone(), fence))
-            .collect()
+        let is_selected = |lease: &LeaseName| name.is_none_or(|name| lease.as_str() == name);
+
+        let mut leases = Vec::new();
+        for ((lease, _), candidate) in &state.candidates {
+            if let Some(fence) = candidate.fence
+                && candidate.until > now
+                && is_selected(lease)
+            {
+                leases.push((lease.clone(), fence));
+            }
+        }
+        for ((lease, _), term) in &state.unlabelled {
+            if term.until > now && is_selected(lease) {
+                leases.push((lease.clone(), term.fence));
+            }
+        }
+        leases
     }
 
-    /// Records that a replica no longer wants a lease. If it still leads, another task of this process holds
-    /// the lease.
-    pub(crate) fn leave(&self, key: (&LeaseName, &ReplicaId)) {
+    /// Removes a candidate that no longer wants a lease. A candidate that still leads is kept, because
+    /// another task of this process then holds the lease.
+    pub(crate) fn leave(&self, (lease, replica): (&LeaseName, &ReplicaId)) {
         let now = self.clock.now();
         let mut state = lock(&self.state);
-        let key = (key.0.clone(), key.1.clone());
-        if state.candidates.get(&key).is_some_and(|candidate| candidate.until.since(now).is_zero()) {
+        let key = (lease.clone(), replica.clone());
+        if state.candidates.get(&key).is_some_and(|candidate| candidate.until <= now) {
             state.candidates.remove(&key);
         }
     }
 
     /// Records what keeps a replica from campaigning, or with `None` that nothing does.
-    pub(crate) fn obstruct(&self, key: (&LeaseName, &ReplicaId), obstacle: Option<&Obstacle>) {
+    pub(crate) fn set_obstacle(
+        &self,
+        (lease, replica): (&LeaseName, &ReplicaId),
+        obstacle: Option<&Obstacle>,
+    ) {
         let obstacles = &mut lock(&self.state).obstacles;
-        let key = (key.0.clone(), key.1.clone());
+        let key = (lease.clone(), replica.clone());
         match obstacle {
             Some(obstacle) => obstacles.insert(key, obstacle.clone()),
             None => obstacles.remove(&key),
@@ -141,13 +190,10 @@ impl Positions {
 
     /// Returns the replicas that cannot campaign for some lease, with each kind of obstacle.
     pub(crate) fn obstructed(&self) -> HashSet<(ReplicaId, &'static str)> {
-        let kind = |obstacle: &Obstacle| {
-            if let Obstacle::Store(error) = obstacle { error.kind().as_str() } else { "late-grant" }
-        };
         lock(&self.state)
             .obstacles
             .iter()
-            .map(|((_, replica), obstacle)| (replica.clone(), kind(obstacle)))
+            .map(|((_, replica), obstacle)| (replica.clone(), obstacle_kind(obstacle)))
             .collect()
     }
 
@@ -161,7 +207,7 @@ impl Positions {
         let now = self.clock.now();
         let terms = lock(&self.state).unlabelled.clone();
         let mut minimums = HashMap::new();
-        for ((lease, replica), (_, until)) in terms {
+        for ((lease, replica), Term { until, .. }) in terms {
             if let Some(group) = group_of(&lease)
                 && until > now
             {
@@ -176,12 +222,14 @@ impl Positions {
         let mut state = lock(&self.state);
         match state.ttls.get_mut(lease) {
             Some((_, current_ttl)) => *current_ttl = ttl,
-            None => drop(state.ttls.insert(lease.clone(), (label, ttl))),
+            None => {
+                state.ttls.insert(lease.clone(), (label, ttl));
+            }
         }
     }
 
     /// Returns all positions at this moment.
-    pub(crate) fn now(&self) -> Vec<Position> {
+    pub(crate) fn snapshot(&self) -> Vec<Position> {
         let now = self.clock.now();
         let position = |candidate: &Candidate| Position {
             labels: candidate.labels.clone(),
@@ -196,6 +244,11 @@ impl Positions {
     }
 }
 
+/// Returns a short name for an obstacle, without the details of its error.
+pub(crate) fn obstacle_kind(obstacle: &Obstacle) -> &'static str {
+    if let Obstacle::Store(error) = obstacle { error.kind().as_str() } else { "late-grant" }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -207,14 +260,14 @@ mod tests {
         let (lease, replica) = ("nightly".try_into().unwrap(), "r".try_into().unwrap());
         let who = (&lease, &replica);
         positions.join(who, KeyValue::new("lease", "nightly"));
-        positions.set(who, 1, Duration::from_secs(9));
+        positions.set_term(who, 1, Duration::from_secs(9));
         positions.leave(who);
-        assert_eq!(positions.now().len(), 1, "another work of this process holds it");
-        positions.set(who, 1, Duration::ZERO);
+        assert_eq!(positions.snapshot().len(), 1, "another work of this process holds it");
+        positions.set_term(who, 1, Duration::ZERO);
         positions.leave(who);
-        assert!(positions.now().is_empty());
-        positions.set(who, 1, Duration::ZERO);
-        assert!(positions.now().is_empty(), "a release that was confirmed late");
+        assert!(positions.snapshot().is_empty());
+        positions.set_term(who, 1, Duration::ZERO);
+        assert!(positions.snapshot().is_empty(), "a release that was confirmed late");
     }
 
     #[test]
@@ -223,11 +276,11 @@ mod tests {
         let (lease, replica) = ("l".try_into().unwrap(), "r".try_into().unwrap());
         let (who, label) = ((&lease, &replica), KeyValue::new("lease", "l"));
         positions.join(who, label.clone());
-        positions.set(who, 2, Duration::from_secs(9));
-        positions.set(who, 1, Duration::ZERO);
+        positions.set_term(who, 2, Duration::from_secs(9));
+        positions.set_term(who, 1, Duration::ZERO);
         positions.join(who, label);
-        assert_eq!(positions.now()[0].remaining, Duration::from_secs(9));
-        positions.set(who, 2, Duration::ZERO);
-        assert_eq!(positions.now()[0].remaining, Duration::ZERO);
+        assert_eq!(positions.snapshot()[0].remaining, Duration::from_secs(9));
+        positions.set_term(who, 2, Duration::ZERO);
+        assert_eq!(positions.snapshot()[0].remaining, Duration::ZERO);
     }
 }

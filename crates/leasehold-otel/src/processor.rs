@@ -55,21 +55,20 @@ impl<P: SpanProcessor> SpanProcessor for Processor<P> {
     }
 
     fn on_end(&self, mut span: SpanData) {
-        if is_leader_change(span.span_context.trace_state())
-            && find_attribute(&span.attributes, FORCED_ROOT).is_some()
-        {
-            // The sampler kept this span before the store answered. A request that did not win the lease is
-            // not a change of leader, so it is dropped now.
-            let is_granted = find_attribute(&span.attributes, "outcome")
-                .is_some_and(|outcome| outcome.as_str() == "granted");
-            if span.name == "lease.acquire" && !is_granted {
+        if is_forced_root(&span) {
+            // The sampler had to keep this span before the store answered. A request that did not win the
+            // lease is not a change of leader, so it is dropped now.
+            if is_failed_acquire(&span) {
                 return;
             }
+            // The parent is not exported, so the span must not refer to it.
             span.parent_span_id = SpanId::INVALID;
             span.parent_span_is_remote = false;
         }
 
-        span.events.events.iter_mut().for_each(truncate_event);
+        for event in &mut span.events.events {
+            truncate_event(event);
+        }
         self.0.on_end(span);
     }
 
@@ -86,16 +85,27 @@ impl<P: SpanProcessor> SpanProcessor for Processor<P> {
     }
 }
 
+/// Whether a span has no sampled parent, and was kept only because it belongs to a change of leader.
+fn is_forced_root(span: &SpanData) -> bool {
+    is_leader_change(span.span_context.trace_state())
+        && find_attribute(&span.attributes, FORCED_ROOT).is_some()
+}
+
+fn is_failed_acquire(span: &SpanData) -> bool {
+    let outcome = find_attribute(&span.attributes, "outcome");
+    span.name == "lease.acquire" && outcome.is_none_or(|outcome| outcome.as_str() != "granted")
+}
+
 fn find_attribute<'a>(attributes: &'a [KeyValue], key: &str) -> Option<&'a Value> {
     attributes.iter().find(|pair| pair.key.as_str() == key).map(|pair| &pair.value)
 }
 
 /// Truncates the texts of one of leasehold's span events. Each log line within a span is an event, and many
-/// quote an error of the user's code.
+/// quote an error of the user's code, which may be of any length.
 fn truncate_event(event: &mut Event) {
-    if !find_attribute(&event.attributes, "target")
-        .is_some_and(|target| target.as_str().starts_with("leasehold"))
-    {
+    let target = find_attribute(&event.attributes, "target");
+    let is_from_leasehold = target.is_some_and(|target| target.as_str().starts_with("leasehold"));
+    if !is_from_leasehold {
         return;
     }
     if let Cow::Owned(prefix) = truncate(&event.name) {

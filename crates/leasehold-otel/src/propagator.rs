@@ -17,15 +17,19 @@ use tracing_opentelemetry::OpenTelemetrySpanExt;
 /// cannot be a parent.
 #[must_use]
 pub fn context_of(trace: &TraceContext) -> SpanContext {
-    let parsed = trace.traceparent().and_then(|text| {
-        let mut parts = text.split('-').skip(1);
-        let id = TraceId::from_hex(parts.next()?).ok()?;
-        let span = SpanId::from_hex(parts.next()?).ok()?;
-        let flags = TraceFlags::new(u8::from_str_radix(parts.next()?, 16).ok()?) & TraceFlags::SAMPLED;
-        let state = trace.tracestate().and_then(|state| state.parse::<TraceState>().ok());
-        Some(SpanContext::new(id, span, flags, true, state.unwrap_or_default()))
-    });
-    parsed.unwrap_or(SpanContext::NONE)
+    parse_context(trace).unwrap_or(SpanContext::NONE)
+}
+
+/// Parses a trace context, whose `traceparent` has the form `VERSION-TRACE_ID-SPAN_ID-FLAGS`.
+fn parse_context(trace: &TraceContext) -> Option<SpanContext> {
+    let mut parts = trace.traceparent()?.split('-');
+    let _version = parts.next()?;
+    let trace_id = TraceId::from_hex(parts.next()?).ok()?;
+    let span_id = SpanId::from_hex(parts.next()?).ok()?;
+    let flags = TraceFlags::new(u8::from_str_radix(parts.next()?, 16).ok()?) & TraceFlags::SAMPLED;
+    let state = trace.tracestate().and_then(|state| state.parse::<TraceState>().ok());
+    let is_remote = true;
+    Some(SpanContext::new(trace_id, span_id, flags, is_remote, state.unwrap_or_default()))
 }
 
 /// Returns the trace context of a span context; empty if that is invalid.
@@ -39,12 +43,14 @@ pub fn trace_of(context: &SpanContext) -> TraceContext {
         .with_tracestate(&context.trace_state().header())
 }
 
-/// The propagator for nodes. A span that is disabled, closed, or unknown to the exporter has no context.
-/// Neither that nor a panic in the exporter may cost a lease.
+/// The propagator for nodes.
+///
+/// Telemetry must never make a node lose a lease. So panics of the OpenTelemetry layer are caught, and a span
+/// that is disabled, closed or not exported yields an empty context.
 #[derive(Debug)]
 pub(crate) struct W3c {
     /// Whether to warn of a span that is not exported. Cleared by the first warning.
-    pub(crate) warns: AtomicBool,
+    pub(crate) should_warn: AtomicBool,
 }
 
 const SPANS_MISSING: &str = "the spans of leasehold are not exported: a filter must let `leasehold=info` reach the layer of \
@@ -61,11 +67,13 @@ impl Propagator for W3c {
             return span_trace;
         }
 
+        // A filter may hide `span` from the exporter, so fall back to OpenTelemetry's current context.
         Context::map_current(|current| {
             let active_span = current.span();
-            // Outside of any span, this is the context of `in_context`, which endless work must not inherit.
-            let is_step_context = span.is_none() && active_span.span_context().is_remote();
-            if is_step_context || !current.has_active_span() {
+            // A remote context outside of any span was attached by `in_context`. It is not passed on, because
+            // long-running work would then keep adding to that trace.
+            let is_attached_parent = span.is_none() && active_span.span_context().is_remote();
+            if is_attached_parent || !current.has_active_span() {
                 span_trace
             } else {
                 trace_of(active_span.span_context())
@@ -95,7 +103,7 @@ impl Propagator for W3c {
     }
 
     fn on_span_missing(&self) {
-        if !self.warns.swap(false, Ordering::Relaxed) {
+        if !self.should_warn.swap(false, Ordering::Relaxed) {
             return;
         }
         tracing::warn!("{SPANS_MISSING}");

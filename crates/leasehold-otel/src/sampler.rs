@@ -19,7 +19,8 @@ pub const LEADER_CHANGE: &str = "leader_change";
 /// The entry of `tracestate` that passes the decision to all descendants, in any process.
 const STATE_KEY: &str = "leasehold";
 const STATE_VALUE: &str = "change";
-/// The attribute of a span that only this sampler has kept, and that has no sampled parent.
+/// The attribute of a span that only this sampler has kept, and that has no sampled parent. The processor
+/// exports such a span as the root of its trace.
 pub(crate) const FORCED_ROOT: &str = "leasehold.forced_root";
 
 /// A sampler that keeps each change of an elected leader, and leaves all other spans to the sampler that it
@@ -38,6 +39,7 @@ pub(crate) const FORCED_ROOT: &str = "leasehold.forced_root";
 #[derive(Debug, Clone)]
 pub struct KeepLeaderChanges {
     others: Box<dyn ShouldSample>,
+    /// Limits how many of the user's spans are kept in each trace.
     budgets: Arc<Mutex<Budgets>>,
 }
 
@@ -49,14 +51,21 @@ impl KeepLeaderChanges {
     }
 }
 
+/// Whether a span with this `tracestate` belongs to a change of leader.
 pub(crate) fn is_leader_change(state: &TraceState) -> bool {
     state.get(STATE_KEY) == Some(STATE_VALUE)
 }
 
-/// Whether leasehold makes this span a bounded number of times for each parent, so that it needs no budget.
+/// Whether a span is one of leasehold's steps in a change of leader. Their number is bounded, so they do not
+/// count against the budget.
 fn is_step(name: &str) -> bool {
     name.starts_with("handoff.")
         || matches!(name, "lease.release" | "lease.takeover" | "term.start" | "term.end")
+}
+
+/// Whether a span's attributes mark it with [`LEADER_CHANGE`].
+fn begins_leader_change(attributes: &[KeyValue]) -> bool {
+    attributes.iter().any(|pair| pair.key.as_str() == LEADER_CHANGE && pair.value == Value::Bool(true))
 }
 
 impl ShouldSample for KeepLeaderChanges {
@@ -69,22 +78,24 @@ impl ShouldSample for KeepLeaderChanges {
         attributes: &[KeyValue],
         links: &[Link],
     ) -> SamplingResult {
-        let ask_others =
+        let delegate =
             |parent, trace| self.others.should_sample(parent, trace, name, kind, attributes, links);
         let parent_span = parent.map(TraceContextExt::span);
         let sampled_parent =
             parent_span.as_ref().map(|span| span.span_context()).filter(|span| span.is_sampled());
 
-        let is_mark = |pair: &KeyValue| pair.key.as_str() == LEADER_CHANGE && pair.value == Value::Bool(true);
-        if attributes.iter().any(is_mark) {
+        if begins_leader_change(attributes) {
             lock(&self.budgets).refill(trace);
         } else {
-            let state = sampled_parent.map(SpanContext::trace_state).filter(|state| is_leader_change(state));
-            let Some(state) = state else { return ask_others(parent, trace) };
+            // Any other span belongs to a change only if its parent does.
+            let state = match sampled_parent.map(SpanContext::trace_state) {
+                Some(state) if is_leader_change(state) => state,
+                _ => return delegate(parent, trace),
+            };
             if !is_step(name) && !lock(&self.budgets).try_spend(trace) {
                 // The budget is spent. Ratio samplers decide by trace ID, so pass a random ID: the real one
                 // would keep either all further spans or none.
-                let as_root = ask_others(None, RandomIdGenerator::default().new_trace_id());
+                let as_root = delegate(None, RandomIdGenerator::default().new_trace_id());
                 return SamplingResult {
                     trace_state: state.delete(STATE_KEY).unwrap_or_default(),
                     ..as_root
@@ -93,7 +104,7 @@ impl ShouldSample for KeepLeaderChanges {
         }
 
         // The span belongs to a change of leader, so it is sampled whatever the wrapped sampler decides.
-        let mut result = ask_others(parent, trace);
+        let mut result = delegate(parent, trace);
         if result.decision != SamplingDecision::RecordAndSample && sampled_parent.is_none() {
             result.attributes.push(KeyValue::new(FORCED_ROOT, true));
         }

@@ -10,10 +10,15 @@ use std::{
 /// The gauges of one schedule on one replica. Times are seconds since 1970.
 #[derive(Debug)]
 pub(crate) struct ScheduleGauges {
+    /// The labels `lease`, which names the schedule, and `replica`.
     pub(crate) labels: [KeyValue; 2],
+    /// When the last successful run ended.
     pub(crate) last_success: Option<i64>,
+    /// The earliest scheduled time whose run has no outcome yet.
     pub(crate) oldest_undecided: Option<i64>,
     pub(crate) is_paused: bool,
+    /// Whether the store's record has another definition of the schedule, or is ahead of this replica's
+    /// clock.
     pub(crate) is_mismatched: bool,
 }
 

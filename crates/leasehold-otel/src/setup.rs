@@ -3,7 +3,7 @@
 use crate::{
     Telemetry,
     catalogue::SCOPE,
-    environment::{Environment, IgnoredValues, Route, Signal},
+    environment::{Environment, Route, Signal, Warnings},
     error::SetupError,
 };
 use leasehold::{
@@ -17,6 +17,9 @@ use opentelemetry::{
 use opentelemetry_sdk::{Resource, resource::TelemetryResourceDetector, trace::ShouldSample};
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 use tracing::level_filters::LevelFilter;
+
+/// The default of [`Setup::lease_names`].
+const DEFAULT_MAX_LEASE_LABELS: usize = 200;
 
 /// The protocol of a collector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,22 +48,26 @@ pub enum Protocol {
 pub struct Setup {
     pub(crate) service: String,
     pub(crate) attributes: Vec<KeyValue>,
+    /// Whether `OTEL_SDK_DISABLED` turns all exports off.
     pub(crate) disabled: bool,
+    /// Whether traces are sent to a collector.
     pub(crate) traces: bool,
+    /// Whether metrics are sent to a collector.
     pub(crate) metrics: bool,
     pub(crate) endpoint: Option<String>,
     pub(crate) protocol: Option<Protocol>,
     pub(crate) prometheus: Option<SocketAddr>,
-    pub(crate) every: Option<Duration>,
-    pub(crate) names: usize,
+    pub(crate) export_interval: Option<Duration>,
+    pub(crate) max_lease_labels: usize,
     pub(crate) level: LevelFilter,
     pub(crate) sampler: Option<Box<dyn ShouldSample>>,
     pub(crate) keeps_leader_changes: bool,
     pub(crate) has_external_traces: bool,
     pub(crate) external_meter: Option<Meter>,
     pub(crate) clock: Arc<dyn Clock>,
+    /// The check behind `/readyz`.
     pub(crate) ready: Box<dyn Fn() -> bool + Send + Sync>,
-    pub(crate) ignored: IgnoredValues,
+    pub(crate) warnings: Warnings,
 }
 
 impl Setup {
@@ -75,8 +82,8 @@ impl Setup {
             endpoint: None,
             protocol: None,
             prometheus: None,
-            every: None,
-            names: 200,
+            export_interval: None,
+            max_lease_labels: DEFAULT_MAX_LEASE_LABELS,
             level: LevelFilter::INFO,
             sampler: None,
             keeps_leader_changes: false,
@@ -84,7 +91,7 @@ impl Setup {
             external_meter: None,
             clock: Arc::new(BootClock),
             ready: Box::new(|| true),
-            ignored: IgnoredValues::new(),
+            warnings: Warnings::new(),
         }
     }
 
@@ -99,8 +106,10 @@ impl Setup {
     pub fn from_env(service: &str) -> Result<Self, SetupError> {
         let environment = Environment::of_process();
         let mut setup = Self::new(service);
-        setup.traces = environment.traces(&mut setup.ignored);
-        (setup.metrics, setup.prometheus) = environment.metrics(&mut setup.ignored)?;
+        setup.traces = environment.exports_traces(&mut setup.warnings);
+        let exporters = environment.metric_exporters(&mut setup.warnings)?;
+        setup.metrics = exporters.otlp;
+        setup.prometheus = exporters.prometheus;
         Ok(setup)
     }
 
@@ -159,7 +168,7 @@ impl Setup {
 
     /// Sets how often metrics are sent. Default: `OTEL_METRIC_EXPORT_INTERVAL`, or else every minute.
     pub const fn every(mut self, interval: Duration) -> Self {
-        self.every = Some(interval);
+        self.export_interval = Some(interval);
         self
     }
 
@@ -167,7 +176,7 @@ impl Setup {
     /// first use. Further leases share the label `other`, and have no gauges. Default: 200. A limit of 0
     /// removes lease names from metrics.
     pub const fn lease_names(mut self, at_most: usize) -> Self {
-        self.names = at_most;
+        self.max_lease_labels = at_most;
         self
     }
 
@@ -226,10 +235,12 @@ impl Setup {
         Telemetry::start(self)
     }
 
+    /// Returns where and how a signal is exported. Explicit settings override the environment.
     pub(crate) fn route(&mut self, signal: Signal) -> Result<Route, SetupError> {
-        Environment::of_process().route(signal, self.endpoint.as_deref(), self.protocol, &mut self.ignored)
+        Environment::of_process().route(signal, self.endpoint.as_deref(), self.protocol, &mut self.warnings)
     }
 
+    /// Builds the OpenTelemetry resource, which identifies this process in all its spans and metrics.
     pub(crate) fn resource(&self) -> Resource {
         let env_attributes = Environment::of_process().attributes();
         // Later attributes replace earlier ones.

@@ -1,4 +1,6 @@
 //! Counts this process's shared holds of each lease, for the gauge `leasehold.shared.holds`.
+//!
+//! A shared hold is one use of a lease in shared mode, like a read guard of a read-write lock.
 
 use leasehold::{LeaseName, store::sync::lock};
 use opentelemetry::{KeyValue, metrics::AsyncInstrument};
@@ -19,6 +21,7 @@ struct Count {
 }
 
 impl SharedHolds {
+    /// Adjusts the count of a lease by `change`, which is negative when holds end.
     pub(crate) fn add(&self, lease: &LeaseName, label: Option<KeyValue>, change: i64) {
         let mut counts = lock(&self.0);
         let count = counts.entry(lease.clone()).or_insert(Count { label, holds: 0 });
@@ -32,6 +35,7 @@ impl SharedHolds {
         lock(&self.0).contains_key(lease)
     }
 
+    /// Reports the count of each lease that has a label.
     pub(crate) fn observe(&self, gauge: &dyn AsyncInstrument<u64>) {
         for count in lock(&self.0).values() {
             if let Some(label) = &count.label {

@@ -16,29 +16,51 @@ use std::{
 /// The log counts as blocked if a line waits for this long.
 const MAX_WAIT: Duration = Duration::from_millis(100);
 /// The size of a blocked log's queue above which its oldest lines are dropped.
-const MAX_QUEUED_BYTES: usize = 4 << 20;
+const MAX_QUEUED_BYTES: usize = 4 * 1024 * 1024;
 
 static QUEUE: Mutex<Queue> = Mutex::new(Queue {
     lines: VecDeque::new(),
     bytes: 0,
-    accepted: 0,
-    finished: 0,
+    total_queued: 0,
+    total_finished: 0,
     dropped: 0,
     is_blocked: false,
 });
-static ACCEPTED: Condvar = Condvar::new();
-static FINISHED: Condvar = Condvar::new();
+/// Wakes the writer thread.
+static LINE_QUEUED: Condvar = Condvar::new();
+/// Wakes the callers that wait for their lines.
+static LINE_WRITTEN: Condvar = Condvar::new();
 
 struct Queue {
     lines: VecDeque<Vec<u8>>,
+    /// The total size of `lines`.
     bytes: usize,
     /// The number of lines that were ever queued.
-    accepted: u64,
+    total_queued: u64,
     /// How many of those were written, or reported as dropped.
-    finished: u64,
-    /// The lines that were dropped ahead of `lines`.
+    total_finished: u64,
+    /// The number of dropped lines that the writer thread has yet to report.
     dropped: u64,
+    /// Whether callers return without waiting. Set when a wait times out, and cleared when the queue is
+    /// empty.
     is_blocked: bool,
+}
+
+impl Queue {
+    /// Appends a line. If the log is blocked and the queue is full, drops the oldest lines first.
+    fn push(&mut self, line: &[u8]) {
+        while self.is_blocked
+            && self.bytes > MAX_QUEUED_BYTES
+            && let Some(oldest) = self.lines.pop_front()
+        {
+            self.bytes -= oldest.len();
+            self.dropped += 1;
+        }
+
+        self.lines.push_back(line.to_vec());
+        self.bytes += line.len();
+        self.total_queued += 1;
+    }
 }
 
 fn lock_queue() -> MutexGuard<'static, Queue> {
@@ -52,23 +74,14 @@ impl Write for Stderr {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         static HAS_THREAD: OnceLock<bool> = OnceLock::new();
         let start = || thread::Builder::new().name("leasehold-log".to_owned()).spawn(write_lines).is_ok();
+        // The first line starts the writer thread. If that fails, all lines are written directly.
         if !HAS_THREAD.get_or_init(start) {
             return io::stderr().write(line);
         }
 
         let mut queue = lock_queue();
-        while queue.is_blocked
-            && queue.bytes > MAX_QUEUED_BYTES
-            && let Some(oldest) = queue.lines.pop_front()
-        {
-            queue.bytes -= oldest.len();
-            queue.dropped += 1;
-        }
-
-        queue.lines.push_back(line.to_vec());
-        queue.bytes += line.len();
-        queue.accepted += 1;
-        ACCEPTED.notify_one();
+        queue.push(line);
+        LINE_QUEUED.notify_one();
 
         if !queue.is_blocked {
             wait_until_written(queue, MAX_WAIT);
@@ -88,10 +101,11 @@ pub(crate) fn flush(within: Duration) {
 
 /// Waits for the lines queued so far, and marks the log as blocked if that times out.
 fn wait_until_written(queue: MutexGuard<'_, Queue>, within: Duration) {
-    let last_line = queue.accepted;
-    let wait_result = FINISHED.wait_timeout_while(queue, within, |queue| queue.finished < last_line);
+    let last_line = queue.total_queued;
+    let wait_result =
+        LINE_WRITTEN.wait_timeout_while(queue, within, |queue| queue.total_finished < last_line);
     let (mut queue, _) = wait_result.unwrap_or_else(PoisonError::into_inner);
-    queue.is_blocked |= queue.finished < last_line;
+    queue.is_blocked |= queue.total_finished < last_line;
 }
 
 /// The main loop of the writer thread.
@@ -100,14 +114,14 @@ fn write_lines() {
     loop {
         let Some(line) = queue.lines.pop_front() else {
             queue.is_blocked = false;
-            queue = ACCEPTED.wait(queue).unwrap_or_else(PoisonError::into_inner);
+            queue = LINE_QUEUED.wait(queue).unwrap_or_else(PoisonError::into_inner);
             continue;
         };
         queue.bytes -= line.len();
         let dropped = std::mem::take(&mut queue.dropped);
         drop(queue);
 
-        // An error of the log cannot be reported anywhere.
+        // Write errors are ignored, because there is nowhere left to report them.
         if dropped > 0 {
             let warning = format!(
                 "WARN leasehold: the log was not read, so lines are missing here dropped={dropped}\n"
@@ -117,7 +131,7 @@ fn write_lines() {
         let _ = io::stderr().write_all(&line);
 
         queue = lock_queue();
-        queue.finished += dropped + 1;
-        FINISHED.notify_all();
+        queue.total_finished += dropped + 1;
+        LINE_WRITTEN.notify_all();
     }
 }

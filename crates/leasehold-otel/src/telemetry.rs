@@ -3,10 +3,10 @@
 use crate::{
     Setup,
     catalogue::SCOPE,
-    environment::{Environment, IgnoredValues, Route, Signal},
+    environment::{Environment, Route, Signal, Warnings},
     error::{SetupError, Undelivered},
     exporters::{self, Delivery, TrackedExporter},
-    flush::{ExportRuntime, Flush},
+    flush::{ExportRuntime, Flush, Pipeline},
     layer,
     meter::Meter,
     page::{self, Page},
@@ -18,6 +18,7 @@ use futures_util::FutureExt;
 use leasehold::{Node, NodeBuilder, shutdown::Signals};
 use opentelemetry::{metrics::MeterProvider, trace::TracerProvider};
 use opentelemetry_sdk::{
+    Resource,
     metrics::{PeriodicReader, SdkMeterProvider},
     trace::{BatchSpanProcessor, SdkTracer, SdkTracerProvider},
 };
@@ -44,6 +45,14 @@ use tracing_subscriber::{Layer, registry::LookupSpan};
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 type ReadyCheck = Box<dyn Fn() -> bool + Send + Sync>;
+
+/// Why [`Telemetry::run`] begins to shut down.
+enum StopCause<T> {
+    /// The work has returned or panicked.
+    WorkEnded(thread::Result<T>),
+    /// SIGTERM or SIGINT arrived while the work was running.
+    Signal,
+}
 
 /// Exports traces and metrics until it ends, and then flushes them.
 ///
@@ -73,12 +82,16 @@ pub struct Telemetry {
     propagator: Option<Arc<W3c>>,
     meter: Option<Arc<Meter>>,
     level: LevelFilter,
+    /// The address at which metrics and probes are served.
     address: Option<SocketAddr>,
     flush: Flush,
-    ignored: IgnoredValues,
-    /// Ignored settings that cause no loss of data. The `leasehold` command reports them only as a daemon.
-    harmless: IgnoredValues,
-    warned: Once,
+    /// Warnings about ignored settings, which the first call of `observe` logs.
+    warnings: Warnings,
+    /// Warnings about ignored settings that lose no data. They have a separate log target, which the
+    /// `leasehold` command shows only when it runs as a daemon.
+    minor_warnings: Warnings,
+    log_warnings_once: Once,
+    /// The additional readiness check that `require_ready` sets.
     replica_ready: Arc<OnceLock<ReadyCheck>>,
     is_stopping: watch::Sender<bool>,
 }
@@ -109,9 +122,9 @@ impl Telemetry {
                 log: Some(crate::stderr::flush),
                 ..Flush::default()
             },
-            ignored: std::mem::take(&mut setup.ignored),
-            harmless: IgnoredValues::new(),
-            warned: Once::new(),
+            warnings: std::mem::take(&mut setup.warnings),
+            minor_warnings: Warnings::new(),
+            log_warnings_once: Once::new(),
             replica_ready: Arc::default(),
             is_stopping: watch::Sender::new(false),
         };
@@ -121,18 +134,18 @@ impl Telemetry {
         setup.metrics &= !setup.disabled && setup.external_meter.is_none();
         if setup.traces || setup.has_external_traces {
             let expects_spans = !setup.disabled && setup.level >= LevelFilter::INFO;
-            telemetry.propagator = Some(Arc::new(W3c { warns: expects_spans.into() }));
+            telemetry.propagator = Some(Arc::new(W3c { should_warn: expects_spans.into() }));
         }
         if setup.has_external_traces
             && (setup.keeps_leader_changes
-                || Environment::of_process().keeps_leader_changes(&mut telemetry.ignored))
+                || Environment::of_process().keeps_leader_changes(&mut telemetry.warnings))
         {
             let text = "the setting to keep changes of leader has no effect on your own provider; wrap its sampler in `KeepLeaderChanges`";
-            telemetry.ignored.push(text.to_owned());
+            telemetry.warnings.push(text.to_owned());
         }
 
         if let Some(meter) = &setup.external_meter {
-            telemetry.meter = Some(Arc::new(Meter::new(meter, setup.names, setup.clock.clone())));
+            telemetry.meter = Some(Arc::new(Meter::new(meter, setup.max_lease_labels, setup.clock.clone())));
         }
 
         if !(setup.traces || setup.metrics || setup.prometheus.is_some()) {
@@ -150,60 +163,71 @@ impl Telemetry {
     fn start_exporters(&mut self, mut setup: Setup, runtime: &Handle) -> Result<(), SetupError> {
         let resource = setup.resource();
         if setup.traces {
-            let exporter = exporters::spans(&self.route(&mut setup, Signal::Traces)?, runtime)?;
-            let delivery = Delivery::new(Signal::Traces);
-            let batches =
-                BatchSpanProcessor::builder(TrackedExporter { exporter, delivery: delivery.clone() });
-
-            let environment = Environment::of_process();
-            let mut sampler =
-                setup.sampler.take().unwrap_or_else(|| environment.sampler(&mut self.harmless).into());
-            if setup.keeps_leader_changes || environment.keeps_leader_changes(&mut self.ignored) {
-                sampler = KeepLeaderChanges::new(sampler).into();
-            }
-
-            let provider = SdkTracerProvider::builder()
-                .with_resource(resource.clone())
-                .with_span_processor(Processor::new(batches.build()))
-                .with_sampler(sampler)
-                .build();
-            self.tracer = Some(provider.tracer(SCOPE));
-            self.flush.traces = Some((provider, Some(delivery)));
+            self.start_traces(&mut setup, resource.clone(), runtime)?;
         }
-
         if setup.metrics || setup.prometheus.is_some() {
             self.start_metrics(setup, resource, runtime)?;
         }
         Ok(())
     }
 
+    /// Starts the export of spans to the collector.
+    fn start_traces(
+        &mut self,
+        setup: &mut Setup,
+        resource: Resource,
+        runtime: &Handle,
+    ) -> Result<(), SetupError> {
+        let exporter = exporters::spans(&self.route(setup, Signal::Traces)?, runtime)?;
+        let delivery = Delivery::new(Signal::Traces);
+        let batches = BatchSpanProcessor::builder(TrackedExporter { exporter, delivery: delivery.clone() });
+
+        let environment = Environment::of_process();
+        let mut sampler =
+            setup.sampler.take().unwrap_or_else(|| environment.sampler(&mut self.minor_warnings).into());
+        if setup.keeps_leader_changes || environment.keeps_leader_changes(&mut self.warnings) {
+            sampler = KeepLeaderChanges::new(sampler).into();
+        }
+
+        let provider = SdkTracerProvider::builder()
+            .with_resource(resource)
+            .with_span_processor(Processor::new(batches.build()))
+            .with_sampler(sampler)
+            .build();
+        self.tracer = Some(provider.tracer(SCOPE));
+        self.flush.traces = Some(Pipeline { provider, delivery: Some(delivery) });
+        Ok(())
+    }
+
+    /// Returns where and how a signal is exported, and collects the warnings about its settings.
     fn route(&mut self, setup: &mut Setup, signal: Signal) -> Result<Route, SetupError> {
         let route = setup.route(signal);
-        self.ignored.append(&mut setup.ignored);
-        Environment::of_process().check_compression(signal, &mut self.harmless);
+        self.warnings.append(&mut setup.warnings);
+        Environment::of_process().check_compression(signal, &mut self.minor_warnings);
         // Both signals read the general variables, and so may report the same value.
-        self.ignored.dedup();
-        self.harmless.sort();
-        self.harmless.dedup();
+        self.warnings.dedup();
+        self.minor_warnings.sort();
+        self.minor_warnings.dedup();
         route
     }
 
+    /// Starts the export of metrics to the collector, the HTTP endpoint for Prometheus, or both.
     fn start_metrics(
         &mut self,
         mut setup: Setup,
-        resource: opentelemetry_sdk::Resource,
+        resource: Resource,
         runtime: &Handle,
     ) -> Result<(), SetupError> {
-        let mut provider = SdkMeterProvider::builder().with_resource(resource);
+        let mut builder = SdkMeterProvider::builder().with_resource(resource);
         let mut delivery = None;
         if setup.metrics {
             let exporter = exporters::metrics(&self.route(&mut setup, Signal::Metrics)?, runtime)?;
             let tracker = delivery.insert(Delivery::new(Signal::Metrics)).clone();
             let mut reader = PeriodicReader::builder(TrackedExporter { exporter, delivery: tracker });
-            if let Some(every) = setup.every {
-                reader = reader.with_interval(every);
+            if let Some(interval) = setup.export_interval {
+                reader = reader.with_interval(interval);
             }
-            provider = provider.with_reader(reader.build());
+            builder = builder.with_reader(reader.build());
         }
 
         let registry = prometheus::Registry::new();
@@ -211,37 +235,42 @@ impl Telemetry {
         if setup.prometheus.is_some() && is_exported {
             let reader = opentelemetry_prometheus::exporter().with_registry(registry.clone());
             let reader = reader.scope_info_enabled(false).build();
-            provider = provider.with_reader(reader.map_err(|error| SetupError::Exporter {
+            builder = builder.with_reader(reader.map_err(|error| SetupError::Exporter {
                 signal: Signal::Metrics.name(),
                 reason: error.to_string(),
             })?);
         }
 
-        let provider = provider.build();
-        let meter = self
-            .meter
-            .take()
-            .unwrap_or_else(|| Arc::new(Meter::new(&provider.meter(SCOPE), setup.names, setup.clock)));
-        self.flush.metrics = is_exported.then_some((provider, delivery));
+        let provider = builder.build();
+        let meter = self.meter.take().unwrap_or_else(|| {
+            Arc::new(Meter::new(&provider.meter(SCOPE), setup.max_lease_labels, setup.clock))
+        });
+        if is_exported {
+            self.flush.metrics = Some(Pipeline { provider, delivery });
+        } else {
+            drop(provider);
+        }
 
         if let Some(address) = setup.prometheus {
-            let is_stopping = self.is_stopping.clone();
-            let is_ready = setup.ready;
-            let replica_ready = self.replica_ready.clone();
             let page = Page {
                 registry,
                 positions: meter.positions().clone(),
                 reload_failed: meter.reload_failed().clone(),
-                ready: Box::new(move || {
-                    !*is_stopping.borrow()
-                        && is_ready()
-                        && replica_ready.get().is_none_or(|is_ready| is_ready())
-                }),
+                ready: self.ready_check(setup.ready),
             };
             self.address = Some(page::serve(page, address, runtime)?);
         }
         self.meter = Some(meter);
         Ok(())
+    }
+
+    /// Builds the check behind `/readyz`: the process must not be stopping, and all checks must pass.
+    fn ready_check(&self, user_check: ReadyCheck) -> ReadyCheck {
+        let is_stopping = self.is_stopping.clone();
+        let replica_ready = self.replica_ready.clone();
+        Box::new(move || {
+            !*is_stopping.borrow() && user_check() && replica_ready.get().is_none_or(|check| check())
+        })
     }
 
     /// Exports the traces, events and measurements of a node. You can call this for any number of nodes.
@@ -250,9 +279,13 @@ impl Telemetry {
     /// written to standard error.
     pub fn observe(&self, mut node: NodeBuilder) -> NodeBuilder {
         // The warnings were deferred until now, because no subscriber is installed when telemetry starts.
-        self.warned.call_once(|| {
-            self.ignored.iter().for_each(|text| tracing::warn!(target: "leasehold", "{text}"));
-            self.harmless.iter().for_each(|text| tracing::warn!("{text}"));
+        self.log_warnings_once.call_once(|| {
+            for text in &self.warnings {
+                tracing::warn!(target: "leasehold", "{text}");
+            }
+            for text in &self.minor_warnings {
+                tracing::warn!("{text}");
+            }
         });
 
         if let Some(propagator) = &self.propagator {
@@ -262,8 +295,8 @@ impl Telemetry {
             let events = meter.clone();
             let measurements = meter.clone();
             node = node
-                .observe(move |event| events.event(event))
-                .measure(move |measurement| measurements.measurement(measurement));
+                .observe(move |event| events.record_event(event))
+                .measure(move |measurement| measurements.record_measurement(measurement));
         }
         node
     }
@@ -319,7 +352,7 @@ impl Telemetry {
     /// Returns the provider for your own metrics. `None` if metrics are not exported.
     #[must_use]
     pub fn meter_provider(&self) -> Option<&SdkMeterProvider> {
-        self.flush.metrics.as_ref().map(|(provider, _)| provider)
+        self.flush.metrics.as_ref().map(|pipeline| &pipeline.provider)
     }
 
     /// Resolves when [`run`](Self::run) begins to stop. Give it to your server, as in axum's
@@ -350,13 +383,13 @@ impl Telemetry {
     ) -> io::Result<Option<T>> {
         let work = AssertUnwindSafe(work).catch_unwind();
         tokio::pin!(work);
-        let outcome = match Signals::install() {
+        let cause = match Signals::install() {
             Ok(mut signals) => tokio::select! {
                 outcome = &mut work => {
                     leasehold::extension::set_shutdown_trigger(node, "its work has ended");
-                    Ok(Some(outcome))
+                    Ok(StopCause::WorkEnded(outcome))
                 }
-                () = signals.wait_to_stop(node) => Ok(None),
+                () = signals.wait_to_stop(node) => Ok(StopCause::Signal),
             },
             Err(error) => Err(error),
         };
@@ -364,17 +397,19 @@ impl Telemetry {
         // A receiver exists only if someone holds the future of `stopping`, and so wants a graceful shutdown.
         let should_drain = self.is_stopping.receiver_count() > 0;
         self.is_stopping.send_replace(true);
-        if matches!(outcome, Ok(None)) && should_drain {
+        let is_work_running = matches!(cause, Ok(StopCause::Signal));
+        if is_work_running && should_drain {
+            // The node keeps granting locks to open requests until `drained_tx` is dropped.
             let (drained_tx, drained_rx) = oneshot::channel::<()>();
             let drain = timeout(within, work).map(|_| drop(drained_tx));
             let _ = tokio::join!(
                 leasehold::extension::shutdown_beside(node, within, drained_rx.map(drop)),
                 drain
             );
-        } else if matches!(outcome, Ok(None)) {
+        } else if is_work_running {
             let shutdown = node.shutdown(within);
             tokio::pin!(shutdown);
-            // The shutdown asks the work to quiesce, so it must continue to run.
+            // The shutdown asks the work to finish, so the work must still be polled.
             tokio::select! {
                 _ = &mut shutdown => {}
                 _ = &mut work => drop(shutdown.await),
@@ -386,10 +421,10 @@ impl Telemetry {
         if let Err(error) = self.shutdown(FLUSH_TIMEOUT).await {
             tracing::warn!(%error, "telemetry is incomplete");
         }
-        match outcome? {
-            Some(Ok(output)) => Ok(Some(output)),
-            Some(Err(panic)) => resume_unwind(panic),
-            None => Ok(None),
+        match cause? {
+            StopCause::WorkEnded(Ok(output)) => Ok(Some(output)),
+            StopCause::WorkEnded(Err(panic)) => resume_unwind(panic),
+            StopCause::Signal => Ok(None),
         }
     }
 
@@ -404,7 +439,7 @@ impl Telemetry {
         let (result_tx, result_rx) = oneshot::channel();
         let run_flush = move || drop(result_tx.send(flush.perform(within)));
         drop(thread::Builder::new().name("telemetry-end".to_owned()).spawn(run_flush));
-        // Without a thread, nothing was sent, and there is no result.
+        // If the thread could not be spawned, the flush is skipped and there is no result to report.
         result_rx.await.unwrap_or(Ok(()))
     }
 

@@ -1,4 +1,6 @@
 //! The last reported health of this process's listeners, from which their gauges are computed.
+//!
+//! A listener is the server through which other replicas call this one.
 
 use leasehold::{ReplicaId, store::sync::lock};
 use opentelemetry::KeyValue;
@@ -11,9 +13,13 @@ use std::{
 /// The gauges of one listener.
 #[derive(Debug)]
 pub(crate) struct Listener {
+    /// The labels `replica` and `listener`.
     pub(crate) labels: [KeyValue; 2],
-    pub(crate) unfit: Option<&'static str>,
+    /// Why others cannot call this listener: `certificate` or `address`. `None` if it is healthy.
+    pub(crate) unfit_cause: Option<&'static str>,
+    /// The time until the certificate expires, if there is one.
     pub(crate) expires_in: Option<Duration>,
+    /// Whether the certificate has expired, or expires soon.
     pub(crate) is_expiring: bool,
 }
 

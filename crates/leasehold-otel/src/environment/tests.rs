@@ -1,15 +1,18 @@
 use super::*;
 
 fn route(environment: fn(&str) -> Option<String>, signal: Signal) -> (Protocol, String) {
-    let route = Environment(environment).route(signal, None, None, &mut Vec::new()).unwrap();
+    let route = Environment::new(environment).route(signal, None, None, &mut Vec::new()).unwrap();
     (route.protocol, route.endpoint)
 }
 
 #[test]
 fn nothing_said_means_a_collector_on_this_host() {
-    let environment = Environment(|_| None);
-    assert!(!environment.is_disabled() && environment.traces(&mut Vec::new()));
-    assert_eq!(environment.metrics(&mut Vec::new()).unwrap(), (true, None));
+    let environment = Environment::new(|_| None);
+    assert!(!environment.is_disabled() && environment.exports_traces(&mut Vec::new()));
+    assert_eq!(
+        environment.metric_exporters(&mut Vec::new()).unwrap(),
+        MetricExporters { otlp: true, prometheus: None }
+    );
     assert_eq!(route(|_| None, Signal::Traces), (Protocol::Http, "http://localhost:4318/v1/traces".into()));
 }
 
@@ -42,26 +45,32 @@ fn the_port_of_grpc_means_grpc_unless_a_protocol_is_named() {
 fn an_endpoint_that_is_none_is_refused_without_being_shown() {
     for bad in ["hunter2@collector:4317", "ftp://hunter2@c", "http://", "hunter2 🦀", "http:///hunter2"] {
         let refused =
-            Environment(|_| None).route(Signal::Traces, Some(bad), None, &mut Vec::new()).unwrap_err();
+            Environment::new(|_| None).route(Signal::Traces, Some(bad), None, &mut Vec::new()).unwrap_err();
         assert!(!format!("{refused} {refused:?}").contains("hunter2"), "{refused}");
     }
 }
 
 #[test]
 fn exporters_are_chosen_by_name_and_an_unknown_name_is_ignored() {
-    let prometheus = Environment(|name| match name {
+    let prometheus = Environment::new(|name| match name {
         "OTEL_METRICS_EXPORTER" => Some("otlp, prometheus".to_owned()),
         "OTEL_EXPORTER_PROMETHEUS_HOST" => Some("127.0.0.1".to_owned()),
         "OTEL_EXPORTER_PROMETHEUS_PORT" => Some("9000".to_owned()),
         _ => None,
     });
-    assert_eq!(prometheus.metrics(&mut Vec::new()).unwrap(), (true, Some("127.0.0.1:9000".parse().unwrap())));
-    let none = Environment(|name| name.ends_with("_EXPORTER").then(|| "none".to_owned()));
-    assert!(!none.traces(&mut Vec::new()));
-    assert_eq!(none.metrics(&mut Vec::new()).unwrap(), (false, None));
-    let zipkin = Environment(|name| name.ends_with("_EXPORTER").then(|| "zipkin".to_owned()));
+    assert_eq!(
+        prometheus.metric_exporters(&mut Vec::new()).unwrap(),
+        MetricExporters { otlp: true, prometheus: Some("127.0.0.1:9000".parse().unwrap()) }
+    );
+    let none = Environment::new(|name| name.ends_with("_EXPORTER").then(|| "none".to_owned()));
+    assert!(!none.exports_traces(&mut Vec::new()));
+    assert_eq!(
+        none.metric_exporters(&mut Vec::new()).unwrap(),
+        MetricExporters { otlp: false, prometheus: None }
+    );
+    let zipkin = Environment::new(|name| name.ends_with("_EXPORTER").then(|| "zipkin".to_owned()));
     let mut ignored = Vec::new();
-    assert!(zipkin.traces(&mut ignored));
+    assert!(zipkin.exports_traces(&mut ignored));
     assert_eq!(ignored, ["`zipkin` in OTEL_TRACES_EXPORTER is ignored; supported values are otlp, none"]);
 }
 
@@ -74,14 +83,15 @@ fn only_grpc_takes_an_endpoint_without_a_scheme_and_is_encrypted_unless_told_oth
     };
     assert_eq!(route(bare, Signal::Traces), (Protocol::Grpc, "https://c:4317".into()));
     assert_eq!(route(bare, Signal::Metrics), (Protocol::Grpc, "http://c:4317".into()));
-    let with = |endpoint| Environment(bare).route(Signal::Metrics, Some(endpoint), None, &mut Vec::new());
+    let with =
+        |endpoint| Environment::new(bare).route(Signal::Metrics, Some(endpoint), None, &mut Vec::new());
     assert!(with("https://c:4317").unwrap().tls.is_some(), "the scheme decides");
     assert!(with("c:4318").is_err());
 }
 
 #[test]
 fn a_timeout_of_zero_is_no_limit() {
-    let zero = Environment(|name| (name == "OTEL_EXPORTER_OTLP_TIMEOUT").then(|| "0".to_owned()));
+    let zero = Environment::new(|name| (name == "OTEL_EXPORTER_OTLP_TIMEOUT").then(|| "0".to_owned()));
     let timeout = zero.route(Signal::Traces, None, None, &mut Vec::new()).unwrap().timeout;
     assert!(timeout > Duration::from_hours(24), "{timeout:?}");
 }

@@ -34,11 +34,12 @@ impl Delivery {
         lock(&self.failure).clone()
     }
 
+    /// Stores the result of an export, and logs when exports begin to fail or recover.
     fn record(&self, result: &OTelSdkResult) {
         let signal = self.signal.name();
         let failure = result.as_ref().err().map(ToString::to_string);
-        let before = std::mem::replace(&mut *lock(&self.failure), failure.clone());
-        match (before, failure) {
+        let previous_failure = std::mem::replace(&mut *lock(&self.failure), failure.clone());
+        match (previous_failure, failure) {
             (None, Some(reason)) => {
                 tracing::warn!(signal, reason, "telemetry is not being delivered; leases are not affected");
             }

@@ -16,12 +16,14 @@ use std::{
 };
 use tokio::runtime::Handle;
 
+/// Runs each request of `client` as a task on `runtime`.
 #[derive(Debug)]
-struct OnRuntime {
+struct SpawningClient {
     client: Arc<dyn HttpClient>,
     runtime: Handle,
     signal: Signal,
-    warned: Once,
+    /// Ensures that partial rejections are logged only once.
+    rejection_warning: Once,
 }
 
 /// Creates a client for `http://` and `https://`. The certificate authorities of this host are read only when
@@ -33,16 +35,16 @@ pub(super) fn client(
     runtime: &Handle,
 ) -> impl HttpClient + 'static {
     let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().build();
-    OnRuntime {
+    SpawningClient {
         client: Arc::new(HyperClient::new(connector, timeout, None)),
         runtime: runtime.clone(),
         signal,
-        warned: Once::new(),
+        rejection_warning: Once::new(),
     }
 }
 
 #[async_trait]
-impl HttpClient for OnRuntime {
+impl HttpClient for SpawningClient {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let client = self.client.clone();
         let response = self.runtime.spawn(async move { client.send_bytes(request).await }).await??;
@@ -50,8 +52,8 @@ impl HttpClient for OnRuntime {
             && let Some(rejected @ 1..) = parse_rejected_count(self.signal, response.body())
         {
             let signal = self.signal.name();
-            // The collector's message is omitted, because it may contain a header.
-            self.warned.call_once(|| {
+            // The collector's message is omitted, because it may quote a header with a secret.
+            self.rejection_warning.call_once(|| {
                 tracing::warn!(
                     signal,
                     rejected,
@@ -63,7 +65,8 @@ impl HttpClient for OnRuntime {
     }
 }
 
-/// Returns how many spans or data points a successful answer rejects. The SDK does not report that.
+/// Returns how many spans or data points the collector rejected in a successful response, which the SDK does
+/// not report. Returns `None` if the body is invalid or mentions no partial success.
 fn parse_rejected_count(signal: Signal, body: &[u8]) -> Option<i64> {
     Some(match signal {
         Signal::Traces => ExportTraceServiceResponse::decode(body).ok()?.partial_success?.rejected_spans,

@@ -9,7 +9,10 @@ const MAX_SPANS_PER_STEP: u32 = 256;
 /// since its last one.
 const MAX_TRACES_PER_GENERATION: usize = 8192;
 
-/// The spans that each trace has spent, in two generations, so that memory is bounded.
+/// The number of spans that each trace has spent.
+///
+/// Two generations bound the memory: when `recent` is full, it replaces `older`. A trace that is still active
+/// moves back to `recent` with its next span.
 #[derive(Debug, Default)]
 pub(super) struct Budgets {
     recent: HashMap<TraceId, u32>,
@@ -17,6 +20,7 @@ pub(super) struct Budgets {
 }
 
 impl Budgets {
+    /// Restores the full budget of a trace.
     pub(super) fn refill(&mut self, trace: TraceId) {
         self.recent.remove(&trace);
         self.older.remove(&trace);
