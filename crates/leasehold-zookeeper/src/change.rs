@@ -1,17 +1,24 @@
-//! A change of an entry, as operations that ZooKeeper carries out together or not at all.
+//! Applies a change of an entry as one atomic ZooKeeper `multi` transaction.
 //!
-//! Each operation names the version of its node that was read. Any write since then, including a renewal,
-//! makes all of them fail. Only the renewals of one claim do not fail each other.
+//! An entry has up to three nodes: its value, its TTL and its attachment. The transaction checks the node
+//! versions that were read, so any write since then, including a renewal, makes it fail. As an exception,
+//! concurrent renewals of one lease do not conflict with each other.
 
-use crate::{entry::StoredEntry, entry::write_time, link::Link, nodes};
+use crate::{
+    entry::{StoredEntry, encode_ttl},
+    link::Link,
+    nodes,
+};
 use leasehold_core::driver::{Attachment, Collection, Swap, Write};
-use zookeeper_client::{Client, CreateMode, Error, MultiWriteResult, Stat};
+use zookeeper_client::{Client, CreateMode, CreateOptions, Error, MultiWriteResult, MultiWriter, Stat};
 
-/// Makes a change of an entry that was read. Returns the new state of its TTL node, if that was
-/// overwritten.
+/// Applies `swap` to the entry that was read as `stored`, which is `None` if it had no node. `version` is the
+/// encoded value that a put writes.
+///
+/// Returns the `Stat` of the last node that was overwritten, if any. For a renewal, that is the TTL node.
 ///
 /// # Errors
-/// [`is_race`] recognizes the errors of a change that came too late.
+/// [`is_race`] recognizes the errors after which the entry should be read again.
 pub(crate) async fn apply(
     link: &Link,
     client: &Client,
@@ -19,7 +26,7 @@ pub(crate) async fn apply(
     stored: Option<&StoredEntry>,
     version: &str,
 ) -> Result<Option<Stat>, Error> {
-    link.ask(|| commit(link, client, swap, stored, version)).await
+    link.send(|| commit(link, client, swap, stored, version)).await
 }
 
 async fn commit(
@@ -29,63 +36,17 @@ async fn commit(
     stored: Option<&StoredEntry>,
     version: &str,
 ) -> Result<Option<Stat>, Error> {
-    let key = &swap.key;
-    let value_path = nodes::value(key);
-    let ttl_path = nodes::time(key);
-    let attachment_path = nodes::attachment(key);
+    if stored.is_none() && matches!(swap.write, Write::Delete | Write::Extend) {
+        return Ok(None);
+    }
+
     let options = link.options(CreateMode::Persistent);
     let mut writer = client.new_multi_writer();
-
-    // The value node.
-    match (&swap.write, stored) {
-        (Write::Delete | Write::Extend, None) => return Ok(None),
-        // A gate is opened, but its node is not removed. If the next writer created it again, its version
-        // numbers would repeat.
-        (Write::Delete, Some(stored)) if key.collection != Collection::Gate => {
-            writer.add_delete(&value_path, Some(stored.node.version))?;
-            if let Some(stat) = &stored.time {
-                writer.add_delete(&ttl_path, Some(stat.version))?;
-            }
-        }
-        (Write::Delete | Write::Extend, Some(stored)) => {
-            writer.add_check_version(&value_path, stored.node.version)?;
-        }
-        (Write::Put(_), None) => writer.add_create(&value_path, version.as_bytes(), &options)?,
-        (Write::Put(_), Some(stored)) => {
-            let rejoins = key.collection == Collection::Candidate && !stored.entry.liveness.is_live();
-            if rejoins {
-                // The node is created anew, so that an expired candidate rejoins at the end of the queue.
-                writer.add_delete(&value_path, Some(stored.node.version))?;
-                writer.add_create(&value_path, version.as_bytes(), &options)?;
-            } else {
-                writer.add_set_data(&value_path, version.as_bytes(), Some(stored.node.version))?;
-            }
-        }
+    add_value_operations(&mut writer, swap, stored, version, &options)?;
+    if !removes_nodes(swap) {
+        add_ttl_operation(&mut writer, swap, stored, &options)?;
     }
-
-    // The TTL node. Writing it restarts the TTL.
-    if swap.write != Write::Delete || key.collection == Collection::Gate {
-        let ttl = write_time(swap.ttl);
-        match stored.and_then(|stored| stored.time) {
-            // The version is not checked, because the attempts of a renewal overlap on a slow server. Each
-            // end of a claim writes its value, which is checked above.
-            Some(_) if swap.write == Write::Extend && key.collection == Collection::Lease => {
-                writer.add_set_data(&ttl_path, ttl.as_bytes(), None)?;
-            }
-            Some(stat) => writer.add_set_data(&ttl_path, ttl.as_bytes(), Some(stat.version))?,
-            None if swap.ttl.is_some() => writer.add_create(&ttl_path, ttl.as_bytes(), &options)?,
-            None => {}
-        }
-    }
-
-    // The attachment node.
-    let has_attachment = stored.is_some_and(|stored| stored.has_attachment);
-    match &swap.attachment {
-        Attachment::Put(bytes) if has_attachment => writer.add_set_data(&attachment_path, bytes, None)?,
-        Attachment::Put(bytes) => writer.add_create(&attachment_path, bytes, &options)?,
-        Attachment::Delete if has_attachment => writer.add_delete(&attachment_path, None)?,
-        Attachment::Keep | Attachment::Delete => {}
-    }
+    add_attachment_operation(&mut writer, swap, stored, &options)?;
 
     let results = writer.commit().await?;
     Ok(results.into_iter().rev().find_map(|result| match result {
@@ -94,11 +55,92 @@ async fn commit(
     }))
 }
 
+/// Whether a swap removes the entry's nodes.
+///
+/// A deleted gate, which is a lock on a resource, keeps its nodes and only expires. If the next writer
+/// created the nodes again, their version numbers would repeat.
+fn removes_nodes(swap: &Swap) -> bool {
+    swap.write == Write::Delete && swap.key.collection != Collection::Gate
+}
+
+/// Writes, checks or deletes the value node. A deletion also removes the TTL node.
+fn add_value_operations(
+    writer: &mut MultiWriter<'_>,
+    swap: &Swap,
+    stored: Option<&StoredEntry>,
+    version: &str,
+    options: &CreateOptions<'_>,
+) -> Result<(), Error> {
+    let key = &swap.key;
+    let value_path = nodes::value(key);
+    match (&swap.write, stored) {
+        (Write::Delete | Write::Extend, None) => {}
+        (Write::Delete, Some(stored)) if removes_nodes(swap) => {
+            writer.add_delete(&value_path, Some(stored.value_stat.version))?;
+            if let Some(stat) = &stored.ttl_stat {
+                writer.add_delete(&nodes::ttl(key), Some(stat.version))?;
+            }
+        }
+        (Write::Delete | Write::Extend, Some(stored)) => {
+            writer.add_check_version(&value_path, stored.value_stat.version)?;
+        }
+        (Write::Put(_), None) => writer.add_create(&value_path, version.as_bytes(), options)?,
+        (Write::Put(_), Some(stored)) => {
+            let rejoins = key.collection == Collection::Candidate && !stored.entry.liveness.is_live();
+            if rejoins {
+                // The node is created anew, so that an expired candidate rejoins at the end of the queue.
+                writer.add_delete(&value_path, Some(stored.value_stat.version))?;
+                writer.add_create(&value_path, version.as_bytes(), options)?;
+            } else {
+                writer.add_set_data(&value_path, version.as_bytes(), Some(stored.value_stat.version))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Writes the TTL node, which restarts the TTL.
+fn add_ttl_operation(
+    writer: &mut MultiWriter<'_>,
+    swap: &Swap,
+    stored: Option<&StoredEntry>,
+    options: &CreateOptions<'_>,
+) -> Result<(), Error> {
+    let ttl_path = nodes::ttl(&swap.key);
+    let ttl = encode_ttl(swap.ttl);
+    let is_renewal = swap.write == Write::Extend && swap.key.collection == Collection::Lease;
+    match stored.and_then(|stored| stored.ttl_stat) {
+        // The attempts of a renewal overlap on a slow server, so they do not check this node's version. That
+        // is safe, because a release or takeover writes the value node, whose version is checked.
+        Some(_) if is_renewal => writer.add_set_data(&ttl_path, ttl.as_bytes(), None),
+        Some(stat) => writer.add_set_data(&ttl_path, ttl.as_bytes(), Some(stat.version)),
+        None if swap.ttl.is_some() => writer.add_create(&ttl_path, ttl.as_bytes(), options),
+        None => Ok(()),
+    }
+}
+
+fn add_attachment_operation(
+    writer: &mut MultiWriter<'_>,
+    swap: &Swap,
+    stored: Option<&StoredEntry>,
+    options: &CreateOptions<'_>,
+) -> Result<(), Error> {
+    let attachment_path = nodes::attachment(&swap.key);
+    let has_attachment = stored.is_some_and(|stored| stored.has_attachment);
+    match &swap.attachment {
+        Attachment::Put(bytes) if has_attachment => writer.add_set_data(&attachment_path, bytes, None)?,
+        Attachment::Put(bytes) => writer.add_create(&attachment_path, bytes, options)?,
+        Attachment::Delete if has_attachment => writer.add_delete(&attachment_path, None)?,
+        Attachment::Keep | Attachment::Delete => {}
+    }
+    Ok(())
+}
+
 /// Creates the parent nodes of an entry. ZooKeeper removes them when they are empty.
 pub(crate) async fn create_parents(link: &Link, client: &Client, swap: &Swap) -> Result<(), Error> {
     let options = &link.options(CreateMode::Container);
     let value_path = nodes::value(&swap.key);
-    let mkdir = |folder| link.ask(move || client.mkdir(folder, options));
+    let mkdir = |folder| link.send(move || client.mkdir(folder, options));
     tokio::try_join!(mkdir(nodes::parent(&value_path)), mkdir("/time"), mkdir("/attachment"))?;
     Ok(())
 }

@@ -21,6 +21,9 @@ const CLOCK_PATH: &str = "/clock";
 /// The node whose modification time marks the start of the current leader's epoch.
 const EPOCH_PATH: &str = "/term";
 
+/// A transaction id that is older than every leader, so that any reading covers it.
+pub(crate) const ANY_ZXID: i64 = 0;
+
 /// How long the time is extrapolated before it is requested again.
 const MAX_READING_AGE: Duration = Duration::from_secs(5);
 /// The largest difference between the clocks of two leaders that is allowed for.
@@ -29,7 +32,7 @@ const MAX_CLOCK_SKEW: Duration = Duration::from_mins(5);
 /// An estimate of the leader's clock, refreshed on demand.
 #[derive(Debug, Default)]
 pub(crate) struct Clock {
-    // Not a mutex, which wakes one request at a time, so that under load its queue would never drain.
+    // A mutex would wake one request at a time, so under load its queue would never drain.
     leader_time: RwLock<Option<LeaderTime>>,
     /// The time for fencing tokens, which is never behind the leader's clock.
     server: ServerClock,
@@ -38,6 +41,7 @@ pub(crate) struct Clock {
 /// A reading of the leader's clock.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LeaderTime {
+    /// The leader's epoch, which grows with each election in the ensemble.
     epoch: i64,
     /// When the leader's epoch began.
     epoch_start: Duration,
@@ -55,7 +59,7 @@ impl Clock {
     }
 
     /// Returns a recent reading from the leader that committed transaction `zxid`, or from a later leader.
-    /// Takes a new reading if the cached one does not qualify. A `zxid` of 0 accepts any leader.
+    /// Takes a new reading if the cached one does not qualify. [`ANY_ZXID`] accepts any leader.
     pub(crate) async fn read_leader_time(
         &self,
         link: &Link,
@@ -85,7 +89,7 @@ impl Clock {
                 Some(leader_time) if leader_time.epoch == epoch => leader_time.epoch_start,
                 _ => match read_or_mark_epoch_start(link, client, epoch).await? {
                     Some(epoch_start) => epoch_start,
-                    // There is already a newer leader.
+                    // The leader has changed meanwhile, so read the clock of the new one.
                     None => continue,
                 },
             };
@@ -115,6 +119,11 @@ impl Clock {
 }
 
 impl LeaderTime {
+    /// Extrapolates the leader's current time from this reading.
+    fn now(&self) -> Duration {
+        self.time + BootClock.now().since(self.received_at)
+    }
+
     /// Whether this reading is from the leader of the change `zxid`, or from a later one.
     pub(crate) const fn covers(&self, zxid: i64) -> bool {
         self.epoch >= epoch_of(zxid)
@@ -123,7 +132,7 @@ impl LeaderTime {
     /// Whether a node's TTL has elapsed, without the allowance for a change of leader that [`Self::liveness`]
     /// makes.
     pub(crate) fn is_overdue(&self, stat: &Stat, ttl: Duration) -> bool {
-        modified_at(stat) + ttl <= self.time + BootClock.now().since(self.received_at)
+        modified_at(stat) + ttl <= self.now()
     }
 
     /// Returns how much of a node's TTL remains. The TTL counts from the node's last write. If an earlier
@@ -135,7 +144,7 @@ impl LeaderTime {
         } else {
             modified_at(stat)
         };
-        let now = self.time + BootClock.now().since(self.received_at);
+        let now = self.now();
         match (ttl_start + ttl).saturating_sub(now) {
             Duration::ZERO => Liveness::Expired,
             remaining => Liveness::Live(remaining.min(ttl)),
@@ -152,7 +161,7 @@ async fn read_or_mark_epoch_start(
 ) -> Result<Option<Duration>, Error> {
     loop {
         let (sync_result, stat) =
-            tokio::join!(link.ask(|| client.sync(EPOCH_PATH)), link.ask(|| client.check_stat(EPOCH_PATH)));
+            tokio::join!(link.send(|| client.sync(EPOCH_PATH)), link.send(|| client.check_stat(EPOCH_PATH)));
         sync_result?;
         let stat = match stat? {
             Some(stat) if epoch_of(stat.mzxid) >= target_epoch => stat,
@@ -165,7 +174,10 @@ async fn read_or_mark_epoch_start(
                 }
             }
         };
-        return Ok((epoch_of(stat.mzxid) == target_epoch).then(|| modified_at(&stat)));
+        if epoch_of(stat.mzxid) != target_epoch {
+            return Ok(None);
+        }
+        return Ok(Some(modified_at(&stat)));
     }
 }
 
@@ -178,12 +190,12 @@ async fn touch_or_create(
     version: Option<i32>,
 ) -> Result<Stat, Error> {
     loop {
-        match link.ask(|| client.set_data(path, b"", version)).await {
+        match link.send(|| client.set_data(path, b"", version)).await {
             Err(Error::NoNode) => {}
             answer => return answer,
         }
         let options = link.options(CreateMode::Persistent);
-        match link.ask(|| client.create(path, b"", &options)).await {
+        match link.send(|| client.create(path, b"", &options)).await {
             Err(Error::NodeExists) => {}
             answer => return answer.map(|(stat, _)| stat),
         }

@@ -13,14 +13,26 @@ use std::{fmt, sync::Arc};
 /// The settings of a store, read from its [address](crate#addresses).
 #[derive(Clone)]
 pub struct Config {
+    /// The servers of the ensemble.
     pub(crate) members: Vec<Host>,
-    /// The user and the password, for the authentication scheme `digest`.
+    /// The user and the password.
     pub(crate) login: Option<(String, Secret)>,
-    /// Whether the login uses SASL instead. With `None`, SASL is tried if `digest` fails.
-    pub(crate) sasl: Option<bool>,
+    pub(crate) sasl: Sasl,
     pub(crate) tls: Option<TlsClient>,
+    /// The absolute path of the node that contains all nodes of the store.
     pub(crate) chroot: Arc<str>,
     pub(crate) limits: Limits,
+}
+
+/// Whether the login uses SASL, or ZooKeeper's authentication scheme `digest`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sasl {
+    /// Only SASL is used.
+    Required,
+    /// Only `digest` is used.
+    Disabled,
+    /// SASL is tried if `digest` fails.
+    Fallback,
 }
 
 impl Config {
@@ -50,7 +62,8 @@ impl Config {
 
     /// Returns the address as errors and spans show it: without user, password and parameters.
     pub(crate) fn address(&self) -> String {
-        format!("zookeeper{}://{}{}", if self.tls.is_some() { "s" } else { "" }, self.members(), self.chroot)
+        let scheme = if self.tls.is_some() { "zookeepers" } else { "zookeeper" };
+        format!("{scheme}://{}{}", self.members(), self.chroot)
     }
 }
 

@@ -8,7 +8,7 @@ use leasehold_core::{
 };
 use std::io;
 
-/// The oldest release that supports everything used here.
+/// The major and minor version of the oldest release that supports everything used here.
 const MIN_VERSION: (u32, u32) = (3, 6);
 
 /// Returns the conditions that endanger leases, the worst first.
@@ -36,6 +36,7 @@ pub(crate) async fn findings(config: &Config) -> Result<Vec<Finding>, DriverErro
     Ok(findings)
 }
 
+/// Returns the worst problem that a member's answer to the `srvr` command shows, if any.
 fn check_member(member: &Host, answer: &io::Result<String>) -> Option<Finding> {
     let status = match answer {
         Ok(status) => status,
@@ -59,25 +60,34 @@ fn check_member(member: &Host, answer: &io::Result<String>) -> Option<Finding> {
         let text = "does not show its state, so its version was not checked. Add `srvr` to its 4lw.commands.whitelist.";
         return finding(Severity::Info, "blind", format!("{member} {text}"));
     };
-    let mut numbers = version.split(['.', '-']).map_while(|number| number.parse::<u32>().ok());
-    if (numbers.next()?, numbers.next()?) < MIN_VERSION {
+    if parse_version(version)? < MIN_VERSION {
         let version = version.split(['-', ',']).next().unwrap_or_default();
         let text = format!("{member} runs ZooKeeper {version}, but leasehold needs 3.6 or later. Update it.");
         return finding(Severity::Danger, "old-version", text);
     }
 
+    if line("Mode:") != Some("standalone") {
+        return None;
+    }
     let text = "is the only member. While it is down, no lease is granted or renewed, and if its disk fails, all \
                 leases are lost. An ensemble of three tolerates the loss of one.";
-    (line("Mode:") == Some("standalone")).then(|| Finding {
-        severity: Severity::Info,
-        code: "standalone",
-        text: format!("{member} {text}"),
-    })
+    finding(Severity::Info, "standalone", format!("{member} {text}"))
+}
+
+/// Parses the major and minor version from a text such as `3.9.3-c26634f, built on …`.
+fn parse_version(text: &str) -> Option<(u32, u32)> {
+    let mut parts = text.split(['.', '-']);
+    let major = parts.next()?.parse().ok()?;
+    let minor = parts.next()?.parse().ok()?;
+    Some((major, minor))
 }
 
 /// Checks whether the store's nodes can be written without authentication, from other hosts.
 fn check_authentication(config: &Config) -> Option<Finding> {
-    (config.login.is_none() && !config.members.iter().all(Host::is_loopback)).then(|| Finding {
+    if config.login.is_some() || config.members.iter().all(Host::is_loopback) {
+        return None;
+    }
+    Some(Finding {
         severity: Severity::Warning,
         code: "no-authentication",
         text: "The address names no user, so the store's nodes are writable for all. Anyone who can reach the ensemble \

@@ -1,16 +1,20 @@
 //! Implements [`Driver`] on ZooKeeper. A change reads the entry, checks the condition locally, and writes if
 //! the entry's nodes have not changed since.
+//!
+//! An entry is a versioned value with a TTL and an optional attachment, each in a node of its own. An error
+//! is *unknown* if the change may have been made regardless. Reads change nothing, so their errors are
+//! cleared of that flag with `with_unknown(false)`.
 
 mod listing;
 mod recent;
 
 use crate::{
     change,
-    clock::Clock,
+    clock::{ANY_ZXID, Clock},
     config::Config,
     diagnose,
     entry::{self, StoredEntry},
-    error::failure,
+    error::driver_error,
     link::Link,
     nodes,
     subscription::ZooKeeperSubscription,
@@ -45,82 +49,101 @@ pub struct ZooKeeperDriver {
     capabilities: Capabilities,
 }
 
+/// The result of reading one entry; `None` if it has no node.
 type ReadResult = Result<Option<StoredEntry>, DriverError>;
 
+/// What a read finds out about each entry.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReadScope {
+    /// The value and the TTL.
+    Entry,
+    /// Also whether there is an attachment.
+    WithAttachment,
+}
+
+/// The outcome of a conditional write that the server has answered.
+enum WriteOutcome {
+    Applied,
+    /// The entry has changed since it was read, or its parent nodes were missing. Nothing was written.
+    Conflict,
+}
+
 impl ZooKeeperDriver {
-    /// Reads entries. With `with_attachments`, also checks whether each has an attachment.
-    async fn read(&self, keys: &[&Key], with_attachments: bool) -> Vec<ReadResult> {
-        let chunks = keys.chunks(MAX_ENTRIES_PER_READ).map(|keys| async move {
-            // A lost connection has already been replaced, perhaps by one to another member.
-            let mut read = self.read_chunk(keys, with_attachments).await;
-            if read.as_ref().is_err_and(DriverError::is_unknown) {
-                read = self.read_chunk(keys, with_attachments).await;
-            }
-            let read = read.unwrap_or_else(|error| vec![Err(error.with_unknown(false)); keys.len()]);
-            read.iter().find_map(|read| read.as_ref().err()).inspect(|error| self.link.on_error(error));
-            read
-        });
-        let chunks: Vec<_> = chunks.collect();
-        stream::iter(chunks).buffered(MAX_CONCURRENT_REQUESTS).collect::<Vec<_>>().await.concat()
+    /// Reads entries in concurrent chunks. Returns one result for each key, in order.
+    async fn read(&self, keys: &[&Key], scope: ReadScope) -> Vec<ReadResult> {
+        let requests: Vec<_> =
+            keys.chunks(MAX_ENTRIES_PER_READ).map(|chunk| self.read_chunk_with_retry(chunk, scope)).collect();
+        stream::iter(requests).buffered(MAX_CONCURRENT_REQUESTS).collect::<Vec<_>>().await.concat()
     }
 
-    async fn read_chunk(
-        &self,
-        keys: &[&Key],
-        with_attachments: bool,
-    ) -> Result<Vec<ReadResult>, DriverError> {
+    /// Reads a chunk, and retries once if the response is lost: the next connection may reach another member.
+    async fn read_chunk_with_retry(&self, keys: &[&Key], scope: ReadScope) -> Vec<ReadResult> {
+        let mut response = self.read_chunk(keys, scope).await;
+        if response.as_ref().is_err_and(DriverError::is_unknown) {
+            response = self.read_chunk(keys, scope).await;
+        }
+        let results = response.unwrap_or_else(|error| vec![Err(error.with_unknown(false)); keys.len()]);
+        if let Some(error) = results.iter().find_map(|result| result.as_ref().err()) {
+            self.link.on_error(error);
+        }
+        results
+    }
+
+    /// Reads entries in one request, and checks their expiry against the clock of the ensemble's leader.
+    async fn read_chunk(&self, keys: &[&Key], scope: ReadScope) -> Result<Vec<ReadResult>, DriverError> {
         let client = self.link.client().await?;
-        // The time is requested beside the read, which saves a round trip.
-        let read = tokio::try_join!(
-            self.link.ask(|| Self::read_nodes(&client, keys, with_attachments)),
-            self.clock.read_leader_time(&self.link, &client, 0)
+        // The time is requested concurrently with the nodes, which saves a round trip.
+        let responses = tokio::try_join!(
+            self.link.send(|| Self::read_nodes(&client, keys, scope)),
+            self.clock.read_leader_time(&self.link, &client, ANY_ZXID)
         );
-        let (results, mut leader_time) = read.map_err(|error| failure(&error))?;
+        let (results, mut leader_time) = responses.map_err(|error| driver_error(&error))?;
 
         // If a newer leader wrote one of the nodes, the time must be read from that leader.
-        let max_zxid = results.iter().filter_map(|result| match result {
+        let zxids = results.iter().filter_map(|result| match result {
             MultiReadResult::Data { stat, .. } => Some(stat.mzxid),
             _ => None,
         });
-        let max_zxid = max_zxid.max().unwrap_or_default();
+        let max_zxid = zxids.max().unwrap_or(ANY_ZXID);
         if !leader_time.covers(max_zxid) {
             leader_time = self
                 .clock
                 .read_leader_time(&self.link, &client, max_zxid)
                 .await
-                .map_err(|error| failure(&error))?;
+                .map_err(|error| driver_error(&error))?;
         }
 
         // Each key has two or three results, in the order of `read_nodes`. All of them are consumed before an
         // error is returned, so that the next key starts at its own.
         let mut results = results.into_iter();
-        let read = keys.iter().map(|key| {
+        let entries = keys.iter().map(|key| {
             let value = node_data(results.next());
-            let time = node_data(results.next());
-            let has_attachment =
-                with_attachments && matches!(results.next(), Some(MultiReadResult::Children { .. }));
+            let ttl = node_data(results.next());
+            let has_attachment = scope == ReadScope::WithAttachment
+                && matches!(results.next(), Some(MultiReadResult::Children { .. }));
             let value = value?;
-            let time = time?;
-            value.map(|value| StoredEntry::read(key, value, time, has_attachment, &leader_time)).transpose()
+            let ttl = ttl?;
+            value.map(|value| StoredEntry::decode(key, value, ttl, has_attachment, &leader_time)).transpose()
         });
-        Ok(read.collect())
+        Ok(entries.collect())
     }
 
     async fn read_nodes(
         client: &Client,
         keys: &[&Key],
-        with_attachments: bool,
+        scope: ReadScope,
     ) -> Result<Vec<MultiReadResult>, Error> {
         let mut reader = client.new_multi_reader();
         for key in keys {
             reader.add_get_data(&nodes::value(key))?;
-            reader.add_get_data(&nodes::time(key))?;
-            if with_attachments {
+            reader.add_get_data(&nodes::ttl(key))?;
+            if scope == ReadScope::WithAttachment {
+                // Listing the children shows whether the node exists, without transferring its data.
                 reader.add_get_children(&nodes::attachment(key))?;
             }
         }
 
-        // The member may be behind the others. It answers after it has caught up to the time of this request.
+        // The member may lag behind the leader. A `sync` queued ahead of the read makes it catch up first.
         let sync = client.sync("/");
         let read = reader.commit();
         sync.await.and(read.await)
@@ -129,8 +152,9 @@ impl ZooKeeperDriver {
     /// Applies a swap to the entry in `read`. After a conflict or a lost response, reads the entry again and
     /// retries.
     async fn swap(&self, swap: &Swap, read: ReadResult) -> Result<Swapped, DriverError> {
+        // The encoded value also serves as the version. Only a put writes one.
         let version = match &swap.write {
-            Write::Put(text) => entry::write(text),
+            Write::Put(text) => entry::encode_value(text),
             Write::Extend | Write::Delete => "".into(),
         };
         let mut stored = read?;
@@ -138,6 +162,7 @@ impl ZooKeeperDriver {
         let mut unknown_outcome = None;
         for _ in 0..MAX_SWAP_ATTEMPTS {
             let entry = stored.as_ref().and_then(|stored| stored.existing_entry(&swap.key));
+            // Stop if the entry already decides the result: the condition fails, or a lost attempt succeeded.
             if let Some(result) = swap.settle(&version, entry, unknown_outcome.as_ref()) {
                 if let Some(stored) = &stored {
                     self.recent.remember(swap, stored);
@@ -146,30 +171,32 @@ impl ZooKeeperDriver {
             }
 
             match self.apply(swap, stored.as_ref(), &version).await {
-                Ok(true) => {
+                Ok(WriteOutcome::Applied) => {
                     let extended_entry = if swap.write == Write::Extend { entry } else { None };
                     return Ok(Swapped::Done(extended_entry.map_or(version, |entry| entry.version.clone())));
                 }
-                Ok(false) => {}
+                Ok(WriteOutcome::Conflict) => {}
                 Err(error) if error.is_unknown() && unknown_outcome.is_none() => {
                     unknown_outcome = Some(error);
                 }
                 Err(error) => return Err(error.with_unknown(unknown_outcome.is_some())),
             }
 
-            let read = self.read(&[&swap.key], true).await.pop().unwrap_or(Ok(None));
+            let read = self.read(&[&swap.key], ReadScope::WithAttachment).await.pop().unwrap_or(Ok(None));
             stored = read.map_err(|error| error.with_unknown(unknown_outcome.is_some()))?;
         }
+        // Every attempt lost a race, so report the entry as contended.
         Err(DriverError::from(StoreErrorKind::Locked(Duration::ZERO)).with_unknown(unknown_outcome.is_some()))
     }
 
-    /// Makes a change unless the entry has changed since it was read, and returns whether it did.
+    /// Makes a change unless the entry has changed since it was read. Creates missing parent nodes for
+    /// the next attempt.
     async fn apply(
         &self,
         swap: &Swap,
         stored: Option<&StoredEntry>,
         version: &str,
-    ) -> Result<bool, DriverError> {
+    ) -> Result<WriteOutcome, DriverError> {
         let client = self.link.client().await?;
         let sent_at = BootClock.now();
         match change::apply(&self.link, &client, swap, stored, version).await {
@@ -180,16 +207,16 @@ impl ZooKeeperDriver {
                         self.recent.on_written(swap, before, version, stat, sent_at);
                     }
                 }
-                Ok(true)
+                Ok(WriteOutcome::Applied)
             }
             Err(error) if change::is_race(&error) => {
                 if error == Error::NoNode {
                     let result = change::create_parents(&self.link, &client, swap).await;
-                    result.map_err(|error| failure(&error).with_unknown(false))?;
+                    result.map_err(|error| driver_error(&error).with_unknown(false))?;
                 }
-                Ok(false)
+                Ok(WriteOutcome::Conflict)
             }
-            Err(error) => Err(failure(&error)),
+            Err(error) => Err(driver_error(&error)),
         }
     }
 }
@@ -199,7 +226,7 @@ fn node_data(result: Option<MultiReadResult>) -> Result<Option<(Vec<u8>, Stat)>,
     match result {
         Some(MultiReadResult::Data { data, stat }) => Ok(Some((data, stat))),
         Some(MultiReadResult::Error { err: Error::NoNode }) => Ok(None),
-        Some(MultiReadResult::Error { err }) => Err(failure(&err)),
+        Some(MultiReadResult::Error { err }) => Err(driver_error(&err)),
         _ => Err(StoreErrorKind::Other.into()),
     }
 }
@@ -226,7 +253,8 @@ impl Driver for ZooKeeperDriver {
     }
 
     async fn is_overdue(&self, key: &Key) -> bool {
-        matches!(self.read(&[key], false).await[..], [Ok(Some(StoredEntry { is_overdue: true, .. }))])
+        let results = self.read(&[key], ReadScope::Entry).await;
+        matches!(results.as_slice(), [Ok(Some(stored))] if stored.is_overdue)
     }
 
     fn capabilities(&self) -> &Capabilities {
@@ -238,32 +266,33 @@ impl Driver for ZooKeeperDriver {
     }
 
     async fn get(&self, keys: &[Key]) -> Vec<Found> {
-        let read = self.read(&keys.iter().collect::<Vec<_>>(), false).await;
+        let reads = self.read(&keys.iter().collect::<Vec<_>>(), ReadScope::Entry).await;
         let to_entry = |(key, read): (&Key, ReadResult)| {
             Ok(read?.and_then(|stored| stored.existing_entry(key).cloned()))
         };
-        keys.iter().zip(read).map(to_entry).collect()
+        keys.iter().zip(reads).map(to_entry).collect()
     }
 
     async fn used_until(&self, keys: &[Key]) -> Result<Vec<Option<u64>>, DriverError> {
         let last_write_ms = |stored: StoredEntry| {
-            stored.time.map_or(0, |time| time.mtime).max(stored.node.mtime).cast_unsigned()
+            stored.ttl_stat.map_or(0, |stat| stat.mtime).max(stored.value_stat.mtime).cast_unsigned()
         };
-        let reads = self.read(&keys.iter().collect::<Vec<_>>(), false).await;
+        let reads = self.read(&keys.iter().collect::<Vec<_>>(), ReadScope::Entry).await;
         reads.into_iter().map(|read| Ok(read?.map(last_write_ms))).collect()
     }
 
     async fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, DriverError> {
         let client = self.link.client().await?;
         let path = nodes::attachment(key);
-        match self.link.ask_synced(&client, || client.get_data(&path)).await {
+        match self.link.send_synced(&client, || client.get_data(&path)).await {
             Ok((bytes, _)) => Ok(Some(bytes.into())),
             Err(Error::NoNode) => Ok(None),
-            Err(error) => Err(failure(&error).with_unknown(false)),
+            Err(error) => Err(driver_error(&error).with_unknown(false)),
         }
     }
 
     async fn compare_and_swap(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
+        // A renewal of a shared lease skips the read if the previous renewal has just cached the entry.
         if let [swap] = swaps
             && let Some(stored) = self.recent.get(swap)
         {
@@ -271,9 +300,10 @@ impl Driver for ZooKeeperDriver {
         }
 
         let keys: Vec<_> = swaps.iter().map(|swap| &swap.key).collect();
-        let with_attachments = swaps.iter().any(|swap| swap.attachment != Attachment::Keep);
-        let read = self.read(&keys, with_attachments).await;
-        let requests: Vec<_> = swaps.iter().zip(read).map(|(swap, read)| self.swap(swap, read)).collect();
+        let changes_attachment = swaps.iter().any(|swap| swap.attachment != Attachment::Keep);
+        let scope = if changes_attachment { ReadScope::WithAttachment } else { ReadScope::Entry };
+        let reads = self.read(&keys, scope).await;
+        let requests: Vec<_> = swaps.iter().zip(reads).map(|(swap, read)| self.swap(swap, read)).collect();
         stream::iter(requests).buffered(MAX_CONCURRENT_REQUESTS).collect().await
     }
 
@@ -292,7 +322,7 @@ impl Driver for ZooKeeperDriver {
     }
 
     async fn subscribe(&self) -> Result<ZooKeeperSubscription, DriverError> {
-        // Messages for replicas that have ended are removed by the next process that lists them.
+        // Listing removes expired entries, which cleans up the messages of replicas that have ended.
         self.list(Collection::Message, Selection::Prefix("")).await?;
         Ok(ZooKeeperSubscription::new(self.link.clone()))
     }
@@ -320,8 +350,8 @@ impl Connect for ZooKeeperDriver {
         let clock = Clock::default();
         let client = link.client().await?;
         // Checks that the user may write there, and reads the time.
-        let leader_time = clock.read_leader_time(&link, &client, 0).await;
-        leader_time.map_err(|error| failure(&error).with_unknown(false))?;
+        let leader_time = clock.read_leader_time(&link, &client, ANY_ZXID).await;
+        leader_time.map_err(|error| driver_error(&error).with_unknown(false))?;
 
         let capabilities = Capabilities::new(Self::KIND, Reach::Network, Durability::PowerLoss);
         let driver = Self {

@@ -11,7 +11,7 @@ const PERMISSION_ADVICE: &str = "the user needs all permissions on the nodes bel
 
 /// Converts an error of the client. After a lost connection or an expired session, it is unknown whether the
 /// request was carried out.
-pub(crate) fn failure(error: &Error) -> DriverError {
+pub(crate) fn driver_error(error: &Error) -> DriverError {
     let refused = DriverError::refused;
     let (failure, message) = match error {
         Error::AuthFailed => {
@@ -32,6 +32,7 @@ pub(crate) fn failure(error: &Error) -> DriverError {
             let why = "the server is too old: leasehold needs ZooKeeper 3.6 or later";
             (refused(StoreErrorKind::Config(why.into())), error.to_string())
         }
+        // Callers handle the missing nodes of entries themselves, so this points to the chroot.
         Error::NoNode => {
             let why =
                 "the chroot was removed from ZooKeeper; create it again with `create`, or reopen the store";
@@ -49,7 +50,8 @@ pub(crate) fn failure(error: &Error) -> DriverError {
     failure.because(message)
 }
 
-/// Returns the error for a request that had no connection.
+/// Returns the error for a request that was never sent, because no connection could be made. `message` tells
+/// a rejected certificate from an unreachable server.
 pub(crate) fn unsent_error(message: &str) -> DriverError {
     DriverError::refused(untrusted(message).unwrap_or(StoreErrorKind::Unreachable))
         .because(unreachable(message.to_owned()))

@@ -1,11 +1,15 @@
 //! Keeps a session with one member of the ensemble, and opens a new one when that member fails.
 //!
-//! Nothing in the store ends with a session, so no lease is lost with it. The client would move a session by
-//! itself, but has only one time limit, which cannot be both short for a dead member and long for a slow one.
+//! The store has no ephemeral nodes, so a session can be replaced without losing a lease. The ZooKeeper
+//! client could fail over by itself, but its single timeout cannot be both short enough for a dead member and
+//! long enough for a slow one.
+//!
+//! Instead, a late response makes the link open a second session in the background. That session replaces the
+//! current one only if no response at all has arrived meanwhile.
 
 use crate::{
-    config::Config,
-    error::{failure, unsent_error},
+    config::{Config, Sasl},
+    error::{driver_error, unsent_error},
     member,
     tunnel::Tunnels,
 };
@@ -33,8 +37,17 @@ use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, SaslOptio
 /// How long the ensemble keeps a session without hearing from it. The client gives up a connection after 2/5
 /// of it.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(40);
-/// The first and the longest pause before a throttled request is repeated.
-const THROTTLE_BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+/// The first pause before a throttled request is repeated.
+const MIN_THROTTLE_PAUSE: Duration = Duration::from_millis(50);
+/// The longest such pause.
+const MAX_THROTTLE_PAUSE: Duration = Duration::from_secs(1);
+
+/// The time limit for logging in at one member, in round trips.
+const LOGIN_ROUND_TRIPS: u32 = 3;
+/// The limit for trying all members. It is longer, so that a silent member does not hide another's refusal.
+const OPEN_ROUND_TRIPS: u32 = LOGIN_ROUND_TRIPS + 1;
+/// The limit for a caller that needs a session, including its wait for another caller's attempt.
+const CALLER_ROUND_TRIPS: u32 = OPEN_ROUND_TRIPS + 1;
 
 /// The connection to the ensemble, shared by all requests and subscriptions of a store.
 pub(crate) struct Link {
@@ -43,18 +56,28 @@ pub(crate) struct Link {
     session: watch::Sender<Option<Session>>,
     /// Held while a session is opened.
     opening: Mutex<()>,
+    /// The loopback proxies through which the client reaches the members.
     tunnels: OnceCell<Tunnels>,
     /// The number of responses so far. A session counts as silent while this does not change.
-    answer_count: AtomicUsize,
-    /// Whether nothing was sent since [`Self::is_quiet`] was called.
-    is_quiet: AtomicBool,
+    response_count: AtomicUsize,
+    /// Whether nothing was sent since [`Self::take_idle`] was called.
+    is_idle: AtomicBool,
 }
 
 struct Session {
     client: Client,
     /// The index of the session's member in the configuration.
     member: usize,
+    /// The password at the time of the login, to detect that it has been rotated.
     password: Option<Arc<str>>,
+}
+
+/// How one attempt to connect presents the user and the password.
+#[derive(Clone, Copy)]
+enum LoginMethod {
+    Digest,
+    Sasl,
+    Both,
 }
 
 impl Link {
@@ -65,8 +88,8 @@ impl Link {
             tunnels: OnceCell::new(),
             session: watch::Sender::new(None),
             opening: Mutex::new(()),
-            answer_count: AtomicUsize::new(0),
-            is_quiet: AtomicBool::new(false),
+            response_count: AtomicUsize::new(0),
+            is_idle: AtomicBool::new(false),
         })
     }
 
@@ -75,8 +98,8 @@ impl Link {
     }
 
     /// Returns whether no request was sent since the previous call.
-    pub(crate) fn is_quiet(&self) -> bool {
-        self.is_quiet.swap(true, Relaxed)
+    pub(crate) fn take_idle(&self) -> bool {
+        self.is_idle.swap(true, Relaxed)
     }
 
     /// Returns a connected client. A client without a connection would queue requests, and send them after
@@ -97,8 +120,7 @@ impl Link {
             Ok(client)
         };
 
-        // A caller that waits for another's attempt to connect waits only as long as for its own.
-        match timeout(self.limits().connect(5), Box::pin(opening)).await {
+        match timeout(self.limits().connect(CALLER_ROUND_TRIPS), Box::pin(opening)).await {
             Ok(client) => client,
             Err(_) => Err(self.diagnose_no_connection().await),
         }
@@ -106,7 +128,7 @@ impl Link {
 
     fn connected_client(&self) -> Option<Client> {
         let client = self.session.borrow().as_ref()?.client.clone();
-        (client.state() == SessionState::SyncConnected).then_some(client)
+        if client.state() == SessionState::SyncConnected { Some(client) } else { None }
     }
 
     fn password(&self) -> Option<Arc<str>> {
@@ -117,17 +139,19 @@ impl Link {
     pub(crate) fn on_error(&self, error: &DriverError) {
         if *error.kind() == StoreErrorKind::Denied {
             let password = self.password();
-            self.session
-                .send_if_modified(|session| session.take_if(|old| old.password != password).is_some());
+            self.session.send_if_modified(|session| {
+                let outdated_session = session.take_if(|current| current.password != password);
+                outdated_session.is_some()
+            });
         }
     }
 
-    /// Opens another session in the background. It replaces the present one if the count of answers is still
-    /// `answer_count` by then.
-    fn replace_session_if_silent(&self, answer_count: usize) {
+    /// Opens another session in the background. It replaces the current one if the number of responses still
+    /// equals `response_count` by then.
+    fn replace_session_if_silent(&self, response_count: usize) {
         let Some(link) = self.weak_self.upgrade() else { return };
         tokio::spawn(async move {
-            let is_silent = || link.answer_count.load(Relaxed) == answer_count;
+            let is_silent = || link.response_count.load(Relaxed) == response_count;
             if is_silent()
                 && let Ok(_opening) = link.opening.try_lock()
                 && let Ok(session) = link.open().await
@@ -145,27 +169,30 @@ impl Link {
         let password = self.password();
 
         // Only TLS and SASL need the tunnels. Other connections are merely slower without them.
+        let needs_tunnels = self.config.tls.is_some() || self.config.sasl == Sasl::Required;
         if let Err(error) = self.open_tunnels().await
-            && (self.config.tls.is_some() || self.config.sasl == Some(true))
+            && needs_tunnels
         {
             return Err(DriverError::refused(StoreErrorKind::Other).because(error));
         }
 
         let current_member = self.session.borrow().as_ref().map(|session| session.member);
-        let first =
-            current_member.map_or_else(|| AttemptId::random().as_bytes()[0].into(), |member| member + 1);
+        let first = match current_member {
+            Some(member) => member + 1,
+            // The first session starts at a random member.
+            None => usize::from(AttemptId::random().as_bytes()[0]),
+        };
         let attempt = || async {
             let attempts =
                 (first..first + member_count).map(|member| self.connect(member % member_count)).collect();
-            first_ok(limits.renewal_patience(), attempts, |error| *error == Error::AuthFailed)
+            let hedge_delay = limits.renewal_patience();
+            first_ok(hedge_delay, attempts, |error| *error == Error::AuthFailed)
                 .await
                 .unwrap_or(Err(Error::NoHosts))
         };
-        // The overall limit is longer than each member's, so that a silent member does not hide the refusal
-        // of another.
-        let (client, member) = match limits.open(4, attempt).await {
+        let (client, member) = match limits.open(OPEN_ROUND_TRIPS, attempt).await {
             Some(Ok(connection)) => connection,
-            Some(Err(Error::AuthFailed)) => return Err(failure(&Error::AuthFailed)),
+            Some(Err(Error::AuthFailed)) => return Err(driver_error(&Error::AuthFailed)),
             _ => return Err(self.diagnose_no_connection().await),
         };
 
@@ -179,53 +206,57 @@ impl Link {
         self.tunnels.get_or_try_init(|| Tunnels::open(&self.config.members, self.config.tls.as_ref())).await
     }
 
-    /// Logs in at a member. The client does not tell why a login failed, so SASL is tried next unless the
-    /// address decides.
+    /// Logs in at a member, and returns the client with the member's index.
+    ///
+    /// The client does not report why a login failed. So with [`Sasl::Fallback`], every failure other than a
+    /// timeout is retried with SASL.
     async fn connect(&self, member: usize) -> Result<(Client, usize), Error> {
-        let first_result = Box::pin(self.log_in(member, self.config.sasl == Some(true))).await;
+        let method = match self.config.sasl {
+            Sasl::Required => LoginMethod::Sasl,
+            Sasl::Disabled | Sasl::Fallback => LoginMethod::Digest,
+        };
+        let first_result = Box::pin(self.log_in(member, method)).await;
         let has_failed = self.config.login.is_some() && !matches!(first_result, Ok(_) | Err(Error::Timeout));
-        if has_failed && self.config.sasl.is_none() {
-            return Box::pin(self.log_in(member, true)).await.or(first_result);
+        if has_failed && self.config.sasl == Sasl::Fallback {
+            // The digest login is sent again, because the nodes may belong to that identity.
+            return Box::pin(self.log_in(member, LoginMethod::Both)).await.or(first_result);
         }
         first_result
     }
 
-    async fn log_in(&self, member: usize, by_sasl: bool) -> Result<(Client, usize), Error> {
+    async fn log_in(&self, member: usize, method: LoginMethod) -> Result<(Client, usize), Error> {
         let mut connector = Client::connector().with_session_timeout(SESSION_TIMEOUT).with_fail_eagerly();
         if let Some((user, password)) = &self.config.login {
             let password = password.reveal().to_string();
-            // The digest login is also sent when SASL is only a guess, because the nodes may belong to that
-            // identity.
-            if self.config.sasl != Some(true) {
+            if matches!(method, LoginMethod::Digest | LoginMethod::Both) {
                 connector = connector.with_auth("digest", format!("{user}:{password}").as_bytes());
             }
-            if by_sasl {
+            if matches!(method, LoginMethod::Sasl | LoginMethod::Both) {
                 connector = connector.with_sasl(SaslOptions::digest_md5(user.clone(), password));
             }
         }
 
         let address = match self.tunnels.get() {
-            Some(tunnels) => tunnels.entrances[member].to_string(),
+            Some(tunnels) => tunnels.local_addresses[member].to_string(),
             None => self.config.members[member].to_string(),
         };
-        let client = timeout(self.limits().connect(3), connector.connect(&address)).await;
+        let client = timeout(self.limits().connect(LOGIN_ROUND_TRIPS), connector.connect(&address)).await;
         Ok((client.unwrap_or(Err(Error::Timeout))?, member))
     }
 
     /// Creates the chroot, if its parent exists.
     async fn ensure_chroot(&self, client: &Client) -> Result<(), DriverError> {
         let chroot = &*self.config.chroot;
-        if self
-            .ask_while_opening(|| client.check_stat(chroot))
+        let stat = self
+            .send_while_opening(|| client.check_stat(chroot))
             .await
-            .map_err(|error| failure(&error))?
-            .is_some()
-        {
+            .map_err(|error| driver_error(&error))?;
+        if stat.is_some() {
             return Ok(());
         }
 
         let options = self.options(CreateMode::Persistent);
-        match self.ask_while_opening(|| client.create(chroot, b"", &options)).await {
+        match self.send_while_opening(|| client.create(chroot, b"", &options)).await {
             Ok(_) | Err(Error::NodeExists) => Ok(()),
             Err(Error::NoNode) => {
                 let (parent, _) = chroot.rsplit_once('/').unwrap_or_default();
@@ -235,7 +266,7 @@ impl Link {
                 );
                 Err(StoreErrorKind::NotLaidOut(why.into()).into())
             }
-            Err(error) => Err(failure(&error).with_unknown(false)),
+            Err(error) => Err(driver_error(&error).with_unknown(false)),
         }
     }
 
@@ -267,7 +298,7 @@ impl Link {
     }
 
     /// Sends a request of the present session.
-    pub(crate) async fn ask<T, F>(&self, mut request: impl FnMut() -> F) -> Result<T, Error>
+    pub(crate) async fn send<T, F>(&self, mut request: impl FnMut() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
@@ -276,7 +307,7 @@ impl Link {
 
     /// Sends a request on a session that is being opened. The response is not counted, because it would make
     /// the silent session that is being replaced look alive.
-    async fn ask_while_opening<T, F>(&self, mut request: impl FnMut() -> F) -> Result<T, Error>
+    async fn send_while_opening<T, F>(&self, mut request: impl FnMut() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
@@ -299,12 +330,9 @@ impl Link {
         loop {
             match request().await {
                 Err(Error::Throttled) if BootClock.now().since(sent_at) < self.limits().request() => {
-                    sleep(
-                        pauses
-                            .get_or_insert_with(|| backoff(THROTTLE_BACKOFF.0, THROTTLE_BACKOFF.1))
-                            .next_delay(),
-                    )
-                    .await;
+                    let pauses =
+                        pauses.get_or_insert_with(|| backoff(MIN_THROTTLE_PAUSE, MAX_THROTTLE_PAUSE));
+                    sleep(pauses.next_delay()).await;
                 }
                 answer => return answer,
             }
@@ -312,7 +340,7 @@ impl Link {
     }
 
     /// Sends a read after a `sync`, so that the member first catches up with the leader.
-    pub(crate) async fn ask_synced<T, F>(
+    pub(crate) async fn send_synced<T, F>(
         &self,
         client: &Client,
         mut read: impl FnMut() -> F,
@@ -320,7 +348,7 @@ impl Link {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        self.ask(|| {
+        self.send(|| {
             let sync = client.sync("/");
             let read = read();
             async { sync.await.and(read.await) }
@@ -328,24 +356,26 @@ impl Link {
         .await
     }
 
-    /// Waits for an answer, within the time limit of a member.
-    async fn with_timeout<T>(&self, answer: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    /// Waits for a response on the current session. Fails after the timeout, or when the session is replaced.
+    async fn with_timeout<T>(&self, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         let limits = self.limits();
-        let answer_count = self.answer_count.load(Relaxed);
+        let response_count = self.response_count.load(Relaxed);
         let mut session = self.session.subscribe();
-        self.is_quiet.store(false, Relaxed);
-        let answer = or_doubt(Some(limits.patience()), limits.timed(answer), || {
-            self.replace_session_if_silent(answer_count);
+        self.is_idle.store(false, Relaxed);
+        // After the hedge delay, keep waiting, but also start to open another session.
+        let hedge_delay = limits.patience();
+        let hedged_request = or_doubt(Some(hedge_delay), limits.timed(request), || {
+            self.replace_session_if_silent(response_count);
         });
         tokio::select! {
             biased;
-            answer = timeout(limits.for_caller(limits.request()), answer) => {
-                let Ok(answer) = answer else {
-                    self.replace_session_if_silent(answer_count);
+            result = timeout(limits.for_caller(limits.request()), hedged_request) => {
+                let Ok(response) = result else {
+                    self.replace_session_if_silent(response_count);
                     return Err(Error::Timeout);
                 };
-                self.answer_count.fetch_add(1, Relaxed);
-                answer
+                self.response_count.fetch_add(1, Relaxed);
+                response
             }
             _ = session.changed() => Err(Error::ConnectionLoss),
         }

@@ -1,4 +1,4 @@
-//! Asks one member for its state, on a separate connection.
+//! Asks one server of the ensemble for its state, on a separate connection.
 
 use crate::tunnel;
 use leasehold_core::driver::address::Host;
@@ -9,26 +9,39 @@ use tokio::{
     time::timeout,
 };
 
+/// The most that is read after the first bytes of an answer.
+const MAX_ANSWER_BYTES: u64 = 64 * 1024;
+
 /// Returns the answer to `srvr`, the only four-letter command that is allowed by default.
 pub(crate) async fn status(member: &Host, tls: Option<&TlsClient>, limit: Duration) -> io::Result<String> {
-    let ask = async {
+    let request = async {
         match tls {
-            Some(tls) => Box::pin(async { ask(tunnel::connect(member, tls).await?, limit).await }).await,
-            None => ask(tunnel::dial(member).await?, limit).await,
+            Some(tls) => {
+                Box::pin(async { send_srvr(tunnel::connect(member, tls).await?, limit).await }).await
+            }
+            None => send_srvr(tunnel::dial(member).await?, limit).await,
         }
     };
-    timeout(limit, ask).await.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "timed out")))
+    timeout(limit, request)
+        .await
+        .unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "timed out")))
 }
 
-async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin, limit: Duration) -> io::Result<String> {
+async fn send_srvr(mut stream: impl AsyncRead + AsyncWrite + Unpin, limit: Duration) -> io::Result<String> {
     stream.write_all(b"srvr").await?;
     stream.flush().await?;
     let mut answer = Vec::new();
-    if timeout(limit / 4, stream.read_buf(&mut answer)).await.ok().transpose()?.is_none() {
-        // A port for TLS waits for a fifth byte.
-        stream.write_all(b"\n").await.ok();
+
+    // A TLS port waits for the five bytes of a record header, and the command has only four. If no answer
+    // begins early in the time limit, send a fifth byte, so that such a port fails instead of timing out.
+    let first_byte_timeout = limit / 4;
+    if let Ok(read_result) = timeout(first_byte_timeout, stream.read_buf(&mut answer)).await {
+        read_result?;
+    } else {
+        let _ = stream.write_all(b"\n").await;
     }
-    match stream.take(1 << 16).read_to_end(&mut answer).await {
+
+    match stream.take(MAX_ANSWER_BYTES).read_to_end(&mut answer).await {
         // A member may close without TLS's `close_notify`, so an error after an answer is ignored.
         Err(error) if answer.is_empty() => Err(error),
         // A port for TLS answers plain text with nothing, or with an alert.

@@ -1,5 +1,7 @@
 //! Maps entries to the paths of ZooKeeper nodes below the chroot, and back.
 //!
+//! An entry's key consists of a collection, a group (usually the name of a lease), and an optional item.
+//!
 //! ```text
 //! /lease/LEASE                  an entry: its value
 //! /candidate/LEASE/ID           one item of a group
@@ -24,10 +26,12 @@ pub(crate) fn value(key: &Key) -> String {
     format!("/{}", path::of(key))
 }
 
-pub(crate) fn time(key: &Key) -> String {
+/// Returns the node of an entry's TTL.
+pub(crate) fn ttl(key: &Key) -> String {
     format!("/time/{}", flat_name(key))
 }
 
+/// Returns the node of an entry's attachment.
 pub(crate) fn attachment(key: &Key) -> String {
     format!("/attachment/{}", flat_name(key))
 }
@@ -37,6 +41,7 @@ pub(crate) fn group(collection: Collection, group: &str) -> String {
     format!("{}/{}", root(collection), encode(group))
 }
 
+/// Returns the node that contains all groups of a collection.
 pub(crate) fn root(collection: Collection) -> String {
     format!("/{}", collection.as_str())
 }
@@ -52,11 +57,12 @@ pub(crate) fn select_groups(names: Vec<String>, selection: Selection<'_>) -> Vec
     names.filter(|group| selection.covers(group)).collect()
 }
 
-/// Returns the entry whose value is at a path.
-pub(crate) fn read(path: &str) -> Option<Key> {
+/// Returns the key of the entry whose value is at `path`, or `None` for any other node.
+pub(crate) fn key_of(path: &str) -> Option<Key> {
     path::read(path.strip_prefix('/')?)
 }
 
+/// Joins the parts of a key into one path segment, `COLLECTION:GROUP[:ITEM]`.
 fn flat_name(key: &Key) -> String {
     let name = format!("{}:{}", key.collection.as_str(), encode(&key.group));
     if key.item.is_empty() { name } else { name + ":" + &encode(&key.item) }
@@ -76,14 +82,14 @@ mod tests {
             for item in ["", "b", "b:", "..", "é"] {
                 let collection = if item.is_empty() { Collection::Lease } else { Collection::FenceMark };
                 let key = Key::new(collection, group, item);
-                assert_eq!(read(&value(&key)), Some(key.clone()));
+                assert_eq!(key_of(&value(&key)), Some(key.clone()));
                 assert!(value(&key).is_ascii());
-                assert!(values.insert(value(&key)) && times.insert(time(&key)), "{key}");
+                assert!(values.insert(value(&key)) && times.insert(ttl(&key)), "{key}");
             }
         }
         assert_eq!(value(&Key::new(Collection::Lease, "feed.eu-1", "")), "/lease/feed.eu-1");
         for strange in ["/lease", "/lease/a/b", "/candidate/a", "/x/y", "/lease/%61", "/time/lease:feed"] {
-            assert_eq!(read(strange), None, "{strange}");
+            assert_eq!(key_of(strange), None, "{strange}");
         }
     }
 }

@@ -1,9 +1,10 @@
 //! Receives changes: one watch for each topic.
 //!
 //! Watches end with their connection. `zookeeper-client` 0.11.2 does not move persistent watches to the next
-//! one, and changes in between would be lost.
+//! one, and changes in between would be lost. So the subscription restarts all watches itself, and then
+//! reports [`Event::Missed`].
 
-use crate::{error::failure, link::Link, nodes};
+use crate::{error::driver_error, link::Link, nodes};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use leasehold_core::driver::{Collection, DriverError, Event, Key, Subscription, Topic};
 use std::{collections::BTreeMap, fmt, sync::Arc};
@@ -28,12 +29,15 @@ pub struct ZooKeeperSubscription {
     is_lost: bool,
     /// Whether the watches were restarted, and the resulting gap has not been reported yet.
     has_missed: bool,
-    /// The session of the oldest watch.
+    /// The session in which the watches were started. They count as lost once the link has another.
     session: Option<SessionId>,
 }
 
-/// The event of a watch; `None` if its connection is lost.
-type WatchEvent = Option<Event>;
+/// What the task of a watch reports to the subscription.
+enum WatchEvent {
+    Changed(Key),
+    ConnectionLost,
+}
 
 impl ZooKeeperSubscription {
     pub(crate) fn new(link: Arc<Link>) -> Self {
@@ -43,19 +47,24 @@ impl ZooKeeperSubscription {
         Self { link, topics, tasks, events_tx, events_rx, is_lost: false, has_missed: false, session: None }
     }
 
+    /// Starts a watch for each topic, and a task that forwards its events.
     async fn watch(&mut self, topics: Vec<Topic>) -> Result<(), DriverError> {
         let client = self.link.client().await?;
         self.session.get_or_insert_with(|| client.session_id());
 
         let link = &self.link;
         let client = &client;
-        let watches = topics.into_iter().filter_map(|topic| Some((node_of_topic(&topic)?, topic)));
-        let watches = watches.map(|(path, topic)| async move {
-            let watcher = link.ask(|| client.watch(&path, AddWatchMode::PersistentRecursive)).await;
-            watcher.map(|watcher| (topic, watcher)).map_err(|error| failure(&error).with_unknown(false))
-        });
-        let watches: Vec<_> = watches.collect();
-        let watches: Vec<_> = stream::iter(watches).buffered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
+        let mut requests = Vec::new();
+        for topic in topics {
+            let Some(path) = node_of_topic(&topic) else { continue };
+            requests.push(async move {
+                let watcher = link.send(|| client.watch(&path, AddWatchMode::PersistentRecursive)).await;
+                watcher
+                    .map(|watcher| (topic, watcher))
+                    .map_err(|error| driver_error(&error).with_unknown(false))
+            });
+        }
+        let watches: Vec<_> = stream::iter(requests).buffered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
 
         for (topic, watcher) in watches {
             self.topics.insert(topic, self.tasks.spawn(listen(watcher, self.events_tx.clone())));
@@ -63,11 +72,17 @@ impl ZooKeeperSubscription {
         Ok(())
     }
 
+    fn reap_finished_tasks(&mut self) {
+        while self.tasks.try_join_next().is_some() {}
+    }
+
     /// Starts all watches again if they were lost. If the future is dropped, the next call does it.
     async fn restart_if_lost(&mut self) -> Result<(), DriverError> {
         if self.is_lost {
             self.session = None;
             self.tasks.abort_all();
+            // A new channel discards what the old watches have queued, including further reports of this
+            // loss.
             (self.events_tx, self.events_rx) = mpsc::unbounded_channel();
             self.watch(self.topics.keys().cloned().collect()).await?;
             self.is_lost = false;
@@ -87,19 +102,20 @@ fn node_of_topic(topic: &Topic) -> Option<String> {
     })
 }
 
+/// Forwards the events of a watch until its connection is lost.
 async fn listen(mut watcher: PersistentWatcher, events_tx: mpsc::UnboundedSender<WatchEvent>) {
     loop {
         let event = watcher.changed().await;
         if event.event_type == EventType::Session {
-            events_tx.send(None).ok();
+            events_tx.send(WatchEvent::ConnectionLost).ok();
             return;
         }
-        match nodes::read(&event.path) {
-            // A message was read, or has expired.
-            Some(key)
-                if key.collection == Collection::Message && event.event_type == EventType::NodeDeleted => {}
-            Some(key) => drop(events_tx.send(Some(Event::Touched(key)))),
-            None => {}
+        let Some(key) = nodes::key_of(&event.path) else { continue };
+        // A deleted message was read or has expired, so its recipient need not be woken.
+        let is_deleted_message =
+            key.collection == Collection::Message && event.event_type == EventType::NodeDeleted;
+        if !is_deleted_message {
+            events_tx.send(WatchEvent::Changed(key)).ok();
         }
     }
 }
@@ -115,7 +131,7 @@ impl Subscription for ZooKeeperSubscription {
                 task.abort();
             }
         }
-        while self.tasks.try_join_next().is_some() {}
+        self.reap_finished_tasks();
         Ok(())
     }
 
@@ -125,10 +141,10 @@ impl Subscription for ZooKeeperSubscription {
         let client = self.link.client().await?;
         self.is_lost |= self.session.is_some_and(|session| session != client.session_id());
         self.restart_if_lost().await?;
-        if self.link.is_quiet() {
+        if self.link.take_idle() {
             let link = self.link.clone();
-            self.tasks.spawn(async move { drop(link.ask(|| client.check_stat("/")).await) });
-            while self.tasks.try_join_next().is_some() {}
+            self.tasks.spawn(async move { drop(link.send(|| client.check_stat("/")).await) });
+            self.reap_finished_tasks();
         }
         Ok(())
     }
@@ -140,9 +156,9 @@ impl Subscription for ZooKeeperSubscription {
                 return Ok(Event::Missed);
             }
             // This struct holds a sender, so the channel stays open.
-            match self.events_rx.recv().await.flatten() {
-                Some(event) => return Ok(event),
-                None => self.is_lost = true,
+            match self.events_rx.recv().await {
+                Some(WatchEvent::Changed(key)) => return Ok(Event::Touched(key)),
+                Some(WatchEvent::ConnectionLost) | None => self.is_lost = true,
             }
         }
     }

@@ -1,8 +1,8 @@
 //! Loopback tunnels for what the ZooKeeper client lacks: TLS, a correctly ordered login, and `TCP_NODELAY`.
 //!
-//! The client's own TLS brings a second provider of cryptography, with which other users of rustls in the
-//! same program panic. It takes no stream of ours either. So it connects to ports on the loopback address,
-//! from which this process forwards.
+//! The client's TLS feature enables a second rustls crypto provider, which makes other users of rustls in the
+//! same program panic. The client cannot be given an existing stream either. So it connects to a loopback
+//! port, and this process forwards the connection to a member of the ensemble.
 
 use leasehold_core::driver::{address::Host, link::lookup};
 use leasehold_net::TlsClient;
@@ -29,11 +29,13 @@ use tokio_rustls::{TlsConnector, client::TlsStream, rustls::pki_types::ServerNam
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause after a failure to accept, which comes from a lack of file descriptors.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The size of the buffer through which requests are forwarded.
+const BUFFER_BYTES: usize = 8 * 1024;
 
 /// A loopback listener for each member. Dropping this value closes the listeners.
 pub(crate) struct Tunnels {
     /// The local address of each member's tunnel, in the order of the members.
-    pub(crate) entrances: Vec<SocketAddr>,
+    pub(crate) local_addresses: Vec<SocketAddr>,
     _listeners: JoinSet<()>,
 }
 
@@ -45,41 +47,46 @@ impl Tunnels {
                 "a client certificate for ZooKeeper is not supported on Windows: log in with a password",
             ));
         }
-        if has_certificate(tls) && !Path::new(SOCKETS).exists() && !Path::new(LSOF).exists() {
+        if has_certificate(tls) && !Path::new(SOCKET_TABLE).exists() && !Path::new(LSOF).exists() {
             return Err(io::Error::other(format!(
-                "a client certificate for ZooKeeper needs {SOCKETS} or {LSOF}"
+                "a client certificate for ZooKeeper needs {SOCKET_TABLE} or {LSOF}"
             )));
         }
 
-        let (mut entrances, mut listeners) = (Vec::new(), JoinSet::new());
+        let mut local_addresses = Vec::new();
+        let mut listeners = JoinSet::new();
         for member in members {
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-            entrances.push(listener.local_addr()?);
-            let (member, tls) = (member.clone(), tls.cloned());
-            listeners.spawn(async move {
-                loop {
-                    match listener.accept().await {
-                        Ok((client, _)) => drop(tokio::spawn(forward(client, member.clone(), tls.clone()))),
-                        Err(_) => sleep(ACCEPT_RETRY_PAUSE).await,
-                    }
-                }
-            });
+            local_addresses.push(listener.local_addr()?);
+            listeners.spawn(accept_loop(listener, member.clone(), tls.cloned()));
         }
-        Ok(Self { entrances, _listeners: listeners })
+        Ok(Self { local_addresses, _listeners: listeners })
     }
 }
 
-/// Connects with the current certificates.
+/// Forwards each connection that `listener` accepts to `member`.
+async fn accept_loop(listener: TcpListener, member: Host, tls: Option<TlsClient>) {
+    loop {
+        match listener.accept().await {
+            Ok((client, _)) => {
+                tokio::spawn(forward(client, member.clone(), tls.clone()));
+            }
+            Err(_) => sleep(ACCEPT_RETRY_PAUSE).await,
+        }
+    }
+}
+
+/// Opens a TLS connection to a member. The configuration is built each time, to pick up rotated certificates.
 pub(crate) async fn connect(member: &Host, tls: &TlsClient) -> io::Result<TlsStream<TcpStream>> {
-    let name = tls
-        .server_name
-        .clone()
-        .map_or_else(|| ServerName::try_from(member.name.clone()), Ok)
-        .map_err(io::Error::other)?;
+    let name = match &tls.server_name {
+        Some(name) => name.clone(),
+        None => ServerName::try_from(member.name.clone()).map_err(io::Error::other)?,
+    };
     let connector = TlsConnector::from(Arc::new(tls.config().map_err(io::Error::other)?));
     connector.connect(name, dial(member).await?).await
 }
 
+/// Opens a plain TCP connection to a member.
 pub(crate) async fn dial(member: &Host) -> io::Result<TcpStream> {
     let stream = TcpStream::connect(&*lookup(&member.name, member.port).await?).await?;
     stream.set_nodelay(true)?;
@@ -105,6 +112,7 @@ async fn forward(client: TcpStream, member: Host, tls: Option<TlsClient>) -> io:
     }
 }
 
+/// Copies bytes in both directions, until either side closes.
 async fn relay(mut client: TcpStream, member: impl AsyncRead + AsyncWrite) -> io::Result<()> {
     let (mut answers, mut to_member) = tokio::io::split(member);
     let (mut requests, mut to_client) = client.split();
@@ -131,7 +139,7 @@ async fn forward_requests(
     mut requests: ReadHalf<'_>,
     mut to_member: impl AsyncWrite + Unpin,
 ) -> io::Result<()> {
-    let mut buffer = vec![0; 8_192];
+    let mut buffer = vec![0; BUFFER_BYTES];
     while let count @ 1.. = requests.read(&mut buffer).await? {
         // The client's socket holds the next request back until this one is acknowledged, which Linux would
         // delay by 40 ms.
@@ -144,7 +152,7 @@ async fn forward_requests(
 }
 
 /// Linux's table of TCP sockets.
-const SOCKETS: &str = "/proc/self/net/tcp";
+const SOCKET_TABLE: &str = "/proc/self/net/tcp";
 /// This program is part of macOS, which has no `/proc`. It is not looked up in `PATH`, because its answer
 /// guards the certificate.
 const LSOF: &str = "/usr/sbin/lsof";
@@ -158,31 +166,45 @@ async fn is_ours_in_a_thread(ends: [SocketAddr; 2]) -> io::Result<bool> {
 
 /// Whether this process owns the socket whose local and peer addresses are `ends`.
 fn is_ours(ends: [SocketAddr; 2]) -> io::Result<bool> {
-    if Path::new(SOCKETS).exists() { is_ours_by_proc(ends) } else { is_ours_by_lsof(LSOF.as_ref(), ends) }
+    if Path::new(SOCKET_TABLE).exists() {
+        is_ours_by_proc(ends)
+    } else {
+        is_ours_by_lsof(LSOF.as_ref(), ends)
+    }
 }
 
-fn is_ours_by_lsof(lsof: &Path, [own, peer]: [SocketAddr; 2]) -> io::Result<bool> {
+fn is_ours_by_lsof(lsof: &Path, [local, peer]: [SocketAddr; 2]) -> io::Result<bool> {
     // The options list each TCP socket of this process, with numbers in place of names.
-    let mut list = Command::new(lsof);
-    list.args(["-nP", "-Fn", "-a", "-iTCP", "-p", &process::id().to_string()]);
-    let mut list = list.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
-    let sockets = list.stdout.take().map(io::read_to_string);
-    // The program `leasehold` reaps all of its children, and may have been faster.
-    let _ = list.wait();
-    let socket = format!("n{own}->{peer}");
+    let mut command = Command::new(lsof);
+    command.args(["-nP", "-Fn", "-a", "-iTCP", "-p", &process::id().to_string()]);
+    let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+    let sockets = child.stdout.take().map(io::read_to_string);
+    // An error is ignored, because the `leasehold` command reaps all its children, and may have reaped this
+    // one.
+    let _ = child.wait();
+    let socket = format!("n{local}->{peer}");
     Ok(sockets.transpose()?.is_some_and(|sockets| sockets.lines().any(|line| line == socket)))
 }
 
+/// Looks up the socket's inode in [`SOCKET_TABLE`], and searches this process's file descriptors for it.
 fn is_ours_by_proc(ends: [SocketAddr; 2]) -> io::Result<bool> {
-    let ends = ends.map(|end| match end {
+    /// The kernel may skip a row while other sockets close, so a missing row is looked up again.
+    const MAX_TABLE_READS: usize = 3;
+    /// The column of the local address, which the peer's address follows.
+    const LOCAL_ADDRESS_COLUMN: usize = 1;
+    const INODE_COLUMN: usize = 9;
+
+    let hex_ends = ends.map(|end| match end {
         SocketAddr::V4(end) => format!("{:08X}:{:04X}", u32::from_ne_bytes(end.ip().octets()), end.port()),
+        // The tunnels listen only on IPv4. An empty string matches no row.
         SocketAddr::V6(_) => String::new(),
     });
-    // The kernel may skip a row while other sockets close.
-    for _ in 0..3 {
-        let table = fs::read_to_string(SOCKETS)?;
-        let row = table.lines().find(|row| row.split_whitespace().skip(1).take(2).eq(&ends));
-        if let Some(inode) = row.and_then(|row| row.split_whitespace().nth(9)) {
+    for _ in 0..MAX_TABLE_READS {
+        let table = fs::read_to_string(SOCKET_TABLE)?;
+        let row = table
+            .lines()
+            .find(|row| row.split_whitespace().skip(LOCAL_ADDRESS_COLUMN).take(hex_ends.len()).eq(&hex_ends));
+        if let Some(inode) = row.and_then(|row| row.split_whitespace().nth(INODE_COLUMN)) {
             let socket = format!("socket:[{inode}]");
             let mut open_files =
                 fs::read_dir("/proc/self/fd")?.flatten().flat_map(|file| fs::read_link(file.path()));

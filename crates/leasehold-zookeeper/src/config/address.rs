@@ -1,6 +1,6 @@
 //! Parses an address. This uses no URL library, because a list of hosts is not a valid URL by RFC 3986.
 
-use super::{Config, Limits};
+use super::{Config, Limits, Sasl};
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{Host, Parameters, check_literal, decode, normalize, refuse},
@@ -13,6 +13,7 @@ const MAX_CHROOT_BYTES: usize = 100;
 /// The default port of a server.
 const DEFAULT_PORT: u16 = 2181;
 
+/// Parses `zookeeper[s]://[USER:PASSWORD@]HOST[:PORT],…[/CHROOT][?PARAMETERS]`.
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     // Errors never show anything after the scheme, because a malformed address may contain a password
     // anywhere.
@@ -35,20 +36,31 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
         chroot: parse_chroot(&decode(path)?)?,
         limits: Limits::read(&mut parameters)?,
         login: parameters.login(login)?.pair()?,
-        sasl: parameters.flag("sasl")?,
+        sasl: match parameters.flag("sasl")? {
+            Some(true) => Sasl::Required,
+            Some(false) => Sasl::Disabled,
+            None => Sasl::Fallback,
+        },
         tls: TlsClient::read(&mut parameters, scheme == "zookeepers", "zookeepers")?,
     };
     parameters.finish()?;
+    check_credentials(&config)?;
+    Ok(config)
+}
 
-    if config.sasl == Some(true) && config.login.is_none() {
+/// Rejects logins and certificates that cannot work, before any connection is made.
+fn check_credentials(config: &Config) -> Result<(), StoreErrorKind> {
+    if config.sasl == Sasl::Required && config.login.is_none() {
         return refuse("sasl needs a user and a password: write USER:PASSWORD@HOST");
     }
-    config.tls.as_ref().map(TlsClient::config).transpose()?;
+    if let Some(tls) = &config.tls {
+        tls.config()?;
+    }
     // The client sends USER:PASSWORD, and the server splits it at the first colon.
     if config.login.as_ref().is_some_and(|(user, _)| user.contains(':')) {
         return refuse("a user name must not contain a colon");
     }
-    Ok(config)
+    Ok(())
 }
 
 /// Validates the chroot, the node that contains all nodes of the store.
@@ -59,10 +71,9 @@ fn parse_chroot(path: &str) -> Result<Arc<str>, StoreErrorKind> {
     let is_valid_segment = |part: &str| !matches!(part, "" | "." | "..") && part.chars().all(is_path_char);
 
     // The length limit includes the leading slash, which `path` lacks.
-    if !path.split('/').all(is_valid_segment)
-        || path.len() >= MAX_CHROOT_BYTES
-        || path.starts_with("zookeeper/")
-    {
+    let is_too_long = path.len() >= MAX_CHROOT_BYTES;
+    let is_reserved = path.starts_with("zookeeper/");
+    if !path.split('/').all(is_valid_segment) || is_too_long || is_reserved {
         // The message omits the path, because it may be the rest of a password.
         return refuse(format!(
             "invalid chroot after the hosts: write a path such as /app/leases, of at most {MAX_CHROOT_BYTES} bytes"
@@ -71,7 +82,8 @@ fn parse_chroot(path: &str) -> Result<Arc<str>, StoreErrorKind> {
     Ok(format!("/{path}").into())
 }
 
-/// Whether `c` may occur in a path. This also excludes a few rare characters that ZooKeeper allows.
+/// Whether `c` may occur in a path. ZooKeeper rejects control characters and most characters from U+E000 on.
+/// The few that it allows in that range are rejected here too.
 fn is_path_char(c: char) -> bool {
     !c.is_control() && c < '\u{e000}'
 }

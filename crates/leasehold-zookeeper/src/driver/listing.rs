@@ -1,13 +1,19 @@
 //! Lists entries, and removes those that have expired.
+//!
+//! A *gate* is an entry that locks a resource for the holder of a lease. Its nodes outlive their expiry, so
+//! that their version numbers do not repeat, and are removed only after the lease itself.
 
-use super::{MAX_CONCURRENT_REQUESTS, ZooKeeperDriver};
-use crate::{change, entry::StoredEntry, error::failure, nodes};
+use super::{MAX_CONCURRENT_REQUESTS, ReadScope, ZooKeeperDriver};
+use crate::{change, entry::StoredEntry, error::driver_error, nodes};
 use futures_util::{StreamExt, future::try_join_all, stream};
 use leasehold_core::{
     StoreErrorKind,
     driver::{Collection, Condition, DriverError, Key, Listed, Selection, Swap, path},
 };
 use zookeeper_client::Error;
+
+/// Stands in for the creation zxid of an unreadable entry, which is thus listed first.
+const UNKNOWN_CZXID: i64 = 0;
 
 impl ZooKeeperDriver {
     /// Reads entries, and returns them in the order of their creation. Expired entries other than gates are
@@ -17,20 +23,21 @@ impl ZooKeeperDriver {
         collection: Collection,
         keys: Vec<Key>,
     ) -> Result<Listed, DriverError> {
-        let read = self.read(&keys.iter().collect::<Vec<_>>(), false).await;
+        let reads = self.read(&keys.iter().collect::<Vec<_>>(), ReadScope::Entry).await;
         let mut entries = Vec::new();
         let mut expired_entries = Vec::new();
-        for (key, read) in keys.into_iter().zip(read) {
+        for (key, read) in keys.into_iter().zip(reads) {
             match read {
                 Ok(None) => {}
                 Ok(Some(stored)) if stored.existing_entry(&key).is_some() => {
-                    entries.push((stored.node.czxid, (key, Ok(stored.entry))));
+                    entries.push((stored.value_stat.czxid, (key, Ok(stored.entry))));
                 }
                 Ok(Some(stored)) => expired_entries.push((key, stored)),
+                // An error that concerns only this entry does not fail the listing.
                 Err(error)
                     if matches!(error.kind(), StoreErrorKind::Corrupt { .. } | StoreErrorKind::Denied) =>
                 {
-                    entries.push((0, (key, Err(error))));
+                    entries.push((UNKNOWN_CZXID, (key, Err(error))));
                 }
                 Err(error) => return Err(error),
             }
@@ -43,14 +50,16 @@ impl ZooKeeperDriver {
         Ok(entries.into_iter().map(|(_, entry)| entry).collect())
     }
 
+    /// Lists the names of a node's children. A missing node has none.
     async fn children(&self, path: &str) -> Result<Vec<String>, DriverError> {
         let client = self.link.client().await?;
-        match self.link.ask_synced(&client, || client.list_children(path)).await {
+        match self.link.send_synced(&client, || client.list_children(path)).await {
             Err(Error::NoNode) => Ok(Vec::new()),
-            result => result.map_err(|error| failure(&error).with_unknown(false)),
+            result => result.map_err(|error| driver_error(&error).with_unknown(false)),
         }
     }
 
+    /// Lists the keys of the selected entries, including expired ones.
     pub(super) async fn keys(
         &self,
         collection: Collection,
@@ -67,10 +76,10 @@ impl ZooKeeperDriver {
         }
 
         let mut keys = Vec::new();
-        for groups in groups.chunks(MAX_CONCURRENT_REQUESTS) {
-            let paths: Vec<_> = groups.iter().map(|group| nodes::group(collection, group)).collect();
+        for chunk in groups.chunks(MAX_CONCURRENT_REQUESTS) {
+            let paths: Vec<_> = chunk.iter().map(|group| nodes::group(collection, group)).collect();
             let children = try_join_all(paths.iter().map(|path| self.children(path))).await?;
-            for (group, items) in groups.iter().zip(children) {
+            for (group, items) in chunk.iter().zip(children) {
                 let items = items.iter().filter_map(|item| path::decode(item));
                 keys.extend(items.map(|item| Key::new(collection, group, &item)));
             }
@@ -91,35 +100,39 @@ impl ZooKeeperDriver {
             .await;
     }
 
-    /// Removes the nodes of open gates whose leases no longer exist.
-    pub(super) async fn remove_gates(&self, prefix: &str, before: u64) -> Result<(), DriverError> {
-        for gates in
-            self.keys(Collection::Gate, Selection::Prefix(prefix)).await?.chunks(MAX_CONCURRENT_REQUESTS)
-        {
-            try_join_all(gates.iter().map(|gate| self.remove_gate(gate, before))).await?;
+    /// Removes the expired gates whose leases no longer exist, and that were last written before `cutoff_ms`,
+    /// in milliseconds since 1970.
+    pub(super) async fn remove_gates(&self, prefix: &str, cutoff_ms: u64) -> Result<(), DriverError> {
+        let gates = self.keys(Collection::Gate, Selection::Prefix(prefix)).await?;
+        for chunk in gates.chunks(MAX_CONCURRENT_REQUESTS) {
+            try_join_all(chunk.iter().map(|gate| self.remove_gate(gate, cutoff_ms))).await?;
         }
         Ok(())
     }
 
-    async fn remove_gate(&self, gate: &Key, before: u64) -> Result<(), DriverError> {
-        let read = self.read(&[gate, &Key::new(Collection::Lease, &gate.group, "")], false).await;
-        let read = read.into_iter().collect::<Result<Vec<_>, _>>()?;
-        let [Some(stored), None] = &read[..] else { return Ok(()) };
-        if stored.existing_entry(gate).is_some() || stored.node.mtime.cast_unsigned() >= before {
+    async fn remove_gate(&self, gate: &Key, cutoff_ms: u64) -> Result<(), DriverError> {
+        let reads = self.read(&[gate, &Key::new(Collection::Lease, &gate.group, "")], ReadScope::Entry).await;
+        let entries = reads.into_iter().collect::<Result<Vec<_>, _>>()?;
+        // The gate must still have its node, and its lease must be gone.
+        let [Some(stored), None] = entries.as_slice() else { return Ok(()) };
+        let is_held = stored.existing_entry(gate).is_some();
+        let is_recent = stored.value_stat.mtime.cast_unsigned() >= cutoff_ms;
+        if is_held || is_recent {
             return Ok(());
         }
         let client = self.link.client().await?;
 
         let remove = || async {
             let mut writer = client.new_multi_writer();
-            writer.add_delete(&nodes::value(gate), Some(stored.node.version))?;
-            if let Some(time) = &stored.time {
-                writer.add_delete(&nodes::time(gate), Some(time.version))?;
+            writer.add_delete(&nodes::value(gate), Some(stored.value_stat.version))?;
+            if let Some(stat) = &stored.ttl_stat {
+                writer.add_delete(&nodes::ttl(gate), Some(stat.version))?;
             }
             writer.commit().await.map_err(Error::from)
         };
-        match self.link.ask(remove).await {
-            Err(error) if !change::is_race(&error) => Err(failure(&error)),
+        match self.link.send(remove).await {
+            Err(error) if !change::is_race(&error) => Err(driver_error(&error)),
+            // After a race, another process has reused or removed the gate, so nothing is left to do.
             _ => Ok(()),
         }
     }

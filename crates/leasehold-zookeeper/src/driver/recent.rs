@@ -1,7 +1,8 @@
 //! A short-lived cache of the entries that renewals of shared leases have just read or written.
 //!
-//! Each such renewal needs the version of the one before it. On a slow server, they follow each other at
-//! once, and another read between them would cost the lease.
+//! A shared lease has several holders, and is renewed by a compare-and-swap on the version that the previous
+//! renewal wrote. On a slow server, renewals run back to back, and an extra read before each could delay them
+//! until the lease is lost. The cache saves that read.
 
 use crate::entry::StoredEntry;
 use leasehold_core::{
@@ -12,18 +13,20 @@ use leasehold_core::{
 use std::{collections::HashMap, sync::Mutex, time::Duration};
 use zookeeper_client::Stat;
 
-/// How long an entry is cached. The version numbers of nodes repeat after a loss of data, so an entry must be
-/// about as fresh as a read.
+/// How long an entry is cached. Node versions repeat after the ensemble has lost data, so an old cached
+/// version could match a different value. This limit keeps the cache about as fresh as a read.
 const MAX_AGE: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
-pub(super) struct RecentEntries(Mutex<HashMap<Key, Recent>>);
+pub(super) struct RecentEntries(Mutex<HashMap<Key, CachedEntry>>);
 
-struct Recent {
+struct CachedEntry {
     stored: StoredEntry,
     until: Moment,
 }
 
+/// Whether a swap renews a shared lease. Such a renewal rewrites the value, while that of an exclusive lease
+/// only extends the TTL.
 fn is_shared_renewal(swap: &Swap) -> bool {
     matches!(swap.write, Write::Put(_))
         && swap.key.collection == Collection::Lease
@@ -39,30 +42,32 @@ impl RecentEntries {
             return None;
         }
         let entries = lock(&self.0);
-        let Recent { stored, until } = entries.get(&swap.key)?;
+        let CachedEntry { stored, until } = entries.get(&swap.key)?;
         (BootClock.now() < *until && swap.condition.holds(Some(&stored.entry))).then(|| stored.clone())
     }
 
+    /// Caches `stored` if `swap` renews a shared lease, but not beyond the expiry of the entry.
     pub(super) fn remember(&self, swap: &Swap, stored: &StoredEntry) {
         if !is_shared_renewal(swap) {
             return;
         }
         let now = BootClock.now();
         let mut entries = lock(&self.0);
+        // Evict expired entries only when the map would otherwise grow.
         if entries.len() == entries.capacity() {
-            entries.retain(|_, recent| now < recent.until);
+            entries.retain(|_, cached| now < cached.until);
         }
         let until = now.after(MAX_AGE.min(stored.entry.liveness.left()));
-        entries.insert(swap.key.clone(), Recent { stored: stored.clone(), until });
+        entries.insert(swap.key.clone(), CachedEntry { stored: stored.clone(), until });
     }
 
-    /// Caches the result of a swap that has overwritten both nodes of `before`.
+    /// Caches the result of a swap that has overwritten the value and TTL nodes of `before`.
     pub(super) fn on_written(
         &self,
         swap: &Swap,
         before: &StoredEntry,
         version: &str,
-        time: Stat,
+        ttl_stat: Stat,
         sent_at: Moment,
     ) {
         if let Write::Put(value) = &swap.write
@@ -71,8 +76,10 @@ impl RecentEntries {
         {
             let liveness = Liveness::Live(sent_at.after(ttl).since(BootClock.now()));
             let entry = Entry { version: version.into(), value: value.clone(), liveness, session: None };
-            let mut written = StoredEntry { entry, time: Some(time), ..*before };
-            written.node.version = before.node.version.wrapping_add(1);
+            let mut written = StoredEntry { entry, ttl_stat: Some(ttl_stat), ..*before };
+            // The write was conditional on the value node's version, and ZooKeeper has incremented that by
+            // one.
+            written.value_stat.version = before.value_stat.version.wrapping_add(1);
             self.remember(swap, &written);
         }
     }
