@@ -1,6 +1,9 @@
 //! A file that checks fencing tokens. Writers replace it or append to it under a lock, completely or not at
 //! all.
 //!
+//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *term* is the time for
+//! which one holder has the lease, under one token.
+//!
 //! ```
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let dir = tempfile::tempdir()?;
@@ -56,6 +59,15 @@ use std::{
 };
 use tokio::sync::Mutex;
 
+/// The suffix of the file that stores the mark, and the content of an unfinished append.
+const MARK_SUFFIX: &str = ".fence";
+/// The suffix of the lock file.
+const LOCK_SUFFIX: &str = ".lock";
+/// The suffix under which new content is written, before it is renamed into place.
+const TEMP_SUFFIX: &str = ".new";
+/// Like [`TEMP_SUFFIX`], for a new mark.
+const TEMP_MARK_SUFFIX: &str = ".fence.new";
+
 /// A file that is written under one lease.
 ///
 /// See the [module documentation](self) for an example.
@@ -70,6 +82,14 @@ pub struct Fenced {
         expect(dead_code, reason = "only a journal calls asynchronously")
     )]
     pub(crate) turn: Arc<Mutex<()>>,
+}
+
+/// A write that holds the lock, and whose fencing token has passed the check.
+struct Admission {
+    lock: Lock,
+    fence: Fence,
+    /// The stored mark; `None` before the first write.
+    last_record: Option<Record>,
 }
 
 impl Fenced {
@@ -88,9 +108,9 @@ impl Fenced {
     /// # Errors
     /// [`FencedError`].
     pub fn replace(&self, writer: &impl Writer, content: impl AsRef<[u8]>) -> Result<(), FencedError> {
-        let (lock, fence, last_record) = self.admit(writer)?;
+        let Admission { lock, fence, last_record } = self.admit(writer)?;
 
-        let temp_path = self.sibling_path(".new");
+        let temp_path = self.sibling_path(TEMP_SUFFIX);
         let write_result = self.create(&temp_path).and_then(|mut file| {
             file.write_all(content.as_ref())?;
             file.sync_all()
@@ -100,7 +120,8 @@ impl Fenced {
         lock.check_writer(writer)?;
         // The mark is saved first: if the process is killed in between, nothing was written, and older
         // writers are already refused.
-        if !last_record.as_ref().is_some_and(|last_record| last_record.is_unchanged_for(fence)) {
+        let is_mark_current = last_record.as_ref().is_some_and(|record| record.is_unchanged_for(fence));
+        if !is_mark_current {
             self.save(&Record::new(&self.mark, fence, None, last_record), &[])?;
         }
 
@@ -114,10 +135,10 @@ impl Fenced {
     /// [`FencedError`]. After `Unknown`, for example on a full disk, the next write or [`read`](Self::read)
     /// first completes this append.
     pub fn append(&self, writer: &impl Writer, content: impl AsRef<[u8]>) -> Result<(), FencedError> {
-        let (lock, fence, last_record) = self.admit(writer)?;
+        let Admission { lock, fence, last_record } = self.admit(writer)?;
         let content = content.as_ref();
-        let at = match fs::metadata(&self.path) {
-            Ok(file) => file.len(),
+        let offset = match fs::metadata(&self.path) {
+            Ok(metadata) => metadata.len(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
             Err(error) => return Err(FencedError::failed(error)),
         };
@@ -125,14 +146,12 @@ impl Fenced {
         lock.check_writer(writer)?;
         // From here on, the append is accepted. Its content is stored with the mark, so the next process
         // completes it if this one does not.
-        let record = Record::new(
-            &self.mark,
-            fence,
-            Some(PendingAppend { at, bytes: content.len() as u64 }),
-            last_record,
-        );
+        let append = PendingAppend { at: offset, bytes: content.len() as u64 };
+        let record = Record::new(&self.mark, fence, Some(append), last_record);
         self.save(&record, content)?;
-        record.complete(&self.path, &self.sibling_path(".fence"), content).map_err(FencedError::unknown)
+        record
+            .complete_append(&self.path, &self.sibling_path(MARK_SUFFIX), content)
+            .map_err(FencedError::unknown)
     }
 
     /// Reads the whole file, without partial writes. Waits for a write in progress.
@@ -140,7 +159,7 @@ impl Fenced {
     /// # Errors
     /// [`FencedError::Failed`] if the file is missing or cannot be read; [`FencedError::Unreadable`].
     pub fn read(&self) -> Result<Vec<u8>, FencedError> {
-        let _lock = Lock::wait(&self.sibling_path(".lock"), None)?;
+        let _lock = Lock::acquire(&self.sibling_path(LOCK_SUFFIX), None)?;
         self.recover()?;
         fs::read(&self.path).map_err(FencedError::failed)
     }
@@ -150,41 +169,42 @@ impl Fenced {
     /// # Errors
     /// [`FencedError::Unreadable`], and [`FencedError::Failed`] if the lock cannot be acquired.
     pub fn highest(&self) -> Result<Option<Fence>, FencedError> {
-        let _lock = Lock::wait(&self.sibling_path(".lock"), None)?;
+        let _lock = Lock::acquire(&self.sibling_path(LOCK_SUFFIX), None)?;
         Ok(self.recover()?.map(|last| last.fence))
     }
 
     /// Acquires the lock, and compares the fencing token. The mark is raised later, together with the write.
-    fn admit(&self, writer: &impl Writer) -> Result<(Lock, Fence, Option<Record>), FencedError> {
+    fn admit(&self, writer: &impl Writer) -> Result<Admission, FencedError> {
         let (fence, trusted_for) = self.mark.present(writer)?;
-        let lock = Lock::wait(&self.sibling_path(".lock"), trusted_for)?;
+        let lock = Lock::acquire(&self.sibling_path(LOCK_SUFFIX), trusted_for)?;
         let last_record = self.recover()?;
         self.mark.admit(last_record.as_ref().map(|last_record| last_record.fence), fence)?;
-        Ok((lock, fence, last_record))
+        Ok(Admission { lock, fence, last_record })
     }
 
-    /// Reads the mark, and completes an interrupted append.
+    /// Reads the mark, and completes an interrupted append. Returns `None` before the first write. The caller
+    /// must hold the lock.
     fn recover(&self) -> Result<Option<Record>, FencedError> {
         let unreadable = |problem: String| FencedError::unreadable(&self.mark, problem);
-        let mark_path = self.sibling_path(".fence");
+        let mark_path = self.sibling_path(MARK_SUFFIX);
         let bytes = match fs::read(&mark_path) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(unreadable(format!("{}: {error}", mark_path.display()))),
         };
 
-        let (record, content) = Record::read(&bytes, &self.mark)
+        let (record, content) = Record::parse(&bytes, &self.mark)
             .map_err(|problem| unreadable(format!("{}: {problem}", mark_path.display())))?;
         if let Some(content) = content {
-            record.complete(&self.path, &mark_path, content).map_err(FencedError::failed)?;
+            record.complete_append(&self.path, &mark_path, content).map_err(FencedError::failed)?;
         }
         Ok(Some(record))
     }
 
     /// Replaces the record, and stores the content of an append with it.
     fn save(&self, record: &Record, content: &[u8]) -> Result<(), FencedError> {
-        let mark_path = self.sibling_path(".fence");
-        let temp_path = self.sibling_path(".fence.new");
+        let mark_path = self.sibling_path(MARK_SUFFIX);
+        let temp_path = self.sibling_path(TEMP_MARK_SUFFIX);
         let result = self.create(&temp_path).and_then(|mut file| {
             file.write_all(&record.line())?;
             file.write_all(content)?;

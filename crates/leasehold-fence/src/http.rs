@@ -1,6 +1,9 @@
 //! HTTP requests with fencing tokens: a `tower` layer for services, which compares tokens, and one for
 //! clients, which sends them.
 //!
+//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *gate* is the lock that
+//! keeps requests with higher tokens waiting while a handler runs.
+//!
 //! A request has the token in two headers: `Fence-Token`, a whole number, and `Fence-Lease`, the name of its
 //! lease in UTF-8, in which every character except letters, digits and `-._~/:` is percent-encoded.
 //!

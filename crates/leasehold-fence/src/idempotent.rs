@@ -1,6 +1,9 @@
 //! Requests to a service that supports idempotency keys but no fencing tokens. Each request takes effect
 //! once, even if several holders send it.
 //!
+//! A *term* is the time for which one holder has the lease, under one token. The holders of a shared lease,
+//! its *sharers*, have one term together.
+//!
 //! Each request is first recorded in a [`Journal`], under a fencing token. If a holder ends before it knows
 //! the response, the request stays there, and the next holder sends it again, with the same [`Key`].
 //!
@@ -79,6 +82,7 @@ struct Pages<T> {
     unknown: Map<String, Value>,
 }
 
+/// An unfinished request, with the fencing token and sequence number from which its key is derived.
 #[derive(Debug, Serialize, Deserialize)]
 struct Entry<T> {
     fence: Fence,
@@ -128,10 +132,10 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
         let key = entry.key(&self.mark);
         self.pages.next += 1;
         self.pages.unfinished.push(entry);
-        let content = self.content();
+        let content = self.to_json();
 
-        // The entry counts only after it was saved. If this future is dropped before that, the caller has no
-        // key.
+        // The entry was added only to be serialized. Take it out until the write has succeeded: after an
+        // error or a cancellation, the caller has no key with which to finish it.
         let entry = self.pages.unfinished.pop();
         self.storage.replace(writer, content?).await?;
         self.pages.unfinished.extend(entry);
@@ -145,10 +149,10 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
     pub async fn finish(&mut self, writer: &impl Writer, key: &Key) -> Result<(), FencedError> {
         present_exclusive(&self.mark, writer)?;
         self.pages.unfinished.retain(|entry| entry.key(&self.mark) != *key);
-        self.storage.replace(writer, self.content()?).await
+        self.storage.replace(writer, self.to_json()?).await
     }
 
-    fn content(&self) -> Result<Vec<u8>, FencedError> {
+    fn to_json(&self) -> Result<Vec<u8>, FencedError> {
         serde_json::to_vec(&self.pages).map_err(FencedError::failed)
     }
 }

@@ -8,8 +8,13 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// statements.
 pub(crate) const DEFAULT: Duration = DAY.saturating_mul(90);
 
-/// Limits a retention to the supported range. After less than a day, runs may still be repeated. More than a
-/// hundred years is certainly a mistake.
-pub(crate) fn clamp(keep: Duration) -> Duration {
-    keep.clamp(DAY, DAY.saturating_mul(36_525))
+/// The shortest retention. A run may still be repeated within a day, and must then find its mark.
+const MIN: Duration = DAY;
+
+/// The longest retention: a hundred years of 365.25 days.
+const MAX: Duration = DAY.saturating_mul(36_525);
+
+/// Limits a retention to the supported range.
+pub(crate) fn clamp(retention: Duration) -> Duration {
+    retention.clamp(MIN, MAX)
 }

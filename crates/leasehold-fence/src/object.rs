@@ -1,6 +1,9 @@
 //! An object that checks fencing tokens: in S3, Google Cloud Storage, Azure, or any other store that the
 //! crate `object_store` supports.
 //!
+//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *term* is the time for
+//! which one holder has the lease, under one token.
+//!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -70,10 +73,18 @@ pub struct Fenced {
 }
 
 /// A version of the object, as stored.
-struct Version {
+struct StoredObject {
     header: Header,
     content: Bytes,
     version: UpdateVersion,
+}
+
+/// How much of the object is downloaded.
+#[derive(Clone, Copy)]
+enum ReadScope {
+    /// Enough for the header. The content may be truncated.
+    Header,
+    Whole,
 }
 
 impl Fenced {
@@ -91,37 +102,8 @@ impl Fenced {
         mark: Mark,
     ) -> Result<Self, FencedError> {
         let path = path.into();
-        let probe = Path::from(format!("{path}.probe"));
-        // No object has this ETag or this version. Each store compares the one that it supports.
-        let impossible_version =
-            UpdateVersion { e_tag: Some("\"0\"".to_owned()), version: Some("1".to_owned()) };
-        let write = || {
-            store.put_opts(&probe, PutPayload::default(), PutMode::Update(impossible_version.clone()).into())
-        };
-        let mut result = write().await;
-        if result.is_ok() {
-            // MinIO ignores the condition only while the object is missing. The probe stays, or it could go
-            // missing under another caller.
-            result = write().await;
-        }
-
-        match result {
-            Err(StoreError::Precondition { .. } | StoreError::NotFound { .. }) => {
-                Ok(Self { store, path, mark })
-            }
-            Err(StoreError::NotImplemented { implementer, .. }) => Err(FencedError::failed(format!(
-                "{implementer} has no conditional writes, so fence tokens cannot be checked there: for files, use \
-                 `leasehold_fence::file`"
-            ))),
-            Err(error) => Err(FencedError::failed(error)),
-            Ok(_) => {
-                // The probe object is not needed. If it cannot be deleted, the error is the same.
-                let _ = store.delete(&probe).await;
-                Err(FencedError::failed(format!(
-                    "{store} ignores the condition of a write (If-Match), so fence tokens cannot be checked there"
-                )))
-            }
-        }
+        check_conditional_writes(&store, &path).await?;
+        Ok(Self { store, path, mark })
     }
 
     /// Replaces the content.
@@ -130,7 +112,7 @@ impl Fenced {
     /// [`FencedError`].
     pub async fn put(&self, writer: &impl Writer, content: impl Into<Bytes>) -> Result<(), FencedError> {
         let content = content.into();
-        self.write(writer, Some(header::MAX_LINE_BYTES), |_| content.clone()).await
+        self.write(writer, ReadScope::Header, |_| content.clone()).await
     }
 
     /// Replaces the content with the result of `change`, which receives the present content, or `None` before
@@ -144,7 +126,7 @@ impl Fenced {
         writer: &impl Writer,
         change: impl FnMut(Option<Bytes>) -> Bytes + Send,
     ) -> Result<(), FencedError> {
-        self.write(writer, None, change).await
+        self.write(writer, ReadScope::Whole, change).await
     }
 
     /// Returns the content; `None` before the first write.
@@ -152,31 +134,31 @@ impl Fenced {
     /// # Errors
     /// [`FencedError::Failed`] if the store does not return it; [`FencedError::Unreadable`].
     pub async fn get(&self) -> Result<Option<Bytes>, FencedError> {
-        Ok(self.read(None).await?.map(|object| object.content))
+        Ok(self.read(ReadScope::Whole).await?.map(|object| object.content))
     }
 
     async fn write(
         &self,
         writer: &impl Writer,
-        read_limit: Option<u64>,
+        scope: ReadScope,
         change: impl FnMut(Option<Bytes>) -> Bytes + Send,
     ) -> Result<(), FencedError> {
         let (fence, trusted_for) = self.mark.present(writer)?;
-        within(trusted_for, self.write_with_fence(fence, read_limit, change)).await
+        within(trusted_for, self.write_with_fence(fence, scope, change)).await
     }
 
     /// Reads, compares and conditionally replaces the object, and starts again if another writer came first.
-    /// `read_limit` limits how many bytes are read.
+    /// `scope` must be `Whole` if `change` uses the previous content.
     async fn write_with_fence(
         &self,
         fence: Fence,
-        read_limit: Option<u64>,
+        scope: ReadScope,
         mut change: impl FnMut(Option<Bytes>) -> Bytes + Send,
     ) -> Result<(), FencedError> {
         // All retries use the same id, because a request that timed out may still arrive.
         let id = AttemptId::random();
         loop {
-            let object = self.read(read_limit).await?;
+            let object = self.read(scope).await?;
             let highest = object.as_ref().map(|object| object.header.fence);
             self.mark.admit(highest, fence)?;
 
@@ -189,24 +171,27 @@ impl Fenced {
             let Err(error) = self.store.put_opts(&self.path, body, mode.into()).await else { return Ok(()) };
 
             // Even a refused write may have been made: the refusal may be the answer to a retry.
-            let Ok(current) = self.read(Some(header::MAX_LINE_BYTES)).await else {
+            let Ok(current) = self.read(ReadScope::Header).await else {
                 return Err(FencedError::unknown(error));
             };
             match header.outcome(current.as_ref().map(|current| &current.header)) {
-                WriteOutcome::Made => return Ok(()),
-                WriteOutcome::Overtaken => {}
-                // The bucket does not exist.
-                WriteOutcome::Open if matches!(error, StoreError::NotFound { .. }) => {
+                WriteOutcome::Applied => return Ok(()),
+                WriteOutcome::Conflict => {}
+                // The bucket does not exist, so the write cannot still arrive.
+                WriteOutcome::Pending if matches!(error, StoreError::NotFound { .. }) => {
                     return Err(FencedError::failed(error));
                 }
-                WriteOutcome::Open | WriteOutcome::Forgotten => return Err(FencedError::unknown(error)),
+                WriteOutcome::Pending | WriteOutcome::Unknown => return Err(FencedError::unknown(error)),
             }
         }
     }
 
-    /// Reads the current version of the object, or only its first `max_bytes` bytes.
-    async fn read(&self, max_bytes: Option<u64>) -> Result<Option<Version>, FencedError> {
-        let range = max_bytes.map(|bytes| GetRange::Bounded(0..bytes));
+    /// Reads the current version of the object. Returns `None` if it does not exist.
+    async fn read(&self, scope: ReadScope) -> Result<Option<StoredObject>, FencedError> {
+        let range = match scope {
+            ReadScope::Header => Some(GetRange::Bounded(0..header::MAX_LINE_BYTES)),
+            ReadScope::Whole => None,
+        };
         let response =
             match self.store.get_opts(&self.path, GetOptions { range, ..GetOptions::default() }).await {
                 Ok(response) => response,
@@ -217,8 +202,39 @@ impl Fenced {
         let version =
             UpdateVersion { e_tag: response.meta.e_tag.clone(), version: response.meta.version.clone() };
         let body = response.bytes().await.map_err(FencedError::failed)?;
-        let (header, content) = Header::read(&body, &self.mark)
+        let (header, content) = Header::parse(&body, &self.mark)
             .map_err(|problem| FencedError::unreadable(&self.mark, problem))?;
-        Ok(Some(Version { header, content, version }))
+        Ok(Some(StoredObject { header, content, version }))
+    }
+}
+
+/// Checks that `store` refuses a write whose condition cannot hold.
+async fn check_conditional_writes(store: &Arc<dyn ObjectStore>, path: &Path) -> Result<(), FencedError> {
+    let probe = Path::from(format!("{path}.probe"));
+    // No object has this ETag or this version. Each store compares the one that it supports.
+    let impossible_version = UpdateVersion { e_tag: Some("\"0\"".to_owned()), version: Some("1".to_owned()) };
+    let write =
+        || store.put_opts(&probe, PutPayload::default(), PutMode::Update(impossible_version.clone()).into());
+    let mut result = write().await;
+    if result.is_ok() {
+        // MinIO ignores the condition only while the object is missing, so try again now that it exists. The
+        // probe is then left in place, because deleting it could make a concurrent check fail.
+        result = write().await;
+    }
+
+    match result {
+        Err(StoreError::Precondition { .. } | StoreError::NotFound { .. }) => Ok(()),
+        Err(StoreError::NotImplemented { implementer, .. }) => Err(FencedError::failed(format!(
+            "{implementer} has no conditional writes, so fence tokens cannot be checked there: for files, use \
+             `leasehold_fence::file`"
+        ))),
+        Err(error) => Err(FencedError::failed(error)),
+        Ok(_) => {
+            // The probe object is not needed. If it cannot be deleted, the error is the same.
+            let _ = store.delete(&probe).await;
+            Err(FencedError::failed(format!(
+                "{store} ignores the condition of a write (If-Match), so fence tokens cannot be checked there"
+            )))
+        }
     }
 }

@@ -1,5 +1,8 @@
 //! Rows of a PostgreSQL database that check fencing tokens, in the transaction that writes them.
 //!
+//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *term* is the time for
+//! which one holder has the lease, under one token.
+//!
 //! ```text
 //!  old holder, fence 7   BEGIN ── accept(7) ✓ ── UPDATE … ── COMMIT
 //!  new holder, fence 8               BEGIN ── accept(8) waits ─────┴─✓ ── UPDATE … ── COMMIT
@@ -39,9 +42,9 @@
 //! are at most a third of that limit. Only a transaction that has presented a lower token to this mark is
 //! ended. Others are only named, such as that of an operator who has locked the mark's row.
 //!
-//! Without `::varchar`, and in triggers, sessions are ended with the rights of the functions' owner instead
-//! of the caller's. Schemas of release 0.1.3 and earlier wait without a limit until you run `--migrate`
-//! again.
+//! In triggers, and if the SQL function `fenced` is called without casting the resource to `varchar`,
+//! sessions are ended with the rights of the functions' owner instead of the caller's. Schemas of release
+//! 0.1.3 and earlier wait without a limit until you run `leasehold doctor --migrate` again.
 //!
 //! # Isolation, and other programs
 //! Above `READ COMMITTED`, a transaction fails with a serialization failure if the mark was raised since its
@@ -69,13 +72,16 @@ pub use install::install_marks;
 pub use marks::{Marks, accept, retire, write};
 pub use once::{OnceError, SlotTransaction, exactly_once};
 pub use refused::{commit, refused, sql_state};
-#[allow(deprecated, reason = "it stays for those who use it")]
+#[allow(deprecated, reason = "`present` is re-exported for compatibility")]
 pub use trigger::{FenceTrigger, present};
 
 pub use leasehold_postgres_locks::{CommitError, Identifier, IdentifierError, TableName};
 
 /// The default schema of the marks, quoted.
 pub(crate) const SCHEMA: &str = "\"leasehold\"";
+
+/// The column in which the queries that accept a fencing token report whether they have raised the mark.
+pub(crate) const HAS_RAISED_COLUMN: usize = 1;
 
 /// Returns the statements that create the tables of fence marks and slot marks, and the functions that check
 /// fencing tokens, in an existing schema, such as `leasehold`, which the lease store also uses. They keep the
@@ -101,6 +107,8 @@ pub fn grants_sql(schema: &Identifier, role: &str) -> String {
     )
 }
 
+/// Returns the query that removes the marks with the lease prefix `$1` and a token from `$2` to `$3`, and
+/// counts them.
 pub(crate) fn retire_sql(quoted_schema: &str) -> String {
     format!("SELECT {quoted_schema}.retire_marks($1, $2, $3)")
 }

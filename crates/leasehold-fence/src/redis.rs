@@ -1,5 +1,7 @@
 //! Data in Redis or Valkey that checks fencing tokens: one script compares and writes.
 //!
+//! A *mark* is the highest fencing token that a resource has accepted for a lease.
+//!
 //! ```no_run
 //! # async fn example(term: leasehold_core::Grant) -> Result<(), Box<dyn std::error::Error>> {
 //! use leasehold_fence::{Mark, redis::Fenced};
@@ -46,6 +48,7 @@ use std::time::Duration;
 pub struct Fenced<C> {
     connection: C,
     mark: Mark,
+    /// The Redis key of the mark.
     key: String,
 }
 
@@ -153,10 +156,15 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
         key: impl ToRedisArgs,
         fields: &[(F, V)],
     ) -> Result<String, FencedError> {
-        let id = self.send_command(writer, "XADD", key, |cmd| {
-            fields.iter().fold(cmd.arg("*"), |cmd, (field, value)| cmd.arg(field).arg(value))
+        let request = self.send_command(writer, "XADD", key, |cmd| {
+            // `*` lets the server choose the id.
+            cmd.arg("*");
+            for (field, value) in fields {
+                cmd.arg(field).arg(value);
+            }
+            cmd
         });
-        redis::from_redis_value(id.await?).map_err(FencedError::unknown)
+        redis::from_redis_value(request.await?).map_err(FencedError::unknown)
     }
 
     /// Runs your own script if the fencing token is accepted.
@@ -179,6 +187,8 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
         .await
     }
 
+    /// Runs one Redis command on `key` behind the fence check. `add_args` appends the arguments after the
+    /// key.
     async fn send_command(
         &self,
         writer: impl Writer,
@@ -192,27 +202,30 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
         .await
     }
 
+    /// Runs `script`, and waits for its answer for as long as the writer's lease can be trusted.
     async fn send(
         &self,
         writer: impl Writer,
         script: &FencedScript,
         keys: &[impl ToRedisArgs],
-        args: impl FnOnce(&mut Cmd),
+        add_args: impl FnOnce(&mut Cmd),
     ) -> Result<Value, FencedError> {
         let (fence, trusted_for) = self.mark.present(&writer)?;
         let mut call = script.begin(&self.key, keys);
         call.arg(fence.get()).arg(MAX_JUMP);
-        args(&mut call);
+        add_args(&mut call);
 
         let mut connection = self.connection.clone();
-        let answer = async { script.send(&mut connection, call).await.map_err(error::map_request_error) };
-        let answer = deadline::within(trusted_for, answer).await?;
+        let request = async { script.send(&mut connection, call).await.map_err(error::map_request_error) };
+        let answer = deadline::within(trusted_for, request).await?;
         answer::read(answer, fence, &self.mark, &self.key, script.is_one_command())
     }
 }
 
-/// Returns the key of a resource's floors, with which the default keys of its marks begin. The resource is
-/// the hash tag, which ends at the first closing brace.
+/// Returns the key of a resource's floors, the highest tokens of its removed marks. It is also the prefix of
+/// the marks' default keys.
+///
+/// The resource is the hash tag. A closing brace would end the tag, so it is percent-encoded.
 fn floor_key(resource: &ResourceName) -> String {
     format!("{{{}}}:fence:", resource.as_str().replace('%', "%25").replace('}', "%7D"))
 }

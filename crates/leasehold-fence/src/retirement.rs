@@ -1,11 +1,13 @@
 //! [`Retirement`]: selects the marks of unused leases for removal from PostgreSQL, SQLite or Redis.
+//!
+//! A *mark* is the highest fencing token that a resource has accepted for a lease.
 
 use leasehold_core::{Fence, LeaseName, NameError, SystemWallClock, WallClock};
 use std::time::Duration;
 
-/// September 2001 in milliseconds since 1970. No counter gets this far, so a token from here on comes from a
-/// clock.
-const MIN_CLOCK_TOKEN: u64 = 1_000_000_000_000;
+/// The lowest token that is taken for a timestamp: September 2001, in milliseconds since 1970. Stores that
+/// count their tokens from 1 never get this far.
+const MIN_CLOCK_TOKEN: i64 = 1_000_000_000_000;
 
 /// Selects marks to remove, for leases whose names come and go, such as one for each order.
 ///
@@ -68,6 +70,8 @@ impl Retirement {
     pub fn older_than(self, age: Duration) -> Self {
         let now = SystemWallClock.time().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
         let cutoff_ms = i64::try_from(now.saturating_sub(age).as_millis()).unwrap_or(i64::MAX);
-        Self { tokens: (MIN_CLOCK_TOKEN.cast_signed(), self.tokens.1.min(cutoff_ms - 1)), ..self }
+        let (_, highest) = self.tokens;
+        // The range is inclusive, and a token from the cutoff itself is not yet older than `age`.
+        Self { tokens: (MIN_CLOCK_TOKEN, highest.min(cutoff_ms - 1)), ..self }
     }
 }

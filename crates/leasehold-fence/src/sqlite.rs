@@ -1,6 +1,9 @@
 //! Rows of a SQLite file that check fencing tokens, in the transaction that writes them; and [exactly-once
 //! effects](exactly_once) of scheduled jobs.
 //!
+//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *term* is the time for
+//! which one holder has the lease, under one token.
+//!
 //! ```
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let fence = leasehold_fence::Fence::FIRST;

@@ -1,5 +1,8 @@
 //! Fenced, exactly-once and locked transactions on PostgreSQL, through a pool of sqlx.
 //!
+//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *term* is the time for
+//! which one holder has the lease, under one token.
+//!
 //! The marks, statements and locks are those of [`postgres`](crate::postgres), and so are the guarantees and
 //! their limits. Programs with either client can share one database.
 //!
@@ -30,7 +33,7 @@ pub use leasehold_postgres_locks::{Identifier, Key, TransactionLock};
 
 use crate::{
     Retirement, keep,
-    postgres::{SCHEMA, idle, install, retire_sql, trigger::present_sql},
+    postgres::{HAS_RAISED_COLUMN, SCHEMA, idle, install, retire_sql, trigger::present_sql},
 };
 use leasehold_core::{FencedError, Mark, Writer};
 use leasehold_postgres_locks::work::SAVEPOINT;
@@ -62,6 +65,7 @@ pub struct Database {
     pool: PgPool,
     /// The quoted name of the schema.
     schema: String,
+    /// How long the record of an exactly-once run is kept.
     keep: Duration,
 }
 
@@ -116,22 +120,23 @@ impl Database {
         result.map_err(TransactionError::into_fenced)
     }
 
+    /// Creates whatever is missing or outdated, under the lock that serialises installations.
     async fn install_in(&self, tx: &mut PgConnection) -> sqlx::Result<()> {
         let schema = &self.schema;
         let sql = install::objects(&self.schema);
         tx.execute(install::LOCK).await?;
 
         // IF NOT EXISTS would need the right to create schemas, even if this one is there.
-        let is_missing = statement("SELECT pg_catalog.to_regnamespace($1) IS NULL").bind(schema);
-        if tx.fetch_one(is_missing).await?.try_get(0)? {
+        let is_missing_query = statement("SELECT pg_catalog.to_regnamespace($1) IS NULL").bind(schema);
+        if tx.fetch_one(is_missing_query).await?.try_get(0)? {
             tx.execute(AssertSqlSafe(format!("CREATE SCHEMA {schema}"))).await?;
         }
 
-        let are_current = statement(install::ARE_CURRENT)
+        let are_current_query = statement(install::ARE_CURRENT)
             .bind(schema)
             .bind(install::bodies(&sql))
-            .bind(install::released_bodies(&sql));
-        if !tx.fetch_one(are_current).await?.try_get::<bool, _>(0)? {
+            .bind(install::legacy_bodies(&sql));
+        if !tx.fetch_one(are_current_query).await?.try_get::<bool, _>(0)? {
             tx.execute(AssertSqlSafe(sql)).await?;
         }
         Ok(())
@@ -158,7 +163,8 @@ impl Database {
 
         // If the check raised the mark, commit that first, so that other writes need not wait for `work`.
         let mut check_result = self.check(&mut tx, mark, &writer).await;
-        if matches!(check_result, Ok(true)) {
+        let has_raised = matches!(check_result, Ok(true));
+        if has_raised {
             tx.execute(AssertSqlSafe(format!("COMMIT AND CHAIN; {SAVEPOINT}"))).await.map_err(refused)?;
             check_result = self.check(&mut tx, mark, &writer).await;
         }
@@ -199,20 +205,21 @@ impl Database {
         writer: impl Writer,
     ) -> Result<bool, FencedError> {
         let (fence, trusted_for) = mark.present(&writer)?;
-        let present = statement(AssertSqlSafe(present_sql(&self.schema)))
-            .bind(idle::idle(trusted_for))
+        let query = statement(AssertSqlSafe(present_sql(&self.schema)))
+            .bind(idle::idle_timeout_param(trusted_for))
             .bind(i64::from(fence))
             .bind(format!("{fence} {}", mark.lease.as_str()))
             .bind(mark.resource.as_str())
             .bind(mark.lease.as_str());
-        let row = tx.fetch_one(present).await.map_err(refused)?;
+        let row = tx.fetch_one(query).await.map_err(refused)?;
 
         // Keep the transaction's own idle timeout if it was lower.
-        let previous_timeout: String = row.try_get(row.len() - 2).map_err(refused)?;
+        let previous_timeout: String =
+            row.try_get(idle::previous_timeout_column(row.len())).map_err(refused)?;
         if trusted_for.is_some_and(|limit| idle::is_lower(&previous_timeout, limit)) {
             tx.execute(statement(idle::RESTORE).bind(previous_timeout)).await.map_err(refused)?;
         }
-        row.try_get(1).map_err(refused)
+        row.try_get(HAS_RAISED_COLUMN).map_err(refused)
     }
 }
 

@@ -8,15 +8,18 @@ use std::{
 
 /// Returns the canonical path of a file, which need not exist yet.
 pub(super) fn canonicalize(path: &Path) -> io::Result<PathBuf> {
-    let is_a_folder = || io::Error::new(io::ErrorKind::IsADirectory, "this is a directory, not a file");
+    let folder_error = || io::Error::new(io::ErrorKind::IsADirectory, "this is a directory, not a file");
     let path = if path.is_symlink() || path.exists() {
         fs::canonicalize(path)?
     } else {
-        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-        let folder = fs::canonicalize(folder.unwrap_or_else(|| Path::new(".")))?;
-        folder.join(path.file_name().ok_or_else(is_a_folder)?)
+        // The parent of a bare file name is the empty path, which stands for the current folder.
+        let folder = match path.parent() {
+            Some(parent) if !parent.as_os_str().is_empty() => fs::canonicalize(parent)?,
+            _ => fs::canonicalize(".")?,
+        };
+        folder.join(path.file_name().ok_or_else(folder_error)?)
     };
-    if path.is_dir() { Err(is_a_folder()) } else { Ok(path) }
+    if path.is_dir() { Err(folder_error()) } else { Ok(path) }
 }
 
 /// Syncs the folder of `path`. Without that, a new name may not survive a power loss.

@@ -12,7 +12,7 @@ use std::{
 /// The system has no lock with a timeout, so the lock is polled at this interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How long a caller without a term waits. The lock's holder may be paused.
+/// How long a caller without a time limit waits. The wait is bounded because the lock's holder may be paused.
 const DEFAULT_LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An exclusive file lock. It is held until it is dropped, or until its process ends.
@@ -23,12 +23,13 @@ pub(super) struct Lock {
     #[expect(dead_code, reason = "the lock ends when it is closed")]
     file: File,
     /// The deadline for beginning the write, if the writer has a time limit.
-    until: Option<Moment>,
+    write_deadline: Option<Moment>,
 }
 
 impl Lock {
-    /// Waits for the lock, at most for as long as the write may take.
-    pub(super) fn wait(path: &Path, time_limit: Option<Duration>) -> Result<Self, FencedError> {
+    /// Blocks until the lock is free, for at most `time_limit` or else [`DEFAULT_LOCK_TIMEOUT`]. An explicit
+    /// limit also applies to the start of the write: see [`Self::check_writer`].
+    pub(super) fn acquire(path: &Path, time_limit: Option<Duration>) -> Result<Self, FencedError> {
         let file = File::options()
             .create(true)
             .truncate(false)
@@ -37,11 +38,14 @@ impl Lock {
             .map_err(FencedError::failed)?;
 
         let wait = time_limit.unwrap_or(DEFAULT_LOCK_TIMEOUT);
-        let until = BootClock.now().after(wait);
+        let deadline = BootClock.now().after(wait);
         loop {
             match file.try_lock() {
-                Ok(()) => return Ok(Self { file, until: time_limit.map(|_| until) }),
-                Err(TryLockError::WouldBlock) if BootClock.now() < until => {}
+                Ok(()) => {
+                    let write_deadline = if time_limit.is_some() { Some(deadline) } else { None };
+                    return Ok(Self { file, write_deadline });
+                }
+                Err(TryLockError::WouldBlock) if BootClock.now() < deadline => {}
                 Err(TryLockError::WouldBlock) => {
                     let problem = format!(
                         "other writers held the lock {} for {wait:?}; `fuser` names their processes",
@@ -55,17 +59,20 @@ impl Lock {
         }
     }
 
-    /// Checks, right before the write, that the writer may still write.
+    /// Checks, right before the write, that the writer still holds its lease and is within its time limit.
     pub(super) fn check_writer(&self, writer: &impl Writer) -> Result<(), FencedError> {
         writer.present().map_err(FencedError::Lost)?;
-        self.until.map_or(Ok(()), check_deadline)
+        match self.write_deadline {
+            Some(deadline) => check_deadline(deadline),
+            None => Ok(()),
+        }
     }
 }
 
 /// Fails if the time for the write is over. Nothing was written yet, so the error is `Failed` and not
 /// `Unknown`.
-fn check_deadline(until: Moment) -> Result<(), FencedError> {
-    if BootClock.now() < until {
+fn check_deadline(deadline: Moment) -> Result<(), FencedError> {
+    if BootClock.now() < deadline {
         return Ok(());
     }
     let problem =

@@ -1,4 +1,7 @@
 //! The content of the mark's file: one line of JSON, followed by the content of an append in progress.
+//!
+//! The *mark* is the highest fencing token that the data file has accepted. Its file doubles as a write-ahead
+//! log: an append is stored here first, then copied to the data file, and then truncated away.
 
 use super::folder::sync_folder;
 use leasehold_core::{Fence, LeaseName, Mark, format};
@@ -27,10 +30,12 @@ pub(super) struct Record {
 pub(super) struct PendingAppend {
     /// The length of the file before the append.
     pub(super) at: u64,
+    /// The length of the appended content.
     pub(super) bytes: u64,
 }
 
 impl Record {
+    /// Creates the record that replaces `last`, and keeps its unknown fields.
     pub(super) fn new(
         mark: &Mark,
         fence: Fence,
@@ -41,12 +46,15 @@ impl Record {
         Self { lease: mark.lease.clone(), fence, appending, unknown }
     }
 
-    /// Returns whether the record need not be saved again. A completed append may reappear after a power
-    /// loss, and must not be applied to a replaced file.
+    /// Returns whether the data file can be replaced under `fence` without saving a new record.
+    ///
+    /// A record that mentions an append must be overwritten first, even if that append is complete. Its
+    /// content may reappear after a power loss, and would then be applied to the new file.
     pub(super) fn is_unchanged_for(&self, fence: Fence) -> bool {
         self.fence == fence && self.appending.is_none()
     }
 
+    /// Serializes the record, with its final newline.
     pub(super) fn line(&self) -> Vec<u8> {
         let mut line = serde_json::to_vec(self).expect("names and numbers are JSON");
         line.push(b'\n');
@@ -54,7 +62,7 @@ impl Record {
     }
 
     /// Parses the record, and the content that must still be appended. The error says what is wrong.
-    pub(super) fn read<'a>(stored: &'a [u8], mark: &Mark) -> Result<(Self, Option<&'a [u8]>), String> {
+    pub(super) fn parse<'a>(stored: &'a [u8], mark: &Mark) -> Result<(Self, Option<&'a [u8]>), String> {
         format::check(stored)?;
         let end = stored.iter().position(|byte| *byte == b'\n').ok_or("its first line is incomplete")?;
         let line = &stored[..end];
@@ -68,8 +76,10 @@ impl Record {
             ));
         }
 
+        if content.is_empty() {
+            return Ok((record, None));
+        }
         match record.appending {
-            _ if content.is_empty() => Ok((record, None)),
             Some(PendingAppend { bytes, .. }) if content.len() as u64 == bytes => Ok((record, Some(content))),
             _ => {
                 Err("the data after its first line does not have the length that the line states".to_owned())
@@ -79,7 +89,7 @@ impl Record {
 
     /// Appends the content, or its missing part, and then removes it from the mark's file. This can be
     /// repeated after any interruption.
-    pub(super) fn complete(&self, path: &Path, mark_path: &Path, content: &[u8]) -> io::Result<()> {
+    pub(super) fn complete_append(&self, path: &Path, mark_path: &Path, content: &[u8]) -> io::Result<()> {
         let Some(PendingAppend { at, bytes }) = self.appending else { return Ok(()) };
         let mut file = File::options().create(true).truncate(false).write(true).open(path)?;
         let length = file.metadata()?.len();
@@ -100,7 +110,7 @@ impl Record {
 
         // Truncating is atomic if the process is killed. A power loss may undo it, and then the same bytes
         // are written again.
-        let record = File::options().write(true).open(mark_path)?;
-        record.set_len(record.metadata()?.len().saturating_sub(bytes))
+        let mark_file = File::options().write(true).open(mark_path)?;
+        mark_file.set_len(mark_file.metadata()?.len().saturating_sub(bytes))
     }
 }

@@ -10,6 +10,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, utf8_percent_
 const ENCODE_SET: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/').remove(b':');
 
+/// Sets both headers, replacing any earlier values.
 pub(super) fn write(headers: &mut HeaderMap, lease: &LeaseName, fence: Fence) {
     let name = utf8_percent_encode(lease.as_str(), ENCODE_SET).to_string();
     headers.insert(LEASE, HeaderValue::from_str(&name).expect("percent signs and ASCII make a header"));
@@ -24,6 +25,7 @@ pub(super) fn read(headers: &HeaderMap) -> Result<Option<(LeaseName, Fence)>, St
     Ok(Some((parse_lease(lease)?, parse_token(token)?)))
 }
 
+/// Returns the value of a header, if it is present. Fails if the header is repeated.
 fn single_value<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a HeaderValue>, String> {
     let mut values = headers.get_all(name).iter();
     let value = values.next();
@@ -43,6 +45,8 @@ pub(super) fn parse_token(value: &HeaderValue) -> Result<Fence, String> {
 
 fn parse_lease(value: &HeaderValue) -> Result<LeaseName, String> {
     let bytes = value.as_bytes();
+    // These characters are always sent encoded, so a literal one may come from a proxy that joined two
+    // headers.
     if bytes.iter().any(|byte| matches!(byte, b' ' | b',')) {
         return Err("the Fence-Lease contains a space or a comma: write them as %20 and %2C".to_owned());
     }

@@ -1,4 +1,8 @@
 //! Fence marks in the memory of a service.
+//!
+//! A *mark* is the highest fencing token that a resource has accepted for a lease. A request with a lower
+//! token is refused. One with a higher token raises the mark, and waits until all requests with lower tokens
+//! have ended.
 
 use super::Marks;
 use leasehold_core::{BoxFuture, Fence, FencedError, GateGuard, Mark, fenced::compare, sync::lock};
@@ -22,6 +26,8 @@ struct Shared {
 /// The state of one mark: the highest accepted token, and the requests that are running.
 #[derive(Debug, Default)]
 struct Gate {
+    /// The mark; `None` before the first request. Running requests watch it to learn that a newer holder
+    /// waits.
     highest: Option<watch::Sender<Fence>>,
     /// The number of requests in progress under each fencing token.
     running: BTreeMap<Fence, usize>,
@@ -35,6 +41,7 @@ struct RequestGuard {
 }
 
 impl Shared {
+    /// Runs `change` on the gate of `mark`, under the lock. The key is cloned only if the gate is new.
     fn with_gate<T>(&self, mark: &Mark, change: impl FnOnce(&mut Gate) -> T) -> T {
         let mut gates = lock(&self.gates);
         if let Some(gate) = gates.get_mut(mark) {
@@ -50,8 +57,14 @@ impl Gate {
     fn enter(&mut self, fence: Fence) -> Result<Option<watch::Receiver<Fence>>, FencedError> {
         let highest = self.highest.get_or_insert_with(|| watch::Sender::new(fence));
         compare(Some(*highest.borrow()), fence)?;
-        highest.send_if_modified(|highest| std::mem::replace(highest, fence) < fence);
-        if self.running.range(..fence).next().is_some() {
+        highest.send_if_modified(|current| {
+            let is_raised = fence > *current;
+            *current = fence;
+            is_raised
+        });
+
+        let has_older_requests = self.running.range(..fence).next().is_some();
+        if has_older_requests {
             return Ok(None);
         }
         *self.running.entry(fence).or_default() += 1;
@@ -70,21 +83,23 @@ impl Gate {
 
 impl Marks for InProcess {
     fn admit<'a>(&'a self, mark: &'a Mark, fence: Fence) -> BoxFuture<'a, Result<GateGuard, FencedError>> {
+        let Self(shared) = self;
         Box::pin(async move {
             loop {
                 // The wait is registered before the gate is checked, so that no notification in between is
                 // missed.
-                let mut request_ended = std::pin::pin!(self.0.ended.notified());
+                let mut request_ended = std::pin::pin!(shared.ended.notified());
                 request_ended.as_mut().enable();
-                let admission = self.0.with_gate(mark, |gate| gate.enter(fence)).inspect_err(|refusal| {
-                    if let FencedError::Stale(stale) = refusal {
-                        let _ = stale.logged(&mark.resource);
+                match shared.with_gate(mark, |gate| gate.enter(fence)) {
+                    Ok(Some(highest)) => {
+                        let request = RequestGuard { shared: shared.clone(), mark: mark.clone(), fence };
+                        return Ok(GateGuard::new(request).with_highest(highest));
                     }
-                })?;
-                if let Some(highest) = admission {
-                    let shared = self.0.clone();
-                    return Ok(GateGuard::new(RequestGuard { shared, mark: mark.clone(), fence })
-                        .with_highest(highest));
+                    Ok(None) => {}
+                    Err(FencedError::Stale(stale)) => {
+                        return Err(FencedError::Stale(stale.logged(&mark.resource)));
+                    }
+                    Err(error) => return Err(error),
                 }
                 request_ended.await;
             }

@@ -1,4 +1,6 @@
 //! Where a service stores the highest fencing tokens.
+//!
+//! A *mark* is the highest fencing token that a resource has accepted for a lease.
 
 use leasehold_core::{
     BoxFuture, Fence, FenceChecks, FencedError, GateGuard, Mark, StoreErrorKind, outcome::Admit,
@@ -20,19 +22,22 @@ pub trait Marks: Send + Sync + 'static {
 
 impl<C: FenceChecks + ?Sized> Marks for Arc<C> {
     fn admit<'a>(&'a self, mark: &'a Mark, fence: Fence) -> BoxFuture<'a, Result<GateGuard, FencedError>> {
-        Box::pin(async move {
-            self.share_gate(&mark.resource, &mark.lease, fence).await.map_err(|refusal| match refusal {
-                Admit::Stale(stale) => stale.into(),
-                Admit::Refused(error) | Admit::Unknown(error) => match error.kind() {
-                    StoreErrorKind::NeverIssued { fence: presented, highest: Some(highest), .. } => {
-                        FencedError::Stray { presented: *presented, highest: *highest }
-                    }
-                    _ => FencedError::failed(error),
-                },
-                Admit::Accepted => {
-                    FencedError::failed("the store accepted the fence token, but did not open a gate")
-                }
-            })
-        })
+        Box::pin(
+            async move { self.share_gate(&mark.resource, &mark.lease, fence).await.map_err(to_fenced_error) },
+        )
+    }
+}
+
+/// Converts the answer of a store that has not returned a guard.
+fn to_fenced_error(refusal: Admit) -> FencedError {
+    match refusal {
+        Admit::Stale(stale) => stale.into(),
+        Admit::Refused(error) | Admit::Unknown(error) => match error.kind() {
+            StoreErrorKind::NeverIssued { fence: presented, highest: Some(highest), .. } => {
+                FencedError::Stray { presented: *presented, highest: *highest }
+            }
+            _ => FencedError::failed(error),
+        },
+        Admit::Accepted => FencedError::failed("the store accepted the fence token, but did not open a gate"),
     }
 }

@@ -1,4 +1,7 @@
 //! The client's side: sends the token of a term, and sends nothing once the term is over.
+//!
+//! A *term* is the time for which one holder has a lease, under one fencing token. To *present* a token is to
+//! send it with a write.
 
 use super::{HIGHEST, LEASE, OUTCOME, TOKEN, fence_headers};
 use crate::deadline::within;
@@ -61,8 +64,8 @@ pub fn headers(lease: &LeaseName, writer: &impl Writer) -> Result<(HeaderMap, Op
     let lease = writer.issuer().unwrap_or(lease);
     fence_headers::write(&mut headers, lease, fence);
     if !writer.is_of(lease) {
-        // A permit cannot name its lease, so the header is removed. The service refuses a token without a
-        // lease too.
+        // The token is from another lease, whose name the writer does not know. Send it without a lease, so
+        // that the service refuses it.
         headers.remove(LEASE);
     }
     Ok((headers, trusted_for))
@@ -72,11 +75,12 @@ pub fn headers(lease: &LeaseName, writer: &impl Writer) -> Result<(HeaderMap, Op
 /// `Term::outranked`.
 #[must_use]
 pub fn stale(status: StatusCode, headers: &HeaderMap) -> Option<Stale> {
-    // gRPC responses always have the status 200.
     let fence = |name| headers.get(name).and_then(|value| fence_headers::parse_token(value).ok());
     let presented = fence(TOKEN)?;
     let highest = fence(HIGHEST)?;
-    (presented < highest && status != StatusCode::BAD_REQUEST).then_some(Stale { presented, highest })
+    // The status cannot be required to be 409, because a refusal in gRPC has the status 200.
+    let is_stale = presented < highest && status != StatusCode::BAD_REQUEST;
+    if is_stale { Some(Stale { presented, highest }) } else { None }
 }
 
 /// Returns whether the service stopped the handler of this request, which may have been carried out in part.
@@ -125,12 +129,12 @@ where
             return Box::pin(async { Err(FencedError::OtherLease { expected }.into()) });
         }
 
-        let (headers, trusted_for) = match headers(&self.layer.lease, &self.layer.writer) {
+        let (token_headers, trusted_for) = match headers(&self.layer.lease, &self.layer.writer) {
             Ok(parts) => parts,
             Err(lost) => return Box::pin(async { Err(FencedError::Lost(lost).into()) }),
         };
 
-        request.headers_mut().extend(headers);
+        request.headers_mut().extend(token_headers);
         let response = self.inner.call(request);
         Box::pin(async move { within(trusted_for, async { response.await.map_err(Into::into) }).await })
     }

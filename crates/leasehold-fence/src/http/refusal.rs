@@ -22,42 +22,45 @@ const GRPC_MESSAGE_ENCODE_SET: &AsciiSet = &CONTROLS.add(b'%');
 #[derive(Debug)]
 pub(super) struct Refusal {
     status: StatusCode,
-    grpc: u16,
+    grpc_code: u16,
     detail: String,
+    /// The fencing token of the request, if it was compared.
     presented: Option<Fence>,
+    /// The token that it was compared with.
     highest: Option<Fence>,
-    /// Whether the handler had begun.
+    /// Whether the handler had begun, so that the request may have taken effect in part.
     is_unknown: bool,
 }
 
 impl Refusal {
-    pub(super) fn missing() -> Self {
+    fn new(status: StatusCode, grpc_code: u16, detail: String) -> Self {
+        Self { status, grpc_code, detail, presented: None, highest: None, is_unknown: false }
+    }
+
+    /// Returns the response to a request that needs a fencing token, and has none.
+    pub(super) fn missing_token() -> Self {
         let detail = "this request changes a resource that a lease protects: send the fence token of your term in the \
                       headers Fence-Lease and Fence-Token";
-        Self { status: StatusCode::PRECONDITION_REQUIRED, ..Self::bad_request(detail) }
+        Self::new(StatusCode::PRECONDITION_REQUIRED, INVALID_ARGUMENT, detail.to_owned())
     }
 
     pub(super) fn bad_request(detail: impl Into<String>) -> Self {
-        let status = StatusCode::BAD_REQUEST;
-        let grpc = INVALID_ARGUMENT;
-        let detail = detail.into();
-        Self { status, grpc, detail, presented: None, highest: None, is_unknown: false }
+        Self::new(StatusCode::BAD_REQUEST, INVALID_ARGUMENT, detail.into())
     }
 
-    /// Returns the response to a request whose handler was stopped, because its gate can no longer be
-    /// trusted.
+    fn unavailable(detail: String) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE, detail)
+    }
+
+    /// Returns the response to a request whose handler was stopped because its gate, the lock that keeps
+    /// newer holders waiting, may no longer be held.
     pub(super) fn gate_lost(guard: &GateGuard) -> Self {
         let cause = if guard.is_removed() { "has lost the gate" } else { "was not reached in time" };
         let detail = format!(
             "the store of the fence marks {cause}, so a newer holder may write now: the request was stopped, and may \
              have been carried out in part"
         );
-        Self {
-            status: StatusCode::SERVICE_UNAVAILABLE,
-            grpc: UNAVAILABLE,
-            is_unknown: true,
-            ..Self::bad_request(detail)
-        }
+        Self { is_unknown: true, ..Self::unavailable(detail) }
     }
 
     /// Returns the response to a request whose body was cut off, because a newer holder waits.
@@ -69,8 +72,8 @@ impl Refusal {
 
     /// Builds the response: a gRPC status if the request's content type is gRPC, and otherwise a problem
     /// document.
-    pub(super) fn answer(self, content_type: Option<&HeaderValue>) -> Response<Full<Bytes>> {
-        let Self { status, grpc, detail, presented, highest, is_unknown } = self;
+    pub(super) fn into_response(self, content_type: Option<&HeaderValue>) -> Response<Full<Bytes>> {
+        let Self { status, grpc_code, detail, presented, highest, is_unknown } = self;
         let is_grpc = content_type.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
 
         let mut response = Response::new(Full::default());
@@ -87,7 +90,7 @@ impl Refusal {
 
         if is_grpc {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-            headers.insert(HeaderName::from_static("grpc-status"), grpc.into());
+            headers.insert(HeaderName::from_static("grpc-status"), grpc_code.into());
             let message = utf8_percent_encode(&detail, GRPC_MESSAGE_ENCODE_SET).to_string();
             let message = HeaderValue::from_str(&message).expect("percent signs and ASCII make a header");
             headers.insert(HeaderName::from_static("grpc-message"), message);
@@ -115,20 +118,17 @@ impl From<FencedError> for Refusal {
         match error {
             FencedError::Stale(stale) => Self {
                 status: StatusCode::CONFLICT,
-                grpc: FAILED_PRECONDITION,
+                grpc_code: FAILED_PRECONDITION,
                 detail,
                 presented: Some(stale.presented),
                 highest: Some(stale.highest),
                 is_unknown: false,
             },
+            // The token is implausibly high, so the request is invalid rather than late.
             FencedError::Stray { presented, highest } => {
                 Self { presented: Some(presented), highest: Some(highest), ..Self::bad_request(detail) }
             }
-            _ => Self {
-                status: StatusCode::SERVICE_UNAVAILABLE,
-                grpc: UNAVAILABLE,
-                ..Self::bad_request(detail)
-            },
+            _ => Self::unavailable(detail),
         }
     }
 }

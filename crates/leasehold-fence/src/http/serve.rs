@@ -1,4 +1,7 @@
 //! The service's side: compares the token, then handles the request.
+//!
+//! A *mark* is the highest fencing token that a resource has accepted for a lease. An admitted request holds
+//! a [`GateGuard`], which keeps requests with higher tokens waiting until its handler has ended.
 
 use super::{
     InProcess, Marks, fence_headers, refusal::Refusal, uncancellable::Uncancellable, upload::Upload,
@@ -82,12 +85,13 @@ impl FenceLayer {
         Self { is_optional: true, ..self }
     }
 
-    /// Checks whether a request may be handled. Keep the returned guard until it has been handled.
+    /// Checks whether a request may be handled. Returns its token and a guard to keep until the handler ends,
+    /// or `None` if the request has no token and needs none.
     async fn admit<B>(&self, request: &mut Request<B>) -> Result<Option<(Fence, GateGuard)>, Refusal> {
         let Some((lease, fence)) = fence_headers::read(request.headers()).map_err(Refusal::bad_request)?
         else {
             let is_exempt = self.is_optional || request.method().is_safe();
-            return if is_exempt { Ok(None) } else { Err(Refusal::missing()) };
+            return if is_exempt { Ok(None) } else { Err(Refusal::missing_token()) };
         };
 
         let Mark { resource, lease: expected_lease } = &self.mark;
@@ -135,7 +139,8 @@ where
         let mut inner = std::mem::replace(&mut self.inner, next);
         let layer = self.layer.clone();
         let content_type = request.headers().get(CONTENT_TYPE).cloned();
-        let refuse = move |refusal: Refusal| Ok(refusal.answer(content_type.as_ref()).map(Either::Right));
+        let refuse =
+            move |refusal: Refusal| Ok(refusal.into_response(content_type.as_ref()).map(Either::Right));
 
         Box::pin(async move {
             let (fence, guard) = match layer.admit(&mut request).await {
@@ -144,26 +149,28 @@ where
                 Err(refusal) => return refuse(refusal),
             };
 
+            // Make the request body fail if it stalls while a higher token waits.
             let upload = guard.highest().map(|highest| Upload::attach(&mut request, fence, highest));
             // Run the handler to completion. If a disconnect dropped it, the guard would be released while a
             // statement that the handler has sent may still be running.
             Uncancellable::new(async move {
-                let answer = while_trusted(&guard, async move { inner.call(request).await }).await;
-                match (answer, upload.and_then(|upload| upload.interruption())) {
-                    (None, _) => refuse(Refusal::gate_lost(&guard)),
-                    (Some(_), Some(stale)) => {
-                        refuse(Refusal::interrupted(stale.logged(&layer.mark.resource)))
-                    }
-                    (Some(answer), None) => Ok(answer?.map(Either::Left)),
+                let outcome = while_trusted(&guard, async move { inner.call(request).await }).await;
+                let interruption = upload.and_then(|upload| upload.interruption());
+                let Some(result) = outcome else { return refuse(Refusal::gate_lost(&guard)) };
+                if let Some(stale) = interruption {
+                    return refuse(Refusal::interrupted(stale.logged(&layer.mark.resource)));
                 }
+                Ok(result?.map(Either::Left))
             })
             .await
         })
     }
 }
 
-/// Runs a handler while its guard keeps others out. The clock is read before each step, because timers fire
-/// late after a pause.
+/// Runs a handler while its guard keeps others out. If the guard is lost first, drops the handler and returns
+/// `None`.
+///
+/// The guard is checked before each poll, because its timer fires late after the process was paused.
 async fn while_trusted<F: Future>(guard: &GateGuard, handler: F) -> Option<F::Output> {
     let mut handler = pin!(handler);
     let mut lost = pin!(guard.lost());

@@ -8,11 +8,14 @@ use std::{
 use tokio::runtime::Handle;
 
 /// Runs in its caller's task, and moves to a task of its own if it is dropped before its end.
-pub(super) struct Uncancellable<F: Future + Send + 'static>(Option<Pin<Box<F>>>);
+pub(super) struct Uncancellable<F: Future + Send + 'static> {
+    /// `None` once the future has completed or panicked.
+    future: Option<Pin<Box<F>>>,
+}
 
 impl<F: Future + Send + 'static> Uncancellable<F> {
     pub(super) fn new(future: F) -> Self {
-        Self(Some(Box::pin(future)))
+        Self { future: Some(Box::pin(future)) }
     }
 }
 
@@ -21,10 +24,10 @@ impl<F: Future + Send + 'static> Future for Uncancellable<F> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         // The future is taken out during the poll, so that `drop` does not continue one that has panicked.
-        let mut future = self.0.take().expect("not polled after its end");
+        let mut future = self.future.take().expect("not polled after its end");
         let result = future.as_mut().poll(cx);
         if result.is_pending() {
-            self.0 = Some(future);
+            self.future = Some(future);
         }
         result
     }
@@ -32,7 +35,7 @@ impl<F: Future + Send + 'static> Future for Uncancellable<F> {
 
 impl<F: Future + Send + 'static> Drop for Uncancellable<F> {
     fn drop(&mut self) {
-        if let Some(future) = self.0.take()
+        if let Some(future) = self.future.take()
             && let Ok(runtime) = Handle::try_current()
         {
             runtime.spawn(async move { drop(future.await) });

@@ -37,9 +37,12 @@ where
 /// What the layer and the body of one request share.
 #[derive(Clone)]
 pub(super) struct Upload {
+    /// The request's fencing token.
     presented: Fence,
+    /// The highest token that the resource has accepted.
     highest: watch::Receiver<Fence>,
-    interrupted: Arc<OnceLock<Stale>>,
+    /// Set when the body fails, so that the layer can answer with a refusal.
+    interruption: Arc<OnceLock<Stale>>,
 }
 
 impl Upload {
@@ -50,7 +53,7 @@ impl Upload {
         presented: Fence,
         highest: watch::Receiver<Fence>,
     ) -> Self {
-        let upload = Self { presented, highest, interrupted: Arc::default() };
+        let upload = Self { presented, highest, interruption: Arc::default() };
         // The inner service takes the same type of body, so only types that can contain another body are
         // replaced.
         let body: &mut dyn Any = request.body_mut();
@@ -64,20 +67,22 @@ impl Upload {
         upload
     }
 
+    /// Returns why the body was interrupted, if it was.
     pub(super) fn interruption(&self) -> Option<Stale> {
-        self.interrupted.get().copied()
+        self.interruption.get().copied()
     }
 
     fn wrap<B>(&self, body: B) -> Interruptible<B> {
-        Interruptible { body, upload: self.clone(), outranked: None }
+        Interruptible { body, upload: self.clone(), higher_fence: None }
     }
 
+    /// Waits until a higher token is accepted, and records that as the interruption.
     async fn wait_for_higher_fence(mut self) -> Stale {
         let presented = self.presented;
         let result = self.highest.wait_for(|highest| *highest > presented).await.map(|highest| *highest);
-        // The guard is gone, so this body blocks nobody.
+        // A closed channel means that this request no longer blocks others, so it is never interrupted.
         let Ok(highest) = result else { return pending().await };
-        *self.interrupted.get_or_init(|| Stale { presented, highest })
+        *self.interruption.get_or_init(|| Stale { presented, highest })
     }
 }
 
@@ -86,7 +91,7 @@ struct Interruptible<B> {
     body: B,
     upload: Upload,
     /// Resolves when a higher fencing token waits. It is created when the body first has to wait.
-    outranked: Option<BoxFuture<'static, Stale>>,
+    higher_fence: Option<BoxFuture<'static, Stale>>,
 }
 
 impl<B: Body<Error: Into<BoxError>> + Unpin> Body for Interruptible<B> {
@@ -97,18 +102,17 @@ impl<B: Body<Error: Into<BoxError>> + Unpin> Body for Interruptible<B> {
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<B::Data>, BoxError>>> {
-        let Self { body, upload, outranked } = self.get_mut();
-        let stale = match upload.interruption() {
-            Some(stale) => stale,
-            None => {
-                if let Poll::Ready(frame) = Pin::new(body).poll_frame(cx) {
-                    return Poll::Ready(frame.map(|frame| frame.map_err(Into::into)));
-                }
-                let outranked =
-                    outranked.get_or_insert_with(|| Box::pin(upload.clone().wait_for_higher_fence()));
-                ready!(outranked.as_mut().poll(cx))
-            }
-        };
+        let Self { body, upload, higher_fence } = self.get_mut();
+        if let Some(stale) = upload.interruption() {
+            return Poll::Ready(Some(Err(stale.into())));
+        }
+        if let Poll::Ready(frame) = Pin::new(body).poll_frame(cx) {
+            return Poll::Ready(frame.map(|frame| frame.map_err(Into::into)));
+        }
+
+        // The body has to wait for the client, which is allowed only until a higher token arrives.
+        let wait = higher_fence.get_or_insert_with(|| Box::pin(upload.clone().wait_for_higher_fence()));
+        let stale = ready!(wait.as_mut().poll(cx));
         Poll::Ready(Some(Err(stale.into())))
     }
 

@@ -6,7 +6,7 @@ use std::fmt;
 
 /// An idempotency key. It is a UUID (version 8), because every service accepts those.
 ///
-/// It is not a secret: it can be computed from the names.
+/// It is not a secret: it can be computed from the arguments of [`Key::new`].
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Key(String);
 
@@ -23,12 +23,9 @@ impl Key {
         }
         hash.update(fence.get().to_be_bytes());
         hash.update(sequence.to_be_bytes());
-        let hash: [u8; 32] = hash.finalize().into();
-        let bits = u128::from_be_bytes(std::array::from_fn(|at| hash[at]));
-        // Sets the UUID's version and variant.
-        let bits = bits & !(0xf << 76) & !(0b11 << 62) | 8 << 76 | 0b10 << 62;
-        let hex = format!("{bits:032x}");
-        Self([&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-"))
+        let digest: [u8; 32] = hash.finalize().into();
+        let first_half = std::array::from_fn(|index| digest[index]);
+        Self(format_uuid_v8(first_half))
     }
 
     /// Returns the key as a text of 36 characters.
@@ -36,6 +33,17 @@ impl Key {
     pub fn as_str(&self) -> &str {
         &self.0
     }
+}
+
+/// Formats bytes as a UUID of version 8, overwriting the version and variant bits as RFC 9562 requires.
+fn format_uuid_v8(mut bytes: [u8; 16]) -> String {
+    const VERSION_BYTE: usize = 6;
+    const VARIANT_BYTE: usize = 8;
+    bytes[VERSION_BYTE] = (bytes[VERSION_BYTE] & 0x0f) | 0x80;
+    bytes[VARIANT_BYTE] = (bytes[VARIANT_BYTE] & 0x3f) | 0x80;
+
+    let hex = format!("{:032x}", u128::from_be_bytes(bytes));
+    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }
 
 impl fmt::Display for Key {

@@ -1,4 +1,6 @@
 //! The [`Storage`] trait behind a journal, and its implementations for fenced files and objects.
+//!
+//! A *mark* is the highest fencing token that a resource has accepted for a lease.
 
 use leasehold_core::{FencedError, Writer};
 
@@ -27,6 +29,7 @@ pub trait Storage: Send + Sync {
 #[cfg(feature = "object")]
 impl Storage for crate::object::Fenced {
     async fn take_over(&self, writer: &impl Writer) -> Result<Option<Vec<u8>>, FencedError> {
+        // Writing the same content back only raises the mark.
         self.update(writer, Option::unwrap_or_default).await?;
         Ok(self.get().await?.map(Into::into))
     }
@@ -44,11 +47,14 @@ mod file {
     use std::time::Duration;
 
     /// The writer's fencing token and time limit, for use on another thread.
-    struct DetachedWriter(Fence, Option<Duration>);
+    struct DetachedWriter {
+        fence: Fence,
+        trusted_for: Option<Duration>,
+    }
 
     impl Writer for DetachedWriter {
         fn present(&self) -> Result<(Fence, Option<Duration>), Lost> {
-            Ok((self.0, self.1))
+            Ok((self.fence, self.trusted_for))
         }
     }
 
@@ -58,14 +64,15 @@ mod file {
         writer: &impl Writer,
         write: impl FnOnce(Fenced, DetachedWriter) -> Result<T, FencedError> + Send + 'static,
     ) -> Result<T, FencedError> {
-        let turn = file.turn.clone().lock_owned().await;
+        let order_guard = file.turn.clone().lock_owned().await;
         let (fence, trusted_for) = file.mark.present(writer)?;
         let file = file.clone();
-        let write = move || {
-            let _turn = turn;
-            write(file, DetachedWriter(fence, trusted_for))
+        let task = move || {
+            // The task owns the guard, so the next write waits for this one even if its caller is dropped.
+            let _order_guard = order_guard;
+            write(file, DetachedWriter { fence, trusted_for })
         };
-        let result = tokio::task::spawn_blocking(write).await;
+        let result = tokio::task::spawn_blocking(task).await;
         result.unwrap_or_else(|join_error| Err(FencedError::unknown(join_error)))
     }
 

@@ -1,4 +1,7 @@
 //! The first line of an object: the fencing token and the latest writes.
+//!
+//! Each write adds its random id to the line. A writer that got no confirmation reads the line again, and
+//! learns from the ids whether its write was applied.
 
 use bytes::Bytes;
 use leasehold_core::{AttemptId, Fence, LeaseName, Mark, format};
@@ -26,16 +29,17 @@ pub(super) struct Header {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum WriteOutcome {
     /// The write was applied.
-    Made,
+    Applied,
     /// Another writer replaced the compared version, so this write can no longer be made.
-    Overtaken,
+    Conflict,
     /// The compared version is still there. The write may be in progress.
-    Open,
+    Pending,
     /// Too many writes have followed to know.
-    Forgotten,
+    Unknown,
 }
 
 impl Header {
+    /// Creates the header of the write `id`, which replaces the version with the header `previous`.
     pub(super) fn new(mark: &Mark, fence: Fence, id: AttemptId, previous: Option<&Self>) -> Self {
         let earlier_ids = previous.map_or(&[][..], |previous| &previous.writes).iter().copied();
         let writes = std::iter::once(id).chain(earlier_ids).take(MAX_WRITE_IDS).collect();
@@ -43,6 +47,7 @@ impl Header {
         Self { lease: mark.lease.clone(), fence, writes, unknown }
     }
 
+    /// Serializes the header, with its final newline.
     pub(super) fn line(&self) -> Bytes {
         let mut line = serde_json::to_vec(self).expect("names and numbers are JSON");
         line.push(b'\n');
@@ -50,7 +55,7 @@ impl Header {
     }
 
     /// Parses the header, and returns it with the content. The error says what is wrong.
-    pub(super) fn read(body: &Bytes, mark: &Mark) -> Result<(Self, Bytes), String> {
+    pub(super) fn parse(body: &Bytes, mark: &Mark) -> Result<(Self, Bytes), String> {
         format::check(body)?;
         let end = body.iter().take(MAX_LINE_BYTES as usize).position(|byte| *byte == b'\n');
         let header = end.and_then(|end| serde_json::from_slice::<Self>(&body[..end]).ok());
@@ -71,16 +76,24 @@ impl Header {
 
     /// Returns the outcome of the write with this header, according to the present header.
     pub(super) fn outcome(&self, current: Option<&Self>) -> WriteOutcome {
+        // `new` puts this write's id first, followed by that of the version which it replaces.
         let id = &self.writes[0];
         let previous_id = self.writes.get(1);
-        let current = current.map_or(&[][..], |current| &current.writes);
-        match previous_id {
-            _ if current.contains(id) => WriteOutcome::Made,
-            _ if current.first() == previous_id => WriteOutcome::Open,
-            Some(previous_id) if current.contains(previous_id) => WriteOutcome::Overtaken,
-            None if current.len() < MAX_WRITE_IDS => WriteOutcome::Overtaken,
-            _ => WriteOutcome::Forgotten,
+        let current_ids = current.map(|header| header.writes.as_slice()).unwrap_or_default();
+        if current_ids.contains(id) {
+            return WriteOutcome::Applied;
         }
+        if current_ids.first() == previous_id {
+            return WriteOutcome::Pending;
+        }
+
+        // The missing id proves a conflict only if the list reaches back to the version that was compared,
+        // or to the creation of the object.
+        let has_full_history = match previous_id {
+            Some(previous_id) => current_ids.contains(previous_id),
+            None => current_ids.len() < MAX_WRITE_IDS,
+        };
+        if has_full_history { WriteOutcome::Conflict } else { WriteOutcome::Unknown }
     }
 }
 
@@ -95,18 +108,14 @@ mod tests {
         let after = |before: Option<&Header>| Header::new(&mark, Fence::FIRST, AttemptId::random(), before);
         for before in [None, Some(after(None))] {
             let (ours, other) = (after(before.as_ref()), after(before.as_ref()));
-            assert_eq!(ours.outcome(before.as_ref()), WriteOutcome::Open);
-            assert_eq!(ours.outcome(Some(&ours)), WriteOutcome::Made);
-            assert_eq!(ours.outcome(Some(&after(Some(&ours)))), WriteOutcome::Made);
-            assert_eq!(ours.outcome(Some(&other)), WriteOutcome::Overtaken);
+            assert_eq!(ours.outcome(before.as_ref()), WriteOutcome::Pending);
+            assert_eq!(ours.outcome(Some(&ours)), WriteOutcome::Applied);
+            assert_eq!(ours.outcome(Some(&after(Some(&ours)))), WriteOutcome::Applied);
+            assert_eq!(ours.outcome(Some(&other)), WriteOutcome::Conflict);
             let much_later = (0..MAX_WRITE_IDS).fold(other, |header, _| after(Some(&header)));
-            assert_eq!(ours.outcome(Some(&much_later)), WriteOutcome::Forgotten);
+            assert_eq!(ours.outcome(Some(&much_later)), WriteOutcome::Unknown);
         }
-        assert_eq!(
-            after(Some(&after(None))).outcome(None),
-            WriteOutcome::Forgotten,
-            "the object was deleted"
-        );
+        assert_eq!(after(Some(&after(None))).outcome(None), WriteOutcome::Unknown, "the object was deleted");
     }
 
     #[test]
@@ -118,6 +127,6 @@ mod tests {
         let after = |before: Option<&Header>| Header::new(&mark, Fence::MAX, AttemptId::random(), before);
         let header = (0..MAX_WRITE_IDS).fold(after(None), |header, _| after(Some(&header)));
         assert!((header.line().len() as u64) < MAX_LINE_BYTES);
-        assert!(Header::read(&header.line(), &mark).is_ok());
+        assert!(Header::parse(&header.line(), &mark).is_ok());
     }
 }

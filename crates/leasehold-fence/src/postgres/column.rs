@@ -1,8 +1,8 @@
 //! A fencing token in each row of the user's own table.
 
 use super::{
-    holders::{RESTORE_WAIT, UNNAMED, holders, limit_wait},
-    idle::{IDLE, idle, restore_lower_limit},
+    holders::{RESTORE_WAIT, UNKNOWN_HOLDER, holders, limit_wait},
+    idle::{SET_IDLE_TIMEOUT, idle_timeout_param, restore_lower_limit},
     refused::{refused, refused_with},
 };
 use leasehold_core::{Fence, FencedError, Mark, Writer, fenced::MAX_JUMP};
@@ -12,6 +12,9 @@ use tokio_postgres::{
     error::SqlState,
     types::{ToSql, Type},
 };
+
+/// How long to wait for a locked row, unless the session has its own `lock_timeout`.
+const DEFAULT_LOCK_TIMEOUT: &str = "30s";
 
 /// A column in the user's own table that contains, for each row, the highest fencing token that wrote it.
 ///
@@ -31,6 +34,7 @@ pub struct FenceColumn {
     raise: String,
     /// The query that names the sessions which are writing to the table.
     holder: String,
+    /// The query that reads a row's token, to explain a refusal.
     select: String,
 }
 
@@ -38,22 +42,26 @@ impl FenceColumn {
     /// Uses the column `fence` of `table`, whose rows are identified by the column `key`.
     #[must_use]
     pub fn new(table: &TableName, key: &Identifier, fence: &Identifier) -> Self {
-        // A single statement, which locks the row and then compares its present value.
+        // A single statement locks the row and then compares its token. `$1` is the idle timeout, `$2` the
+        // key and `$3` the new token, which may exceed the stored one by at most `MAX_JUMP`.
         let raise = format!(
             "UPDATE {table} SET {fence} = $3 WHERE {key} = $2 \
              AND ({fence} IS NULL OR {fence} BETWEEN greatest(1, $3 - {MAX_JUMP}) AND $3)"
         );
-        // The row itself would tell who has locked it, but only in a table, and only to a role that may read
-        // all its columns.
-        let locker = format!(
+        // Errors name all writers of the table. Finding the one that has locked the row would work only for a
+        // plain table, and only for a role that may read all its columns.
+        let is_table_writer = format!(
             "l.relation = '{table}'::regclass AND l.mode <> 'AccessShareLock' AND coalesce(a.datname, p.database) = current_database()"
         );
         Self {
             try_raise: format!(
-                "{raise} AND EXISTS (SELECT FROM {table} WHERE {key} = $2 FOR NO KEY UPDATE SKIP LOCKED) RETURNING {IDLE}"
+                "{raise} AND EXISTS (SELECT FROM {table} WHERE {key} = $2 FOR NO KEY UPDATE SKIP LOCKED) RETURNING {SET_IDLE_TIMEOUT}"
             ),
-            raise: format!("{raise} AND (SELECT {}) RETURNING {RESTORE_WAIT}, {IDLE}", limit_wait("30s")),
-            holder: format!("SELECT {}", holders(&locker)),
+            raise: format!(
+                "{raise} AND (SELECT {}) RETURNING {RESTORE_WAIT}, {SET_IDLE_TIMEOUT}",
+                limit_wait(DEFAULT_LOCK_TIMEOUT)
+            ),
+            holder: format!("SELECT {}", holders(&is_table_writer)),
             select: format!("SELECT {fence} FROM {table} WHERE {key} = $1"),
             table: table.to_string(),
         }
@@ -83,8 +91,11 @@ impl FenceColumn {
         K: ToSql + Sync,
     {
         let (fence, trusted_for) = mark.present(&writer)?;
-        let params: [(&(dyn ToSql + Sync), Type); 3] =
-            [(&idle(trusted_for), Type::TEXT), (key, key_type.clone()), (&i64::from(fence), Type::INT8)];
+        let params: [(&(dyn ToSql + Sync), Type); 3] = [
+            (&idle_timeout_param(trusted_for), Type::TEXT),
+            (key, key_type.clone()),
+            (&i64::from(fence), Type::INT8),
+        ];
 
         let mut updated_rows = tx.query_typed(&self.try_raise, &params).await.map_err(refused)?;
         if updated_rows.is_empty() {
@@ -104,17 +115,20 @@ impl FenceColumn {
         };
 
         // The fencing token is NULL here only if another program has reset it since the UPDATE.
-        let highest = row.try_get::<_, Option<i64>>(0).map_err(refused)?.unwrap_or_default();
-        let Ok(highest) = Fence::try_from(highest) else {
+        let stored = row.try_get::<_, Option<i64>>(0).map_err(refused)?.unwrap_or_default();
+        let Ok(highest) = Fence::try_from(stored) else {
             return Err(FencedError::unreadable(
                 mark,
-                format!("its row of {} contains {highest}, which is not a fence token", self.table),
+                format!("its row of {} contains {stored}, which is not a fence token", self.table),
             ));
         };
         mark.admit(Some(highest), fence)?;
+        // The token is acceptable now, so the row must have changed since the UPDATE.
         Err(FencedError::failed("another transaction changed the row: repeat this transaction"))
     }
 
+    /// Waits for the row's lock, and raises its token. Returns no rows if the row is missing or refuses the
+    /// token.
     async fn wait_and_raise<C: GenericClient + Sync>(
         &self,
         tx: &C,
@@ -124,10 +138,10 @@ impl FenceColumn {
         let holder = tx.query_typed(&self.holder, &[]).await.map_err(refused)?;
         tx.query_typed(&self.raise, params).await.map_err(|error| match error.code() {
             Some(&SqlState::LOCK_NOT_AVAILABLE) => {
-                let by = holder.first().and_then(|row| row.try_get(0).ok()).unwrap_or(UNNAMED);
+                let writers = holder.first().and_then(|row| row.try_get(0).ok()).unwrap_or(UNKNOWN_HOLDER);
                 refused_with(
                     error,
-                    format!("; the row is locked, and {} was being written by {by}", self.table),
+                    format!("; the row is locked, and {} was being written by {writers}", self.table),
                 )
             }
             _ => refused(error),

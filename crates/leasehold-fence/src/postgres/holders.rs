@@ -1,8 +1,11 @@
 //! SQL fragments that limit a wait for a lock, and name the blocking sessions for the error message.
 
-/// Returns an SQL expression with the text that names the holders of the locks `l`, rows of `pg_locks`, that
-/// meet `condition`. The oldest transaction comes first. Without `pg_read_all_stats`, the server hides the
-/// state of another role's session.
+/// Returns an SQL expression that describes up to eight holders of the locks that meet `condition`, the
+/// oldest transaction first.
+///
+/// `condition` can refer to `l` (`pg_locks`), `a` (`pg_stat_activity`) and `p` (`pg_prepared_xacts`). A
+/// prepared transaction has no process, so it is found through the lock on its own transaction id. Without
+/// `pg_read_all_stats`, the server hides the state of another role's session.
 pub(crate) fn holders(condition: &str) -> String {
     format!(
         "coalesce(nullif(array_to_string(ARRAY(
@@ -16,15 +19,15 @@ pub(crate) fn holders(condition: &str) -> String {
           LEFT JOIN pg_catalog.pg_prepared_xacts p ON p.transaction = x.transactionid
         WHERE l.granted AND (l.pid <> pg_backend_pid() OR p.gid IS NOT NULL) AND {condition}
         GROUP BY 1 ORDER BY max(age(coalesce(a.backend_xid, p.transaction))) DESC NULLS LAST LIMIT 8
-      ), ', '), ''), '{UNNAMED}')"
+      ), ', '), ''), '{UNKNOWN_HOLDER}')"
     )
 }
 
 /// The name in errors for a transaction that has just ended, or that holds none of the locks.
-pub(crate) const UNNAMED: &str = "another transaction";
+pub(crate) const UNKNOWN_HOLDER: &str = "another transaction";
 
 /// Returns a condition that is always true, and limits this transaction's waits for locks to `default`,
-/// unless it has its own limit.
+/// unless it has its own limit. The previous value is saved in `leasehold.lock_timeout` for [`RESTORE_WAIT`].
 pub(crate) fn limit_wait(default: &str) -> String {
     format!(
         "pg_catalog.set_config('lock_timeout', CASE

@@ -12,7 +12,7 @@ use tokio_postgres::{GenericClient, Row, types::Type};
 
 /// Two select-list items: the first reads the transaction's idle timeout, and the second sets it to `$1`
 /// unless that is NULL. They must come last, where [`restore_lower_limit`] expects them.
-pub(super) const IDLE: &str = "pg_catalog.current_setting('idle_in_transaction_session_timeout'),
+pub(super) const SET_IDLE_TIMEOUT: &str = "pg_catalog.current_setting('idle_in_transaction_session_timeout'),
     CASE WHEN $1 IS NOT NULL THEN pg_catalog.set_config('idle_in_transaction_session_timeout', $1, true) END";
 
 /// The statement that sets the transaction's idle timeout back to `$1`.
@@ -23,33 +23,42 @@ pub(crate) const RESTORE: &str =
 const UNITS: [(&str, u128); 5] =
     [("ms", 1), ("s", 1_000), ("min", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
 
-/// Formats `trusted_for` as the parameter `$1` of [`IDLE`].
-pub(crate) fn idle(trusted_for: Option<Duration>) -> Option<String> {
+/// Formats `trusted_for` as the parameter `$1` of [`SET_IDLE_TIMEOUT`].
+pub(crate) fn idle_timeout_param(trusted_for: Option<Duration>) -> Option<String> {
     // Zero would mean no limit, and the server's integers have 31 bits.
     trusted_for.map(|left| format!("{}ms", left.as_millis().clamp(1, i32::MAX as u128)))
 }
 
-/// Restores the transaction's own limit if that was lower. The limits are compared in the client, because the
-/// server would need longer for this than for the fence check.
+/// Returns the index of the previous timeout in a row that ends with the two items of [`SET_IDLE_TIMEOUT`].
+pub(crate) const fn previous_timeout_column(column_count: usize) -> usize {
+    column_count - 2
+}
+
+/// Restores the transaction's previous idle timeout if that was shorter. `rows` come from a query that ends
+/// with [`SET_IDLE_TIMEOUT`].
+///
+/// The timeouts are compared in the client, because comparing them in SQL would take longer than the fence
+/// check itself.
 pub(super) async fn restore_lower_limit<C: GenericClient + Sync>(
     tx: &C,
     rows: &[Row],
     trusted_for: Option<Duration>,
 ) -> Result<(), FencedError> {
     let Some(row) = rows.first() else { return Ok(()) };
-    let previous_timeout: String = row.try_get(row.len() - 2).map_err(refused)?;
+    let previous_timeout: String = row.try_get(previous_timeout_column(row.len())).map_err(refused)?;
     if trusted_for.is_some_and(|limit| is_lower(&previous_timeout, limit)) {
         tx.query_typed(RESTORE, &[(&previous_timeout, Type::TEXT)]).await.map_err(refused)?;
     }
     Ok(())
 }
 
-/// Returns whether the transaction had a lower limit of its own, which must stay.
+/// Returns whether `previous_timeout`, a setting such as `90s`, is shorter than `limit`. Zero means no
+/// timeout.
 pub(crate) fn is_lower(previous_timeout: &str, limit: Duration) -> bool {
     let digits = previous_timeout.find(|c: char| !c.is_ascii_digit()).unwrap_or(previous_timeout.len());
     let (number, unit) = previous_timeout.split_at(digits);
-    let unit = UNITS.iter().find(|(name, _)| *name == unit).map_or(1, |(_, millis)| *millis);
-    number.parse::<u128>().is_ok_and(|number| number > 0 && number * unit < limit.as_millis())
+    let unit_millis = UNITS.iter().find(|(name, _)| *name == unit).map_or(1, |(_, millis)| *millis);
+    number.parse::<u128>().is_ok_and(|number| number > 0 && number * unit_millis < limit.as_millis())
 }
 
 #[cfg(test)]

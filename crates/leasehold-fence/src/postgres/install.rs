@@ -1,4 +1,7 @@
 //! Installs the tables and functions that store and check marks. Whichever replica starts first creates them.
+//!
+//! A *fence mark* is the highest fencing token that a resource has accepted. A *slot mark* records that one
+//! run of a schedule has taken effect.
 
 use super::{Identifier, commit, holders::holders, refused};
 use leasehold_core::FencedError;
@@ -17,18 +20,16 @@ use tokio_postgres::{
 /// # Errors
 /// [`FencedError`] with the server's message. The call can be repeated.
 pub async fn install_marks(client: &mut Client, schema: &Identifier) -> Result<(), FencedError> {
-    // Each statement sees what was committed while the lock was waited for, whatever the session's default.
+    // `READ COMMITTED` lets the check below see an installation that was committed during the wait for the
+    // lock.
     let begin = client.build_transaction().isolation_level(IsolationLevel::ReadCommitted).start();
     let tx = begin.await.map_err(refused)?;
     tx.batch_execute(LOCK).await.map_err(refused)?;
 
     let schema = schema.to_string();
     let sql = objects(&schema);
-    let params: [(&(dyn ToSql + Sync), Type); 3] = [
-        (&schema, Type::TEXT),
-        (&bodies(&sql), Type::TEXT_ARRAY),
-        (&released_bodies(&sql), Type::TEXT_ARRAY),
-    ];
+    let params: [(&(dyn ToSql + Sync), Type); 3] =
+        [(&schema, Type::TEXT), (&bodies(&sql), Type::TEXT_ARRAY), (&legacy_bodies(&sql), Type::TEXT_ARRAY)];
     let rows = tx.query_typed(ARE_CURRENT, &params).await.map_err(refused)?;
     let is_current = rows.first().map_or(Ok(false), |row| row.try_get(0)).map_err(refused)?;
 
@@ -44,7 +45,7 @@ pub(crate) const LOCK: &str =
     "SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('leasehold marks', 0))";
 
 /// A query for whether the schema `$1` is up to date: it has the table of slots, and functions with all the
-/// [`bodies`] `$2`. For a role that may not replace the functions, the [`released_bodies`] `$3` are enough.
+/// [`bodies`] `$2`. For a role that may not replace the functions, the [`legacy_bodies`] `$3` are enough.
 ///
 /// Release 0.1.4 has the same bodies, so it does not replace newer functions. The functions that it installs
 /// lack `row_security=off`, so that setting is checked too.
@@ -55,6 +56,7 @@ pub(crate) const ARE_CURRENT: &str =
         FILTER (WHERE NOT pg_catalog.pg_has_role(p.proowner, 'USAGE')) OPERATOR(pg_catalog.@>) $3) IS TRUE
     FROM pg_catalog.pg_proc p WHERE p.pronamespace OPERATOR(pg_catalog.=) pg_catalog.to_regnamespace($1)";
 
+/// The functions of release 0.1.3. They must be installed last, where [`legacy_bodies`] expects them.
 const COMPAT: &str = include_str!("compat.sql");
 
 /// Returns the statements that create all tables and functions in a schema.
@@ -73,11 +75,13 @@ pub(crate) fn objects(quoted_schema: &str) -> String {
 }
 
 /// Returns the bodies of the functions of release 0.1.3, which come last in `sql`.
-pub(crate) fn released_bodies(sql: &str) -> Vec<&str> {
-    bodies(sql).into_iter().rev().take(bodies(COMPAT).len()).collect()
+pub(crate) fn legacy_bodies(sql: &str) -> Vec<&str> {
+    let legacy_count = bodies(COMPAT).len();
+    bodies(sql).into_iter().rev().take(legacy_count).collect()
 }
 
 /// Returns the bodies of the functions in `sql`, which are quoted with `$$`.
 pub(crate) fn bodies(sql: &str) -> Vec<&str> {
+    // The pieces alternate between the text outside and inside of the quotes.
     sql.split("$$").skip(1).step_by(2).collect()
 }

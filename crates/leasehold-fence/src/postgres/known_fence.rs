@@ -1,8 +1,10 @@
 //! A process-wide cache of the fencing token that each mark is known to have reached. On a hit, a write can
 //! send its work without waiting for the result of the check.
 //!
-//! The cache is only a hint. The server checks every write, and a wrong hint merely raises the mark in the
-//! transaction of the work.
+//! A *mark* is the highest fencing token that a resource has accepted for a lease.
+//!
+//! The cache is only a hint. The server checks every write. After a false hit, the mark is merely raised in
+//! the same transaction as the user's statements, instead of in an earlier one.
 
 use leasehold_core::{Fence, Mark};
 use std::{
@@ -23,6 +25,7 @@ pub(super) struct KnownFence {
 
 impl KnownFence {
     pub(super) fn new(fence: Fence, schema: &str, mark: &Mark) -> Self {
+        // The mark alone selects the slot, so that a new token replaces the previous one.
         let mut hasher = DefaultHasher::new();
         (schema, mark).hash(&mut hasher);
         let entry = &CACHE[usize::try_from(hasher.finish() % u64::from(CACHE_SLOTS)).unwrap_or_default()];
@@ -30,10 +33,12 @@ impl KnownFence {
         Self { entry, hash: hasher.finish() }
     }
 
+    /// Whether this process has already seen the mark accept this token.
     pub(super) fn is_known(&self) -> bool {
         self.entry.load(Ordering::Relaxed) == self.hash
     }
 
+    /// Records that the mark has accepted this token.
     pub(super) fn remember(&self) {
         self.entry.store(self.hash, Ordering::Relaxed);
     }

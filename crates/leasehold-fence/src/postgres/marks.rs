@@ -1,20 +1,23 @@
 //! The marks of one schema, and transactions that check them.
+//!
+//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *term* is the time for
+//! which one holder has the lease, under one token.
 
 use super::{
-    Identifier, SCHEMA,
-    idle::{IDLE, idle, restore_lower_limit},
+    HAS_RAISED_COLUMN, Identifier, SCHEMA,
+    idle::{SET_IDLE_TIMEOUT, idle_timeout_param, restore_lower_limit},
     known_fence::KnownFence,
     refused::{commit, not_committed, refused, refused_with, retire_advice},
     retire_sql,
 };
 use crate::Retirement;
 use leasehold_core::{FencedError, Mark, Writer};
-use leasehold_postgres_locks::work::{self, SAVEPOINT};
+use leasehold_postgres_locks::work::{self as transaction, SAVEPOINT};
 use std::{error::Error, pin::pin};
 use tokio_postgres::{Client, GenericClient, IsolationLevel, Transaction, types::Type};
 
-/// An SQL expression for whether the mark was raised. It is valid only in a transaction that has done nothing
-/// but accept a fencing token.
+/// An SQL expression for whether the mark was raised. It tests whether the transaction has written anything,
+/// so it is valid only if that has done nothing but accept a fencing token.
 pub(super) const HAS_RAISED_SQL: &str = "pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL";
 
 /// Runs `work` in a new transaction, and commits it if the writer's fencing token is accepted and `work`
@@ -124,10 +127,12 @@ impl Marks {
         let tx = begin.await.map_err(refused)?;
 
         let cache_entry = KnownFence::new(fence, &self.schema, mark);
-        // Only the fencing token of a term may use the cache. A bare token may be a small number that is used
-        // for many databases.
-        let work_result = if trusted_for.is_some() && cache_entry.is_known() {
-            work::begin(&tx, pin!(self.accept_pipelined(&tx, mark, writer, work))).await
+        // If the mark is known to have this token already, `work` need not wait for the check. A bare token,
+        // which has no time limit, never uses the cache: it may be a small number that is used for many
+        // databases.
+        let can_pipeline = trusted_for.is_some() && cache_entry.is_known();
+        let work_result = if can_pipeline {
+            transaction::begin(&tx, pin!(self.accept_pipelined(&tx, mark, writer, work))).await
         } else if let Err(refusal) = self.raise_and_accept(&tx, mark, writer).await {
             // The rollback is awaited, so that the client is ready again when the caller gets the error.
             let _ = tx.rollback().await;
@@ -137,7 +142,7 @@ impl Marks {
             work(&tx).await.map_err(refused)
         };
 
-        work::finish(tx, work_result).await.map_err(not_committed)?
+        transaction::finish(tx, work_result).await.map_err(not_committed)?
     }
 
     /// Accepts the fencing token. If that raised the mark, it commits, and accepts the token again in a new
@@ -149,7 +154,8 @@ impl Marks {
         mark: &Mark,
         writer: impl Writer,
     ) -> Result<(), FencedError> {
-        if work::begin(tx, pin!(self.check(tx, mark, &writer))).await? {
+        let has_raised = transaction::begin(tx, pin!(self.check(tx, mark, &writer))).await?;
+        if has_raised {
             tx.batch_execute(&format!("COMMIT AND CHAIN; {SAVEPOINT}")).await.map_err(refused)?;
             self.accept(tx, mark, writer).await?;
         }
@@ -170,14 +176,14 @@ impl Marks {
         F: AsyncFnOnce(&Transaction<'_>) -> Result<T, E>,
     {
         let mut acceptance = pin!(self.accept(tx, mark, writer));
-        let mut work_result = pin!(work(tx));
+        let mut work_future = pin!(work(tx));
         let work_result = tokio::select! {
             biased;
-            acceptance = &mut acceptance => {
-                acceptance?;
-                work_result.await
+            check_result = &mut acceptance => {
+                check_result?;
+                work_future.await
             }
-            work_result = &mut work_result => {
+            work_result = &mut work_future => {
                 // A refused fencing token also makes the statements of `work` fail, so the refusal is the
                 // error to return.
                 acceptance.await?;
@@ -250,9 +256,9 @@ impl Marks {
         // next statement to another session.
         let rows = tx
             .query_typed(
-                &format!("SELECT {}.fenced($2, $3, $4), {HAS_RAISED_SQL}, {IDLE}", self.schema),
+                &format!("SELECT {}.fenced($2, $3, $4), {HAS_RAISED_SQL}, {SET_IDLE_TIMEOUT}", self.schema),
                 &[
-                    (&idle(trusted_for), Type::TEXT),
+                    (&idle_timeout_param(trusted_for), Type::TEXT),
                     // The type `varchar` selects the function that waits with the rights of this role.
                     (&mark.resource.as_str(), Type::VARCHAR),
                     (&mark.lease.as_str(), Type::TEXT),
@@ -262,6 +268,6 @@ impl Marks {
             .await
             .map_err(refused)?;
         restore_lower_limit(tx, &rows, trusted_for).await?;
-        rows.first().map_or(Ok(false), |row| row.try_get(1)).map_err(refused)
+        rows.first().map_or(Ok(false), |row| row.try_get(HAS_RAISED_COLUMN)).map_err(refused)
     }
 }

@@ -1,5 +1,8 @@
 //! Makes the effect of a scheduled job happen exactly once, however often the job runs.
 //!
+//! A *slot* is one time at which the job is due. Each run inserts a *mark* for its slot, together with its
+//! effect.
+//!
 //! ```text
 //!  first run     BEGIN ── mark of the slot ✓ ── INSERT INTO invoice … ── COMMIT
 //!  second run          BEGIN ── mark of the slot waits ────────────────────┴─ it exists: nothing is done
@@ -13,7 +16,7 @@ pub use error::OnceError;
 
 use super::{
     Identifier, SCHEMA,
-    holders::{RESTORE_WAIT, UNNAMED, holders, limit_wait},
+    holders::{RESTORE_WAIT, UNKNOWN_HOLDER, holders, limit_wait},
 };
 use crate::keep;
 use leasehold_core::schedule::{Committed, SlotId};
@@ -79,6 +82,14 @@ pub struct SlotTransaction {
     keep: Duration,
     /// The isolation level, or `None` for the session's default.
     level: Option<IsolationLevel>,
+}
+
+/// The result of inserting the mark of a slot.
+pub(crate) enum MarkOutcome {
+    /// The mark is new, so this transaction must run the effect.
+    Inserted,
+    /// An earlier transaction has committed the mark and the effect.
+    AlreadyMarked,
 }
 
 impl SlotTransaction {
@@ -149,8 +160,8 @@ impl SlotTransaction {
 
         let mark_result = work::begin(&tx, pin!(self.mark(&tx))).await;
         match mark_result {
-            Ok(true) => {}
-            Ok(false) => {
+            Ok(MarkOutcome::Inserted) => {}
+            Ok(MarkOutcome::AlreadyMarked) => {
                 // The rollback is awaited, so that the client is ready again when the caller gets the result.
                 let _ = tx.rollback().await;
                 return Ok(Committed::earlier(self.id));
@@ -176,7 +187,7 @@ impl SlotTransaction {
         let params: [(&(dyn ToSql + Sync), Type); 2] =
             [(&self.id.schedule.as_str(), Type::TEXT), (&self.id.slot.unix(), Type::INT8)];
         let rows = client.query_typed(&holder_sql(), &params).await;
-        rows.ok().and_then(|rows| rows.first()?.try_get(0).ok()).unwrap_or_else(|| UNNAMED.to_owned())
+        rows.ok().and_then(|rows| rows.first()?.try_get(0).ok()).unwrap_or_else(|| UNKNOWN_HOLDER.to_owned())
     }
 
     /// Deletes expired marks in a separate transaction, so that it holds no locks for long, and its conflicts
@@ -186,8 +197,8 @@ impl SlotTransaction {
         let _ = client.execute_typed(&expire_sql(&self.schema), &[]).await;
     }
 
-    /// Marks the slot. Returns false if an earlier transaction has marked it.
-    async fn mark(&self, tx: &Transaction<'_>) -> Result<bool, Error> {
+    /// Marks the slot, and retries once with a new snapshot after a serialization failure.
+    async fn mark(&self, tx: &Transaction<'_>) -> Result<MarkOutcome, Error> {
         let result = self.insert_mark(tx).await;
         match result.as_ref().err().and_then(Error::code) {
             // At REPEATABLE READ and above, a mark that was committed after the snapshot causes an error. A
@@ -200,7 +211,7 @@ impl SlotTransaction {
         }
     }
 
-    async fn insert_mark(&self, tx: &Transaction<'_>) -> Result<bool, Error> {
+    async fn insert_mark(&self, tx: &Transaction<'_>) -> Result<MarkOutcome, Error> {
         let Self { id, schema, keep, .. } = self;
         // With explicit types, no statement is prepared. This matters behind a pooler, which may send the
         // next statement to another session.
@@ -214,27 +225,28 @@ impl SlotTransaction {
                 ],
             )
             .await?;
-        Ok(!rows.is_empty())
+        Ok(if rows.is_empty() { MarkOutcome::AlreadyMarked } else { MarkOutcome::Inserted })
     }
 }
 
+/// Returns the statement that deletes the expired marks of all schedules.
 pub(crate) fn expire_sql(schema: &str) -> String {
     format!("DELETE FROM {schema}.slot_mark WHERE expires_at OPERATOR(pg_catalog.<) pg_catalog.now()")
 }
 
-/// The key of the advisory lock by which a run of the schedule `$1` at the Unix time `$2` can be found.
-/// Nobody waits for it.
+/// The key of an advisory lock for the run of schedule `$1` at the Unix time `$2`. The lock excludes nobody:
+/// it only lets [`holder_sql`] find the running session in `pg_locks`.
 const RUN_LOCK_KEY: &str = "pg_catalog.hashtextextended($1, $2)";
 
 /// Returns the statement that marks the slot of schedule `$1` at the Unix time `$2`, for `$3` seconds. The
 /// statement yields a row if the mark is new.
 pub(crate) fn mark_sql(schema: &str) -> String {
     // The wait outlasts the five minutes for which a paused run may be idle.
-    let limited = limit_wait("6min");
+    let set_lock_timeout = limit_wait("6min");
     format!(
         "INSERT INTO {schema}.slot_mark (schedule, slot, expires_at)
          SELECT $1, pg_catalog.to_timestamp($2), pg_catalog.now() OPERATOR(pg_catalog.+) pg_catalog.make_interval(secs => $3)
-         WHERE {limited} ON CONFLICT DO NOTHING
+         WHERE {set_lock_timeout} ON CONFLICT DO NOTHING
          RETURNING {RESTORE_WAIT}, {LIMIT_IDLE}, pg_catalog.pg_try_advisory_xact_lock_shared({RUN_LOCK_KEY})"
     )
 }

@@ -1,9 +1,18 @@
 //! Converts the errors of fenced transactions.
+//!
+//! A *mark* is the highest fencing token that a resource has accepted for a lease.
 
 use leasehold_core::{Fence, FencedError, LeaseName, Mark, ResourceName, Stale};
-use leasehold_postgres_locks::{CommitError, said};
+use leasehold_postgres_locks::{CommitError, said as describe_error};
 use std::error::Error;
 use tokio_postgres::{Transaction, error::SqlState};
+
+/// Our SQLSTATE for a fencing token that is lower than the mark.
+const STALE_TOKEN: &str = "LH001";
+/// Our SQLSTATE for a write to a guarded table without a token of its lease.
+const MISSING_TOKEN: &str = "LH002";
+/// Our SQLSTATE for a token that is implausibly far above the mark.
+const STRAY_TOKEN: &str = "LH003";
 
 /// The errors with which marking a slot fails if the table is missing, or the role may not use it.
 pub(crate) const NO_MARKS: [SqlState; 3] =
@@ -12,7 +21,7 @@ pub(crate) const NO_MARKS: [SqlState; 3] =
 /// The server's error, and what to do. The client's error is not a `source()`, because it would repeat the
 /// same text.
 #[derive(Debug, thiserror::Error)]
-#[error("{}{}", said(.0), .1)]
+#[error("{}{}", describe_error(.0), .1)]
 struct Refused(tokio_postgres::Error, String);
 
 /// Returns the SQLSTATE of a [`FencedError::Failed`] that came from the server, for example to retry a
@@ -20,7 +29,8 @@ struct Refused(tokio_postgres::Error, String);
 #[must_use]
 pub fn sql_state(error: &FencedError) -> Option<&SqlState> {
     let FencedError::Failed(error) = error else { return None };
-    error.downcast_ref::<Refused>()?.0.code()
+    let Refused(cause, _) = error.downcast_ref::<Refused>()?;
+    cause.code()
 }
 
 /// Converts the error of a statement in a transaction that is now rolled back. For statements on a table with
@@ -38,10 +48,14 @@ pub fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> FencedError {
         }
     };
     let refusal = error.as_db_error().and_then(|db| parse_fence_refusal(db.code().code(), db.detail()?));
-    let advice = advice(error.code());
-    refusal.unwrap_or_else(|| refused_with(error, advice.to_owned()))
+    if let Some(refusal) = refusal {
+        return refusal;
+    }
+    let suffix = advice(error.code()).to_owned();
+    refused_with(error, suffix)
 }
 
+/// Wraps an error as [`FencedError::Failed`], with `advice` appended to its message.
 pub(super) fn refused_with(error: tokio_postgres::Error, advice: String) -> FencedError {
     FencedError::failed(Refused(error, advice))
 }
@@ -56,6 +70,7 @@ pub async fn commit(tx: Transaction<'_>) -> Result<(), FencedError> {
     leasehold_postgres_locks::commit(tx).await.map_err(not_committed)
 }
 
+/// Converts the error of a commit, keeping apart a certain rollback and an unknown outcome.
 pub(super) fn not_committed(error: CommitError) -> FencedError {
     match error {
         CommitError::Refused(error) => refused(error),
@@ -64,23 +79,23 @@ pub(super) fn not_committed(error: CommitError) -> FencedError {
     }
 }
 
-/// Recognizes refusals by the functions of the marks. Their detail has one line each for the resource, the
-/// lease, and the two numbers.
+/// Parses an error with which our SQL functions refuse a token, or returns `None` for any other error. Its
+/// detail has four lines: the resource, the lease, the writer's token and the mark.
 pub(crate) fn parse_fence_refusal(code: &str, detail: &str) -> Option<FencedError> {
-    let mut detail = detail.split('\n');
-    let resource = ResourceName::from_stored(detail.next()?).ok()?;
-    let mark = Mark { resource, lease: LeaseName::from_stored(detail.next()?).ok()? };
+    let mut lines = detail.split('\n');
+    let resource = ResourceName::from_stored(lines.next()?).ok()?;
+    let mark = Mark { resource, lease: LeaseName::from_stored(lines.next()?).ok()? };
 
-    let mut number = || detail.next()?.parse::<i64>().ok();
-    let presented = Fence::try_from(number()?).ok()?;
-    let stored_mark = number()?;
+    let mut next_number = || lines.next()?.parse::<i64>().ok();
+    let presented = Fence::try_from(next_number()?).ok()?;
+    let stored_mark = next_number()?;
     let Ok(highest) = Fence::try_from(stored_mark) else {
         return Some(FencedError::unreadable(&mark, format!("{stored_mark} is not a fence token")));
     };
 
     match code {
-        "LH001" => Some(Stale { presented, highest }.logged(&mark.resource).into()),
-        "LH003" => Some(FencedError::Stray { presented, highest }),
+        STALE_TOKEN => Some(Stale { presented, highest }.logged(&mark.resource).into()),
+        STRAY_TOKEN => Some(FencedError::Stray { presented, highest }),
         _ => None,
     }
 }
@@ -98,7 +113,7 @@ pub(crate) fn advice(code: Option<&SqlState>) -> &'static str {
     ]) {
         "; if this is about the fence marks, install them in the database of the data (`leasehold doctor --migrate`), \
          and grant this role the privileges that `leasehold doctor --print-sql --role` prints"
-    } else if code.code() == "LH002" {
+    } else if code.code() == MISSING_TOKEN {
         "; present the fence token first"
     } else {
         ""

@@ -1,27 +1,33 @@
 //! A table that accepts only fenced writes, whichever program writes.
+//!
+//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *term* is the time for
+//! which one holder has the lease, under one token.
 
 use super::{
     SCHEMA,
-    idle::{IDLE, idle, restore_lower_limit},
+    idle::{SET_IDLE_TIMEOUT, idle_timeout_param, restore_lower_limit},
     marks::HAS_RAISED_SQL,
     refused,
 };
 use leasehold_core::{FencedError, Mark, Writer};
-use leasehold_postgres_locks::{Identifier, TableName, is_refusal, said};
+use leasehold_postgres_locks::{Identifier, TableName, is_refusal, said as describe_error};
 use std::fmt;
 use tokio_postgres::{
     GenericClient,
     types::{ToSql, Type},
 };
 
-/// Select-list items that pass the token `$2` to the triggers, and in `$3` the lease that issued it.
+/// Select-list items that pass the token `$2` to the triggers. `$3` is `TOKEN LEASE`, which tells them the
+/// lease that issued it, or is empty if that is unknown.
 const SET_FENCE: &str = "pg_catalog.set_config('leasehold.fence', $2::pg_catalog.text, true),
     pg_catalog.set_config('leasehold.issued', $3, true)";
 
 /// Returns the query that accepts the token for the resource `$4` and the lease `$5`, reports whether that
-/// raised the mark ([`HAS_RAISED_SQL`]), and applies [`SET_FENCE`] and [`IDLE`].
+/// raised the mark ([`HAS_RAISED_SQL`]), and applies [`SET_FENCE`] and [`SET_IDLE_TIMEOUT`].
 pub(crate) fn present_sql(schema: &str) -> String {
-    format!("SELECT {schema}.fenced($4::pg_catalog.varchar, $5, $2), {HAS_RAISED_SQL}, {SET_FENCE}, {IDLE}")
+    format!(
+        "SELECT {schema}.fenced($4::pg_catalog.varchar, $5, $2), {HAS_RAISED_SQL}, {SET_FENCE}, {SET_IDLE_TIMEOUT}"
+    )
 }
 
 /// Triggers that make a table check the fencing token of every write: for tables that are written by an ORM,
@@ -83,14 +89,14 @@ impl FenceTrigger {
         let (fence, trusted_for) = self.mark.present(&writer)?;
         let Mark { resource, lease } = &self.mark;
         let params: [(&(dyn ToSql + Sync), Type); 5] = [
-            (&idle(trusted_for), Type::TEXT),
+            (&idle_timeout_param(trusted_for), Type::TEXT),
             (&i64::from(fence), Type::INT8),
             (&format!("{fence} {}", lease.as_str()), Type::TEXT),
             (&resource.as_str(), Type::TEXT),
             (&lease.as_str(), Type::TEXT),
         ];
-        let present = present_sql(&self.schema);
-        let rows = tx.query_typed(&present, &params).await.map_err(refused)?;
+        let sql = present_sql(&self.schema);
+        let rows = tx.query_typed(&sql, &params).await.map_err(refused)?;
         restore_lower_limit(tx, &rows, trusted_for).await
     }
 
@@ -102,7 +108,7 @@ impl FenceTrigger {
     pub async fn install<C: GenericClient + Sync>(&self, client: &C) -> Result<(), FencedError> {
         let install_result = client.batch_execute(&self.to_string()).await;
         install_result.map_err(|error| {
-            if is_refusal(&error) { refused(error) } else { FencedError::unknown(said(&error)) }
+            if is_refusal(&error) { refused(error) } else { FencedError::unknown(describe_error(&error)) }
         })
     }
 }
@@ -140,9 +146,13 @@ fn quote_literal(text: &str) -> String {
 pub async fn present<C: GenericClient + Sync>(tx: &C, writer: impl Writer) -> Result<(), FencedError> {
     let (fence, trusted_for) = writer.present()?;
     let issued = writer.issuer().map(|lease| format!("{fence} {}", lease.as_str())).unwrap_or_default();
-    let params: [(&(dyn ToSql + Sync), Type); 3] =
-        [(&idle(trusted_for), Type::TEXT), (&i64::from(fence), Type::INT8), (&issued, Type::TEXT)];
-    let rows = tx.query_typed(&format!("SELECT {SET_FENCE}, {IDLE}"), &params).await.map_err(refused)?;
+    let params: [(&(dyn ToSql + Sync), Type); 3] = [
+        (&idle_timeout_param(trusted_for), Type::TEXT),
+        (&i64::from(fence), Type::INT8),
+        (&issued, Type::TEXT),
+    ];
+    let rows =
+        tx.query_typed(&format!("SELECT {SET_FENCE}, {SET_IDLE_TIMEOUT}"), &params).await.map_err(refused)?;
     restore_lower_limit(tx, &rows, trusted_for).await
 }
 

@@ -1,12 +1,17 @@
 //! Parses the reply of the Lua script that wraps each fenced write: a status word, and then a result or a
 //! detail.
+//!
+//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *floor* replaces the
+//! marks that were removed.
 
 use super::error::Refused;
 use ::redis::Value;
 use leasehold_core::{Fence, FencedError, Mark, Stale};
 
-/// Converts an answer to the result of the write, or to an error. `is_atomic` says that a failed script cannot
-/// have written anything.
+/// Converts an answer to the result of the write, or to an error.
+///
+/// `presented` is the writer's token, and `key` the Redis key of the mark. `is_atomic` says that a failed
+/// script cannot have written anything.
 pub(super) fn read(
     answer: Value,
     presented: Fence,
@@ -18,26 +23,32 @@ pub(super) fn read(
     let Value::Array(fields) = answer else { return Err(unexpected()) };
     let mut fields = fields.into_iter();
     let status = fields.next().and_then(into_text).ok_or_else(unexpected)?;
-    let rest = fields.next();
+    let payload = fields.next();
     if status == "done" {
-        return Ok(rest.unwrap_or(Value::Nil));
+        return Ok(payload.unwrap_or(Value::Nil));
     }
 
-    let detail = rest.and_then(into_text).unwrap_or_default();
+    let detail = payload.and_then(into_text).unwrap_or_default();
     let highest = || detail.parse().ok().and_then(|number| Fence::new(number).ok()).ok_or_else(unexpected);
     let refused = Refused::new(&detail);
     Err(match &*status {
         "stale" => Stale { presented, highest: highest()? }.logged(&mark.resource).into(),
+        // The token is implausibly far above the mark.
         "stray" => FencedError::Stray { presented, highest: highest()? },
         "unreadable" => FencedError::unreadable(mark, format!("the value of key {key} is not a fence token")),
         "floor" => {
-            let key = super::floor_key(&mark.resource);
-            FencedError::unreadable(mark, format!("key {key} does not contain the floors of retired marks"))
+            let floor_key = super::floor_key(&mark.resource);
+            FencedError::unreadable(
+                mark,
+                format!("key {floor_key} does not contain the floors of retired marks"),
+            )
         }
+        // Reading or raising the mark failed, so the write did not run.
         "mark" if refused.is_wrong_type() => {
             FencedError::unreadable(mark, format!("key {key} has another type of value"))
         }
         "mark" => FencedError::failed(refused),
+        // The write itself failed. Redis does not roll back what it had done until then.
         "work" if is_atomic => FencedError::failed(refused),
         "work" => FencedError::unknown(refused),
         _ => unexpected(),

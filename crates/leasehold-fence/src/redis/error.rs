@@ -6,9 +6,9 @@ use leasehold_core::FencedError;
 
 /// The server's error, and what to do.
 #[derive(Debug, PartialEq, thiserror::Error)]
-#[error("{said}{advice}")]
+#[error("{message}{advice}")]
 pub(super) struct Refused {
-    said: String,
+    message: String,
     advice: &'static str,
 }
 
@@ -61,8 +61,8 @@ const NEVER_RUN: [&str; 24] = [
 
 impl Refused {
     pub(super) fn new(raw_message: &str) -> Self {
-        let said = strip_script_position(raw_message);
-        let advice = match said.split(' ').next().unwrap_or_default() {
+        let message = strip_script_position(raw_message);
+        let advice = match message.split(' ').next().unwrap_or_default() {
             "WRONGTYPE" => "; the key has another type of value: inspect it, or use another key",
             "OOM" => "; the server has reached its memory limit: raise maxmemory, or free some memory",
             "READONLY" | "MISCONF" | "NOREPLICAS" => {
@@ -72,25 +72,34 @@ impl Refused {
                 "; the mark and the data need the same hash tag: store the data of resource prices at keys such as {prices}:all"
             }
             "NOPERM" | "NOAUTH" | "WRONGPASS" => DENIED_ADVICE,
-            _ if DENIED_IN_SCRIPT.iter().any(|text| said.contains(text)) => DENIED_ADVICE,
+            _ if DENIED_IN_SCRIPT.iter().any(|text| message.contains(text)) => DENIED_ADVICE,
             _ => "",
         };
-        Self { said: said.to_owned(), advice }
+        Self { message: message.to_owned(), advice }
+    }
+
+    /// Whether this error of a whole request proves that the script did not run.
+    fn is_before_execution(&self) -> bool {
+        let is_denied = self.advice == DENIED_ADVICE;
+        is_denied || NEVER_RUN.iter().any(|prefix| self.message.starts_with(prefix))
     }
 
     pub(super) fn is_wrong_type(&self) -> bool {
-        self.said.starts_with("WRONGTYPE")
+        self.message.starts_with("WRONGTYPE")
     }
 }
 
-/// Converts an error of the whole request, or of the connection.
+/// Converts an error of the whole request, or of the connection. The result is `Failed` if the script
+/// certainly did not run, and otherwise `Unknown`.
 pub(super) fn map_request_error(error: RedisError) -> FencedError {
     match error.code() {
         Some(code) => {
             let refused = Refused::new(&format!("{code} {}", error.detail().unwrap_or_default()));
-            let never_ran = refused.advice == DENIED_ADVICE
-                || NEVER_RUN.iter().any(|start| refused.said.starts_with(start));
-            if never_ran { FencedError::failed(refused) } else { FencedError::unknown(refused) }
+            if refused.is_before_execution() {
+                FencedError::failed(refused)
+            } else {
+                FencedError::unknown(refused)
+            }
         }
         None if error.is_connection_refusal() || NEVER_SENT.contains(&error.kind()) => {
             FencedError::failed(error)
@@ -115,13 +124,13 @@ mod tests {
 
     #[test]
     fn words_are_the_same_wherever_in_a_script_they_were_said() {
-        for told in [
+        for message in [
             "OOM no",
             "-OOM no",
             "@user_script: 12: -OOM no\r\n",
             "ERR Error running script (call to f_1): @user_script: 3: -OOM no",
         ] {
-            assert_eq!(Refused::new(told), Refused::new("OOM no"), "{told}");
+            assert_eq!(Refused::new(message), Refused::new("OOM no"), "{message}");
         }
         let denied = "@user_script: 1: The user executing the script can't run this command or subcommand";
         assert_eq!(Refused::new(denied).advice, DENIED_ADVICE);

@@ -1,9 +1,15 @@
 //! Removes the marks of leases that are no longer used from Redis.
+//!
+//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *floor* is the highest
+//! of the removed marks with one prefix, and keeps refusing lower tokens in their place.
 
 use super::{error::map_request_error, floor_key};
 use crate::Retirement;
 use ::redis::{FromRedisValue, Value, aio::ConnectionLike};
 use leasehold_core::{FencedError, ResourceName};
+
+/// The cursor with which a `SCAN` begins, and which the server returns when the scan is complete.
+const INITIAL_CURSOR: &str = "0";
 
 /// Removes the selected marks of a resource, and returns how many. [`Retirement`] says how former holders
 /// stay refused.
@@ -25,24 +31,26 @@ pub async fn retire(
 ) -> Result<u64, FencedError> {
     let floors = floor_key(resource);
     let prefix = marks.prefix.as_str();
+    let (lowest, highest) = marks.tokens;
     let pattern = prefix_pattern(&format!("{floors}{prefix}"));
 
-    let mut cursor = "0".to_owned();
+    let mut cursor = INITIAL_CURSOR.to_owned();
     let mut removed: u64 = 0;
     loop {
         let mut step = redis::cmd("EVAL");
         step.arg(include_str!("retire.lua")).arg(1).arg(&floors);
-        step.arg(&cursor).arg(&pattern).arg(prefix).arg(marks.tokens.0).arg(marks.tokens.1);
+        step.arg(&cursor).arg(&pattern).arg(prefix).arg(lowest).arg(highest);
         let answer = connection.req_packed_command(&step).await.and_then(Value::extract_error);
         let answer = answer.map_err(|error| match removed {
             0 => map_request_error(error),
+            // Earlier steps have removed marks, so the error must not claim that nothing was written.
             _ => FencedError::unknown(error),
         })?;
 
         let (next, count) = <(String, u64)>::from_redis_value(answer).map_err(FencedError::unknown)?;
         cursor = next;
         removed += count;
-        if cursor == "0" {
+        if cursor == INITIAL_CURSOR {
             return Ok(removed);
         }
     }

@@ -3,8 +3,17 @@
 use ::redis::{Arg, Cmd, ErrorKind, RedisError, ServerErrorKind, ToRedisArgs, Value, aio::ConnectionLike};
 use std::sync::LazyLock;
 
-/// The constant text around the user's script: the fence check, and the user's own KEYS and ARGV.
+/// The text before the user's script, which wraps it in a function with its own `KEYS` and `ARGV`.
 const HEAD: &str = "local function work(KEYS, ARGV)\n";
+/// The text after the user's script, which checks the token and then calls that function.
+///
+/// * `KEYS[1]` stores the *mark*, the highest token accepted so far. If there is none, the token is compared
+///   with the *floors*, which are the highest removed marks for each prefix of lease names.
+/// * `ARGV[1]` is the writer's token, at most 2^53 - 1, so that Lua's numbers represent it exactly.
+/// * `ARGV[2]` is how far a token may exceed the mark before it is refused as `stray`.
+///
+/// The remaining keys and arguments are the user's. The reply is a status word, followed by the result or a
+/// detail.
 const TAIL: &str = "
 end
 local mark = redis.pcall('GET', KEYS[1])
@@ -71,9 +80,9 @@ impl FencedScript {
     }
 
     /// Begins the command, up to and including its keys.
-    pub(super) fn begin(&self, mark: &str, keys: &[impl ToRedisArgs]) -> Cmd {
+    pub(super) fn begin(&self, mark_key: &str, keys: &[impl ToRedisArgs]) -> Cmd {
         let mut call = redis::cmd("EVALSHA");
-        call.arg(&self.sha).arg(1 + keys.len()).arg(mark);
+        call.arg(&self.sha).arg(1 + keys.len()).arg(mark_key);
         for key in keys {
             call.arg(key);
         }
@@ -99,6 +108,7 @@ impl FencedScript {
 fn to_eval(text: &str, evalsha: &Cmd) -> Cmd {
     let mut cmd = redis::cmd("EVAL");
     cmd.arg(text);
+    // Skip the name of the command and the hash of the script.
     for arg in evalsha.args_iter().skip(2) {
         if let Arg::Simple(bytes) = arg {
             cmd.arg(bytes);

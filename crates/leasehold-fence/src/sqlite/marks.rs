@@ -1,6 +1,9 @@
 //! Fenced transactions on SQLite, which compare and raise a mark in the same file as the data.
+//!
+//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *term* is the time for
+//! which one holder has the lease, under one token.
 
-use super::work::{self, ENDED_MESSAGE};
+use super::work::{self, ENDED_MESSAGE, Outcome};
 use crate::Retirement;
 use leasehold_core::{Fence, FencedError, Mark, Writer};
 use rusqlite::{
@@ -40,19 +43,26 @@ where
     let tx = db.transaction_with_behavior(TransactionBehavior::Immediate).map_err(map_sqlite_error)?;
     accept(&tx, mark, writer)?;
 
-    let (work_result, is_same_transaction) = work::run(&tx, work).map_err(map_sqlite_error)?;
-    let work_result = work_result.map_err(Into::into);
-    if !is_same_transaction {
-        return Err(FencedError::unknown(
-            work_result
-                .map_or_else(|error| format!("{ENDED_MESSAGE} ({error})"), |_| ENDED_MESSAGE.to_owned()),
-        ));
+    match work::run(&tx, work).map_err(map_sqlite_error)? {
+        Outcome::Open(Ok(output)) => {
+            commit(tx)?;
+            Ok(output)
+        }
+        Outcome::Open(Err(error)) => Err(map_work_error(error.into())),
+        Outcome::Ended(Ok(_)) => Err(FencedError::unknown(ENDED_MESSAGE)),
+        Outcome::Ended(Err(error)) => {
+            let error: Box<dyn Error + Send + Sync> = error.into();
+            Err(FencedError::unknown(format!("{ENDED_MESSAGE} ({error})")))
+        }
     }
+}
 
-    let work_result = work_result.map_err(|error| {
-        error.downcast::<FencedError>().map_or_else(FencedError::failed, |fenced_error| *fenced_error)
-    })?;
-    commit(tx).map(|()| work_result)
+/// Passes a [`FencedError`] of the user's work through, and wraps any other error as `Failed`.
+fn map_work_error(error: Box<dyn Error + Send + Sync>) -> FencedError {
+    match error.downcast::<FencedError>() {
+        Ok(fenced_error) => *fenced_error,
+        Err(other) => FencedError::failed(other),
+    }
 }
 
 fn commit(tx: Transaction<'_>) -> Result<(), FencedError> {
@@ -77,7 +87,8 @@ pub fn retire(db: &mut Connection, marks: &Retirement) -> Result<u64, FencedErro
     tx.execute_batch(concat!(include_str!("fence_mark.sql"), include_str!("floor.sql")))
         .map_err(map_sqlite_error)?;
 
-    let selection = (marks.prefix.as_str(), marks.tokens.0, marks.tokens.1);
+    let (lowest, highest) = marks.tokens;
+    let selection = (marks.prefix.as_str(), lowest, highest);
     let raise = format!(
         "INSERT INTO main.leasehold_fence_floor SELECT ?1, max(fence) {SELECTED} GROUP BY ?1 \
          ON CONFLICT DO UPDATE SET fence = max(fence, excluded.fence)"
@@ -113,33 +124,41 @@ pub fn retire(db: &mut Connection, marks: &Retirement) -> Result<u64, FencedErro
 /// [`FencedError`]. Unlike PostgreSQL, SQLite does not abort the transaction: roll it back.
 pub fn accept(tx: &Transaction<'_>, mark: &Mark, writer: impl Writer) -> Result<(), FencedError> {
     let (presented, _) = mark.present(&writer)?;
-    let names = (mark.resource.as_str(), mark.lease.as_str());
+    let resource = mark.resource.as_str();
+    let lease = mark.lease.as_str();
 
     // The three statements are cached per connection, because compiling them takes longer than running them.
     tx.prepare_cached(include_str!("fence_mark.sql"))
         .and_then(|mut create_table| create_table.execute([]))
         .map_err(map_sqlite_error)?;
 
-    let select = "SELECT fence FROM main.leasehold_fence_mark WHERE resource = ?1 AND lease = ?2";
-    let mut select = tx.prepare_cached(select).map_err(map_sqlite_error)?;
-    let stored_mark = select.query_row(names, |row| row.get(0)).optional().map_err(map_sqlite_error)?;
+    let select_sql = "SELECT fence FROM main.leasehold_fence_mark WHERE resource = ?1 AND lease = ?2";
+    let mut select = tx.prepare_cached(select_sql).map_err(map_sqlite_error)?;
+    let stored_mark =
+        select.query_row((resource, lease), |row| row.get(0)).optional().map_err(map_sqlite_error)?;
     let highest = stored_mark.map(|stored_mark| parse_mark(mark, &stored_mark)).transpose()?;
     mark.admit(highest, presented)?;
 
     // The mark is written even if it is unchanged, so that a transaction that began as a reader fails now if
     // it cannot write, not after its work.
-    let raise = "INSERT INTO main.leasehold_fence_mark VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET fence = excluded.fence";
-    let mut raise = tx.prepare_cached(raise).map_err(map_sqlite_error)?;
-    let Err(error) = raise.execute((names.0, names.1, i64::from(presented))) else { return Ok(()) };
+    let raise_sql = "INSERT INTO main.leasehold_fence_mark VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET fence = excluded.fence";
+    let mut raise = tx.prepare_cached(raise_sql).map_err(map_sqlite_error)?;
+    let Err(error) = raise.execute((resource, lease, i64::from(presented))) else { return Ok(()) };
 
     // The trigger that `retire` installs refuses a token below the floor. Report that as stale.
     if error.sqlite_error().is_some_and(|error| error.extended_code.get() == SQLITE_CONSTRAINT_TRIGGER) {
-        let floor =
-            "SELECT max(fence) FROM main.leasehold_fence_floor WHERE substr(?1, 1, length(prefix)) = prefix";
-        let floor = tx.query_row(floor, [names.1], |row| row.get::<_, i64>(0)).ok();
-        mark.admit(floor.and_then(|floor| Fence::try_from(floor).ok()), presented)?;
+        mark.admit(read_floor(tx, lease), presented)?;
     }
     Err(map_sqlite_error(error))
+}
+
+/// Returns the floor of `lease`: the highest mark that was retired under any prefix of its name. Returns
+/// `None` if there is none, or if it cannot be read.
+fn read_floor(tx: &Transaction<'_>, lease: &str) -> Option<Fence> {
+    let sql =
+        "SELECT max(fence) FROM main.leasehold_fence_floor WHERE substr(?1, 1, length(prefix)) = prefix";
+    let floor: i64 = tx.query_row(sql, [lease], |row| row.get(0)).ok()?;
+    Fence::try_from(floor).ok()
 }
 
 /// Converts a stored mark to a fencing token. A SQLite column can contain a value of any type.

@@ -1,12 +1,13 @@
 //! Makes the effect of a scheduled job happen exactly once, however often the job runs.
 //!
-//! The mark of a slot is a row in the user's own file, written in the same transaction as the effect.
+//! A *slot* is one time at which the job is due. Its *mark* is a row in the user's own file, written in the
+//! same transaction as the effect.
 
 mod error;
 
 pub use error::OnceError;
 
-use super::work;
+use super::work::{self, Outcome};
 use crate::keep;
 use leasehold_core::schedule::{Committed, SlotId};
 use rusqlite::{Connection, Transaction, TransactionBehavior};
@@ -125,14 +126,15 @@ impl SlotTransaction {
         let tx = db
             .transaction_with_behavior(TransactionBehavior::Immediate)
             .map_err(OnceError::from_setup_error)?;
-        if !self.mark(&tx).map_err(OnceError::from_setup_error)? {
+        let is_first_run = self.mark(&tx).map_err(OnceError::from_setup_error)?;
+        if !is_first_run {
             return Ok(Committed::earlier(self.id));
         }
 
         match work::run(&tx, effect).map_err(OnceError::from_setup_error)? {
-            (Ok(_), true) => {}
-            (Err(error), true) => return Err(OnceError::Effect(error)),
-            (work_result, false) => return Err(OnceError::Ended(work_result.err())),
+            Outcome::Open(Ok(_)) => {}
+            Outcome::Open(Err(error)) => return Err(OnceError::Effect(error)),
+            Outcome::Ended(work_result) => return Err(OnceError::Ended(work_result.err())),
         }
         tx.commit().map_err(OnceError::Commit)?;
         Ok(Committed::new(self.id))

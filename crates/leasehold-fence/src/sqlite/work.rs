@@ -8,19 +8,32 @@ use rusqlite::{Error, ErrorCode, Transaction};
 pub(super) const ENDED_MESSAGE: &str =
     "the transaction ended during the work, by a COMMIT or ROLLBACK of the work or by an error of SQLite";
 
-/// Returns the result of `work`, and whether the transaction is still the same.
+/// The state in which the work has left its transaction, with the work's result.
+pub(super) enum Outcome<T> {
+    /// The transaction is still open, and can be committed or rolled back.
+    Open(T),
+    /// The transaction ended during the work, so it is unknown what was written.
+    Ended(T),
+}
+
+/// Runs `work` within a savepoint. Fails only if the savepoint cannot be set, and `work` has not run then.
 pub(super) fn run<T>(
     tx: &Transaction<'_>,
     work: impl FnOnce(&Transaction<'_>) -> T,
-) -> Result<(T, bool), Error> {
+) -> Result<Outcome<T>, Error> {
     tx.prepare_cached("SAVEPOINT leasehold_transaction")?.execute([])?;
     let work_result = work(tx);
-    // Other errors, such as that about a statement in progress, leave the transaction open, and its commit
-    // decides.
+    // SQLite reports a missing savepoint as the generic `SQLITE_ERROR`, which rusqlite calls `Unknown`. Other
+    // errors, such as a statement still in progress, leave the transaction open, and are left to the commit.
     let release_result =
         tx.prepare_cached("RELEASE leasehold_transaction").and_then(|mut release| release.execute([]));
-    let is_gone = release_result.is_err_and(|error| error.sqlite_error_code() == Some(ErrorCode::Unknown));
-    Ok((work_result, !is_gone && !tx.is_autocommit()))
+    let is_savepoint_gone =
+        release_result.is_err_and(|error| error.sqlite_error_code() == Some(ErrorCode::Unknown));
+    if is_savepoint_gone || tx.is_autocommit() {
+        Ok(Outcome::Ended(work_result))
+    } else {
+        Ok(Outcome::Open(work_result))
+    }
 }
 
 /// Returns whether a commit that failed may have reached the file.

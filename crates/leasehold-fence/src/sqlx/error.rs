@@ -1,4 +1,7 @@
 //! The errors of transactions through sqlx.
+//!
+//! A *slot* is one time at which a schedule is due. Its *mark* is a row that records that its effect is
+//! committed.
 
 use crate::postgres::refused::{advice, parse_fence_refusal};
 use leasehold_core::FencedError;
@@ -70,6 +73,7 @@ impl<E> TransactionError<E> {
 }
 
 impl TransactionError<FencedError> {
+    /// Flattens the error of a fenced transaction, preserving whether its outcome is unknown.
     pub(super) fn into_fenced(self) -> FencedError {
         match self {
             Self::Work(error) => error,
@@ -80,6 +84,7 @@ impl TransactionError<FencedError> {
     }
 }
 
+/// An error of sqlx, displayed with advice on what to do.
 #[derive(Debug, thiserror::Error)]
 #[error("{}{}", describe_error(.0), advice(code(.0).as_ref()))]
 struct Refused(sqlx::Error);
@@ -89,7 +94,8 @@ struct Refused(sqlx::Error);
 #[must_use]
 pub fn sql_state(error: &FencedError) -> Option<&str> {
     let FencedError::Failed(error) = error else { return None };
-    server_error(&error.downcast_ref::<Refused>()?.0).map(PgDatabaseError::code)
+    let Refused(cause) = error.downcast_ref::<Refused>()?;
+    server_error(cause).map(PgDatabaseError::code)
 }
 
 /// Converts the error of a statement in your own transaction, like
@@ -105,11 +111,15 @@ pub fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> FencedError {
     }
 }
 
+/// Returns the SQLSTATE of an error that came from the server.
 pub(super) fn code(error: &sqlx::Error) -> Option<SqlState> {
     server_error(error).map(|db| SqlState::from_code(db.code()))
 }
 
-/// Like [`leasehold_postgres_locks::is_refusal`]. The server, unlike a pooler, names the routine that failed.
+/// Whether the server has certainly rejected a statement, like [`leasehold_postgres_locks::is_refusal`].
+///
+/// An error from a pooler proves nothing about the statement. Only the server names the routine that failed,
+/// so errors without one do not count.
 pub(super) fn is_refusal(error: &sqlx::Error) -> bool {
     server_error(error).is_some_and(|db| {
         db.severity() == PgSeverity::Error && db.routine().is_some() && !leaves_in_doubt(db.code())

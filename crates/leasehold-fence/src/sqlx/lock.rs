@@ -55,17 +55,20 @@ async fn acquire_lock<E>(
     lock: &TransactionLock,
 ) -> Result<(), TransactionError<E>> {
     let try_result = tx.fetch_one(AssertSqlSafe(lock.try_sql())).await;
-    if try_result.and_then(|row| row.try_get(0)).map_err(TransactionError::Postgres)? {
+    let is_acquired: bool = try_result.and_then(|row| row.try_get(0)).map_err(TransactionError::Postgres)?;
+    if is_acquired {
         return Ok(());
     }
 
     let busy = |waited| TransactionError::Busy { key: lock.key().clone(), waited };
     let (sql, wait) = lock.wait_sql().ok_or_else(|| busy(Duration::ZERO))?;
 
-    let cancel = tx.fetch_one(CANCEL).await.and_then(|row| row.try_get(0));
-    let mut cancel_guard = CancelOnDrop { pool, cancel: Some(cancel.map_err(TransactionError::Postgres)?) };
+    let row = tx.fetch_one(BUILD_CANCEL_SQL).await.map_err(TransactionError::Postgres)?;
+    let cancel_sql: String = row.try_get(0).map_err(TransactionError::Postgres)?;
+    let mut cancel_guard = CancelOnDrop { pool, cancel_sql: Some(cancel_sql) };
     let wait_result = tx.execute(AssertSqlSafe(sql)).await;
-    cancel_guard.cancel = None;
+    cancel_guard.disarm();
+
     wait_result.map(drop).map_err(|error| match code(&error) {
         Some(SqlState::LOCK_NOT_AVAILABLE) => busy(wait),
         _ => TransactionError::Postgres(error),
@@ -74,25 +77,34 @@ async fn acquire_lock<E>(
 
 /// A query that builds the statement which cancels this transaction's running statement. It matches the
 /// transaction's start time, because a pooler may later give the session to another client.
-const CANCEL: &str = "SELECT format('SELECT pg_cancel_backend(pid) FROM pg_stat_activity \
+const BUILD_CANCEL_SQL: &str = "SELECT format('SELECT pg_cancel_backend(pid) FROM pg_stat_activity \
     WHERE pid = %s AND extract(epoch FROM xact_start) = %L', pg_backend_pid(), extract(epoch FROM now()))";
+/// The time limit for connecting and sending the cancellation.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Cancels a wait that is dropped. Otherwise a few callers that have given up would fill the pool until the
 /// lock is free.
 struct CancelOnDrop<'a> {
     pool: &'a PgPool,
-    cancel: Option<String>,
+    /// The statement that cancels the wait; `None` once the wait has ended.
+    cancel_sql: Option<String>,
+}
+
+impl CancelOnDrop<'_> {
+    fn disarm(&mut self) {
+        self.cancel_sql = None;
+    }
 }
 
 impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
-        let (Some(cancel), Ok(runtime)) = (self.cancel.take(), Handle::try_current()) else { return };
+        let Some(cancel_sql) = self.cancel_sql.take() else { return };
+        let Ok(runtime) = Handle::try_current() else { return };
         let options = self.pool.connect_options();
         runtime.spawn(timeout(CANCEL_TIMEOUT, async move {
             // Open a new connection, because the pool may be full of such waits.
             let mut connection = options.connect().await?;
-            connection.execute(AssertSqlSafe(cancel)).await?;
+            connection.execute(AssertSqlSafe(cancel_sql)).await?;
             connection.close().await
         }));
     }

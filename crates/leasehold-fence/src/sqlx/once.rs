@@ -1,4 +1,7 @@
 //! Exactly-once effects through sqlx: a scheduled job's writes commit together with the mark of its slot.
+//!
+//! A *slot* is one time at which a schedule is due. Its *mark* is a row that records that its effect is
+//! committed.
 
 use super::{
     Database,
@@ -8,8 +11,8 @@ use super::{
 use crate::{
     keep,
     postgres::{
-        holders::UNNAMED,
-        once::{expire_sql, holder_sql, mark_sql},
+        holders::UNKNOWN_HOLDER,
+        once::{MarkOutcome, expire_sql, holder_sql, mark_sql},
         refused::NO_MARKS,
     },
 };
@@ -50,24 +53,19 @@ impl Database {
 
         let mut tx = guard.begin("BEGIN").await.map_err(TransactionError::Postgres)?;
         let work_result = match self.mark(&mut tx, id).await {
-            Ok(true) => {
+            Ok(MarkOutcome::Inserted) => {
                 effect(&mut tx).await.map(|_| Committed::new(id.clone())).map_err(TransactionError::Work)
             }
-            Ok(false) => Ok(Committed::earlier(id.clone())),
-            Err(error) if code(&error).is_some_and(|code| NO_MARKS.contains(&code)) => {
-                Err(TransactionError::NoMarks(error))
-            }
-            Err(error) if code(&error) == Some(SqlState::LOCK_NOT_AVAILABLE) => {
-                Err(TransactionError::SlotBusy { by: UNNAMED.to_owned() })
-            }
-            Err(error) => Err(TransactionError::Postgres(error)),
+            Ok(MarkOutcome::AlreadyMarked) => Ok(Committed::earlier(id.clone())),
+            Err(error) => Err(map_mark_error(error)),
         };
 
         let mut result = finish(tx, work_result).await;
+        // The blocking session can be looked up only now, after the aborted transaction was rolled back.
         if let Err(TransactionError::SlotBusy { by }) = &mut result {
-            let holder =
+            let query =
                 statement(AssertSqlSafe(holder_sql())).bind(id.schedule.as_str()).bind(id.slot.unix());
-            if let Ok(holder) = guard.connection().fetch_one(holder).await.and_then(|row| row.try_get(0)) {
+            if let Ok(holder) = guard.connection().fetch_one(query).await.and_then(|row| row.try_get(0)) {
                 *by = holder;
             }
         }
@@ -75,11 +73,11 @@ impl Database {
         result
     }
 
-    /// Marks the slot. Returns false if an earlier transaction has marked it.
-    async fn mark(&self, tx: &mut PgConnection, id: &SlotId) -> sqlx::Result<bool> {
+    /// Marks the slot, and retries once with a new snapshot after a serialization failure.
+    async fn mark(&self, tx: &mut PgConnection, id: &SlotId) -> sqlx::Result<MarkOutcome> {
         let insert = || {
-            let insert = statement(AssertSqlSafe(mark_sql(&self.schema)));
-            insert.bind(id.schedule.as_str()).bind(id.slot.unix()).bind(self.keep.as_secs_f64())
+            let query = statement(AssertSqlSafe(mark_sql(&self.schema)));
+            query.bind(id.schedule.as_str()).bind(id.slot.unix()).bind(self.keep.as_secs_f64())
         };
         let mut result = tx.execute(insert()).await;
         if result.as_ref().err().and_then(code) == Some(SqlState::T_R_SERIALIZATION_FAILURE) {
@@ -87,6 +85,15 @@ impl Database {
             tx.execute(AssertSqlSafe(format!("ROLLBACK AND CHAIN; {SAVEPOINT}"))).await?;
             result = tx.execute(insert()).await;
         }
-        Ok(result?.rows_affected() > 0)
+        Ok(if result?.rows_affected() > 0 { MarkOutcome::Inserted } else { MarkOutcome::AlreadyMarked })
+    }
+}
+
+/// Classifies a failure to insert the mark of a slot.
+fn map_mark_error<E>(error: sqlx::Error) -> TransactionError<E> {
+    match code(&error) {
+        Some(state) if NO_MARKS.contains(&state) => TransactionError::NoMarks(error),
+        Some(SqlState::LOCK_NOT_AVAILABLE) => TransactionError::SlotBusy { by: UNKNOWN_HOLDER.to_owned() },
+        _ => TransactionError::Postgres(error),
     }
 }

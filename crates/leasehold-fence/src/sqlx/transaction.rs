@@ -1,4 +1,7 @@
 //! A transaction that may be dropped at any point, and whose commit reports its outcome.
+//!
+//! Each transaction begins with a savepoint. If that is gone at the end, the user's work has sent `COMMIT` or
+//! `ROLLBACK` itself.
 
 use super::error::{TransactionError, code, is_refusal};
 use leasehold_postgres_locks::work::{RELEASE, ROLLBACK_TO, SAVEPOINT, is_gone};
@@ -19,34 +22,40 @@ pub(super) fn statement(sql: impl SqlSafeStr) -> Query<'static, Postgres, PgArgu
 
 /// A connection that is closed unless it is given back. sqlx does not roll back a `BEGIN` whose future was
 /// dropped, so the pool's next user would write in a transaction that nobody commits.
-pub(super) struct ConnectionGuard(Option<PoolConnection<Postgres>>);
+pub(super) struct ConnectionGuard {
+    /// Always `Some` until the guard is consumed.
+    connection: Option<PoolConnection<Postgres>>,
+}
 
 /// How long a dropped call keeps its connection of the pool, if its server does not answer.
 const MAX_STATEMENT_WAIT: Duration = Duration::from_secs(60);
 
 impl ConnectionGuard {
     pub(super) async fn acquire(pool: &PgPool) -> sqlx::Result<Self> {
-        Ok(Self(Some(pool.acquire().await?)))
+        Ok(Self { connection: Some(pool.acquire().await?) })
     }
 
     pub(super) fn connection(&mut self) -> &mut PgConnection {
-        self.0.as_mut().expect("taken only by value")
+        self.connection.as_mut().expect("taken only by value")
     }
 
+    /// Begins a transaction with the statement `begin`, and sets the savepoint.
     pub(super) async fn begin(&mut self, begin: &'static str) -> sqlx::Result<PgTransaction<'_>> {
         self.connection().begin_with(AssertSqlSafe(format!("{begin}; {SAVEPOINT}"))).await
     }
 
+    /// Returns the connection to the pool. Call this only after the transaction has ended.
     pub(super) fn give_back(mut self) {
-        self.0 = None;
+        self.connection = None;
     }
 }
 
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
-        let Some(mut connection) = self.0.take() else { return };
+        let Some(mut connection) = self.connection.take() else { return };
         connection.close_on_drop();
-        // A session that waits for a lock does not notice a closed socket. If the pool replaced it at once,
+        // Keep the pool's slot occupied until the running statement ends, which the ping waits for. A session
+        // that waits for a lock does not notice a closed socket, so if the pool replaced it at once,
         // cancelled calls would use up the server's connections.
         if let Ok(runtime) = Handle::try_current() {
             runtime.spawn(async move { drop(timeout(MAX_STATEMENT_WAIT, connection.ping()).await) });
@@ -61,21 +70,13 @@ pub(super) async fn finish<T, E>(
 ) -> Result<T, TransactionError<E>> {
     let error = match work_result {
         Err(error) => error,
-        // This fails after a failed statement and outside of our transaction, where a COMMIT would report
-        // success.
+        // Release the savepoint first. That fails if the transaction was aborted or has ended, whereas
+        // `COMMIT` would report success in both cases.
         Ok(output) => match tx.execute(RELEASE).await {
-            Ok(_) => {
-                return tx.commit().await.map(|()| output).map_err(|error| {
-                    if is_refusal(&error) {
-                        TransactionError::Postgres(error)
-                    } else {
-                        TransactionError::Unknown(error)
-                    }
-                });
-            }
+            Ok(_) => return tx.commit().await.map(|()| output).map_err(map_commit_error),
             Err(error) => match code(&error) {
                 Some(SqlState::IN_FAILED_SQL_TRANSACTION) => TransactionError::Aborted,
-                Some(code) if is_gone(&code) => TransactionError::Ended,
+                Some(state) if is_gone(&state) => TransactionError::Ended,
                 _ => TransactionError::Postgres(error),
             },
         },
@@ -83,7 +84,12 @@ pub(super) async fn finish<T, E>(
 
     // If the savepoint is gone, the work has ended the transaction itself, and may have committed.
     let is_ended =
-        tx.execute(ROLLBACK_TO).await.is_err_and(|error| code(&error).is_some_and(|code| is_gone(&code)));
+        tx.execute(ROLLBACK_TO).await.is_err_and(|error| code(&error).is_some_and(|state| is_gone(&state)));
     let _ = tx.rollback().await;
     Err(if is_ended { TransactionError::Ended } else { error })
+}
+
+/// Tells a commit that the server has rejected from one whose outcome is unknown.
+fn map_commit_error<E>(error: sqlx::Error) -> TransactionError<E> {
+    if is_refusal(&error) { TransactionError::Postgres(error) } else { TransactionError::Unknown(error) }
 }

@@ -1,7 +1,10 @@
 //! The errors of exactly-once effects.
+//!
+//! A *slot* is one time at which a schedule is due. Its *mark* is a row that records that its effect is
+//! committed.
 
 use crate::postgres::refused::NO_MARKS;
-use leasehold_postgres_locks::{CommitError, said};
+use leasehold_postgres_locks::{CommitError, said as describe_error};
 use tokio_postgres::Error;
 
 /// The effect of a slot is not known to be committed. The call can be repeated after every error but
@@ -17,13 +20,13 @@ pub enum OnceError<E> {
     Commit(#[from] CommitError),
     /// The table of the marks is missing, or this role may not use it. Nothing was written.
     #[error(
-        "the slot cannot be marked ({said}); nothing was written: run `leasehold doctor --migrate` in the database of \
+        "the slot cannot be marked ({message}); nothing was written: run `leasehold doctor --migrate` in the database of \
          the data, and grant this role the privileges that `leasehold doctor --print-sql --role` prints",
-        said = said(.0)
+        message = describe_error(.0)
     )]
     NoMarks(#[source] Error),
     /// The server refused, or cannot be reached. Nothing was written.
-    #[error("the slot could not be marked ({said}); nothing was written", said = said(.0))]
+    #[error("the slot could not be marked ({message}); nothing was written", message = describe_error(.0))]
     Postgres(#[source] Error),
     /// Another run of the slot stayed in its transaction for as long as this one waited. This run wrote
     /// nothing.
@@ -37,6 +40,7 @@ pub enum OnceError<E> {
     },
 }
 
+/// Returns the advice to append to the message of a failed commit.
 const fn advice(error: &CommitError) -> &'static str {
     match error {
         // A repetition is not safe: what the effect wrote after it ended the transaction has no mark.
@@ -55,6 +59,7 @@ impl<E> OnceError<E> {
         matches!(self, Self::Commit(error) if error.is_unknown())
     }
 
+    /// Classifies an error that occurred before the effect began.
     pub(super) fn from_setup_error(error: Error) -> Self {
         match error.code() {
             Some(code) if NO_MARKS.contains(code) => Self::NoMarks(error),

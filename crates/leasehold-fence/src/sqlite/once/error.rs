@@ -1,4 +1,7 @@
 //! The errors of exactly-once effects.
+//!
+//! A *slot* is one time at which a schedule is due. Its *mark* is a row that records that its effect is
+//! committed.
 
 use crate::sqlite::work::{self, ENDED_MESSAGE};
 use rusqlite::{Error, ErrorCode};
@@ -17,7 +20,7 @@ pub enum OnceError<E> {
     )]
     Busy(#[source] Error),
     /// The effect was made, but its commit failed.
-    #[error("the commit failed ({0}); {outcome}; run the slot again: it takes effect only if it has not done so yet", outcome = outcome(.0))]
+    #[error("the commit failed ({0}); {outcome}; run the slot again: it takes effect only if it has not done so yet", outcome = describe_outcome(.0))]
     Commit(#[source] Error),
     /// The mark could not be written, for example because the file is read-only. Nothing was written.
     #[error("the slot could not be marked ({0}); nothing was written")]
@@ -28,7 +31,7 @@ pub enum OnceError<E> {
     Ended(Option<E>),
 }
 
-fn outcome(commit: &Error) -> &'static str {
+fn describe_outcome(commit: &Error) -> &'static str {
     if work::is_unknown(commit) { "it is unknown whether it reached the file" } else { "nothing was written" }
 }
 
@@ -43,6 +46,7 @@ impl<E> OnceError<E> {
         }
     }
 
+    /// Classifies an error that occurred before the effect began.
     pub(super) fn from_setup_error(error: Error) -> Self {
         match error.sqlite_error_code() {
             Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => Self::Busy(error),
