@@ -4,7 +4,7 @@
 //! then triggers the [`Trap`]s, the faults that wait for that moment.
 
 use crate::{
-    faults::{CLIENT, Fault, Host, Kind, name},
+    faults::{CLIENT, Fault, Host, Kind, host_name},
     log::LOG,
     moment::Moment,
     trap::{Target, Trap},
@@ -16,6 +16,9 @@ use leasehold::{
 };
 use std::time::Duration;
 
+/// The name of the coverage counter for handoffs that are called off, which some faults cause.
+pub(crate) const CALLED_OFF: &str = "a handoff that is called off";
+
 /// Reports that the running process has reached `moment`. Returns whether that has started a fault.
 pub(crate) fn reach(moment: Moment) -> bool {
     reach_with(moment, None)
@@ -26,19 +29,23 @@ pub(crate) fn reach_with(moment: Moment, peer: Option<Host>) -> bool {
     world::current().is_some_and(|world| trigger_traps(&world, moment, peer))
 }
 
+/// Returns whether a trap is set for `moment`.
 pub(crate) fn is_awaited(moment: Moment) -> bool {
-    world::current().is_some_and(|world| world.aim.borrow().traps.iter().any(|trap| trap.moment == moment))
+    world::current()
+        .is_some_and(|world| world.trap_state.borrow().traps.iter().any(|trap| trap.moment == moment))
 }
 
 /// Triggers and removes the traps for `moment`. Returns whether a fault has begun at once.
 fn trigger_traps(world: &World, moment: Moment, peer: Option<Host>) -> bool {
     let current_host = LOG.with_borrow(|log| log.host);
     let is_dying = LOG.with_borrow(|log| log.is_muted);
+    // Traps target only live replicas: not the test's own process, and not one that is being killed.
     if current_host == CLIENT || is_dying {
         return false;
     }
 
-    let traps: Vec<_> = world.aim.borrow_mut().traps.extract_if(.., |trap| trap.moment == moment).collect();
+    let traps: Vec<_> =
+        world.trap_state.borrow_mut().traps.extract_if(.., |trap| trap.moment == moment).collect();
     let peer = peer.unwrap_or(current_host);
     let mut has_begun = false;
     for Trap { origin, target, kind, is_delayed, trigger, .. } in traps {
@@ -48,9 +55,11 @@ fn trigger_traps(world: &World, moment: Moment, peer: Option<Host>) -> bool {
             Target::LinkToPeer => Fault { host: Some(current_host), kind: Kind::CutLinkTo(peer) },
             Target::All => Fault { host: None, kind },
         };
+        // The task that set the trap may have stopped waiting, which cancels the fault. That task also starts
+        // a delayed fault itself.
         let has_listener = trigger.send(fault).is_ok();
         if has_listener && !is_delayed {
-            has_begun |= world.begin(origin, fault, Some(moment));
+            has_begun |= world.begin_fault(origin, fault, Some(moment));
         }
     }
     has_begun
@@ -59,18 +68,18 @@ fn trigger_traps(world: &World, moment: Moment, peer: Option<Host>) -> bool {
 /// Translates the events of all nodes into moments, and records the ttls and successors that they show.
 pub(crate) fn observe(event: &Event) {
     let Some(world) = world::current() else { return };
-    let host_of = |replica: &str| (1..=world.replicas()).find(|host| name(*host) == replica);
+    let host_of = |replica: &str| (1..=world.replica_count()).find(|host| host_name(*host) == replica);
     let (moment, peer) = match &event.what {
         Happening::Acquired { trusted, .. } => {
             // Rounding up to seconds keeps grants with different latencies from counting as different ttls.
-            world.aim.borrow_mut().ttls.insert(Duration::from_secs(trusted.as_secs() + 1));
+            world.trap_state.borrow_mut().ttls.insert(Duration::from_secs(trusted.as_secs() + 1));
             return;
         }
         Happening::Renewed { .. } => (Moment::Renewal, None),
         Happening::Handoff { step, .. } => match step {
             Step::Proposed(to) => {
                 if let Some(successor) = host_of(to.as_str()) {
-                    world.aim.borrow_mut().successors.insert(event.lease.to_string(), successor);
+                    world.trap_state.borrow_mut().successors.insert(event.lease.to_string(), successor);
                 }
                 (Moment::HandoffProposed, None)
             }
@@ -79,15 +88,16 @@ pub(crate) fn observe(event: &Event) {
             Step::Joined => (Moment::HandoffJoined, None),
             Step::Released(_) => (Moment::HandoffReleased, None),
             Step::Assumed(from) | Step::Starting(from) => (Moment::HandoffAssumed, host_of(from.as_str())),
-            Step::Resuming => return LOG.with_borrow_mut(|log| log.reach(CALLED_OFF)),
+            Step::Resuming => {
+                LOG.with_borrow_mut(|log| log.count(CALLED_OFF));
+                return;
+            }
             _ => return,
         },
         _ => return,
     };
 
-    let successor = world.aim.borrow().successors.get(event.lease.as_str()).copied();
+    // Unless the event names the other replica, the peer is the lease's last proposed successor.
+    let successor = world.trap_state.borrow().successors.get(event.lease.as_str()).copied();
     trigger_traps(&world, moment, peer.or(successor));
 }
-
-/// The name of the counter for handoffs that are called off. They are a result of some faults.
-pub(crate) const CALLED_OFF: &str = "a handoff that is called off";

@@ -9,10 +9,12 @@ use tokio::time::{Instant, sleep_until};
 
 /// Divides the store's time into slots of one request each.
 ///
-/// The processes run one after another through the same tick. So a request can get an earlier slot than a
-/// request that the previous process has already made.
+/// The simulation runs the same tick of time once for each process, one after another. Requests therefore do
+/// not arrive in the order of their simulated times, and a single "busy until" time would not do. Slots are
+/// reserved individually, so that a request can fill a gap before one that is already booked.
 #[derive(Debug)]
 pub(crate) struct Capacity {
+    /// The start of slot 0.
     origin: Instant,
     slot_length: Duration,
     /// How long each process runs before the next one does.
@@ -37,7 +39,9 @@ impl Capacity {
     /// Waits until a request is served. The request uses its slot even if the future is dropped, as on a real
     /// server.
     pub(crate) async fn serve(&self) {
-        sleep_until(self.origin + self.slot_length * (self.take_slot() + 1)).await;
+        let slot = self.take_slot();
+        let slot_end = self.origin + self.slot_length * (slot + 1);
+        sleep_until(slot_end).await;
     }
 
     /// Reserves the first free slot from now on, and returns its index.
@@ -46,7 +50,7 @@ impl Capacity {
         let now = self.origin.elapsed();
         let taken = &mut *self.taken.lock().unwrap_or_else(PoisonError::into_inner);
 
-        // Forget the slots that no process can use any more.
+        // No process lags by more than one tick, so older slots can be forgotten.
         taken.first_free = taken.first_free.max(slot_at(now.saturating_sub(self.tick)));
         taken.later = taken.later.split_off(&taken.first_free);
         while taken.later.remove(&taken.first_free) {

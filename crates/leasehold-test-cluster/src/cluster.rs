@@ -1,7 +1,10 @@
 //! [`Cluster`], the handle with which a test starts replicas and injects faults.
+//!
+//! A fault is either *scripted*, by a call such as [`Cluster::crash`], or drawn from the seed as part of a
+//! *round* of overlapping faults. A new round ends the faults of the previous one, but not the scripted ones.
 
 use crate::{
-    faults::{Fault, Host, Kind, name},
+    faults::{Fault, Host, Kind, host_name},
     log::LOG,
     moment::Moment,
     round::{self, FaultSelection},
@@ -16,6 +19,10 @@ use tokio::time::{sleep, timeout};
 const MAX_REPLICAS: usize = 200;
 /// The time that a replica has for an orderly stop, as in `Replica::run`.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+/// The time after which a replica that has not stopped is killed.
+const KILL_TIMEOUT: Duration = Duration::from_secs(30);
+/// The highest latency that [`Cluster::slow_down`] draws.
+const MAX_SLOWDOWN_MILLIS: u64 = 300;
 /// The time limit of a replica's `main` while no new fault begins.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time within which everything must be served again after all faults have ended (invariant I20), at the
@@ -48,6 +55,7 @@ const RECOVERY_TIME: Duration = Duration::from_secs(75);
 pub struct Cluster {
     world: Rc<World>,
     client: Replica,
+    /// The kinds of faults that this seed uses.
     selection: FaultSelection,
     rng: RefCell<StdRng>,
 }
@@ -90,17 +98,18 @@ impl Cluster {
         main: impl AsyncFn(Replica) -> Result<T, BoxError> + 'static,
     ) {
         let main = box_main(main);
-        let program = self.world.replicas();
+        let replicas_before = self.world.replica_count();
         assert!(
-            replicas <= MAX_REPLICAS - usize::from(program),
+            replicas <= MAX_REPLICAS - usize::from(replicas_before),
             "a test cluster has at most {MAX_REPLICAS} replicas"
         );
 
         for _ in 0..replicas {
-            let machine = Machine { main: main.clone(), program, status: Status::Down };
+            // The number of earlier replicas is unique to this call, so it serves as the program's id.
+            let machine = Machine { main: main.clone(), program: replicas_before, status: Status::Down };
             self.world.machines.borrow_mut().push(machine);
         }
-        for host in program + 1..=self.world.replicas() {
+        for host in replicas_before + 1..=self.world.replica_count() {
             self.wait_until_up(host).await;
         }
     }
@@ -112,7 +121,7 @@ impl Cluster {
     /// # Panics
     /// If there is no replica, or if the work ends before the first fault.
     pub async fn with_faults<T>(&self, work: impl Future<Output = T>) -> T {
-        let faults_before = self.world.faults.get();
+        let faults_before = self.world.fault_count.get();
         let rounds = async {
             loop {
                 self.disturb().await;
@@ -124,7 +133,7 @@ impl Cluster {
         };
 
         assert!(
-            self.world.faults.get() > faults_before,
+            self.world.fault_count.get() > faults_before,
             "the work has ended before the first fault: let it sleep between its calls"
         );
         self.heal().await;
@@ -155,8 +164,8 @@ impl Cluster {
         let mut rng = self.begin_round();
         for _ in 0..rng.random_range(1..=3) {
             let origin = self.world.next_origin();
-            let fault = Fault::slow(&mut rng, self.world.replicas(), 300);
-            self.world.begin(origin, fault, None);
+            let fault = Fault::slow(&mut rng, self.world.replica_count(), MAX_SLOWDOWN_MILLIS);
+            self.world.begin_fault(origin, fault, None);
         }
     }
 
@@ -166,8 +175,8 @@ impl Cluster {
     /// # Panics
     /// If a `main` has not succeeded after two simulated minutes.
     pub async fn heal(&self) {
-        self.world.end(|_, _| true);
-        for host in 1..=self.world.replicas() {
+        self.world.end_faults(|_, _| true);
+        for host in 1..=self.world.replica_count() {
             self.wait_until_up(host).await;
         }
     }
@@ -193,7 +202,7 @@ impl Cluster {
     /// If there is no such replica.
     pub async fn stop(&self, replica: impl AsRef<str>) {
         let stop = self.take_down(self.host(replica.as_ref()), Kind::Shutdown { within: STOP_TIMEOUT });
-        if timeout(STOP_TIMEOUT + STOP_TIMEOUT / 2, stop).await.is_err() {
+        if timeout(KILL_TIMEOUT, stop).await.is_err() {
             self.crash(replica).await;
         }
     }
@@ -208,7 +217,7 @@ impl Cluster {
     pub async fn pause(&self, replica: impl AsRef<str>, length: Duration) {
         let pause = self.world.begin_scripted(self.host(replica.as_ref()), Kind::Pause);
         sleep(length).await;
-        self.world.end(|origin, _| origin == pause);
+        self.world.end_faults(|origin, _| origin == pause);
     }
 
     /// [Stops](Self::stop) a replica if it runs, starts it again, and waits until its `main` has returned. If
@@ -237,50 +246,55 @@ impl Cluster {
         }
     }
 
+    /// Runs a round with only the faults that wait for `moment`, a critical step such as a commit.
     pub(crate) async fn disturb_at(&self, moment: Moment) {
         round::run_at(moment, &self.world, &mut self.begin_round()).await;
     }
 
+    /// Starts a scripted fault, which lasts until the replica is restarted or the cluster is healed.
     pub(crate) fn begin_fault(&self, replica: &str, kind: Kind) {
         self.world.begin_scripted(self.host(replica), kind);
     }
 
+    /// Keeps each commit open briefly, until the next round. Does nothing unless the database is PostgreSQL.
     pub(crate) fn keep_commits_open(&self) {
         if self.world.trial.postgres.is_some() {
             let fault = Fault::brief_open_commits(&mut self.rng.borrow_mut());
-            self.world.begin(self.world.next_origin(), fault, None);
+            self.world.begin_fault(self.world.next_origin(), fault, None);
         }
     }
 
     /// Keeps one fault in force for `length`. Does nothing unless the database is PostgreSQL.
-    pub(crate) async fn strike_postgres(&self, choose: fn(&mut StdRng) -> Fault, length: Duration) {
+    pub(crate) async fn run_postgres_fault(&self, choose: fn(&mut StdRng) -> Fault, length: Duration) {
         if self.world.trial.postgres.is_some() {
             let origin = self.world.next_origin();
             let fault = choose(&mut self.rng.borrow_mut());
-            self.world.begin(origin, fault, None);
+            self.world.begin_fault(origin, fault, None);
             sleep(length).await;
-            self.world.end(|other, _| other == origin);
+            self.world.end_faults(|other, _| other == origin);
         }
     }
 
+    /// Restarts a replica, and ends its scripted faults. A given `main` replaces its program.
     async fn restart_with(&self, replica: &str, main: Option<Rc<Main>>) {
         let host = self.host(replica);
         self.stop(replica).await;
         if let Some(main) = main {
             self.world.machines.borrow_mut()[usize::from(host) - 1].main = main;
         }
-        self.world.end(|origin, fault| origin.is_script() && fault.host == Some(host));
+        self.world.end_faults(|origin, fault| origin.is_script() && fault.host == Some(host));
         self.wait_until_up(host).await;
     }
 
+    /// Starts a crash or a shutdown, and waits until the process is gone.
     async fn take_down(&self, host: Host, kind: Kind) {
         self.world.begin_scripted(host, kind);
-        self.world.until(host, Status::Down).await;
+        self.world.wait_for_status(host, Status::Down).await;
     }
 
     fn host(&self, replica: &str) -> Host {
-        let count = self.world.replicas();
-        let host = (1..=count).find(|host| name(*host) == replica);
+        let count = self.world.replica_count();
+        let host = (1..=count).find(|host| host_name(*host) == replica);
         host.unwrap_or_else(|| {
             panic!(
                 "there is no replica {replica:?}: the cluster has {count}, which are called r1, r2 and so on"
@@ -291,17 +305,17 @@ impl Cluster {
     /// Ends the faults of the previous round, and returns a generator for the next. With its own generator, a
     /// round is the same however the previous one went.
     fn begin_round(&self) -> StdRng {
-        self.world.end(|origin, _| !origin.is_script());
-        assert!(self.world.replicas() > 0, "faults need a replica: call `Cluster::start` first");
+        self.world.end_faults(|origin, _| !origin.is_script());
+        assert!(self.world.replica_count() > 0, "faults need a replica: call `Cluster::start` first");
         StdRng::seed_from_u64(self.rng.borrow_mut().random())
     }
 
     /// Waits until a replica is up. The time limit restarts after new faults, because concurrent rounds may
     /// keep the replica down for any time.
     async fn wait_until_up(&self, host: Host) {
-        let mut faults_before = self.world.faults.get();
-        while timeout(START_TIMEOUT, self.world.until(host, Status::Up)).await.is_err() {
-            let faults = self.world.faults.get();
+        let mut faults_before = self.world.fault_count.get();
+        while timeout(START_TIMEOUT, self.world.wait_for_status(host, Status::Up)).await.is_err() {
+            let faults = self.world.fault_count.get();
             assert!(
                 faults > faults_before,
                 "`main` of r{host} keeps failing or does not return; let it return what must be kept"
@@ -311,6 +325,7 @@ impl Cluster {
     }
 }
 
+/// Erases the types of `main` and of its result, so that replicas can run different programs.
 fn box_main<T: 'static>(main: impl AsyncFn(Replica) -> Result<T, BoxError> + 'static) -> Rc<Main> {
     let main = Rc::new(main);
     Rc::new(move |replica| {

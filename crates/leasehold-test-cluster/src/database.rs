@@ -1,8 +1,12 @@
 //! Applies the active faults to the requests that a process sends to the database of entities.
+//!
+//! An interceptor gives each request a [`Fate`]: whether and when it is executed, and which response its
+//! sender gets. It also reports the critical steps ([`Moment`]s) around a commit, at which further faults may
+//! begin.
 
 use crate::{
     aim,
-    faults::{ActiveFaults, CLIENT, Host, Kind, millis},
+    faults::{ActiveFaults, CLIENT, Host, Kind, random_millis},
     lock,
     log::LOG,
     moment::Moment,
@@ -23,7 +27,10 @@ use tokio::sync::watch;
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The latency without faults. It lets a pause or a crash fall between a request and its answer.
 const LATENCY: Duration = Duration::from_millis(4);
+/// The share of requests that a `LossyDatabase` fault affects.
+const LOSS_PROBABILITY: f64 = 0.25;
 
+/// The database that all simulated processes share.
 pub(crate) struct Database {
     storage: Storage,
     faults: ActiveFaults,
@@ -45,12 +52,12 @@ impl Database {
         let faults = self.faults.clone();
         let task_storage = storage.clone();
 
-        // While a back-pressure fault is active, occupy all the room for uncommitted changes.
+        // While a back-pressure fault is active, reserve the whole budget for uncommitted changes.
         changes.mark_changed();
         tokio::spawn(async move {
-            let mut _reserved_room = None;
+            let mut _reservation = None;
             while changes.changed().await.is_ok() {
-                _reserved_room = if has_back_pressure(&faults, host) {
+                _reservation = if has_back_pressure(&faults, host) {
                     Some(extension::fill_room(&task_storage))
                 } else {
                     None
@@ -60,43 +67,64 @@ impl Database {
         storage
     }
 
+    /// Wraps the storage, so that each request of `host` is subject to the active faults.
     fn intercept(&self, host: Host, seed: u64) -> Storage {
         let faults = self.faults.clone();
         let last_key = self.last_key.clone();
         let rng = Mutex::new(StdRng::seed_from_u64(seed));
         let owners = self.owners.clone();
         extension::intercept(&self.storage, move |request| {
-            LOG.with_borrow_mut(|log| log.witness((request.verb as u8, &request.keys, request.bytes)));
+            LOG.with_borrow_mut(|log| log.add_to_digest((request.verb as u8, &request.keys, request.bytes)));
             report_moments_before_request(&faults, host, request);
 
             lock(&owners).extend(request.keys.iter().map(|key| (key.clone(), host)));
-            let receiver = request.carries.receiver.as_ref().and_then(|key| lock(&owners).get(key).copied());
-            let receiver = receiver.filter(|owner| *owner != host);
+            let receiver_host =
+                request.carries.receiver.as_ref().and_then(|key| lock(&owners).get(key).copied());
+            let remote_receiver = receiver_host.filter(|owner| *owner != host);
 
-            // A `BadRow` fault applies to the last key that was written before the fault began.
-            let bad_row = faults.find(CLIENT, |kind| {
-                if let Kind::BadRow { is_rejected } = kind { Some(is_rejected) } else { None }
-            });
             let mut last_key = lock(&last_key);
-            if bad_row.is_none() && request.verb == Verb::Commit && !request.keys.is_empty() {
-                *last_key = request.keys.last().cloned();
-            }
-            let touches_last_key = last_key.as_ref().is_some_and(|key| request.keys.contains(key));
-            if touches_last_key && let Some(is_rejected) = bad_row {
-                if !is_rejected {
-                    // The row fails like one on a damaged page.
-                    return refusal(LATENCY, Failure::Unavailable);
-                }
-                if request.verb == Verb::Commit {
-                    return refusal(LATENCY, Failure::Rejected);
-                }
+            if let Some(failure) = check_bad_row(&faults, request, &mut last_key) {
+                return refusal(LATENCY, failure);
             }
 
             let fate = decide_fate(&faults, host, request, &mut lock(&rng));
-            report_moments_before_answer(request, receiver, &fate);
+            report_moments_before_answer(request, remote_receiver, &fate);
             fate
         })
     }
+}
+
+/// Returns the failure that a `BadRow` fault causes for this request, if any.
+///
+/// The bad row is the last one written before the fault began. So while no such fault is active, this records
+/// the last key of each commit in `last_key`.
+fn check_bad_row(
+    faults: &ActiveFaults,
+    request: &Request,
+    last_key: &mut Option<Arc<str>>,
+) -> Option<Failure> {
+    let is_commit = request.verb == Verb::Commit;
+    // The fault applies to all hosts, so any host will do for the lookup.
+    let fault = faults.find(CLIENT, |kind| match kind {
+        Kind::BadRow { is_rejected } => Some(is_rejected),
+        _ => None,
+    });
+    let Some(is_rejected) = fault else {
+        if is_commit && !request.keys.is_empty() {
+            *last_key = request.keys.last().cloned();
+        }
+        return None;
+    };
+
+    let bad_key = last_key.as_ref()?;
+    if !request.keys.contains(bad_key) {
+        return None;
+    }
+    if !is_rejected {
+        // Reads fail too, as for a row on a damaged page.
+        return Some(Failure::Unavailable);
+    }
+    if is_commit { Some(Failure::Rejected) } else { None }
 }
 
 fn has_back_pressure(faults: &ActiveFaults, host: Host) -> bool {
@@ -128,6 +156,7 @@ fn report_moments_before_answer(request: &Request, receiver: Option<Host>, fate:
     for (is_carried, moment) in moments {
         if is_carried && aim::is_awaited(moment) {
             tokio::spawn(async move {
+                // Report the moment just after the database has executed the request.
                 tokio::time::sleep(runs_after + Duration::from_millis(1)).await;
                 aim::reach_with(moment, receiver);
             });
@@ -135,6 +164,7 @@ fn report_moments_before_answer(request: &Request, receiver: Option<Host>, fate:
     }
 }
 
+/// Returns the fate of a request that fails without being executed.
 const fn refusal(answers_after: Duration, failure: Failure) -> Fate {
     Fate { runs_after: None, answers_after, failure: Some(failure) }
 }
@@ -146,9 +176,10 @@ fn decide_fate(faults: &ActiveFaults, host: Host, request: &Request, rng: &mut S
     if faults.has(host, |kind| kind == Kind::DatabaseDown { hangs: true }) {
         return unanswered(None);
     }
-    if faults.has(host, |kind| {
+    let is_refused = faults.has(host, |kind| {
         matches!(kind, Kind::DatabaseDown { .. }) || kind == Kind::DatabaseRefuses(request.verb)
-    }) {
+    });
+    if is_refused {
         return refusal(LATENCY, Failure::Unavailable);
     }
 
@@ -165,9 +196,9 @@ fn decide_fate(faults: &ActiveFaults, host: Host, request: &Request, rng: &mut S
     if faults.has(host, |kind| kind == Kind::MuteDatabase { hangs: false }) {
         return Fate { answers_after: duration, ..unanswered(Some(duration / 2)) };
     }
-    if faults.has(host, |kind| kind == Kind::LossyDatabase) && rng.random_bool(0.25) {
+    if faults.has(host, |kind| kind == Kind::LossyDatabase) && rng.random_bool(LOSS_PROBABILITY) {
         // The request is lost, or its answer is lost, or it runs after its sender has given up.
-        let late = duration + millis(rng, 1..=10_000);
+        let late = duration + random_millis(rng, 1..=10_000);
         let choices = [None, Some(duration), Some(late)];
         let runs_after = choices[rng.random_range(0..3)];
         return Fate { answers_after: duration, ..unanswered(runs_after) };
@@ -181,11 +212,12 @@ struct RequestTiming {
     statement_timeout: Option<Duration>,
 }
 
+/// Returns the timing of a request. A fault that slows only commits takes precedence over a slow database.
 fn request_timing(faults: &ActiveFaults, host: Host, request: &Request) -> RequestTiming {
     let slow_database = faults.find(host, |kind| {
         let Kind::SlowDatabase { latency, per_row, per_kib, statement_timeout } = kind else { return None };
         let rows = request.keys.len() as u32;
-        let kib = (request.bytes >> 10) as u32;
+        let kib = (request.bytes / 1024) as u32;
         Some(RequestTiming { duration: latency + per_row * rows + per_kib * kib, statement_timeout })
     });
     let slow_commit = faults.find(host, |kind| match kind {

@@ -15,14 +15,18 @@ use leasehold::store::{
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, sleep_until};
 
+/// An in-memory store behind a simulated network link.
 #[derive(Debug)]
 pub(crate) struct DistantDriver {
     pub(crate) driver: MemoryDriver,
+    /// The latency in each direction.
     pub(crate) one_way: Duration,
+    /// The throughput limit that the replicas share, if there is one.
     pub(crate) capacity: Option<Arc<Capacity>>,
 }
 
 impl DistantDriver {
+    /// Runs `request` as a remote store would: after its transit, and after it has queued for capacity.
     async fn request<T>(&self, request: impl Future<Output = T>) -> T {
         let response = async {
             if let Some(capacity) = &self.capacity {
@@ -82,6 +86,7 @@ impl Driver for DistantDriver {
     }
 }
 
+/// A subscription whose events arrive after the one-way latency.
 pub(crate) struct DistantSubscription {
     events: MemorySubscription,
     one_way: Duration,
@@ -98,10 +103,14 @@ impl Subscription for DistantSubscription {
         loop {
             let event = match self.in_transit.front() {
                 None => self.events.next().await?,
+                // Keep receiving while the oldest event is in transit, so that the delays do not add up.
                 Some(&(arrival, _)) => tokio::select! {
                     biased;
                     event = self.events.next() => event?,
-                    () = sleep_until(arrival) => return Ok(self.in_transit.pop_front().expect("it has a front").1),
+                    () = sleep_until(arrival) => {
+                        let (_, event) = self.in_transit.pop_front().expect("it has a front");
+                        return Ok(event);
+                    }
                 },
             };
             self.in_transit.push_back((Instant::now() + self.one_way, event));

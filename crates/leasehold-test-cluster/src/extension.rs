@@ -26,7 +26,7 @@ pub fn search(seeds: Range<u64>, test: impl AsyncFn(&Cluster) -> Result<(), BoxE
     search::search(seeds, search::Goal::AnyFailure, test)
 }
 
-/// Like `search`, but shrinks the failure.
+/// Like [`search()`], but shrinks the failure to the faults that it needs.
 #[track_caller]
 pub fn search_and_shrink(
     seeds: Range<u64>,
@@ -66,18 +66,18 @@ pub fn keep_commits_open(cluster: &Cluster) {
 /// Locks the rows of an entity that is being written, as a user's transaction would, and returns after
 /// `length`. Does nothing unless the database is PostgreSQL.
 pub async fn lock_rows(cluster: &Cluster, length: Duration) {
-    cluster.strike_postgres(Fault::locked_rows, length).await;
+    cluster.run_postgres_fault(Fault::locked_rows, length).await;
 }
 
 /// Delays the responses to queries for due work, and returns after `length`. Does nothing unless the database
 /// is PostgreSQL.
 pub async fn delay_searches(cluster: &Cluster, length: Duration) {
-    cluster.strike_postgres(Fault::late_searches, length).await;
+    cluster.run_postgres_fault(Fault::late_searches, length).await;
 }
 
-/// Adds a number to the digest, by which two runs are compared.
+/// Adds a number to the run's digest, the hash that shows whether two runs of a seed were identical.
 pub fn witness(number: i64) {
-    LOG.with_borrow_mut(|log| log.witness(number));
+    LOG.with_borrow_mut(|log| log.add_to_digest(number));
 }
 
 /// Like [`Cluster::disturb`], but only with the faults that wait for this moment. The workload has 12 s to
@@ -91,9 +91,9 @@ pub async fn lose_store_data() -> Result<(), BoxError> {
     let driver = world::current().ok_or("only a test of a cluster has a store")?.store.driver().clone();
     LOG.with_borrow_mut(|log| log.note("the store loses its data"));
     for collection in Collection::ALL {
-        for (key, _) in
-            driver.list(collection, Selection::Prefix("")).await.map_err(|error| format!("{error:?}"))?
-        {
+        let entries =
+            driver.list(collection, Selection::Prefix("")).await.map_err(|error| format!("{error:?}"))?;
+        for (key, _) in entries {
             driver.compare_and_swap(&[Swap::delete(key, Condition::Always)]).await;
         }
     }
@@ -111,7 +111,7 @@ pub fn configure_nodes(configure: impl Fn(NodeBuilder) -> NodeBuilder + 'static)
 /// so healing does not remove it.
 pub fn set_round_trips(round_trips: impl IntoIterator<Item = Duration>) {
     let Some(world) = world::current() else { return };
-    for (host, round_trip) in (world.replicas() + 1..).zip(round_trips) {
+    for (host, round_trip) in (world.replica_count() + 1..).zip(round_trips) {
         LOG.with_borrow_mut(|log| log.note(&format!("r{host} is {round_trip:?} from the store")));
         world.round_trips.borrow_mut().insert(host, round_trip);
     }
@@ -134,14 +134,15 @@ pub fn is_dying() -> bool {
 
 /// Increments the counter `what`, to record that a workload has reached a limit or another rare state.
 pub fn reach(what: &str) {
-    LOG.with_borrow_mut(|log| log.reach(what));
+    LOG.with_borrow_mut(|log| log.count(what));
 }
 
 /// Runs statements on the database of the run, in one step. `@` stands for the prefix of the table names.
 /// Returns the number that the last statement selects.
 pub fn sql(statements: &[&str]) -> Result<Option<i64>, BoxError> {
     let world = world::current().ok_or("only a test of a cluster has a database")?;
-    Ok(world.sql.get().ok_or("the database is not made yet")?(statements)?)
+    let execute = world.sql.get().ok_or("the database is not made yet")?;
+    Ok(execute(statements)?)
 }
 
 /// The names under which [`Findings::reached`] counts the faults, and the moments at which they are aimed.
@@ -152,20 +153,22 @@ pub fn faults() -> impl Iterator<Item = &'static str> {
 /// Like [`faults`], but returns the counters that only runs on PostgreSQL have.
 #[cfg(feature = "_postgres")]
 pub fn faults_of_postgres() -> impl Iterator<Item = &'static str> {
-    crate::postgres::LIMITS.into_iter().chain([Moment::OpenCommit.name()])
+    crate::postgres::COUNTERS.into_iter().chain([Moment::OpenCommit.name()])
 }
 
-/// Cuts a replica off from the database until it restarts or the cluster heals.
+/// Cuts a replica off from the database until it restarts or the cluster heals. Its requests time out if
+/// `hangs` is set, and fail at once otherwise.
 pub fn cut_off_database(cluster: &Cluster, replica: &str, hangs: bool) {
     cluster.begin_fault(replica, Kind::DatabaseDown { hangs });
 }
 
-/// Cuts a replica off from the store until it restarts or the cluster heals.
+/// Like [`cut_off_database`], but for the store of the leases.
 pub fn cut_off_store(cluster: &Cluster, replica: &str, hangs: bool) {
     cluster.begin_fault(replica, Kind::StoreDown { hangs });
 }
 
-/// Blocks incoming connections to a replica until it restarts or the cluster heals.
+/// Blocks incoming connections to a replica until it restarts or the cluster heals. The firewall drops
+/// packets if `is_silent` is set, and rejects them otherwise.
 pub fn put_behind_firewall(cluster: &Cluster, replica: &str, is_silent: bool) {
     cluster.begin_fault(replica, Kind::Firewall { is_silent, stops_itself: false, breaks_connections: true });
 }

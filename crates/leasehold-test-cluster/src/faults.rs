@@ -1,4 +1,7 @@
 //! The faults of a test cluster: their kinds, the set of active faults, and their random generation.
+//!
+//! The *store* keeps the leases, and the *database* keeps the state of entities. The order of the random
+//! draws matters: changing it changes the faults of every seed.
 
 use crate::lock;
 use leasehold_entity::extension::Verb;
@@ -28,7 +31,9 @@ pub(crate) enum Kind {
     Crash {
         with_host: bool,
     },
+    /// None of the process's tasks run, as after SIGSTOP.
     Pause,
+    /// The process is asked to shut down gracefully within this time.
     Shutdown {
         within: Duration,
     },
@@ -41,21 +46,29 @@ pub(crate) enum Kind {
     },
     /// Other hosts cannot open new connections to the host.
     Firewall {
+        /// Whether packets are dropped. Otherwise they are rejected.
         is_silent: bool,
+        /// Whether the host's connections to itself are blocked too.
         stops_itself: bool,
+        /// Whether established connections are blocked too.
         breaks_connections: bool,
     },
+    /// The host's links have limited bandwidth.
     NarrowLinks {
         bytes_per_second: u32,
     },
+    /// The host is partitioned from all other hosts.
     CutLinks,
+    /// The host's traffic to this other host is blocked, in that direction only.
     CutLinkTo(Host),
     SlowStore {
         latency: Duration,
     },
+    /// Requests to the store hang, or else fail at once.
     StoreDown {
         hangs: bool,
     },
+    /// The store loses or delays some requests and replies.
     LossyStore,
     SlowDatabase {
         latency: Duration,
@@ -67,10 +80,11 @@ pub(crate) enum Kind {
     SlowCommits {
         latency: Duration,
     },
-    /// Commits are slow, and the room for uncommitted changes is full, so turns wait for it.
+    /// Commits are slow, and the budget for uncommitted changes is used up, so the handlers of entities wait.
     BackPressure {
         latency: Duration,
     },
+    /// Requests to the database hang, or else fail at once.
     DatabaseDown {
         hangs: bool,
     },
@@ -79,11 +93,13 @@ pub(crate) enum Kind {
     MuteDatabase {
         hangs: bool,
     },
+    /// The database refuses one type of request.
     DatabaseRefuses(Verb),
     /// The database loses requests and answers, and commits late.
     LossyDatabase,
     /// The database refuses the row of the entity that was written last.
     BadRow {
+        /// Whether only writes are rejected. Otherwise the row is unavailable for reads too.
         is_rejected: bool,
     },
     /// The host's wall clock is ahead by `millis`, or behind if that is negative.
@@ -110,6 +126,7 @@ pub(crate) enum Kind {
     },
 }
 
+/// The table in which a `LockedRows` fault locks rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LockedTable {
     State,
@@ -147,8 +164,22 @@ impl Kind {
         "ClockOffset",
     ];
 
+    /// Returns the name of the variant, without its fields.
     pub(crate) fn name(self) -> String {
         format!("{self:?}").chars().take_while(char::is_ascii_alphabetic).collect()
+    }
+
+    /// Returns whether [`Fault::any`] may apply this kind to all hosts at once.
+    const fn may_affect_all_hosts(self) -> bool {
+        !matches!(
+            self,
+            Self::Crash { .. }
+                | Self::Pause
+                | Self::Shutdown { .. }
+                | Self::Firewall { .. }
+                | Self::CutLinkTo(_)
+                | Self::ClockOffset { .. }
+        )
     }
 }
 
@@ -216,13 +247,13 @@ impl ActiveFaults {
             .find_map(|entry| pick(entry.fault.kind))
     }
 
-    pub(crate) fn has(&self, host: Host, is_wanted: impl Fn(Kind) -> bool) -> bool {
-        self.find(host, |kind| if is_wanted(kind) { Some(()) } else { None }).is_some()
+    pub(crate) fn has(&self, host: Host, predicate: impl Fn(Kind) -> bool) -> bool {
+        lock(&self.0).iter().any(|entry| entry.fault.affects(host) && predicate(entry.fault.kind))
     }
 }
 
 /// Draws a duration from a range of milliseconds.
-pub(crate) fn millis(rng: &mut StdRng, range: RangeInclusive<u64>) -> Duration {
+pub(crate) fn random_millis(rng: &mut StdRng, range: RangeInclusive<u64>) -> Duration {
     Duration::from_millis(rng.random_range(range))
 }
 
@@ -234,12 +265,12 @@ impl Fault {
     /// Draws a slowdown under which everything still works.
     pub(crate) fn slow(rng: &mut StdRng, replicas: Host, max_millis: u64) -> Self {
         let kind = match rng.random_range(0..3) {
-            0 => Kind::SlowLinks { latency: millis(rng, 20..=max_millis) },
-            1 => Kind::SlowStore { latency: millis(rng, 20..=max_millis) },
+            0 => Kind::SlowLinks { latency: random_millis(rng, 20..=max_millis) },
+            1 => Kind::SlowStore { latency: random_millis(rng, 20..=max_millis) },
             _ => Kind::SlowDatabase {
-                latency: millis(rng, 0..=max_millis.min(500)),
-                per_row: millis(rng, 0..=60),
-                per_kib: millis(rng, 0..=20),
+                latency: random_millis(rng, 0..=max_millis.min(500)),
+                per_row: random_millis(rng, 0..=60),
+                per_kib: random_millis(rng, 0..=20),
                 statement_timeout: if rng.random_bool(0.5) { Some(Duration::from_secs(1)) } else { None },
             },
         };
@@ -252,78 +283,82 @@ impl Fault {
         let host = rng.random_range(1..=replicas);
         // The flag chooses between the two variants that many kinds have.
         let flag = rng.random();
-        let (kind, may_hit_all) = match rng.random_range(0..27) {
+        // The number of values that an arm matches is the weight of its fault.
+        let kind = match rng.random_range(0..27) {
             0..3 => return Self::slow(rng, replicas, if flag { 300 } else { 1000 }),
-            3 | 4 => (Kind::Crash { with_host: flag }, false),
-            5 | 6 => (Kind::Pause, false),
-            7 | 8 => (Kind::Shutdown { within: millis(rng, 1000..=20_000) }, false),
+            3 | 4 => Kind::Crash { with_host: flag },
+            5 | 6 => Kind::Pause,
+            7 | 8 => Kind::Shutdown { within: random_millis(rng, 1000..=20_000) },
             9 | 10 => {
                 let stops_itself = rng.random();
                 let breaks_connections = rng.random_bool(0.7);
-                (Kind::Firewall { is_silent: flag, stops_itself, breaks_connections }, false)
+                Kind::Firewall { is_silent: flag, stops_itself, breaks_connections }
             }
-            11 => (Kind::CutLinks, true),
+            11 => Kind::CutLinks,
             12 => {
                 // The other end is any other host, which may be the client.
                 let hosts = u16::from(replicas) + 1;
                 let distance = u16::from(rng.random_range(1..=replicas));
                 let other = (u16::from(host) + distance) % hosts;
-                (Kind::CutLinkTo(other as Host), false)
+                Kind::CutLinkTo(other as Host)
             }
-            13 | 14 => (Kind::StoreDown { hangs: flag }, true),
-            15 => (Kind::LossyStore, true),
-            16 => (Kind::DatabaseDown { hangs: flag }, true),
+            13 | 14 => Kind::StoreDown { hangs: flag },
+            15 => Kind::LossyStore,
+            16 => Kind::DatabaseDown { hangs: flag },
             17 => {
                 let verb = [Verb::Commit, Verb::Read, Verb::SearchAlarms].choose(rng);
-                (Kind::DatabaseRefuses(*verb.expect("there are three")), true)
+                Kind::DatabaseRefuses(*verb.expect("there are three"))
             }
-            18 => (Kind::LossyDatabase, true),
-            19 => (Kind::NarrowLinks { bytes_per_second: rng.random_range(2000..=100_000) }, true),
-            20 => (Kind::SlowCommits { latency: millis(rng, 200..=4000) }, true),
-            21 => (Kind::ClockOffset { millis: rng.random_range(-5000..=5000) }, false),
-            22 => (Kind::Pause, false),
-            23 => (Kind::BackPressure { latency: millis(rng, 200..=4000) }, true),
-            24 => (Kind::MuteDatabase { hangs: flag }, true),
+            18 => Kind::LossyDatabase,
+            19 => Kind::NarrowLinks { bytes_per_second: rng.random_range(2000..=100_000) },
+            20 => Kind::SlowCommits { latency: random_millis(rng, 200..=4000) },
+            21 => Kind::ClockOffset { millis: rng.random_range(-5000..=5000) },
+            22 => Kind::Pause,
+            23 => Kind::BackPressure { latency: random_millis(rng, 200..=4000) },
+            24 => Kind::MuteDatabase { hangs: flag },
             // The guarantee of progress (I19) allows 10 s for a connection, and slow links add to this time.
-            25 => (Kind::SlowConnections { takes: millis(rng, 4000..=8000) }, true),
+            25 => Kind::SlowConnections { takes: random_millis(rng, 4000..=8000) },
             _ => return Self { host: None, kind: Kind::BadRow { is_rejected: flag } },
         };
 
-        let hits_one = !may_hit_all || rng.random_bool(0.7);
+        let hits_one = !kind.may_affect_all_hosts() || rng.random_bool(0.7);
         Self { host: if hits_one { Some(host) } else { None }, kind }
     }
 
     /// Draws a fault that keeps commits open so briefly that everything still works.
     pub(crate) fn brief_open_commits(rng: &mut StdRng) -> Self {
-        Self { host: None, kind: Kind::OpenCommits { length: millis(rng, 5..=60), yields: true } }
+        Self { host: None, kind: Kind::OpenCommits { length: random_millis(rng, 5..=60), yields: true } }
     }
 
     /// Draws a fault that can keep commits open past the end of a lease, or past their sender's timeout.
     pub(crate) fn long_open_commits(rng: &mut StdRng) -> Self {
-        let lengths = [100..=1000, 1000..=4500, 5500..=15_000];
-        let lengths = lengths.choose(rng).expect("there are three").clone();
-        let kind = Kind::OpenCommits { length: millis(rng, lengths), yields: rng.random_bool(0.7) };
+        let ranges = [100..=1000, 1000..=4500, 5500..=15_000];
+        let range = ranges.choose(rng).expect("there are three").clone();
+        let kind = Kind::OpenCommits { length: random_millis(rng, range), yields: rng.random_bool(0.7) };
         Self { host: None, kind }
     }
 
     pub(crate) fn duplicate_commits(rng: &mut StdRng) -> Self {
-        Self { host: None, kind: Kind::DuplicateCommits { after: millis(rng, 100..=1500) } }
+        Self { host: None, kind: Kind::DuplicateCommits { after: random_millis(rng, 100..=1500) } }
     }
 
     pub(crate) fn late_searches(rng: &mut StdRng) -> Self {
-        Self { host: None, kind: Kind::LateSearches { by: millis(rng, 200..=1500) } }
+        Self { host: None, kind: Kind::LateSearches { by: random_millis(rng, 200..=1500) } }
     }
 
     pub(crate) fn locked_rows(rng: &mut StdRng) -> Self {
         use LockedTable::{Alarm, History, Message, Owner, Receipt, State};
-        // Most commits change a state or a message.
+        // Most commits change a state or a message, so those tables have twice the weight.
         let table = [State, State, Message, Message, Alarm, Receipt, History, Owner].choose(rng);
         Self { host: None, kind: Kind::LockedRows(*table.expect("there are some")) }
     }
 
-    /// Returns whether this fault may last until the next round. It may if the client must still be served,
-    /// given that the `spared` replicas are at worst slow.
-    pub(crate) fn may_last(self, spared: &[Host], has_witness: bool) -> bool {
+    /// Returns whether this fault may stay active until the next round of faults. That is allowed only if the
+    /// cluster can still serve the client under it.
+    ///
+    /// The `spared` replicas must keep working, although they may be slow. `has_tiebreaker` says that enough
+    /// are spared for a third replica to tell which end of a broken link is isolated.
+    pub(crate) fn may_last(self, spared: &[Host], has_tiebreaker: bool) -> bool {
         match self.kind {
             Kind::SlowLinks { .. }
             | Kind::SlowConnections { .. }
@@ -337,22 +372,22 @@ impl Fault {
             // served.
             Kind::CutLinkTo(_) => false,
             // Two replicas that cannot reach each other need a third to tell which is cut off.
-            Kind::CutLinks if !has_witness => false,
+            Kind::CutLinks if !has_tiebreaker => false,
             _ => self.host.is_some_and(|host| !spared.contains(&host)),
         }
     }
 }
 
 /// Returns the name of a host in reports, which is also its replica ID.
-pub(crate) fn name(host: Host) -> String {
+pub(crate) fn host_name(host: Host) -> String {
     if host == CLIENT { "client".into() } else { format!("r{host}") }
 }
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let host = self.host.map_or_else(|| "all".into(), name);
+        let host = self.host.map_or_else(|| "all".into(), host_name);
         match self.kind {
-            Kind::CutLinkTo(to) => write!(f, "{host}: CutLinkTo({})", name(to)),
+            Kind::CutLinkTo(to) => write!(f, "{host}: CutLinkTo({})", host_name(to)),
             kind => write!(f, "{host}: {kind:?}"),
         }
     }

@@ -19,11 +19,12 @@ pub struct Findings {
 }
 
 impl Findings {
+    /// Adds the counters and the digest of one run. The caller sets `failure`.
     pub(crate) fn add(&mut self, trial: &Trial, outcome: &Outcome) {
         self.faults += outcome.faults;
         self.digests.insert(trial.seed, outcome.digest);
-        for (what, count) in &outcome.reached {
-            *self.reached.entry(what.clone()).or_default() += count;
+        for (counter, count) in &outcome.reached {
+            *self.reached.entry(counter.clone()).or_default() += count;
         }
     }
 }

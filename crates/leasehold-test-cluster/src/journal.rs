@@ -23,6 +23,7 @@ pub(crate) struct Turn {
     pub(crate) host: Host,
 }
 
+/// Where a line comes from. A report selects its lines by this.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Source {
     /// A fault begins. It has a number if the seed has planned it.
@@ -35,6 +36,7 @@ pub(crate) enum Source {
     Library,
 }
 
+/// One line of the log, with its simulated time.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Line {
     pub(crate) at: Duration,
@@ -59,11 +61,13 @@ enum Entry {
     Line(Line),
 }
 
+/// The log of one run, and the turn that it has reached.
 #[derive(Default)]
 pub(crate) struct Journal {
     /// The first panic of any task or thread.
     pub(crate) panic: OnceLock<String>,
     state: Mutex<State>,
+    /// A copy for the parent process, which reads it if this process dies.
     file: Option<File>,
     detail: Detail,
 }
@@ -72,6 +76,7 @@ pub(crate) struct Journal {
 struct State {
     turn: Option<Turn>,
     lines: Vec<Line>,
+    /// How many lines the current turn has logged, including the discarded ones.
     lines_in_turn: usize,
 }
 
@@ -85,8 +90,9 @@ impl Journal {
     /// truncated it.
     pub(crate) fn read(path: &Path) -> io::Result<Self> {
         let mut state = State::default();
-        for entry in serde_json::Deserializer::from_slice(&fs::read(path)?).into_iter().map_while(Result::ok)
-        {
+        let json = fs::read(path)?;
+        let entries = serde_json::Deserializer::from_slice(&json).into_iter::<Entry>();
+        for entry in entries.map_while(Result::ok) {
             match entry {
                 Entry::Turn(turn) => state.turn = Some(turn),
                 Entry::Line(line) => state.lines.push(line),
@@ -104,6 +110,8 @@ impl Journal {
         }
     }
 
+    /// Appends a line. Beyond the limit of a turn, only faults are kept, because the outcome of a run that
+    /// hangs or dies is reconstructed from them.
     pub(crate) fn push(&self, mut line: Line) {
         let mut state = lock(&self.state);
         state.lines_in_turn += 1;

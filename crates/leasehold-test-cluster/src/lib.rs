@@ -85,9 +85,8 @@ pub fn run(seeds: Range<u64>, test: impl AsyncFn(&Cluster) -> Result<(), BoxErro
 /// # Panics
 /// Outside of a replica of a test cluster.
 pub async fn abort() -> Infallible {
-    assert!(
-        world::current().is_some_and(|world| world.abort()),
-        "only a replica of a test cluster can abort"
-    );
+    let has_aborted = world::current().is_some_and(|world| world.abort());
+    assert!(has_aborted, "only a replica of a test cluster can abort");
+    // The scheduler now kills the process, which drops this future.
     std::future::pending().await
 }

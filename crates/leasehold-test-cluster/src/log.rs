@@ -1,7 +1,7 @@
 //! Collects the faults of a run and the `tracing` events of its replicas, in their order.
 
 use crate::{
-    faults::{Host, name},
+    faults::{Host, host_name},
     journal::{Journal, Line, Source, Turn},
 };
 use std::{
@@ -23,13 +23,16 @@ const LIBRARY_TARGETS: [&str; 4] = ["leasehold", "ractor", "h2::", "hyper"];
 
 #[derive(Default)]
 pub(crate) struct Log {
+    /// The simulated time since the start of the run.
     pub(crate) now: Duration,
     /// The host whose tasks are running.
     pub(crate) host: Host,
     /// Set while a process is being killed, because a real process logs nothing then.
     pub(crate) is_muted: bool,
+    /// Coverage counters: how often each fault has begun, and each rare state was reached.
     pub(crate) reached: BTreeMap<String, u64>,
     pub(crate) journal: Arc<Journal>,
+    /// A hash of all events so far. Two runs of a seed have the same digest if the replay was exact.
     digest: DefaultHasher,
 }
 
@@ -43,6 +46,7 @@ impl Log {
         Self { journal, ..Self::default() }
     }
 
+    /// Records that the scheduler gives `host` its next time slice.
     pub(crate) fn begin_turn(&mut self, at: Duration, host: Host) {
         self.now = at;
         self.host = host;
@@ -63,18 +67,18 @@ impl Log {
 
     fn push(&mut self, source: Source, text: String) {
         if !self.is_muted {
-            self.witness(&text);
+            self.add_to_digest(&text);
             self.journal.push(Line { at: self.now, source, text });
         }
     }
 
     /// Increments the counter of a fault or a rare state.
-    pub(crate) fn reach(&mut self, what: &str) {
-        *self.reached.entry(what.into()).or_default() += 1;
+    pub(crate) fn count(&mut self, counter: &str) {
+        *self.reached.entry(counter.into()).or_default() += 1;
     }
 
     /// Adds an event to the digest, by which two runs are compared.
-    pub(crate) fn witness(&mut self, event: impl Hash) {
+    pub(crate) fn add_to_digest(&mut self, event: impl Hash) {
         (self.now, self.host, event).hash(&mut self.digest);
     }
 
@@ -107,15 +111,18 @@ impl Subscriber for Recorder {
         });
 
         let level = *event.metadata().level();
-        let source = if !LIBRARY_TARGETS.iter().any(|library| event.metadata().target().starts_with(library))
-        {
+        let target = event.metadata().target();
+        let is_from_library = LIBRARY_TARGETS.iter().any(|prefix| target.starts_with(prefix));
+        // In `tracing`, a more severe level compares as lower.
+        let is_notable = level <= Level::WARN || fields.starts_with(" acquired");
+        let source = if !is_from_library {
             Source::Test
-        } else if level <= Level::WARN || fields.starts_with(" acquired") {
+        } else if is_notable {
             Source::Notable
         } else {
             Source::Library
         };
-        LOG.with_borrow_mut(|log| log.push(source, format!("    {} {level}{fields}", name(log.host))));
+        LOG.with_borrow_mut(|log| log.push(source, format!("    {} {level}{fields}", host_name(log.host))));
     }
 
     fn new_span(&self, _: &Attributes<'_>) -> Id {

@@ -3,12 +3,13 @@
 //! They are so short that a fault at a random time seldom hits one. The module `aim` injects faults exactly
 //! there.
 
+/// A step of a process at which a fault can be injected.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Moment {
-    /// Turns are on their way to the database.
+    /// The changes of entities are on their way to the database.
     BeforeCommit,
-    /// Turns are on their way to the database, and the next ones have no room.
+    /// Changes are on their way to the database, and further ones must wait because too many are uncommitted.
     BackPressure,
     /// The database has committed a call, and its owner does not know that yet.
     BeforeReply,
@@ -18,17 +19,23 @@ pub enum Moment {
     BeforeDelivery,
     /// A task has done its work, and its result is not committed.
     TaskEnd,
-    /// A job has done its work, and its ledger does not show that.
+    /// A scheduled job has done its work, and the store has no record of that yet.
     JobEnd,
     /// The store has granted a lease, and its holder does not know that yet.
     Grant,
     /// A holder has just been told that it can trust its lease.
     Renewal,
+    /// A leader has asked a candidate to take over. This begins a handoff, a planned change of leader.
     HandoffProposed,
+    /// The successor is ready to take over.
     HandoffReady,
+    /// The leader has asked its worker to finish.
     HandoffQuiescing,
+    /// The leader's worker has ended.
     HandoffJoined,
+    /// The leader has released the lease.
     HandoffReleased,
+    /// The successor has taken the lease over.
     HandoffAssumed,
     /// Only on PostgreSQL. A commit has taken all its locks, and has not ended.
     OpenCommit,
@@ -54,6 +61,7 @@ impl Moment {
         Self::HandoffAssumed,
     ];
 
+    /// Returns the text for this moment in reports, which also names its coverage counter.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::BeforeCommit => "before a commit",

@@ -1,4 +1,7 @@
 //! The simulated network between replicas. As in TCP, a cut link delays bytes and loses none.
+//!
+//! A connection is a pair of channels. The writer stamps each segment with its arrival time. The reader holds
+//! the segment back until then, and for as long as a fault blocks the link.
 
 use crate::{
     faults::{ActiveFaults, Host, Kind},
@@ -28,9 +31,11 @@ const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(200);
 /// within the recovery time.
 const MAX_BACKLOG: Duration = Duration::from_secs(10);
 
+/// The state of the network that all hosts share.
 #[derive(Debug, Default)]
 pub(crate) struct Links {
     pub(crate) faults: ActiveFaults,
+    /// The accept queue of each host that listens.
     pub(crate) listeners: Mutex<HashMap<Host, UnboundedSender<Box<dyn Io>>>>,
 }
 
@@ -40,11 +45,19 @@ pub(crate) const fn address(host: Host) -> SocketAddrV4 {
 }
 
 impl Links {
+    /// Returns whether traffic in the direction from `from` to `to` is blocked.
     fn is_cut(&self, from: Host, to: Host) -> bool {
         let is_isolated = |kind| matches!(kind, Kind::CutLinks | Kind::Crash { with_host: true });
         from != to
             && (self.faults.has(to, is_isolated)
                 || self.faults.has(from, |kind| is_isolated(kind) || kind == Kind::CutLinkTo(to)))
+    }
+
+    /// Returns whether an attempt to connect gets no response at all.
+    fn drops_handshake(&self, dial: Dial) -> bool {
+        self.is_cut(dial.from, dial.to)
+            || self.is_cut(dial.to, dial.from)
+            || self.firewall(dial, Connection::New) == Verdict::Drop
     }
 
     /// Returns the longer of the delays that `pick` finds at the two ends of a link. A host reaches itself
@@ -114,6 +127,7 @@ enum Verdict {
     Reject,
 }
 
+/// One host's access to the network.
 #[derive(Debug)]
 pub(crate) struct HostSockets {
     pub(crate) links: Arc<Links>,
@@ -132,16 +146,15 @@ impl Sockets for HostSockets {
         let from = self.host;
         let address = address.parse::<SocketAddrV4>();
         Box::pin(async move {
-            let to = address.map_err(io::Error::other)?.ip().octets()[3];
-            let dialled = Dial { from, to };
+            // The last octet of an address is the number of its host.
+            let [_, _, _, to] = address.map_err(io::Error::other)?.ip().octets();
+            let dial = Dial { from, to };
 
-            while links.is_cut(from, to)
-                || links.is_cut(to, from)
-                || links.firewall(dialled, Connection::New) == Verdict::Drop
-            {
+            while links.drops_handshake(dial) {
                 sleep(RETRANSMIT_INTERVAL).await;
             }
-            let dial_delay = links.slow_dial_time(dialled);
+            let dial_delay = links.slow_dial_time(dial);
+            // The handshake normally takes one round trip.
             sleep(dial_delay.unwrap_or_else(|| 2 * links.latency(from, to))).await;
 
             let (request_tx, request_rx) = unbounded_channel();
@@ -151,7 +164,7 @@ impl Sockets for HostSockets {
                     links: links.clone(),
                     local,
                     peer,
-                    dialled,
+                    dial,
                     was_dialled_slowly: dial_delay.is_some(),
                     segment_tx,
                     segment_rx,
@@ -161,7 +174,7 @@ impl Sockets for HostSockets {
                 })
             };
 
-            if links.firewall(dialled, Connection::New) != Verdict::Accept {
+            if links.firewall(dial, Connection::New) != Verdict::Accept {
                 return Err(io::ErrorKind::ConnectionRefused.into());
             }
             let listener = lock(&links.listeners).get(&to).cloned();
@@ -184,10 +197,13 @@ struct SimulatedStream {
     links: Arc<Links>,
     local: Host,
     peer: Host,
-    dialled: Dial,
+    dial: Dial,
+    /// Whether the connection was opened under a `SlowConnections` fault, which resets all other connections.
     was_dialled_slowly: bool,
+    /// `None` once this end has shut down writing.
     segment_tx: Option<UnboundedSender<Segment>>,
     segment_rx: UnboundedReceiver<Segment>,
+    /// The next segment, which is still in transit or only partly read.
     unread: Option<Segment>,
     /// The reader creates this timer, so that it follows the clock of the reading process.
     timer: Option<Pin<Box<Sleep>>>,
@@ -211,10 +227,10 @@ impl AsyncRead for SimulatedStream {
 
         // Wait until the segment has arrived and the link lets it through.
         loop {
-            if !this.was_dialled_slowly && this.links.slow_dial_time(this.dialled).is_some() {
+            if !this.was_dialled_slowly && this.links.slow_dial_time(this.dial).is_some() {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
             }
-            let verdict = this.links.firewall(this.dialled, Connection::Open);
+            let verdict = this.links.firewall(this.dial, Connection::Open);
             if verdict == Verdict::Reject {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
             }
@@ -228,8 +244,8 @@ impl AsyncRead for SimulatedStream {
             ready!(timer.as_mut().poll(cx));
         }
 
-        let room = bytes.len().min(buffer.remaining());
-        let count = io::Read::read(bytes, buffer.initialize_unfilled_to(room))?;
+        let max_count = bytes.len().min(buffer.remaining());
+        let count = io::Read::read(bytes, buffer.initialize_unfilled_to(max_count))?;
         buffer.advance(count);
         if bytes.is_empty() {
             this.unread = None;
@@ -241,12 +257,11 @@ impl AsyncRead for SimulatedStream {
 /// Writes never block, because the flow control of HTTP/2 already bounds the unread bytes.
 impl AsyncWrite for SimulatedStream {
     fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        // The sender learns of a closed connection only by reading, because its link may be cut.
         let Self { links, local, peer, segment_tx, busy_until, .. } = self.get_mut();
         if let Some(segment_tx) = segment_tx
             && !bytes.is_empty()
         {
-            LOG.with_borrow_mut(|log| log.witness(bytes));
+            LOG.with_borrow_mut(|log| log.add_to_digest(bytes));
             let now = Instant::now();
             let duration = links.transmission_time(*local, *peer, bytes.len());
             *busy_until = if duration.is_zero() {
@@ -255,6 +270,7 @@ impl AsyncWrite for SimulatedStream {
                 (now.max(*busy_until) + duration).min(now + MAX_BACKLOG)
             };
             let arrival = *busy_until + links.latency(*local, *peer);
+            // Ignore a closed peer. The link may be cut, so the writer must learn of that only by reading.
             let _ = segment_tx.send(Segment { arrival, bytes: bytes.to_vec().into() });
         }
         Poll::Ready(Ok(bytes.len()))

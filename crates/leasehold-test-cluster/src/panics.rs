@@ -3,7 +3,7 @@
 //! Tokio and leasehold catch the panics of tasks and workers, and a thread may never be joined. Without a
 //! panic hook, a failed assertion in one of them would go unnoticed.
 
-use crate::{faults::name, journal::Journal, lock};
+use crate::{faults::host_name, journal::Journal, lock};
 use std::{
     cell::RefCell,
     panic::{self, PanicHookInfo},
@@ -14,15 +14,23 @@ use std::{
 pub(crate) enum Thread {
     /// The thread on which all tasks of the run execute.
     Main,
+    /// Any other thread, such as one of `spawn_blocking`.
     Other,
+}
+
+/// The run that a thread belongs to, and the thread's role in it.
+#[derive(Clone)]
+struct Owner {
+    journal: Weak<Journal>,
+    thread: Thread,
 }
 
 thread_local! {
     /// The run to which this thread belongs.
-    static OWNER: RefCell<Option<(Weak<Journal>, Thread)>> = const { RefCell::new(None) };
+    static OWNER: RefCell<Option<Owner>> = const { RefCell::new(None) };
 }
 
-/// The run that has this process to itself.
+/// The run that has this process to itself, if any. It gets the panics of threads without an owner.
 static SOLE_RUN: Mutex<Weak<Journal>> = Mutex::new(Weak::new());
 
 /// Makes a panic of the calling thread fail the run of `journal`.
@@ -35,7 +43,7 @@ pub(crate) fn record_this_thread(journal: &Arc<Journal>, thread: Thread) {
             previous_hook(panic);
         }));
     });
-    OWNER.set(Some((Arc::downgrade(journal), thread)));
+    OWNER.set(Some(Owner { journal: Arc::downgrade(journal), thread }));
 }
 
 /// Makes a panic of any thread of this process fail the run of `journal`, once that run has begun.
@@ -44,12 +52,14 @@ pub(crate) fn record_all_threads(journal: &Arc<Journal>) {
 }
 
 fn on_panic(panic: &PanicHookInfo<'_>) {
-    // A thread that is ending may have lost its thread-locals.
+    // Use `try_with`, because the thread-locals of an exiting thread may already be destroyed.
     let owner = OWNER.try_with(|owner| owner.borrow().clone()).ok().flatten();
-    let (journal, thread) = owner.unwrap_or_else(|| (lock(&SOLE_RUN).clone(), Thread::Other));
+    let Owner { journal, thread } =
+        owner.unwrap_or_else(|| Owner { journal: lock(&SOLE_RUN).clone(), thread: Thread::Other });
     let Some(journal) = journal.upgrade() else { return };
-    let host = name(journal.turn().unwrap_or_default().host);
+    let host = host_name(journal.turn().unwrap_or_default().host);
     let text = panic.to_string().replacen('\n', " ", 1);
+    // Only the first panic of a run is kept.
     let _ = journal.panic.set(match thread {
         Thread::Main => format!("{host} {text}"),
         Thread::Other => format!("a thread {text} (in the turn of {host})"),

@@ -4,6 +4,9 @@
 //! The thread of the run blocks while a second thread carries out one request, so no simulated time passes.
 //! Requests overlap only where a fault says so: a commit stays open, or a user's transaction has locked rows.
 //! The fault also decides how a wait for such a *rival* ends, and so a seed repeats exactly.
+//!
+//! A *claim* is the commit by which a replica records itself in the *owner row* of a shard. That row fences
+//! off stale commits, which this module tests by sending *duplicates* of earlier ones.
 
 mod backend;
 mod template;
@@ -11,14 +14,14 @@ mod template;
 use crate::{
     aim,
     database::RESPONSE_TIMEOUT,
-    faults::{ActiveFaults, CLIENT, Host, Kind, millis},
+    faults::{ActiveFaults, CLIENT, Host, Kind, random_millis},
     lock,
     log::LOG,
     moment::Moment,
     replay,
     trial::Template,
 };
-use backend::{Backend, LockPolicy, RequestOutcome};
+use backend::{Backend, LockPolicy, LockWait, RequestOutcome};
 use futures_util::future::LocalBoxFuture;
 use leasehold::{
     BoxError,
@@ -47,7 +50,7 @@ type Result<T> = std::result::Result<T, BoxError>;
 type Command = Box<dyn for<'a> FnOnce(&'a mut Backend) -> LocalBoxFuture<'a, ()> + Send>;
 
 /// The names of the counters for rare states that only runs on PostgreSQL reach.
-pub(crate) const LIMITS: [&str; 7] = [
+pub(crate) const COUNTERS: [&str; 7] = [
     COMMIT_WAITS,
     OTHER_WAITS,
     TIMES_OUT_FOR_COMMIT,
@@ -71,6 +74,8 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 const MAX_DUPLICATES: usize = 16;
 /// The duplicate of a claim is delayed by this factor, so that it can arrive after the next term's claim.
 const CLAIM_DELAY_FACTOR: u32 = 10;
+/// The latest time in a run at which the tables are upgraded.
+const MAX_UPGRADE_DELAY_MILLIS: u64 = 90_000;
 
 /// Opens a storage on a new copy of the template. This is the PostgreSQL counterpart of `in_memory`.
 pub(crate) fn open(
@@ -81,7 +86,7 @@ pub(crate) fn open(
 ) -> Result<(Storage, Arc<dyn WallClock>, Sql)> {
     let clock: Arc<dyn WallClock> = Arc::new(TestWallClock::starting_at(start));
     // Most workloads last long enough for the upgrade. The others run on the old tables throughout.
-    let upgrade_after = millis(&mut StdRng::seed_from_u64(seed), 0..=90_000);
+    let upgrade_after = random_millis(&mut StdRng::seed_from_u64(seed), 0..=MAX_UPGRADE_DELAY_MILLIS);
     let server = Server {
         commands: start_backend(template.clone(), seed)?,
         faults,
@@ -110,7 +115,7 @@ fn start_backend(template: Template, seed: u64) -> Result<mpsc::Sender<Command>>
     let (started_tx, started_rx) = mpsc::channel();
     let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
     thread::spawn(move || {
-        // A driver may be the first to ask for the id of the process.
+        // Seed this thread too, because a driver may be the first to draw the random id of the process.
         replay::seed_randomness(!seed);
         match runtime.block_on(Backend::open(&template, seed)) {
             Ok(mut backend) => {
@@ -119,7 +124,9 @@ fn start_backend(template: Template, seed: u64) -> Result<mpsc::Sender<Command>>
                     runtime.block_on(command(&mut backend));
                 }
             }
-            Err(error) => _ = started_tx.send(Err(format!("the run has no database: {error:?}"))),
+            Err(error) => {
+                let _ = started_tx.send(Err(format!("the run has no database: {error:?}")));
+            }
         }
     });
 
@@ -154,6 +161,7 @@ struct Server {
     has_locked_rows: bool,
     /// Commits that have been answered, and when each arrives again.
     duplicates: Vec<(SystemTime, Run)>,
+    /// When the tables are upgraded. `None` if there is no upgrade, or it is done.
     upgrade_at: Option<SystemTime>,
 }
 
@@ -167,8 +175,16 @@ struct OpenCommit {
     blocks_driver: bool,
 }
 
-fn reach(what: &str) {
-    LOG.with_borrow_mut(|log| log.reach(what));
+/// The parameters of an active [`Kind::OpenCommits`] fault.
+#[derive(Clone, Copy)]
+struct OpenCommitFault {
+    length: Duration,
+    yields: bool,
+}
+
+/// Increments a coverage counter of the run.
+fn count(counter: &str) {
+    LOG.with_borrow_mut(|log| log.count(counter));
 }
 
 impl Server {
@@ -207,7 +223,7 @@ impl Server {
         }
 
         if self.upgrade_at.take_if(|at| now >= *at).is_some() {
-            reach(UPGRADE);
+            count(UPGRADE);
             LOG.with_borrow_mut(|log| log.note("the tables of the last release are upgraded"));
             let upgrade = "DO $$ BEGIN EXECUTE (SELECT statement FROM simulation.upgrade); END $$";
             self.execute(&[upgrade, "CALL simulation.remove_lock_timeouts()"])?;
@@ -215,13 +231,15 @@ impl Server {
         Ok(())
     }
 
+    /// Sends the duplicates that are due, and asserts that the database applies none of them.
     fn deliver_duplicates(&mut self, now: SystemTime) -> Result<()> {
         let due: Vec<_> = self.duplicates.extract_if(.., |(at, _)| now >= *at).collect();
         for (_, duplicate) in due {
-            reach(DUPLICATE);
-            let policy = LockPolicy { stays_open: false, times_out: false };
+            count(DUPLICATE);
+            let policy = LockPolicy { stays_open: false, wait: LockWait::EndRivals };
             let outcome =
                 self.call_backend(async move |backend| backend.run(CLIENT, now, duplicate, policy).await)?;
+            // A duplicate reports success if the database has written no part of it.
             assert!(
                 outcome == RequestOutcome::Succeeded,
                 "I15, I18: the database has accepted a commit or a claim a second time"
@@ -236,6 +254,7 @@ impl Server {
         let host = LOG.with_borrow(|log| log.host);
         let is_commit = job.verb == Verb::Commit;
         self.reconnect(host, is_commit)?;
+        // New owner rows would accept an earlier claim again, so the pending duplicates must not be sent.
         if job.resets_owners {
             self.duplicates.clear();
         }
@@ -247,8 +266,8 @@ impl Server {
         let open_commit_fault =
             if is_commit && rival.is_none() { self.open_commit_fault(host) } else { None };
         let rival_keeps_locks = self.has_locked_rows || rival.is_some_and(|commit| !commit.yields);
-        let policy =
-            LockPolicy { stays_open: open_commit_fault.is_some(), times_out: is_commit && rival_keeps_locks };
+        let wait = if is_commit && rival_keeps_locks { LockWait::TimeOut } else { LockWait::EndRivals };
+        let policy = LockPolicy { stays_open: open_commit_fault.is_some(), wait };
         let now = self.clock.time();
         let outcome =
             self.call_backend(async move |backend| backend.run(host, now, job.run, policy).await)?;
@@ -261,23 +280,23 @@ impl Server {
         }
 
         match (outcome, open_commit_fault) {
-            (RequestOutcome::Open, Some((length, yields))) => {
+            (RequestOutcome::Open, Some(OpenCommitFault { length, yields })) => {
                 self.open_commit =
                     Some(OpenCommit { host, until: now + length, yields, blocks_driver: true });
                 aim::reach(Moment::OpenCommit);
                 if length > RESPONSE_TIMEOUT {
-                    reach(OUTLASTS_SENDER);
+                    count(OUTLASTS_SENDER);
                 }
                 Ok(length.min(RESPONSE_TIMEOUT))
             }
             (RequestOutcome::Waited, _) => {
-                reach(if is_commit { COMMIT_WAITS } else { OTHER_WAITS });
+                count(if is_commit { COMMIT_WAITS } else { OTHER_WAITS });
                 self.open_commit = None;
                 self.has_locked_rows = false;
                 Ok(Duration::ZERO)
             }
-            (RequestOutcome::Failed, _) if policy.times_out => {
-                reach(if self.has_locked_rows { TIMES_OUT_FOR_ROWS } else { TIMES_OUT_FOR_COMMIT });
+            (RequestOutcome::Failed, _) if wait == LockWait::TimeOut => {
+                count(if self.has_locked_rows { TIMES_OUT_FOR_ROWS } else { TIMES_OUT_FOR_COMMIT });
                 Ok(LOCK_TIMEOUT)
             }
             _ if job.verb == Verb::SearchAlarms => Ok(self.search_delay(host)),
@@ -290,6 +309,7 @@ impl Server {
         self.faults.find(host, lateness).unwrap_or_default()
     }
 
+    /// Queues a commit to be sent again, if `host` has a `DuplicateCommits` fault.
     fn schedule_duplicate(&mut self, host: Host, duplicate: Duplicate) {
         let delay = self
             .faults
@@ -304,9 +324,9 @@ impl Server {
     }
 
     /// Returns how long a fault keeps the commits of `host` open, and whether they yield.
-    fn open_commit_fault(&self, host: Host) -> Option<(Duration, bool)> {
+    fn open_commit_fault(&self, host: Host) -> Option<OpenCommitFault> {
         self.faults.find(host, |kind| match kind {
-            Kind::OpenCommits { length, yields } => Some((length, yields)),
+            Kind::OpenCommits { length, yields } => Some(OpenCommitFault { length, yields }),
             _ => None,
         })
     }
@@ -315,10 +335,11 @@ impl Server {
     /// case, a real driver would open a new connection.
     fn reconnect(&mut self, host: Host, is_commit: bool) -> Result<()> {
         let runtime = Handle::current().id();
-        let is_new = self.runtimes.insert(host, runtime).is_some_and(|before| before != runtime);
+        let has_restarted = self.runtimes.insert(host, runtime).is_some_and(|before| before != runtime);
         let blocking_commit =
             self.open_commit.as_mut().filter(|commit| commit.host == host && commit.blocks_driver);
-        if is_new || is_commit && blocking_commit.is_some() {
+        let is_connection_busy = is_commit && blocking_commit.is_some();
+        if has_restarted || is_connection_busy {
             if let Some(commit) = blocking_commit {
                 commit.blocks_driver = false;
             }
@@ -356,6 +377,7 @@ impl Server {
             self.has_locked_rows = false;
             self.call_backend(async |backend| backend.end_rivals().await)?;
         }
+        // `@` stands for the prefix of the table names. None is needed here, because `search_path` is set.
         let sql = statements.join(";").replace('@', "");
         let now = self.clock.time();
         self.call_backend(async move |backend| backend.execute(now, &sql).await)

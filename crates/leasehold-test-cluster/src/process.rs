@@ -14,9 +14,14 @@ use tokio::{
     time::{Instant, advance, sleep_until},
 };
 
+/// How many tasks the runtime polls between two checks of its timers. It is low, so that the timers that are
+/// overdue after a pause fire before the process learns of a lost lease, as in a real process.
+const EVENT_INTERVAL: u32 = 3;
+
+/// A runtime and its main future, which returns `T`. Dropping it simulates a crash.
 pub(crate) struct Process<'a, T> {
     /// Holds only the main future. `FuturesUnordered` polls it only after a wake-up, which matters because a
-    /// process is idle in most turns.
+    /// process is idle in most time slices.
     main: FuturesUnordered<LocalBoxFuture<'a, T>>,
     runtime: Runtime,
 }
@@ -25,9 +30,7 @@ impl<'a, T> Process<'a, T> {
     pub(crate) fn new(main: impl Future<Output = T> + 'a) -> Self {
         let journal = LOG.with_borrow(|log| log.journal.clone());
         let runtime = Builder::new_current_thread()
-            // With this interval, the timers that are overdue after a pause fire before the process learns of
-            // a lost lease, as in a real process.
-            .event_interval(3)
+            .event_interval(EVENT_INTERVAL)
             .enable_time()
             .start_paused(true)
             // A paused clock advances while its runtime parks, and std's clocks must follow before any task
@@ -51,6 +54,7 @@ impl<'a, T> Process<'a, T> {
     /// fire at once. Returns the output of the main future if it has completed.
     pub(crate) fn run(&mut self, from: Instant, until: Instant, interrupt: &Notify) -> Option<T> {
         self.runtime.block_on(async {
+            // The clock is behind if the process was paused or interrupted, so catch up first.
             let missed = from.saturating_duration_since(Instant::now());
             if !missed.is_zero() {
                 advance(missed).await;
@@ -71,6 +75,7 @@ impl<T> Drop for Process<'_, T> {
     fn drop(&mut self) {
         // Destructors may spawn tasks, which needs a runtime context. Those tasks never run.
         let _entered = self.runtime.enter();
+        // A killed process runs no destructors, so hide whatever these log.
         LOG.with_borrow_mut(|log| log.is_muted = true);
         self.main.clear();
     }

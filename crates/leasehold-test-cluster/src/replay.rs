@@ -23,12 +23,15 @@ use {
     },
 };
 
-/// 2030-01-01, 00:00 UTC.
-pub(crate) const BEGINNING: Duration = Duration::from_hours(525_960);
+/// The wall-clock time at which each run starts, since the Unix epoch: 2030-01-01, 00:00 UTC.
+pub(crate) const START_TIME: Duration = Duration::from_hours(525_960);
 
+// None of these has a destructor, because `getrandom` and `clock_gettime` are also called while a thread
+// exits, when such a value might already be destroyed.
 thread_local! {
-    /// These values have no destructors, because both functions are called while a thread ends.
+    /// The seeded generator, or `None` if this thread uses real randomness.
     static RANDOM: RefCell<Option<std::mem::ManuallyDrop<StdRng>>> = const { RefCell::new(None) };
+    /// The simulated time since the start of the run, or `None` if this thread uses real time.
     static ELAPSED: Cell<Option<Duration>> = const { Cell::new(None) };
     /// The instant at which no time had elapsed.
     static ORIGIN: Cell<Option<Instant>> = const { Cell::new(None) };
@@ -90,7 +93,7 @@ pub(crate) fn is_available() -> bool {
     #[expect(clippy::disallowed_methods, reason = "it shows who answers")]
     let now = SystemTime::now();
     ELAPSED.set(previous_elapsed);
-    now == SystemTime::UNIX_EPOCH + BEGINNING
+    now == SystemTime::UNIX_EPOCH + START_TIME
 }
 
 /// Switches this thread to seeded randomness and simulated time.
@@ -103,6 +106,7 @@ pub(crate) fn begin(seed: u64) {
 
 /// Switches this thread to seeded randomness, without changing its clocks.
 pub(crate) fn seed_randomness(seed: u64) {
+    // Scramble the seed, so that this stream differs from the others that are derived from it.
     RANDOM.set(Some(std::mem::ManuallyDrop::new(StdRng::seed_from_u64(seed.rotate_left(32) ^ 0x5eed))));
 }
 
@@ -118,6 +122,7 @@ pub(crate) fn set_time(now: Instant) {
     }
 }
 
+/// Sets how far this thread's wall clock is ahead of the simulated time. A negative offset sets it back.
 pub(crate) fn set_clock_offset(millis: i64) {
     CLOCK_OFFSET.set(millis);
 }
@@ -140,13 +145,14 @@ impl Original {
 
     /// Returns the function's address, or `None` during the lookup and in a statically linked binary.
     fn address(&self) -> Option<*mut c_void> {
+        // Only the first caller does the lookup. The load saves all later callers an atomic write.
         if !self.is_looked_up.load(Ordering::Relaxed) && !self.is_looked_up.swap(true, Ordering::Relaxed) {
             // SAFETY: `name` is NUL-terminated.
-            self.address
-                .store(unsafe { libc::dlsym(libc::RTLD_NEXT, self.name.as_ptr()) }, Ordering::Release);
+            let symbol = unsafe { libc::dlsym(libc::RTLD_NEXT, self.name.as_ptr()) };
+            self.address.store(symbol, Ordering::Release);
         }
         let address = self.address.load(Ordering::Acquire);
-        (!address.is_null()).then_some(address)
+        if address.is_null() { None } else { Some(address) }
     }
 }
 
@@ -215,5 +221,5 @@ pub unsafe fn clock_gettime(clock: c_int, time: *mut c_void) -> c_int {
 fn time_of_day(elapsed: Duration) -> Duration {
     let offset = CLOCK_OFFSET.get();
     let magnitude = Duration::from_millis(offset.unsigned_abs());
-    if offset > 0 { BEGINNING + elapsed + magnitude } else { BEGINNING + elapsed - magnitude }
+    if offset > 0 { START_TIME + elapsed + magnitude } else { START_TIME + elapsed - magnitude }
 }

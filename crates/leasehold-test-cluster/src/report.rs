@@ -1,4 +1,6 @@
 //! Formats the report of a failed run, with its log and the command that repeats it.
+//!
+//! A failure may have been *shrunk* first: rerun with fewer and fewer faults, for as long as it still fails.
 
 use crate::{
     journal::{Line, Source},
@@ -18,6 +20,7 @@ const MAX_REPETITIONS: usize = 3;
 /// Which messages of the libraries a report shows.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Extent {
+    /// Only the last [`MAX_LAST_MESSAGES`].
     Last,
     /// The last messages, and the notable ones from the first fault on. After shrinking, each fault is a part
     /// of the cause.
@@ -30,14 +33,28 @@ pub(crate) struct Failure {
     pub(crate) trial: Trial,
     pub(crate) outcome: Outcome,
     /// How many faults the run had before shrinking.
-    pub(crate) struck_at_first: usize,
+    pub(crate) original_fault_count: usize,
     pub(crate) extent: Extent,
+    /// Set if a second run of the seed has behaved differently.
     pub(crate) warning: Option<String>,
 }
 
 impl Failure {
     pub(crate) fn new(trial: Trial, outcome: Outcome, extent: Extent) -> Self {
-        Self { trial, struck_at_first: outcome.struck.len(), outcome, extent, warning: None }
+        Self { trial, original_fault_count: outcome.struck.len(), outcome, extent, warning: None }
+    }
+
+    /// Describes how many faults shrinking has left. The text is empty if it has removed none.
+    fn shrinking_summary(&self) -> String {
+        let original = self.original_fault_count;
+        let remaining = self.outcome.struck.len();
+        if remaining >= original {
+            String::new()
+        } else if remaining == 0 {
+            format!(", also without any of its {original} faults")
+        } else {
+            format!(", also with only {remaining} of its {original} faults")
+        }
     }
 }
 
@@ -52,23 +69,16 @@ impl Reporter {
         Self { test: thread::current().name().filter(|name| *name != "main").map(String::from) }
     }
 
-    /// Prints at once. The test harness would hold `eprintln!` back until the test ends, which may be after a
-    /// time limit of CI.
+    /// Writes directly to standard error. The test harness would capture `eprintln!` until the test ends, and
+    /// CI may kill the test before that.
     pub(crate) fn announce(&self, text: &str) {
         let notice = format!("{}: {text}\n", self.test.as_deref().unwrap_or("a test"));
         let _ = std::io::Write::write_all(&mut std::io::stderr(), notice.as_bytes());
     }
 
     pub(crate) fn report(&self, failure: &Failure) -> String {
-        let Failure { trial, outcome, struck_at_first, extent, warning } = failure;
-        let mut report = format!("seed {} has failed", trial.seed);
-        if outcome.struck.is_empty() && *struck_at_first > 0 {
-            let _ = write!(report, ", also without any of its {struck_at_first} faults");
-        } else if outcome.struck.len() < *struck_at_first {
-            let _ =
-                write!(report, ", also with only {} of its {struck_at_first} faults", outcome.struck.len());
-        }
-        report += ":\n";
+        let Failure { trial, outcome, extent, warning, .. } = failure;
+        let mut report = format!("seed {} has failed{}:\n", trial.seed, failure.shrinking_summary());
 
         let visible_lines = select_lines(&outcome.lines, *extent);
         for line in &visible_lines {
@@ -127,18 +137,22 @@ fn with_timestamp(at: Duration, text: &str) -> String {
 fn select_lines(lines: &[Line], extent: Extent) -> Vec<&Line> {
     let is_from_library = |line: &Line| matches!(line.source, Source::Notable | Source::Library);
     let first_fault = lines.iter().position(|line| matches!(line.source, Source::Fault(_))).unwrap_or(0);
-    let mut later_messages = lines.iter().filter(|line| is_from_library(line)).count();
-    let mut notable_left = if extent == Extent::SinceFirstFault { MAX_NOTABLE_MESSAGES } else { 0 };
+    let mut library_lines_left = lines.iter().filter(|line| is_from_library(line)).count();
+    let mut notable_budget = if extent == Extent::SinceFirstFault { MAX_NOTABLE_MESSAGES } else { 0 };
 
     let mut visible_lines = Vec::new();
     for (index, line) in lines.iter().enumerate() {
-        if !is_from_library(line) || extent == Extent::All || later_messages <= MAX_LAST_MESSAGES {
+        let is_near_end = library_lines_left <= MAX_LAST_MESSAGES;
+        let may_show_cause = line.source == Source::Notable && index >= first_fault;
+        if !is_from_library(line) || extent == Extent::All || is_near_end {
             visible_lines.push(line);
-        } else if line.source == Source::Notable && index >= first_fault && notable_left > 0 {
-            notable_left -= 1;
+        } else if may_show_cause && notable_budget > 0 {
+            notable_budget -= 1;
             visible_lines.push(line);
         }
-        later_messages -= usize::from(is_from_library(line));
+        if is_from_library(line) {
+            library_lines_left -= 1;
+        }
     }
     visible_lines
 }

@@ -2,9 +2,13 @@
 //!
 //! A plan depends only on the seed, and each of its faults has a number. So a later run can leave some out,
 //! and keep the others.
+//!
+//! A [`Moment`] is a short step of a process, such as a commit, that a randomly timed fault would seldom hit.
+//! The probabilities below only weight the search. Changing one, or the order of the draws, changes the plans
+//! of existing seeds.
 
 use crate::{
-    faults::{Fault, Host, Kind, Origin, millis},
+    faults::{Fault, Host, Kind, Origin, random_millis},
     moment::Moment,
     trap::{Target, Trap},
     world::{Status, World},
@@ -36,12 +40,14 @@ const MAX_TTL: Duration = Duration::from_secs(20);
 pub(crate) struct FaultSelection {
     kinds: Vec<&'static str>,
     moments: Vec<Moment>,
+    // The remaining faults exist only on PostgreSQL.
     opens_commits: bool,
     locks_rows: bool,
     duplicates_commits: bool,
     delays_searches: bool,
 }
 
+/// How long a fault lasts.
 #[derive(Clone, Copy)]
 enum Length {
     Fixed(Duration),
@@ -56,13 +62,8 @@ enum PlannedFault {
     /// This fault begins at the time of its step. Without a length, it lasts until the next round.
     Timed(Fault, Option<Length>),
     /// This fault begins `delay` after its moment.
-    AtMoment {
-        moment: Moment,
-        delay: Duration,
-        target: Target,
-        kind: Kind,
-        length: Length,
-    },
+    AtMoment { moment: Moment, delay: Duration, target: Target, kind: Kind, length: Length },
+    /// All replicas are restarted gracefully, one after another.
     RollingRestart,
 }
 
@@ -74,7 +75,11 @@ struct Step {
 }
 
 impl Step {
-    fn each(at: Duration, faults: Vec<PlannedFault>) -> impl Iterator<Item = Self> {
+    const fn timed(at: Duration, fault: Fault, length: Option<Length>) -> Self {
+        Self { at, planned: PlannedFault::Timed(fault, length) }
+    }
+
+    fn all_at(at: Duration, faults: Vec<PlannedFault>) -> impl Iterator<Item = Self> {
         faults.into_iter().map(move |planned| Self { at, planned })
     }
 }
@@ -91,7 +96,7 @@ struct Spared {
     hosts: Vec<Host>,
     /// Whether two replicas of each program are spared, so that a third party can tell which of two replicas
     /// is cut off.
-    has_witness: bool,
+    has_tiebreaker: bool,
 }
 
 impl FaultSelection {
@@ -111,33 +116,35 @@ impl FaultSelection {
         Self { kinds, moments, opens_commits, locks_rows, duplicates_commits, delays_searches }
     }
 
+    /// Draws faults until one is of a selected kind.
     fn draw_fault(&self, rng: &mut StdRng, replicas: Host) -> Fault {
         loop {
             let fault = Fault::any(rng, replicas);
-            if self.kinds.contains(&&*fault.kind.name()) {
+            if self.kinds.contains(&fault.kind.name().as_str()) {
                 return fault;
             }
         }
     }
 
+    /// Plans one round: a few faults at random times, some at moments, and occasionally a rolling restart.
     fn plan(&self, world: &World, rng: &mut StdRng) -> Vec<Step> {
         let spared = choose_spared(world, rng);
-        let mut at = Duration::ZERO;
+        let mut start = Duration::ZERO;
         let mut plan = Vec::new();
 
         for _ in 0..rng.random_range(1..=6) {
-            let fault = self.draw_fault(rng, world.replicas());
-            let lasts = fault.may_last(&spared.hosts, spared.has_witness) && rng.random_bool(0.4);
-            at += millis(rng, 0..=2000);
+            let fault = self.draw_fault(rng, world.replica_count());
+            let lasts = fault.may_last(&spared.hosts, spared.has_tiebreaker) && rng.random_bool(0.4);
+            start += random_millis(rng, 0..=2000);
             let length = if lasts { None } else { Some(Length::draw(fault.kind, rng)) };
-            plan.push(Step { at, planned: PlannedFault::Timed(fault, length) });
+            plan.push(Step::timed(start, fault, length));
         }
 
         for &moment in &self.moments {
-            let at = millis(rng, 0..=6000);
+            let at = random_millis(rng, 0..=6000);
             let faults = plan_for_moment(moment, rng);
             if rng.random_bool(0.5) {
-                plan.extend(Step::each(at, faults));
+                plan.extend(Step::all_at(at, faults));
             }
         }
 
@@ -152,51 +159,50 @@ impl FaultSelection {
         let mut plan = Vec::new();
         if self.opens_commits {
             let fault = Fault::brief_open_commits(rng);
-            plan.push(Step { at: Duration::ZERO, planned: PlannedFault::Timed(fault, None) });
+            plan.push(Step::timed(Duration::ZERO, fault, None));
             if rng.random_bool(0.7) {
-                let at = millis(rng, 20..=6000);
-                plan.extend(Step::each(at, plan_for_moment(Moment::OpenCommit, rng)));
+                let at = random_millis(rng, 20..=6000);
+                plan.extend(Step::all_at(at, plan_for_moment(Moment::OpenCommit, rng)));
             }
         }
 
         if self.duplicates_commits {
             let fault = Fault::duplicate_commits(rng);
-            plan.push(Step { at: Duration::ZERO, planned: PlannedFault::Timed(fault, None) });
+            plan.push(Step::timed(Duration::ZERO, fault, None));
         }
 
         if self.delays_searches {
             let fault = Fault::late_searches(rng);
-            plan.push(Step {
-                at: Duration::ZERO,
-                planned: PlannedFault::Timed(fault, Some(Length::Fixed(MOMENT_TIMEOUT))),
-            });
+            plan.push(Step::timed(Duration::ZERO, fault, Some(Length::Fixed(MOMENT_TIMEOUT))));
         }
 
         if self.locks_rows {
             for _ in 0..rng.random_range(1..=2) {
-                let length = Length::Fixed(millis(rng, 200..=6000));
-                let at = millis(rng, 0..=8000);
+                let length = Length::Fixed(random_millis(rng, 200..=6000));
+                let at = random_millis(rng, 0..=8000);
                 let fault = Fault::locked_rows(rng);
-                plan.push(Step { at, planned: PlannedFault::Timed(fault, Some(length)) });
+                plan.push(Step::timed(at, fault, Some(length)));
             }
         }
         plan
     }
 
+    /// Plans and runs one round, followed by a random time without new faults.
     pub(crate) async fn run(&self, world: &World, rng: &mut StdRng) {
         let plan = self.plan(world, rng);
-        let rest = millis(rng, 0..=8000);
+        let quiet_time = random_millis(rng, 0..=8000);
         run_plan(world, plan).await;
-        sleep(rest).await;
+        sleep(quiet_time).await;
     }
 }
 
 /// Runs a round that has only the faults for `moment`.
 pub(crate) async fn run_at(moment: Moment, world: &World, rng: &mut StdRng) {
-    let plan = Step::each(Duration::ZERO, plan_for_moment(moment, rng)).collect();
+    let plan = Step::all_at(Duration::ZERO, plan_for_moment(moment, rng)).collect();
     run_plan(world, plan).await;
 }
 
+/// Numbers the steps in the order of the plan, and runs them concurrently.
 async fn run_plan(world: &World, plan: Vec<Step>) {
     let mut steps = Vec::new();
     for step in plan {
@@ -211,84 +217,95 @@ async fn run_plan(world: &World, plan: Vec<Step>) {
 
 /// Plans the fault for a moment, and the other faults that it needs to do harm.
 fn plan_for_moment(moment: Moment, rng: &mut StdRng) -> Vec<PlannedFault> {
-    let at_once =
-        |target, kind, length| PlannedFault::AtMoment { moment, delay: Duration::ZERO, target, kind, length };
     match moment {
-        // The pause delays the store's answer, and the outage keeps later renewals from correcting the
-        // deadline that the holder derives from it.
-        Moment::Grant | Moment::Renewal
-            if rng.random_bool(if moment == Moment::Grant { 0.5 } else { 0.2 }) =>
-        {
-            let ttl_index = rng.random::<u16>().into();
-            let outage = Kind::StoreDown { hangs: rng.random() };
-            let pause = Length::Ttls { ttl_index, factor: rng.random_range(0.1..0.8) };
-            vec![
-                at_once(Target::Itself, Kind::Pause, pause),
-                at_once(Target::Itself, outage, Length::Ttls { ttl_index, factor: 2.0 }),
-            ]
-        }
-        // The term ends while the commit is in doubt, and its callers can still be told so.
-        Moment::BeforeCommit if rng.random_bool(0.25) => {
-            let length =
-                Length::Ttls { ttl_index: rng.random::<u16>().into(), factor: rng.random_range(1.0..2.0) };
-            let outage = Kind::StoreDown { hangs: rng.random() };
-            let mute = Kind::MuteDatabase { hangs: false };
-            vec![at_once(Target::Itself, mute, length), at_once(Target::Itself, outage, length)]
-        }
-        // Back-pressure slows a leader's quiescing down, so the delayed fault can hit any step of it.
-        Moment::BackPressure | Moment::HandoffQuiescing
-            if moment == Moment::BackPressure || rng.random_bool(0.7) =>
-        {
-            let latency = millis(rng, 1000..=4000);
-            let TargetedFault { target, kind, length } = draw_targeted_fault(moment, rng);
-            let pressure = Fault { host: None, kind: Kind::BackPressure { latency } };
-            vec![
-                PlannedFault::Timed(pressure, Some(Length::Fixed(MOMENT_TIMEOUT))),
-                PlannedFault::AtMoment { moment, delay: millis(rng, 0..=2000), target, kind, length },
-            ]
-        }
-        // The next owner claims the shard while the commit of the former one is open.
+        Moment::Grant if rng.random_bool(0.5) => plan_late_store_reply(moment, rng),
+        Moment::Renewal if rng.random_bool(0.2) => plan_late_store_reply(moment, rng),
+        Moment::BeforeCommit if rng.random_bool(0.25) => plan_unanswered_commit(moment, rng),
+        Moment::BackPressure => plan_back_pressure(moment, rng),
+        Moment::HandoffQuiescing if rng.random_bool(0.7) => plan_back_pressure(moment, rng),
+        // Let the next owner claim the shard while the commit of the former one is open.
         Moment::OpenCommit => {
             let open =
                 PlannedFault::Timed(Fault::long_open_commits(rng), Some(Length::Fixed(MOMENT_TIMEOUT)));
             let TargetedFault { target, kind, length } = draw_targeted_fault(moment, rng);
-            vec![open, at_once(target, kind, length)]
+            vec![open, PlannedFault::at(moment, target, kind, length)]
         }
         _ => {
             let TargetedFault { target, kind, length } = draw_targeted_fault(moment, rng);
-            let mut faults = vec![at_once(target, kind, length)];
+            let mut faults = vec![PlannedFault::at(moment, target, kind, length)];
             // A message is late only if its receiver is not notified, and cannot find it by polling the
             // database.
             if target == Target::LinkToPeer {
-                faults.push(at_once(Target::Peer, Kind::DatabaseRefuses(Verb::SearchAlarms), length));
+                faults.push(PlannedFault::at(
+                    moment,
+                    Target::Peer,
+                    Kind::DatabaseRefuses(Verb::SearchAlarms),
+                    length,
+                ));
             }
             faults
         }
     }
 }
 
+/// Pauses a lease holder, which delays the store's reply. An outage of the store then keeps later renewals
+/// from correcting the deadline that the holder derives from that reply.
+fn plan_late_store_reply(moment: Moment, rng: &mut StdRng) -> Vec<PlannedFault> {
+    let ttl_index = rng.random::<u16>().into();
+    let outage = Kind::StoreDown { hangs: rng.random() };
+    let pause = Length::Ttls { ttl_index, factor: rng.random_range(0.1..0.8) };
+    vec![
+        PlannedFault::at(moment, Target::Itself, Kind::Pause, pause),
+        PlannedFault::at(moment, Target::Itself, outage, Length::Ttls { ttl_index, factor: 2.0 }),
+    ]
+}
+
+/// Makes a replica lose its lease while the outcome of its commit is unknown. The replica stays reachable, so
+/// it can still report that to its callers.
+fn plan_unanswered_commit(moment: Moment, rng: &mut StdRng) -> Vec<PlannedFault> {
+    let length = Length::Ttls { ttl_index: rng.random::<u16>().into(), factor: rng.random_range(1.0..2.0) };
+    let outage = Kind::StoreDown { hangs: rng.random() };
+    let mute = Kind::MuteDatabase { hangs: false };
+    vec![
+        PlannedFault::at(moment, Target::Itself, mute, length),
+        PlannedFault::at(moment, Target::Itself, outage, length),
+    ]
+}
+
+/// Slows a leader's quiescing down with back-pressure, so that a delayed fault can hit any step of it.
+fn plan_back_pressure(moment: Moment, rng: &mut StdRng) -> Vec<PlannedFault> {
+    let latency = random_millis(rng, 1000..=4000);
+    let TargetedFault { target, kind, length } = draw_targeted_fault(moment, rng);
+    let pressure = Fault { host: None, kind: Kind::BackPressure { latency } };
+    vec![
+        PlannedFault::Timed(pressure, Some(Length::Fixed(MOMENT_TIMEOUT))),
+        PlannedFault::AtMoment { moment, delay: random_millis(rng, 0..=2000), target, kind, length },
+    ]
+}
+
 /// Draws a single fault for a moment.
 fn draw_targeted_fault(moment: Moment, rng: &mut StdRng) -> TargetedFault {
     let crash = Kind::Crash { with_host: rng.random() };
-    let stop = Kind::Shutdown { within: millis(rng, 1000..=20_000) };
+    let stop = Kind::Shutdown { within: random_millis(rng, 1000..=20_000) };
+    // Repeated entries are drawn more often.
     let kinds = [crash, crash, crash, Kind::Pause, Kind::Pause, stop, Kind::CutLinks];
     let any_kind = |rng: &mut StdRng| *kinds.choose(rng).expect("there are some");
 
     let (target, kind) = match moment {
-        // A proxy repeats a call for 30 s by default, so only a longer outage leaves its caller in doubt.
+        // A call is retried for 30 s by default, so only a longer outage leaves its outcome unknown.
         Moment::BeforeReply if rng.random_bool(0.5) => {
-            let length = Length::Fixed(millis(rng, 31_000..=35_000));
+            let length = Length::Fixed(random_millis(rng, 31_000..=35_000));
             return TargetedFault { target: Target::All, kind: Kind::CutLinks, length };
         }
         // A successor that stops calls the handoff off.
         Moment::HandoffReady | Moment::HandoffQuiescing if rng.random_bool(0.6) => (Target::Peer, stop),
         Moment::BeforeDelivery if rng.random_bool(0.7) => {
-            let length = Length::Fixed(millis(rng, 2000..=5000));
+            let length = Length::Fixed(random_millis(rng, 2000..=5000));
             return TargetedFault { target: Target::LinkToPeer, kind: Kind::CutLinks, length };
         }
         Moment::Grant | Moment::Renewal => (Target::Itself, Kind::Pause),
         Moment::BackPressure => (Target::Itself, stop),
-        // The store ends the leases at once, so the successor comes in time.
+        // The store notices this crash and frees the leases, so a successor starts while the commit is open.
         Moment::OpenCommit if rng.random_bool(0.5) => (Target::Itself, Kind::Crash { with_host: false }),
         Moment::OpenCommit => (Target::Itself, any_kind(rng)),
         Moment::BeforeDelivery => (Target::Peer, any_kind(rng)),
@@ -311,14 +328,14 @@ impl Length {
             return Self::Ttls { ttl_index: rng.random::<u16>().into(), factor: rng.random_range(0.8..2.0) };
         }
         let longest = if rng.random() { 500 } else { 5000 };
-        Self::Fixed(millis(rng, 20..=longest))
+        Self::Fixed(random_millis(rng, 20..=longest))
     }
 
     fn duration(self, world: &World) -> Duration {
         match self {
             Self::Fixed(length) => length,
             Self::Ttls { ttl_index, factor } => {
-                let ttls = &world.aim.borrow().ttls;
+                let ttls = &world.trap_state.borrow().ttls;
                 let index = ttl_index % ttls.len().max(1);
                 let ttl = ttls.iter().nth(index).copied().unwrap_or(DEFAULT_TTL);
                 ttl.min(MAX_TTL).mul_f64(factor)
@@ -328,16 +345,22 @@ impl Length {
 }
 
 impl PlannedFault {
+    /// Plans a fault that begins as soon as `moment` is reached.
+    const fn at(moment: Moment, target: Target, kind: Kind, length: Length) -> Self {
+        Self::AtMoment { moment, delay: Duration::ZERO, target, kind, length }
+    }
+
+    /// Starts the fault, and ends it after its length. A fault whose moment does not come in time is skipped.
     async fn run(self, world: &World, origin: Origin) {
         let length = match self {
             Self::Timed(fault, length) => {
-                world.begin(origin, fault, None);
+                world.begin_fault(origin, fault, None);
                 length
             }
             Self::AtMoment { moment, delay, target, kind, length } => {
                 let (trigger_tx, trigger_rx) = oneshot::channel();
                 let is_delayed = !delay.is_zero();
-                world.aim.borrow_mut().traps.push(Trap {
+                world.trap_state.borrow_mut().traps.push(Trap {
                     origin,
                     moment,
                     target,
@@ -348,29 +371,29 @@ impl PlannedFault {
                 let Ok(Ok(fault)) = timeout(MOMENT_TIMEOUT, trigger_rx).await else { return };
                 if is_delayed {
                     sleep(delay).await;
-                    world.begin(origin, fault, Some(moment));
+                    world.begin_fault(origin, fault, Some(moment));
                 }
                 Some(length)
             }
-            Self::RollingRestart => return restart_each(world, origin).await,
+            Self::RollingRestart => return rolling_restart(world, origin).await,
         };
 
         if let Some(length) = length {
             sleep(length.duration(world)).await;
-            world.end(|other, _| other == origin);
+            world.end_faults(|other, _| other == origin);
         }
     }
 }
 
-async fn restart_each(world: &World, origin: Origin) {
-    for host in 1..=world.replicas() {
+async fn rolling_restart(world: &World, origin: Origin) {
+    for host in 1..=world.replica_count() {
         let stop = Fault { host: Some(host), kind: Kind::Shutdown { within: RESTART_TIMEOUT } };
-        let has_begun = world.begin(origin, stop, None);
+        let has_begun = world.begin_fault(origin, stop, None);
         if has_begun {
             // Another fault may keep the replica from stopping or from starting.
-            let _ = timeout(RESTART_TIMEOUT, world.until(host, Status::Down)).await;
-            world.end(|other, _| other == origin);
-            let _ = timeout(RESTART_TIMEOUT, world.until(host, Status::Up)).await;
+            let _ = timeout(RESTART_TIMEOUT, world.wait_for_status(host, Status::Down)).await;
+            world.end_faults(|other, _| other == origin);
+            let _ = timeout(RESTART_TIMEOUT, world.wait_for_status(host, Status::Up)).await;
         }
     }
 }
@@ -380,13 +403,14 @@ fn choose_spared(world: &World, rng: &mut StdRng) -> Spared {
     let machines = world.machines.borrow();
     let program_of = |host: Host| machines[usize::from(host) - 1].program;
     let wants_two = rng.random();
-    let hosts: Vec<_> = (1..=world.replicas()).filter(|host| !world.active().is_scripted(*host)).collect();
+    let hosts: Vec<_> =
+        (1..=world.replica_count()).filter(|host| !world.active_faults().is_scripted(*host)).collect();
 
-    let mut spared = Spared { hosts: Vec::new(), has_witness: true };
-    for program in hosts.chunk_by(|a, b| program_of(*a) == program_of(*b)) {
-        let count = if wants_two && program.len() > 2 { 2 } else { 1 };
-        spared.hosts.extend(program.iter().copied().sample(rng, count));
-        spared.has_witness &= count == 2;
+    let mut spared = Spared { hosts: Vec::new(), has_tiebreaker: true };
+    for program_hosts in hosts.chunk_by(|a, b| program_of(*a) == program_of(*b)) {
+        let count = if wants_two && program_hosts.len() > 2 { 2 } else { 1 };
+        spared.hosts.extend(program_hosts.iter().copied().sample(rng, count));
+        spared.has_tiebreaker &= count == 2;
     }
     spared
 }

@@ -1,5 +1,8 @@
 //! Runs a test with many seeds on all cores until one fails, and then shrinks that failure to the faults that
 //! it needs.
+//!
+//! A *trial* is one run of the test. With `exact_replay!`, each trial gets its own subprocess and is
+//! deterministic. Otherwise trials run on threads of this process, and failures are not shrunk.
 
 use crate::{
     Cluster,
@@ -20,25 +23,32 @@ use std::{
     thread,
 };
 
+/// The environment variable that keeps a single trial in this process and without a watchdog, for a debugger.
 const DEBUG_VARIABLE: &str = "LEASEHOLD_DEBUG";
 /// The exit status of a test binary in which a test has failed.
 const TESTS_FAILED: i32 = 101;
 /// How many runs the shrinking of a failure may take.
 const MAX_SHRINKING_RUNS: usize = 40;
+/// How many letters of their messages two failures must share to count as the same.
+const SIGNATURE_LEN: usize = 40;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Goal {
+    /// Report the first failure as it is.
     AnyFailure,
+    /// Shrink the first failure before reporting it.
     SmallFailure,
 }
 
+/// Runs `test` on SQLite with each seed, until one fails.
 #[track_caller]
 pub(crate) fn search(
     seeds: Range<u64>,
     goal: Goal,
     test: impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync,
 ) -> Findings {
-    search_on(seeds, goal, || |_| None, test)
+    let no_template = |_seed: u64| None;
+    search_on(seeds, goal, || no_template, test)
 }
 
 /// Like [`search`], but runs a seed on PostgreSQL if the function that `prepare` returns has a template for
@@ -55,8 +65,10 @@ pub(crate) fn search_on<C: Fn(u64) -> Option<Template> + Sync>(
     search_erased(seeds, goal, prepare, &|cluster| Box::pin(async move { test(&cluster).await }))
 }
 
+/// Maps a seed to its PostgreSQL template, or to `None` for SQLite.
 type TemplateOf<'a> = Box<dyn Fn(u64) -> Option<Template> + Sync + 'a>;
 
+/// The body of [`search_on`]. It has no type parameters, so that it is not compiled again for each test.
 #[track_caller]
 fn search_erased<'a>(
     seeds: Range<u64>,
@@ -65,9 +77,10 @@ fn search_erased<'a>(
     test: &Test<'_>,
 ) -> Findings {
     assert!(!seeds.is_empty(), "the range {seeds:?} has no seed");
+    // The closure runs only in the parent process.
     let findings = subprocess::serve(test).unwrap_or_else(|| {
-        // This validates the setting, so that a mistake is reported once, and not by each seed.
-        watchdog::patience();
+        // Parse the watchdog's time limit now, so that an invalid value panics once, and not in each trial.
+        watchdog::hang_timeout();
         let template_of = prepare();
         match trial_from_env() {
             Some(trial) => run_single_trial(Trial { postgres: template_of(trial.seed), ..trial }, test),
@@ -82,6 +95,7 @@ fn search_erased<'a>(
     findings
 }
 
+/// Runs the one trial that the environment selects. A failure is reported with its whole log.
 fn run_single_trial(trial: Trial, test: &Test<'_>) -> Findings {
     let reporter = Reporter::new();
     let is_debugged = std::env::var_os(DEBUG_VARIABLE).is_some_and(|value| !value.is_empty() && value != "0");
@@ -110,6 +124,7 @@ fn run_single_trial(trial: Trial, test: &Test<'_>) -> Findings {
     findings
 }
 
+/// Runs trials until one fails, and reports that failure. If all pass, prints their output.
 fn run_seeds(trials: impl Iterator<Item = Trial> + Send, goal: Goal, test: &Test<'_>) -> Findings {
     let reporter = Reporter::new();
     let launcher = if replay::is_available() { Some(Launcher::new()) } else { None };
@@ -118,15 +133,12 @@ fn run_seeds(trials: impl Iterator<Item = Trial> + Send, goal: Goal, test: &Test
         None => run_in_shared_process(trial, Extent::Last, &reporter, test),
     };
 
-    // A failure is announced at once, because the other seeds and the shrinking can outlast a time limit of
-    // CI.
     let run_and_announce = |trial: &Trial| {
         let outcome = run(trial);
         if goal == Goal::SmallFailure
             && let Some(failure) = &outcome.failure
         {
-            let command = reporter.command(trial);
-            reporter.announce(&format!("seed {} has failed: {failure}\nIts report may take minutes. This runs it as it is:\n{command}", trial.seed));
+            announce_failure(&reporter, trial, failure);
         }
         outcome
     };
@@ -154,6 +166,15 @@ fn run_seeds(trials: impl Iterator<Item = Trial> + Send, goal: Goal, test: &Test
     findings
 }
 
+/// Prints a failure ahead of its report, because CI may time out during the other seeds or the shrinking.
+fn announce_failure(reporter: &Reporter, trial: &Trial, failure: &str) {
+    let seed = trial.seed;
+    let command = reporter.command(trial);
+    reporter.announce(&format!(
+        "seed {seed} has failed: {failure}\nIts report may take minutes. This runs it as it is:\n{command}"
+    ));
+}
+
 /// Runs a trial on this thread, in a process that other seeds and tests share. If the trial hangs, the whole
 /// process exits.
 fn run_in_shared_process(trial: &Trial, extent: Extent, reporter: &Reporter, test: &Test<'_>) -> Outcome {
@@ -167,11 +188,10 @@ fn run_in_shared_process(trial: &Trial, extent: Extent, reporter: &Reporter, tes
 
 fn trial_from_env() -> Option<Trial> {
     let text = std::env::var(SEED_VARIABLE).ok().filter(|text| !text.trim().is_empty())?;
-    Some(
-        text.parse().unwrap_or_else(|_| {
-            panic!("{SEED_VARIABLE} is {text:?}, which is no number, and not like 7:3,9")
-        }),
-    )
+    let Ok(trial) = text.parse::<Trial>() else {
+        panic!("{SEED_VARIABLE} is {text:?}, which is no number, and not like 7:3,9")
+    };
+    Some(trial)
 }
 
 /// Runs trials in parallel until one fails, and returns the outcomes in the order of their seeds. All earlier
@@ -180,13 +200,14 @@ fn run_until_failure(
     trials: impl Iterator<Item = Trial> + Send,
     run: &(impl Fn(&Trial) -> Outcome + Sync),
 ) -> Vec<(Trial, Outcome)> {
-    let trials = Mutex::new(Some(trials));
+    // The first failure sets the queue to `None`, so that no thread starts another trial.
+    let queue = Mutex::new(Some(trials));
     let outcomes = Mutex::new(Vec::new());
     let work = || {
-        for trial in std::iter::from_fn(|| lock(&trials).as_mut()?.next()) {
+        for trial in std::iter::from_fn(|| lock(&queue).as_mut()?.next()) {
             let outcome = run(&trial);
             if outcome.failure.is_some() {
-                *lock(&trials) = None;
+                *lock(&queue) = None;
             }
             lock(&outcomes).push((trial, outcome));
         }
@@ -207,8 +228,7 @@ fn run_until_failure(
 /// Runs a failure again as it is, and shrinks it if it fails in the same way.
 fn repeat_and_shrink(mut failure: Failure, run: impl Fn(&Trial) -> Outcome) -> Failure {
     let rerun = run(&failure.trial);
-    let fails_alike =
-        rerun.failure.as_deref().map(signature) == failure.outcome.failure.as_deref().map(signature);
+    let fails_alike = failure_signature(&rerun) == failure_signature(&failure.outcome);
     if !fails_alike || rerun.digest != failure.outcome.digest {
         let difference = match rerun.failure {
             None => "has passed",
@@ -231,7 +251,7 @@ fn repeat_and_shrink(mut failure: Failure, run: impl Fn(&Trial) -> Outcome) -> F
 /// Leaves out all faults, then halves, quarters and so on, and keeps each change after which the run fails in
 /// the same way.
 fn shrink(mut trial: Trial, mut outcome: Outcome, run: impl Fn(&Trial) -> Outcome) -> (Trial, Outcome) {
-    let original_signature = outcome.failure.as_deref().map(signature);
+    let original_signature = failure_signature(&outcome);
     let mut runs = 0;
     let mut chunk_size = outcome.struck.len();
     while chunk_size > 0 {
@@ -244,7 +264,7 @@ fn shrink(mut trial: Trial, mut outcome: Outcome, run: impl Fn(&Trial) -> Outcom
                 runs += 1;
                 let candidate = Trial { kept: Some(kept), ..trial.clone() };
                 let candidate_outcome = run(&candidate);
-                if candidate_outcome.failure.as_deref().map(signature) == original_signature {
+                if failure_signature(&candidate_outcome) == original_signature {
                     trial = candidate;
                     outcome = candidate_outcome;
                 }
@@ -252,16 +272,19 @@ fn shrink(mut trial: Trial, mut outcome: Outcome, run: impl Fn(&Trial) -> Outcom
         }
 
         let has_shrunk = outcome.struck.len() < faults_before.len();
-        chunk_size =
-            if chunk_size == 1 && !has_shrunk { 0 } else { chunk_size.div_ceil(2).min(outcome.struck.len()) };
+        if chunk_size == 1 && !has_shrunk {
+            break;
+        }
+        chunk_size = chunk_size.div_ceil(2).min(outcome.struck.len());
     }
     (trial, outcome)
 }
 
-/// Returns the first letters of a failure's message. Failures that differ only in numbers have the same
-/// signature.
-fn signature(failure: &str) -> String {
-    failure.chars().filter(char::is_ascii_alphabetic).take(40).collect()
+/// Returns the first letters of the failure's message, or `None` if the run has passed. Failures that differ
+/// only in numbers have the same signature.
+fn failure_signature(outcome: &Outcome) -> Option<String> {
+    let message = outcome.failure.as_ref()?;
+    Some(message.chars().filter(char::is_ascii_alphabetic).take(SIGNATURE_LEN).collect())
 }
 
 #[test]

@@ -28,6 +28,9 @@ use tracing::subscriber::NoSubscriber;
 
 /// The simulated time after which a test counts as hung.
 const MAX_RUN_TIME: Duration = Duration::from_hours(1);
+/// How far ahead of real time a run starts if std's clock is not simulated. The clock of a new process begins
+/// at std's time and can only advance, so real time must never overtake the run.
+const HEAD_START: Duration = Duration::from_hours(24 * 365);
 
 /// A type-erased test, so that the search is compiled once, and not for each test.
 pub(crate) type Test<'t> = dyn Fn(Cluster) -> LocalBoxFuture<'t, Result<(), BoxError>> + Sync + 't;
@@ -36,6 +39,7 @@ pub(crate) type Test<'t> = dyn Fn(Cluster) -> LocalBoxFuture<'t, Result<(), BoxE
 pub(crate) fn run(trial: &Trial, journal: &Arc<Journal>, test: &Test<'_>) -> Outcome {
     LOG.set(Log::new(journal.clone()));
     panics::record_this_thread(journal, Thread::Main);
+    // Record `tracing` events for the report, unless the test has installed its own subscriber.
     let has_subscriber = tracing::dispatcher::get_default(|current| !current.is::<NoSubscriber>());
     let _recording = if has_subscriber { None } else { Some(tracing::subscriber::set_default(Recorder)) };
 
@@ -50,8 +54,8 @@ pub(crate) fn run(trial: &Trial, journal: &Arc<Journal>, test: &Test<'_>) -> Out
         Err(panic) => Some(panic_text("the test", &*panic).to_string()),
     };
     Outcome {
-        faults: wiring.world.faults.get(),
-        struck: wiring.world.struck.take(),
+        faults: wiring.world.fault_count.get(),
+        struck: wiring.world.injected_faults.take(),
         lines: if failure.is_some() { journal.lines() } else { Vec::new() },
         failure,
         has_hung: false,
@@ -66,19 +70,20 @@ pub(crate) fn run(trial: &Trial, journal: &Arc<Journal>, test: &Test<'_>) -> Out
 fn take_turns(wiring: &Rc<Wiring>, test: &Test<'_>) -> Result<(), BoxError> {
     let world = &wiring.world;
     world.enter();
+    // The test itself runs as a process too, on the host `CLIENT`.
     let mut client = Process::new(async {
         let replica = wiring.connect_client().await?;
         test(Cluster::new(world.clone(), replica)).await
     });
 
-    // The clock of each later process begins at std's time, so the run must not fall behind that.
-    let head_start = if replay::has_begun() { Duration::ZERO } else { Duration::from_hours(24 * 365) };
+    let head_start = if replay::has_begun() { Duration::ZERO } else { HEAD_START };
     let start = client.now() + head_start;
     let mut now = start;
     let mut supervisors = Vec::new();
     let mut order = vec![CLIENT];
 
     while now - start < MAX_RUN_TIME {
+        // Pick up the replicas that the test has added since the last tick.
         while supervisors.len() < world.machines.borrow().len() {
             let host = supervisors.len() as Host + 1;
             supervisors.push(Supervisor::new(host, now));
@@ -89,18 +94,19 @@ fn take_turns(wiring: &Rc<Wiring>, test: &Test<'_>) -> Result<(), BoxError> {
         for &host in &order {
             LOG.with_borrow_mut(|log| log.begin_turn(now - start, host));
             replay::set_time(now);
-            replay::set_clock_offset(world.active().clock_offset(host));
-            let mut result = None;
-            if host == CLIENT {
-                result = client.run(now, now + TICK, &Notify::new());
+            replay::set_clock_offset(world.active_faults().clock_offset(host));
+            let test_result = if host == CLIENT {
+                // Faults never interrupt the client, so it gets a `Notify` that nothing signals.
+                client.run(now, now + TICK, &Notify::new())
             } else {
-                supervisors[usize::from(host) - 1].turn(wiring, now)?;
-            }
+                supervisors[usize::from(host) - 1].run_tick(wiring, now)?;
+                None
+            };
 
             if let Some(panic) = LOG.with_borrow(|log| log.journal.panic.get().cloned()) {
                 return Err(panic.into());
             }
-            if let Some(result) = result {
+            if let Some(result) = test_result {
                 return result;
             }
         }

@@ -5,6 +5,16 @@ use leasehold::store::StoreErrorKind;
 use leasehold_testkit::{Fault, Faults, faults::Mix};
 use std::time::Duration;
 
+/// The share of requests that a lossy store disturbs.
+const LOSS_PROBABILITY: f64 = 0.25;
+/// How long a lossy store holds back a request or a reply.
+const LOSSY_DELAY: Duration = Duration::from_secs(3);
+/// How many copies of its two faults a slow store adds to the mix.
+///
+/// On a slow store, every request draws a fault. If the store is also lossy, these 12 entries beside the 4
+/// lossy ones keep the share of the latter at [`LOSS_PROBABILITY`].
+const SLOW_FAULT_WEIGHT: usize = 6;
+
 /// Writes the faults of one host into the plan of its store. An outage overrides the others.
 pub(crate) fn apply_faults(plan: &Faults, kinds: &[Kind], seed: u64) {
     let mut mix = Mix { seed, chance: 0.0, faults: Vec::new() };
@@ -15,20 +25,17 @@ pub(crate) fn apply_faults(plan: &Faults, kinds: &[Kind], seed: u64) {
             Kind::StoreDown { hangs: false } => outage = Some(Fault::Error(StoreErrorKind::Unreachable)),
             Kind::SlowStore { latency } => {
                 mix.chance = 1.0;
-                // Beside the four faults of a lossy store, these twelve keep the losses at a quarter of the
-                // requests.
-                for _ in 0..6 {
+                for _ in 0..SLOW_FAULT_WEIGHT {
                     mix.faults.extend([Fault::Slow(latency), Fault::Late(latency)]);
                 }
             }
             Kind::LossyStore => {
-                mix.chance = mix.chance.max(0.25);
-                let delay = Duration::from_secs(3);
+                mix.chance = mix.chance.max(LOSS_PROBABILITY);
                 mix.faults.extend([
                     Fault::LoseRequest,
                     Fault::LoseReply,
-                    Fault::Straggle(delay),
-                    Fault::Late(delay),
+                    Fault::Straggle(LOSSY_DELAY),
+                    Fault::Late(LOSSY_DELAY),
                 ]);
             }
             _ => {}

@@ -3,18 +3,21 @@
 //! The child process runs the same test function, which may contain several seed searches (calls of `run`).
 //! Earlier searches immediately return the findings that they had in the parent, and the current search runs
 //! the trial.
+//!
+//! A *trial* is one run of the test with one seed. Parent and child communicate through files in a temporary
+//! directory: the parent writes the request, and the child writes its log (the journal) and its outcome.
 
 mod platform;
 
 use crate::{
-    faults::name,
+    faults::host_name,
     findings::Findings,
     journal::{Detail, Journal},
     panics, replay,
     report::Reporter,
     simulation::{self, Test},
     trial::{Outcome, Trial},
-    watchdog::{self, LOOK_EVERY},
+    watchdog::{self, CHECK_INTERVAL},
 };
 use leasehold::BoxError;
 use serde::{Deserialize, Serialize};
@@ -36,7 +39,7 @@ const REQUEST_FILE: &str = "request.json";
 /// This file exists once the process has reached its trial.
 const JOURNAL_FILE: &str = "journal.json";
 const OUTCOME_FILE: &str = "outcome.json";
-/// How many of the last bytes that a process prints are kept. An endless loop may print.
+/// How many of the last bytes that a process prints are kept. A hung run may print without end.
 const MAX_OUTPUT_BYTES: usize = 1 << 20;
 
 /// The parent's request. Set only in a child process.
@@ -47,6 +50,7 @@ thread_local! {
     static EARLIER_FINDINGS: RefCell<Vec<Findings>> = RefCell::default();
 }
 
+/// What the parent asks a child to run.
 #[derive(Serialize, Deserialize)]
 struct Request {
     earlier: Vec<Findings>,
@@ -62,7 +66,8 @@ pub(crate) struct Launcher {
 }
 
 /// How the process of a trial has ended.
-enum End {
+enum ChildExit {
+    /// The process has written its outcome.
     Reported(Outcome),
     /// The process has died, for example by a stack overflow, an abort or a signal.
     Died(Outcome),
@@ -78,19 +83,20 @@ impl Launcher {
         }
     }
 
+    /// Runs a trial in a child process. A child that cannot be launched counts as a failure of the trial.
     pub(crate) fn run(&self, trial: &Trial) -> Outcome {
         match self.launch(trial, Detail::Lines) {
-            Ok(End::Reported(outcome)) => outcome,
+            Ok(ChildExit::Reported(outcome)) => outcome,
             // Rerun with turns recorded, to find out which host was running when the process died.
-            Ok(End::Died(first)) => match self.launch(trial, Detail::LinesAndTurns) {
-                Ok(End::Died(second)) if second.digest == first.digest => second,
+            Ok(ChildExit::Died(first)) => match self.launch(trial, Detail::LinesAndTurns) {
+                Ok(ChildExit::Died(second)) if second.digest == first.digest => second,
                 _ => first,
             },
             Err(error) => Outcome { failure: Some(error.to_string()), ..Outcome::default() },
         }
     }
 
-    fn launch(&self, trial: &Trial, detail: Detail) -> Result<End, BoxError> {
+    fn launch(&self, trial: &Trial, detail: Detail) -> Result<ChildExit, BoxError> {
         let dir = tempfile::tempdir()?;
         let request = Request { earlier: self.earlier.clone(), trial: trial.clone(), detail };
         fs::write(dir.path().join(REQUEST_FILE), serde_json::to_vec(&request)?)?;
@@ -104,29 +110,39 @@ impl Launcher {
             .stderr(stderr)
             .spawn()?;
 
-        let journal = dir.path().join(JOURNAL_FILE);
-        let (status, output) = self.wait(child, socket, &journal)?;
+        let journal_path = dir.path().join(JOURNAL_FILE);
+        let (status, output) = self.wait(child, socket, &journal_path)?;
         if let Ok(json) = fs::read(dir.path().join(OUTCOME_FILE)) {
-            return Ok(End::Reported(Outcome { output, ..serde_json::from_slice(&json)? }));
+            return Ok(ChildExit::Reported(Outcome { output, ..serde_json::from_slice(&json)? }));
         }
 
-        // The child wrote no outcome, so reconstruct one from its journal.
+        self.outcome_from_journal(&journal_path, status, output).map(ChildExit::Died)
+    }
+
+    /// Reconstructs the outcome of a child that has written none. Fails if the child never reached its trial.
+    fn outcome_from_journal(
+        &self,
+        journal_path: &Path,
+        status: ExitStatus,
+        output: String,
+    ) -> Result<Outcome, BoxError> {
         let mut failure = format!("its process has ended with {status}");
-        let Ok(journal) = Journal::read(&journal) else {
-            return Err(if status.success() {
+        let Ok(journal) = Journal::read(journal_path) else {
+            // The harness exits successfully if no test has the name of the calling thread.
+            let message = if status.success() {
                 format!(
                     "with `exact_replay!`, call `run` on the thread of a `#[test]`, and not on {:?}",
                     self.test
                 )
             } else {
                 format!("{failure}, before the call of `run`:\n{output}")
-            }
-            .into());
+            };
+            return Err(message.into());
         };
         if let Some(turn) = journal.turn() {
-            failure += &format!(", in the turn of {}", name(turn.host));
+            failure += &format!(", in the turn of {}", host_name(turn.host));
         }
-        Ok(End::Died(Outcome { output, ..Outcome::cut_short(&journal, failure) }))
+        Ok(Outcome { output, ..Outcome::from_journal(&journal, failure) })
     }
 
     /// Waits for the child to exit, and returns its status and output. Does not wait for EOF, because a
@@ -135,13 +151,13 @@ impl Launcher {
         &self,
         mut child: Child,
         mut socket: platform::Socket,
-        journal: &Path,
+        journal_path: &Path,
     ) -> io::Result<(ExitStatus, String)> {
         // The child exits when this pipe closes, so it cannot outlive this process.
-        let _lifeline = child.stdin.take();
-        socket.set_read_timeout(Some(LOOK_EVERY))?;
+        let _child_stdin = child.stdin.take();
+        socket.set_read_timeout(Some(CHECK_INTERVAL))?;
 
-        let patience = watchdog::patience();
+        let time_limit = watchdog::hang_timeout();
         let mut silence = Duration::ZERO;
         let mut output = Output::default();
         let status = loop {
@@ -150,12 +166,12 @@ impl Launcher {
                 Ok(_) => {}
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    silence += LOOK_EVERY;
+                    silence += CHECK_INTERVAL;
                     // The watchdog starts only with the trial. The test's setup may legitimately be slow, so
                     // only warn.
-                    if silence == patience && !journal.exists() {
+                    if silence == time_limit && !journal_path.exists() {
                         self.reporter.announce(&format!(
-                            "the process of a seed has not reached the call of `run` after {patience:?}. It runs the test function \
+                            "the process of a seed has not reached the call of `run` after {time_limit:?}. It runs the test function \
                              again, so it may wait for a lock or a port that the test holds."
                         ));
                     }
@@ -167,6 +183,7 @@ impl Launcher {
             }
         };
 
+        // Collect the output that is still buffered in the socket.
         socket.set_nonblocking(true)?;
         while let Ok(1..) = output.read_from(&mut socket) {}
         Ok((status, output.into_text()))
@@ -191,6 +208,7 @@ impl Output {
         Ok(length)
     }
 
+    /// Returns the output without the banner of the test harness.
     fn into_text(mut self) -> String {
         let text =
             String::from_utf8_lossy(self.bytes.make_contiguous()).replacen("\nrunning 1 test\n", "", 1);
@@ -211,13 +229,14 @@ pub(crate) fn remember(findings: &Findings) {
 /// requested trial and exits. Returns `None` in the parent.
 pub(crate) fn serve(test: &Test<'_>) -> Option<Findings> {
     let dir = PathBuf::from(std::env::var_os(TRIAL_DIR_VARIABLE)?);
-    // The request grows with each search, so a long test must not parse it for each.
+    // Parse the request only once, because it holds the findings of all earlier searches and can be large.
     let Request { earlier, trial, detail } = PARENT_REQUEST.get_or_init(|| {
         let request = fs::read(dir.join(REQUEST_FILE)).expect("the parent has written the request");
         exit_with_parent(dir.clone());
         serde_json::from_slice(&request).expect("the parent is this program")
     });
-    if let Some(findings) = earlier.get(EARLIER_FINDINGS.with_borrow(Vec::len)) {
+    let search_index = EARLIER_FINDINGS.with_borrow(Vec::len);
+    if let Some(findings) = earlier.get(search_index) {
         return Some(findings.clone());
     }
 
@@ -225,19 +244,19 @@ pub(crate) fn serve(test: &Test<'_>) -> Option<Findings> {
         Arc::new(Journal::create(&dir.join(JOURNAL_FILE), *detail).expect("the parent keeps the folder"));
     let report_and_exit = |outcome: Outcome| {
         let json = serde_json::to_vec(&outcome).expect("texts and numbers can be written");
-        // The process must end also after an error, because its run may hang.
+        // Exit even if the write fails, because nothing else would end a run that hangs.
         let result = fs::write(dir.join(OUTCOME_FILE), json);
         std::process::exit(i32::from(result.is_err()))
     };
     report_and_exit(on_new_thread(|| {
-        watchdog::watch(&journal, report_and_exit, || run_exactly(trial, &journal, test))
+        watchdog::watch(&journal, report_and_exit, || run_deterministically(trial, &journal, test))
     }));
     unreachable!("the process has ended")
 }
 
 /// Runs a trial as its own process would, but in this one.
 pub(crate) fn run_here(trial: &Trial, test: &Test<'_>) -> Outcome {
-    on_new_thread(|| run_exactly(trial, &Arc::default(), test))
+    on_new_thread(|| run_deterministically(trial, &Arc::default(), test))
 }
 
 /// Calls `run` on a new thread. The test's own thread has already seeded its hash maps, and may be inside a
@@ -246,14 +265,14 @@ pub(crate) fn on_new_thread(run: impl FnOnce() -> Outcome + Send) -> Outcome {
     thread::scope(|scope| scope.spawn(run).join()).expect("a trial catches its panics")
 }
 
-fn run_exactly(trial: &Trial, journal: &Arc<Journal>, test: &Test<'_>) -> Outcome {
+fn run_deterministically(trial: &Trial, journal: &Arc<Journal>, test: &Test<'_>) -> Outcome {
     panics::record_all_threads(journal);
     replay::begin(trial.seed);
     simulation::run(trial, journal, test)
 }
 
-/// Ends this process when its parent has ended, which closes the standard input. A parent that is killed
-/// leaves its folder behind.
+/// Spawns a thread that exits this process when the parent dies, which closes standard input. The thread
+/// first removes `dir`, because a killed parent cannot.
 fn exit_with_parent(dir: PathBuf) {
     thread::spawn(move || {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());

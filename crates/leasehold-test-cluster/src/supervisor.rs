@@ -1,7 +1,7 @@
 //! Starts, runs, stops and kills the process of a replica, as the faults demand.
 
 use crate::{
-    faults::{Host, Kind, name},
+    faults::{Host, Kind, host_name},
     process::Process,
     wiring::Wiring,
     world::{Status, TICK, World},
@@ -12,7 +12,10 @@ use tokio::{sync::oneshot, time::Instant};
 
 /// The pause before a replica that has aborted, or whose start has failed, is started again.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
+/// The time that a node gets to shut down if its process exits without being asked to.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Manages the successive processes of one simulated host, as an init system would.
 pub(crate) struct Supervisor {
     host: Host,
     running: Option<RunningProcess>,
@@ -22,14 +25,27 @@ pub(crate) struct Supervisor {
 
 /// Why the main function of a process has returned.
 enum Exit {
+    /// The process was asked to shut down.
     Stopped,
-    NotStarted(BoxError),
-    Ended,
+    /// The node could not be set up, or the user's `main` has failed.
+    StartFailed(BoxError),
+    /// The node has stopped without being asked to, which fails the run.
+    NodeDied,
+}
+
+/// What a crash takes down.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CrashScope {
+    /// Only the process. Its operating system closes its connections, so the store notices at once.
+    Process,
+    /// The whole host. The store is not notified, so the leases must expire.
+    Host,
 }
 
 /// A replica's process, with the channel that asks it to shut down.
 struct RunningProcess {
     process: Process<'static, Exit>,
+    /// Carries the shutdown timeout. `None` once the shutdown has been requested.
     shutdown_tx: Option<oneshot::Sender<Duration>>,
 }
 
@@ -39,20 +55,24 @@ impl Supervisor {
     }
 
     /// Runs the replica for one tick. An error fails the run.
-    pub(crate) fn turn(&mut self, wiring: &Rc<Wiring>, now: Instant) -> Result<(), BoxError> {
+    pub(crate) fn run_tick(&mut self, wiring: &Rc<Wiring>, now: Instant) -> Result<(), BoxError> {
         let world = &wiring.world;
         let host = self.host;
-        let faults = world.active();
+        let faults = world.active_faults();
 
-        let crash = faults
-            .find(host, |kind| if let Kind::Crash { with_host } = kind { Some(with_host) } else { None });
-        if let Some(with_host) = crash {
-            return self.kill(world, with_host);
+        let crash = faults.find(host, |kind| match kind {
+            Kind::Crash { with_host: true } => Some(CrashScope::Host),
+            Kind::Crash { with_host: false } => Some(CrashScope::Process),
+            _ => None,
+        });
+        if let Some(scope) = crash {
+            return self.kill(world, scope);
         }
 
         let stop_within =
             faults.find(host, |kind| if let Kind::Shutdown { within } = kind { Some(within) } else { None });
-        if self.running.is_none() && stop_within.is_none() && now >= self.not_before {
+        let may_start = stop_within.is_none() && now >= self.not_before;
+        if self.running.is_none() && may_start {
             let (shutdown_tx, shutdown_rx) = oneshot::channel();
             let process = Process::new(serve(wiring.clone(), host, shutdown_rx));
             self.running = Some(RunningProcess { process, shutdown_tx: Some(shutdown_tx) });
@@ -72,17 +92,27 @@ impl Supervisor {
         let exit = running.process.run(now, now + TICK, &world.interrupt);
         if world.has_aborted.take() {
             self.not_before = now + RESTART_DELAY;
-            return self.kill(world, false);
+            return self.kill(world, CrashScope::Process);
         }
 
         match exit {
-            None => return Ok(()),
-            Some(Exit::Stopped) => {}
-            Some(Exit::Ended) => return Err(format!("the node of {} has ended by itself", name(host)).into()),
-            Some(Exit::NotStarted(error)) if world.faults.get() == 0 => {
-                return Err(format!("{} did not start: {error}", name(host)).into());
+            Some(exit) => self.on_exit(world, exit, now),
+            None => Ok(()),
+        }
+    }
+
+    /// Handles the return of the process's main function. An exit that no fault explains is an error.
+    fn on_exit(&mut self, world: &World, exit: Exit, now: Instant) -> Result<(), BoxError> {
+        let host = self.host;
+        match exit {
+            Exit::Stopped => {}
+            Exit::NodeDied => {
+                return Err(format!("the node of {} has ended by itself", host_name(host)).into());
             }
-            Some(Exit::NotStarted(error)) => {
+            Exit::StartFailed(error) if world.fault_count.get() == 0 => {
+                return Err(format!("{} did not start: {error}", host_name(host)).into());
+            }
+            Exit::StartFailed(error) => {
                 tracing::warn!(%error, "the start has failed, and is tried again");
                 self.not_before = now + RESTART_DELAY;
             }
@@ -93,11 +123,11 @@ impl Supervisor {
         Ok(())
     }
 
-    fn kill(&mut self, world: &World, with_host: bool) -> Result<(), BoxError> {
+    fn kill(&mut self, world: &World, scope: CrashScope) -> Result<(), BoxError> {
         let was_running = self.running.is_some();
         self.running = None;
-        if was_running && !with_host {
-            world.store.crash(&name(self.host).as_str().try_into()?);
+        if was_running && scope == CrashScope::Process {
+            world.store.crash(&host_name(self.host).as_str().try_into()?);
         }
         world.set_status(self.host, Status::Down);
         Ok(())
@@ -106,23 +136,26 @@ impl Supervisor {
 
 /// The main function of a replica's process.
 async fn serve(wiring: Rc<Wiring>, host: Host, shutdown_rx: oneshot::Receiver<Duration>) -> Exit {
-    let node = match wiring.node(host).await {
+    let node = match wiring.start_node(host).await {
         Ok(node) => node,
-        Err(error) => return Exit::NotStarted(error),
+        Err(error) => return Exit::StartFailed(error),
     };
 
     let main = wiring.world.machines.borrow()[usize::from(host) - 1].main.clone();
     let run_main = pin!(async {
         let replica = wiring.connect(host, node.clone()).await?;
-        // The tuple drops the replica first, and then what `main` has returned.
+        // Keep both alive while the node runs. The tuple drops the replica before the result of `main`.
         let _handles = (replica.clone(), main(replica).await?);
         wiring.world.set_status(host, Status::Up);
         node.stopped().await;
-        Ok(())
+        Ok::<(), BoxError>(())
     });
 
     let (exit, within) = tokio::select! {
-        result = run_main => (result.map_or_else(Exit::NotStarted, |()| Exit::Ended), RESTART_DELAY),
+        result = run_main => match result {
+            Ok(()) => (Exit::NodeDied, CLEANUP_TIMEOUT),
+            Err(error) => (Exit::StartFailed(error), CLEANUP_TIMEOUT),
+        },
         Ok(within) = shutdown_rx => (Exit::Stopped, within),
     };
     let _ = node.shutdown(within).await;

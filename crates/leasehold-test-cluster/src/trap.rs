@@ -11,6 +11,7 @@ use std::{
 };
 use tokio::sync::oneshot;
 
+/// The hosts to which the fault of a trap applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Target {
     /// The replica that has reached the moment.
@@ -19,6 +20,7 @@ pub(crate) enum Target {
     Peer,
     /// The link to the peer is cut, whatever the kind of the fault.
     LinkToPeer,
+    /// Every host, including that of the test itself.
     All,
 }
 

@@ -29,44 +29,51 @@ pub(crate) struct Trial {
 pub struct Template {
     /// The address of a superuser, with the name of any database at its end.
     pub(crate) server: String,
+    /// The name of the template database.
     pub(crate) name: String,
+    /// Whether the template has a schema upgrade, which is applied in the middle of a run.
     pub(crate) has_upgrade: bool,
 }
 
+/// The result of one trial.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Outcome {
+    /// How many planned faults have come due.
     pub(crate) faults: u64,
     /// The numbers of the planned faults that were injected.
     pub(crate) struck: BTreeSet<u32>,
+    /// Why the run has failed, or `None` if it has passed.
     pub(crate) failure: Option<String>,
     /// Whether the watchdog has ended the run.
     pub(crate) has_hung: bool,
     /// The log of the run. Empty unless the run has failed.
     pub(crate) lines: Vec<Line>,
-    /// The simulated time of the last turn.
+    /// The simulated time of the last time slice that a process ran.
     pub(crate) ended_at: Duration,
     /// What the run has printed, if it had its own process.
     pub(crate) output: String,
+    /// A hash of the run's events, which shows whether a second run was identical.
     pub(crate) digest: u64,
+    /// How often each fault has begun and each rare state was reached, by name.
     pub(crate) reached: BTreeMap<String, u64>,
 }
 
 impl Outcome {
     /// Reconstructs the outcome of a run that has hung or died from its journal.
-    pub(crate) fn cut_short(journal: &Journal, failure: String) -> Self {
+    pub(crate) fn from_journal(journal: &Journal, failure: String) -> Self {
         let lines = journal.lines();
-        let number = |line: &Line| if let Source::Fault(number) = line.source { number } else { None };
-        let struck: BTreeSet<_> = lines.iter().filter_map(number).collect();
+        let fault_number = |line: &Line| if let Source::Fault(number) = line.source { number } else { None };
+        let injected: BTreeSet<_> = lines.iter().filter_map(fault_number).collect();
         let last_line_at = lines.last().map(|line| line.at).unwrap_or_default();
-        let mut digest = DefaultHasher::new();
-        lines.hash(&mut digest);
+        let mut hasher = DefaultHasher::new();
+        lines.hash(&mut hasher);
         Self {
-            faults: struck.len() as u64,
-            struck,
+            faults: injected.len() as u64,
+            struck: injected,
             failure: Some(failure),
             lines,
             ended_at: journal.turn().map_or(last_line_at, |turn| turn.at),
-            digest: digest.finish(),
+            digest: hasher.finish(),
             ..Self::default()
         }
     }

@@ -4,10 +4,10 @@ use crate::{
     aim,
     database::Database,
     distance::DistantDriver,
-    faults::{ActiveFaults, CLIENT, Host, name},
+    faults::{ActiveFaults, CLIENT, Host, host_name},
     moment::Moment,
     network::{HostSockets, address},
-    replay::BEGINNING,
+    replay::START_TIME,
     world::{TICK, World},
 };
 use leasehold::{
@@ -31,12 +31,14 @@ use std::{
 /// Builds the node, network and storage of each simulated process.
 pub(crate) struct Wiring {
     pub(crate) world: Rc<World>,
+    /// Set by [`Self::connect_client`].
     clocked_parts: OnceCell<ClockedParts>,
 }
 
 /// The parts that follow the clock of the test's runtime, and so must be created on that runtime.
 struct ClockedParts {
     database: Database,
+    /// The simulated wall clock, without any host's offset.
     true_time: Arc<dyn WallClock>,
 }
 
@@ -49,26 +51,29 @@ impl Wiring {
     pub(crate) async fn connect_client(&self) -> Result<Replica, BoxError> {
         let (storage, true_time, sql) = self.open_database().await?;
         let _ = self.world.sql.set(sql);
-        let database = Database::new(storage, self.world.active().clone());
+        let database = Database::new(storage, self.world.active_faults().clone());
         let _ = self.clocked_parts.set(ClockedParts { database, true_time });
-        let node = self.node(CLIENT).await?;
+        let node = self.start_node(CLIENT).await?;
         self.connect(CLIENT, node).await
     }
 
     /// Starts the node of `host`, on the simulated store and clocks.
-    pub(crate) async fn node(&self, host: Host) -> Result<Node, BoxError> {
+    pub(crate) async fn start_node(&self, host: Host) -> Result<Node, BoxError> {
         let world = &self.world;
         let mut capabilities = world.store.capabilities().clone();
+        // A message between simulated processes takes up to a tick, so allow for that in the time that a
+        // waiting candidate needs to learn of a release.
         capabilities.wake_up += 2 * TICK;
         let (store, plan) = FaultyStore::with_capabilities(self.store(host), capabilities);
+        // Report these steps, so that the faults that wait for them can begin.
         plan.on_grant(|| aim::reach(Moment::Grant));
         plan.on_job_end(|| aim::reach(Moment::JobEnd));
         world.set_store_plan(host, plan);
 
         let true_time = self.clocked_parts().true_time.clone();
-        let wall_clock = HostClock { true_time, faults: world.active().clone(), host };
+        let wall_clock = HostClock { true_time, faults: world.active_faults().clone(), host };
         let mut builder = Node::builder(store)
-            .replica(name(host))
+            .replica(host_name(host))
             .clock(Arc::new(TokioClock::new()))
             .wall_clock(Arc::new(wall_clock))
             .observe(aim::observe);
@@ -92,6 +97,7 @@ impl Wiring {
         Ok(Replica::new(node, network, storage))
     }
 
+    /// Returns the store as `host` sees it, with any latency and throughput limit that the test has set.
     fn store(&self, host: Host) -> SharedStore {
         let store = &self.world.store;
         let round_trip = self.world.round_trips.borrow().get(&host).copied();
@@ -103,14 +109,15 @@ impl Wiring {
         Arc::new(DriverStore::on(DistantDriver { driver: store.driver().clone(), one_way, capacity }))
     }
 
+    /// Opens the database of the run. Returns its storage, its clock, and a function that runs raw SQL on it.
     async fn open_database(&self) -> Result<(Storage, Arc<dyn WallClock>, Sql), BoxError> {
-        let start = SystemTime::UNIX_EPOCH + BEGINNING;
+        let start = SystemTime::UNIX_EPOCH + START_TIME;
         #[cfg(feature = "_postgres")]
         if let Some(template) = &self.world.trial.postgres {
             return crate::postgres::open(
                 template,
                 self.world.trial.seed,
-                self.world.active().clone(),
+                self.world.active_faults().clone(),
                 start,
             );
         }

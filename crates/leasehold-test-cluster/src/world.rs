@@ -1,8 +1,11 @@
 //! The state that all processes of a run share: the machines, the store and the active faults.
+//!
+//! A fault is either *planned* from the seed, or *scripted* by the test. Planned faults are numbered, so that
+//! a [`Trial`] can leave some out to find those that a failure needs.
 
 use crate::{
     capacity::Capacity,
-    faults::{ActiveFaults, CLIENT, Fault, Host, Kind, Origin, name},
+    faults::{ActiveFaults, CLIENT, Fault, Host, Kind, Origin, host_name},
     log::LOG,
     moment::Moment,
     network::Links,
@@ -42,15 +45,18 @@ pub(crate) fn current() -> Option<Rc<World>> {
     CURRENT.try_with(|world| world.borrow().upgrade()).ok()?
 }
 
+/// The user's program for a replica. Its result is kept alive until the process ends.
 pub(crate) type Main = dyn Fn(Replica) -> LocalBoxFuture<'static, Result<Box<dyn Any>, BoxError>>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Status {
     Down,
+    /// The process runs, but its `main` has not returned yet.
     Starting,
     Up,
 }
 
+/// A simulated host, which outlives the processes that run on it.
 pub(crate) struct Machine {
     pub(crate) main: Rc<Main>,
     /// Identifies the call of `Cluster::start` that has added this replica.
@@ -64,16 +70,18 @@ pub(crate) struct World {
     /// The machine at index 0 is host 1.
     pub(crate) machines: RefCell<Vec<Machine>>,
     /// How many planned faults have come due, including those that the trial leaves out.
-    pub(crate) faults: Cell<u64>,
+    pub(crate) fault_count: Cell<u64>,
     /// The numbers of the faults that have begun, and that the trial keeps.
-    pub(crate) struck: RefCell<BTreeSet<u32>>,
-    pub(crate) aim: RefCell<TrapState>,
+    pub(crate) injected_faults: RefCell<BTreeSet<u32>>,
+    /// The faults that wait for a process to reach a critical step.
+    pub(crate) trap_state: RefCell<TrapState>,
     next_planned_number: Cell<u32>,
     next_scripted_number: Cell<u32>,
     /// Ends the turn of the running process, so that a fault takes effect at once.
     pub(crate) interrupt: Notify,
     /// Signals each fault that begins or ends.
     pub(crate) changes: watch::Sender<()>,
+    /// Set when the running process aborts itself. Its supervisor then kills it, and clears the flag.
     pub(crate) has_aborted: Cell<bool>,
     /// The generator for everything except the choice of faults, so that the faults of a seed do not depend
     /// on other draws.
@@ -83,8 +91,11 @@ pub(crate) struct World {
     /// The round-trip times to the store, for the hosts that have one.
     pub(crate) round_trips: RefCell<BTreeMap<Host, Duration>>,
     pub(crate) store_capacity: OnceCell<Arc<Capacity>>,
+    /// For each host, the handle that injects faults into its requests to the store.
     store_faults: RefCell<Vec<(Host, Faults)>>,
+    /// Runs raw SQL on the database. Set once the database is open.
     pub(crate) sql: OnceCell<Sql>,
+    /// The test's adjustments to each new node.
     pub(crate) configure_node: OnceCell<Box<dyn Fn(NodeBuilder) -> NodeBuilder>>,
 }
 
@@ -96,9 +107,9 @@ impl World {
             trial,
             links: Arc::default(),
             machines: RefCell::default(),
-            faults: Cell::new(0),
-            struck: RefCell::default(),
-            aim: RefCell::default(),
+            fault_count: Cell::new(0),
+            injected_faults: RefCell::default(),
+            trap_state: RefCell::default(),
             next_planned_number: Cell::new(0),
             next_scripted_number: Cell::new(0),
             interrupt: Notify::new(),
@@ -115,16 +126,16 @@ impl World {
         })
     }
 
-    pub(crate) fn active(&self) -> &ActiveFaults {
+    pub(crate) fn active_faults(&self) -> &ActiveFaults {
         &self.links.faults
     }
 
-    pub(crate) fn replicas(&self) -> Host {
+    pub(crate) fn replica_count(&self) -> Host {
         self.machines.borrow().len() as Host
     }
 
     /// Waits until `host` has this status.
-    pub(crate) async fn until(&self, host: Host, status: Status) {
+    pub(crate) async fn wait_for_status(&self, host: Host, status: Status) {
         while self.machines.borrow()[usize::from(host) - 1].status != status {
             sleep(TICK).await;
         }
@@ -142,31 +153,34 @@ impl World {
         let number = self.next_scripted_number.get();
         self.next_scripted_number.set(number + 1);
         let origin = Origin::Script(number);
-        self.begin(origin, Fault { host: Some(host), kind }, None);
+        self.begin_fault(origin, Fault { host: Some(host), kind }, None);
         origin
     }
 
-    /// Starts a fault. Returns false if the trial leaves this fault out.
-    pub(crate) fn begin(&self, origin: Origin, fault: Fault, moment: Option<Moment>) -> bool {
+    /// Starts a fault. Returns `false` if the trial leaves this fault out.
+    ///
+    /// `moment` is the critical step that has triggered the fault, if any. The running process is then
+    /// interrupted, so that the fault takes effect at that step.
+    pub(crate) fn begin_fault(&self, origin: Origin, fault: Fault, moment: Option<Moment>) -> bool {
         if let Origin::Seed(number) = origin {
-            self.faults.set(self.faults.get() + 1);
+            self.fault_count.set(self.fault_count.get() + 1);
             if self.trial.kept.as_ref().is_some_and(|kept| !kept.contains(&number)) {
                 return false;
             }
-            self.struck.borrow_mut().insert(number);
+            self.injected_faults.borrow_mut().insert(number);
         }
 
         LOG.with_borrow_mut(|log| {
-            log.reach(&fault.kind.name());
+            log.count(&fault.kind.name());
             if let Some(moment) = moment {
-                log.reach(moment.name());
+                log.count(moment.name());
             }
             let number = if let Origin::Seed(number) = origin { Some(number) } else { None };
-            let moment = moment.map(|moment| format!(", {}", moment.name())).unwrap_or_default();
-            log.note_fault(number, &format!("{fault}{moment}"));
+            let suffix = moment.map(|moment| format!(", {}", moment.name())).unwrap_or_default();
+            log.note_fault(number, &format!("{fault}{suffix}"));
         });
 
-        self.active().add(origin, fault);
+        self.active_faults().add(origin, fault);
         self.on_change();
         if moment.is_some() {
             self.interrupt.notify_waiters();
@@ -175,8 +189,8 @@ impl World {
     }
 
     /// Ends the active faults for which `is_over` returns true.
-    pub(crate) fn end(&self, is_over: impl Fn(Origin, Fault) -> bool) {
-        let ended = self.active().remove(is_over);
+    pub(crate) fn end_faults(&self, is_over: impl Fn(Origin, Fault) -> bool) {
+        let ended = self.active_faults().remove(is_over);
         for fault in &ended {
             LOG.with_borrow_mut(|log| log.note(&format!("- {fault}")));
         }
@@ -196,7 +210,7 @@ impl World {
         if host == CLIENT {
             return false;
         }
-        LOG.with_borrow_mut(|log| log.note(&format!("{} aborts", name(host))));
+        LOG.with_borrow_mut(|log| log.note(&format!("{} aborts", host_name(host))));
         self.has_aborted.set(true);
         self.interrupt.notify_waiters();
         true
@@ -225,7 +239,7 @@ impl World {
         for (host, plan) in &*self.store_faults.borrow() {
             plan.heal();
             let seed = self.rng.borrow_mut().random();
-            store::apply_faults(plan, &self.active().kinds_of(*host), seed);
+            store::apply_faults(plan, &self.active_faults().kinds_of(*host), seed);
         }
     }
 }

@@ -23,6 +23,7 @@ impl Certificates {
     /// The common name in the client's certificate.
     pub const CLIENT: &'static str = "client";
 
+    /// Returns the paths of the files in `dir`, without creating them.
     pub(crate) fn in_dir(dir: &Path) -> Self {
         Self {
             ca: dir.join("ca.pem"),
@@ -34,7 +35,7 @@ impl Certificates {
     }
 
     /// Returns the TLS settings of a Redis server. The caller adds `tls-port`.
-    pub(super) fn lines(&self) -> [(&'static str, String); 4] {
+    pub(super) fn redis_settings(&self) -> [(&'static str, String); 4] {
         [
             ("tls-cert-file", self.server_cert.display().to_string()),
             ("tls-key-file", self.server_key.display().to_string()),
@@ -55,30 +56,30 @@ impl Certificates {
     /// Overwrites the files with a new authority and new certificates. They keep their owners and modes. A
     /// server reads them when it restarts.
     pub fn replace(&self) {
-        self.make();
+        self.generate();
     }
 
     /// Generates the authority and the certificates, and writes their files.
-    pub(crate) fn make(&self) {
-        // Nothing here depends on the environment, so an error is a bug and may panic.
-        let mut authority = CertificateParams::default();
-        authority.distinguished_name.push(DnType::CommonName, "an authority for tests");
-        authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().expect("a key");
-        let authority = CertifiedIssuer::self_signed(authority, key).expect("an authority");
+    pub(crate) fn generate(&self) {
+        // The test cannot run without its certificates, so any error is a panic.
+        let mut ca_params = CertificateParams::default();
+        ca_params.distinguished_name.push(DnType::CommonName, "an authority for tests");
+        ca_params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let ca_key = KeyPair::generate().expect("a key");
+        let authority = CertifiedIssuer::self_signed(ca_params, ca_key).expect("an authority");
         fs::write(&self.ca, authority.pem()).expect("a file");
 
         let server = ("server", &self.server_cert, &self.server_key);
         let client = (Self::CLIENT, &self.client_cert, &self.client_key);
-        for (common_name, cert, key) in [server, client] {
+        for (common_name, cert_path, key_path) in [server, client] {
             let names = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
             let pair = KeyPair::generate().expect("a key");
             let mut params = CertificateParams::new(names).expect("names");
-            // With its issuer's name, the certificate would look self-signed.
+            // The name must differ from the issuer's, or the certificate would look self-signed.
             params.distinguished_name.push(DnType::CommonName, common_name);
             let certificate = params.signed_by(&pair, &authority).expect("a certificate");
-            fs::write(cert, certificate.pem()).expect("a file");
-            fs::write(key, pair.serialize_pem()).expect("a file");
+            fs::write(cert_path, certificate.pem()).expect("a file");
+            fs::write(key_path, pair.serialize_pem()).expect("a file");
         }
     }
 }

@@ -31,9 +31,11 @@ use tonic::{Request, Response, Status, service::Routes};
 #[derive(Debug)]
 pub struct Collector {
     address: SocketAddr,
+    /// Everything that the collector has received.
     taken: SharedRecords,
 }
 
+/// The received data, shared between the test and the request handlers.
 #[derive(Debug, Clone, Default)]
 struct SharedRecords(Arc<Mutex<Records>>);
 
@@ -41,6 +43,7 @@ struct SharedRecords(Arc<Mutex<Records>>);
 struct Records {
     spans: Vec<Span>,
     points: Vec<Point>,
+    /// All requests in their protobuf encoding, for [`Collector::has_seen`] to search.
     raw: Vec<u8>,
 }
 
@@ -53,15 +56,15 @@ impl Collector {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
-        let taken = SharedRecords::default();
+        let records = SharedRecords::default();
 
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let router = taken.router();
+        let router = records.router();
         thread::Builder::new().name("collector".to_owned()).spawn(move || {
             runtime
                 .block_on(async { axum::serve(tokio::net::TcpListener::from_std(listener)?, router).await })
         })?;
-        Ok(Self { address, taken })
+        Ok(Self { address, taken: records })
     }
 
     /// Returns the collector's URL, which serves both gRPC and HTTP.
@@ -89,7 +92,7 @@ impl Collector {
         self.taken.with(|records| records.raw.windows(text.len()).any(|part| part == text.as_bytes()))
     }
 
-    /// Waits until the spans satisfy a condition.
+    /// Waits until the spans satisfy a condition, and returns them. `what` names it in the panic message.
     ///
     /// # Panics
     /// If the condition does not hold within [`PATIENCE`].
@@ -104,26 +107,30 @@ impl SharedRecords {
         access(&mut lock(&self.0))
     }
 
+    /// Returns a router for both OTLP/gRPC and OTLP/HTTP.
     fn router(&self) -> Router {
         let mut routes = Routes::new(TraceServiceServer::new(self.clone()));
         routes = routes.add_service(MetricsServiceServer::new(self.clone()));
 
-        let traces = self.clone();
-        let metrics = self.clone();
-        let traces = move |body: Bytes| async move {
-            ExportTraceServiceRequest::decode(body).map_or(StatusCode::BAD_REQUEST, |request| {
-                traces.record_traces(request);
-                StatusCode::OK
-            })
+        let trace_records = self.clone();
+        let handle_traces = move |body: Bytes| async move {
+            let Ok(request) = ExportTraceServiceRequest::decode(body) else { return StatusCode::BAD_REQUEST };
+            trace_records.record_traces(request);
+            StatusCode::OK
         };
-        let metrics = move |body: Bytes| async move {
-            ExportMetricsServiceRequest::decode(body).map_or(StatusCode::BAD_REQUEST, |request| {
-                metrics.record_metrics(request);
-                StatusCode::OK
-            })
+        let metric_records = self.clone();
+        let handle_metrics = move |body: Bytes| async move {
+            let Ok(request) = ExportMetricsServiceRequest::decode(body) else {
+                return StatusCode::BAD_REQUEST;
+            };
+            metric_records.record_metrics(request);
+            StatusCode::OK
         };
 
-        routes.into_axum_router().route("/v1/traces", post(traces)).route("/v1/metrics", post(metrics))
+        routes
+            .into_axum_router()
+            .route("/v1/traces", post(handle_traces))
+            .route("/v1/metrics", post(handle_metrics))
     }
 
     fn record_traces(&self, request: ExportTraceServiceRequest) {

@@ -25,6 +25,9 @@ use std::{
     process::{Command, Output},
 };
 
+/// The port number that turns a listener off in Consul's configuration.
+const DISABLED_PORT: i32 = -1;
+
 /// A builder for a Consul server. It is the only server of its datacenter, and also the agent for clients.
 #[derive(Debug, Clone, Default)]
 pub struct Consul {
@@ -32,6 +35,7 @@ pub struct Consul {
     token: Option<String>,
     in_memory: bool,
     tls: bool,
+    /// `None` unless the server is part of a [`ConsulCluster`].
     peers: Option<Peers>,
 }
 
@@ -95,32 +99,41 @@ impl Consul {
         Ok(server)
     }
 
+    /// Writes the configuration file on the first start, and returns the server's arguments.
     fn args(&self, dir: &Path, port: u16) -> Vec<OsString> {
         let config = dir.join("consul.json");
-        // A restart keeps the ports, because other servers and its own list of voters refer to them.
+        // A restart reuses the file, because the other servers and the stored list of voters refer to the
+        // ports in it.
         if !config.exists() {
             // If the write fails, the server reports the missing file.
             std::fs::write(&config, self.config(dir, port).to_string()).ok();
         }
         let mut args: Vec<OsString> = vec!["agent".into()];
-        args.extend(self.in_memory.then(|| "-dev".into()));
+        if self.in_memory {
+            args.push("-dev".into());
+        }
         args.extend(["-config-file".into(), config.into_os_string()]);
         args
     }
 
+    /// Builds the configuration of a server whose API listens on `port`. With TLS, also generates its
+    /// certificates.
     fn config(&self, dir: &Path, port: u16) -> serde_json::Value {
         // Another program may take a free port before the server binds it. The server then exits, and is
         // started again.
         let any_port = || free_port().unwrap_or_default();
         let gossip = self.peers.map_or_else(any_port, |peers| peers.port);
-        let (http, https) = if self.tls { (-1, i32::from(port)) } else { (i32::from(port), -1) };
+        let (http, https) =
+            if self.tls { (DISABLED_PORT, i32::from(port)) } else { (i32::from(port), DISABLED_PORT) };
         let mut config = json!({
             "node_name": node_name(port),
             "disable_update_check": true,
             "bind_addr": "127.0.0.1",
             "client_addr": "127.0.0.1",
             "ports": {
-                "http": http, "https": https, "dns": -1, "grpc": -1, "serf_wan": -1, "server": any_port(), "serf_lan": gossip,
+                "http": http, "https": https, "dns": DISABLED_PORT,
+                "grpc": DISABLED_PORT, "serf_wan": DISABLED_PORT, "server": any_port(),
+                "serf_lan": gossip,
             },
         });
 
@@ -141,7 +154,7 @@ impl Consul {
         }
         if self.tls {
             let files = Certificates::in_dir(dir);
-            files.make();
+            files.generate();
             set("ca_file", files.ca.display().to_string().into());
             set("cert_file", files.server_cert.display().to_string().into());
             set("key_file", files.server_key.display().to_string().into());
@@ -233,7 +246,7 @@ impl ConsulServer {
     /// first.
     ///
     /// # Errors
-    /// [`StartError`] says why it did not come back.
+    /// [`StartError`] if the server did not start again.
     ///
     /// # Panics
     /// If it never accepts the administrator's token.

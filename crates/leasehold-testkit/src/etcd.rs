@@ -28,6 +28,8 @@ use std::{
 
 /// The name of the data directory.
 const DATA_DIR: &str = "data";
+/// How often an `etcdctl` command is run while etcd wrongly denies it.
+const MAX_CTL_ATTEMPTS: usize = 10;
 
 /// A builder for an etcd server.
 ///
@@ -99,23 +101,24 @@ impl Etcd {
         Ok(server)
     }
 
+    /// Returns the server's arguments. With TLS, also generates its certificates on the first start.
     fn args(&self, dir: &Path, port: u16) -> Vec<OsString> {
         let scheme = if self.tls { "https" } else { "http" };
         let client_url = format!("{scheme}://127.0.0.1:{port}");
-        let (name, peer, members) = self.peers.clone().unwrap_or_else(|| {
+        let (name, peer_port, initial_cluster) = self.peers.clone().unwrap_or_else(|| {
             // A single member needs no peer port.
             ("default".to_owned(), 0, "default=http://127.0.0.1:0".to_owned())
         });
-        let peer = format!("http://127.0.0.1:{peer}");
+        let peer_url = format!("http://127.0.0.1:{peer_port}");
 
         let mut args = vec![
             format!("--name={name}"),
             format!("--data-dir={}", dir.join(DATA_DIR).display()),
             format!("--listen-client-urls={client_url}"),
             format!("--advertise-client-urls={client_url}"),
-            format!("--listen-peer-urls={peer}"),
-            format!("--initial-advertise-peer-urls={peer}"),
-            format!("--initial-cluster={members}"),
+            format!("--listen-peer-urls={peer_url}"),
+            format!("--initial-advertise-peer-urls={peer_url}"),
+            format!("--initial-cluster={initial_cluster}"),
             "--unsafe-no-fsync".to_owned(),
             // Cheap password hashes make logins fast.
             "--bcrypt-cost=4".to_owned(),
@@ -124,7 +127,7 @@ impl Etcd {
         if self.tls {
             let files = Certificates::in_dir(dir);
             if !files.ca.exists() {
-                files.make();
+                files.generate();
             }
             args.extend([
                 format!("--cert-file={}", files.server_cert.display()),
@@ -170,6 +173,21 @@ impl EtcdServer {
     /// If the command fails.
     #[track_caller]
     pub fn ctl(&self, words: &[&str]) -> String {
+        let mut command = self.ctl_command(words);
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+        let run = || command.output().unwrap_or_else(|error| panic!("etcdctl: {error}"));
+        // During concurrent logins, etcd 3.5 sometimes wrongly denies a request of the administrator. Such a
+        // request has no effect, so it is safe to retry.
+        let is_authorized =
+            |output: &Output| !text(&output.stderr).ends_with("etcdserver: permission denied");
+        let mut attempts = std::iter::repeat_with(run).take(MAX_CTL_ATTEMPTS);
+        let output = attempts.find(is_authorized).expect("etcd knows its administrator");
+        assert!(output.status.success(), "etcdctl {words:?} on {}: {}", self.addr(), text(&output.stderr));
+        text(&output.stdout)
+    }
+
+    /// Builds an `etcdctl` command with the server's endpoint and the administrator's credentials.
+    fn ctl_command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(self.flavour.program("etcdctl"));
         command.env("ETCDCTL_API", "3").args(["--dial-timeout=30s", "--command-timeout=30s"]).args(words);
         if self.tls {
@@ -182,19 +200,10 @@ impl EtcdServer {
         if let Some(password) = &self.password {
             command.arg(format!("--user=root:{password}"));
         }
-
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-        let run = || command.output().unwrap_or_else(|error| panic!("etcdctl: {error}"));
-        // During concurrent logins, etcd 3.5 sometimes wrongly denies a request of the administrator. Such a
-        // request has no effect.
-        let is_authorized =
-            |output: &Output| !text(&output.stderr).ends_with("etcdserver: permission denied");
-        let mut attempts = std::iter::repeat_with(run).take(10);
-        let output = attempts.find(is_authorized).expect("etcd knows its administrator");
-        assert!(output.status.success(), "etcdctl {words:?} on {}: {}", self.addr(), text(&output.stderr));
-        text(&output.stdout)
+        command
     }
 
+    /// Creates the users `root` and [`Self::USER`] with this password, and turns authentication on.
     fn enable_authentication(&mut self, password: String) {
         let root = format!("root:{password}");
         let app = format!("{}:{password}", Self::USER);
@@ -223,7 +232,7 @@ impl EtcdServer {
     /// Kills the server, and restarts it from a backup. Its revisions continue from those of the backup.
     ///
     /// # Errors
-    /// [`StartError`] says why it did not come back.
+    /// [`StartError`] if the server did not start again.
     ///
     /// # Panics
     /// If the backup cannot be restored.

@@ -13,11 +13,21 @@ pub async fn in_front_of(upstream: SocketAddr) -> Result<Server, StartError> {
     let args = move |dir: &Path, port| {
         let path = dir.join("haproxy.cfg");
         let text = format!(
-            "global\n maxconn 100\n nbthread 1\n noreuseport\n\
-             listen calls\n mode http\n http-reuse always\n timeout connect 1m\n timeout client 10m\n timeout server 10m\n \
-             bind 127.0.0.1:{port} proto h2\n server leader {upstream} proto h2\n"
+            "global\n \
+             maxconn 100\n \
+             nbthread 1\n \
+             noreuseport\n\
+             listen calls\n \
+             mode http\n \
+             http-reuse always\n \
+             timeout connect 1m\n \
+             timeout client 10m\n \
+             timeout server 10m\n \
+             bind 127.0.0.1:{port} proto h2\n \
+             server leader {upstream} proto h2\n"
         );
         fs::write(&path, text).expect("its directory takes its configuration");
+        // `-db` keeps HAProxy in the foreground, so that it remains a child of the test.
         vec!["-db".into(), "-f".into(), path.into_os_string()]
     };
     Server::start(Recipe::new(needs::program("haproxy", "haproxy"), Ready::Port, args)).await

@@ -37,6 +37,7 @@ const ADMIN_TOKEN: &str = "admin-token";
 #[derive(Debug)]
 pub struct KubeApiServer {
     server: Server,
+    /// The path of the administrator's kubeconfig.
     admin: PathBuf,
     _etcd: EtcdServer,
 }
@@ -53,17 +54,17 @@ impl KubeApiServer {
     pub async fn start() -> Result<Self, StartError> {
         let program = needs::program("kubernetes", "kube-apiserver");
         let etcd = Etcd::new().flavour(Flavour::Etcd34).start().await?;
-        let store = etcd.addr();
+        let etcd_addr = etcd.addr();
         let ready = Ready::ErrorLine("Serving securely");
         let server =
-            Server::start(Recipe::new(program, ready, move |dir, port| args(store, dir, port))).await?;
+            Server::start(Recipe::new(program, ready, move |dir, port| args(etcd_addr, dir, port))).await?;
 
         let mut server = Self { server, admin: PathBuf::new(), _etcd: etcd };
         server.admin = server.kubeconfig(server.addr(), ADMIN_TOKEN);
-        server.until_ok(|| server.kubectl(&["get", "--raw=/readyz"])).await?;
-        // The server creates the namespace a moment later.
+        server.retry_until_ok(|| server.kubectl(&["get", "--raw=/readyz"])).await?;
+        // The namespace `default` appears shortly after the server is ready, so this may need retries.
         server
-            .until_ok(|| server.kubectl(&["create", "rolebinding", "app", "--role=app", "--user=app"]))
+            .retry_until_ok(|| server.kubectl(&["create", "rolebinding", "app", "--role=app", "--user=app"]))
             .await?;
         server.allow(&["get", "list", "watch", "create", "update", "delete"]).await?;
         Ok(server)
@@ -129,13 +130,9 @@ impl KubeApiServer {
         self.kubectl(&["replace", "--validate=false", path, "--filename=role.json"])?;
 
         let expected_verbs: BTreeSet<_> = verbs.iter().copied().collect();
-        self.until_ok(|| {
-            // The output has rows such as `leases.coordination.k8s.io [] [] [get list]`.
+        self.retry_until_ok(|| {
             let rights = self.kubectl(&["auth", "can-i", "--list", "--as=app"])?;
-            let rows = rights.lines().filter_map(|row| row.strip_prefix("leases.")?.rsplit_once('['));
-            let actual_verbs: BTreeSet<_> =
-                rows.flat_map(|(_, verbs)| verbs.trim_end_matches(']').split(' ')).collect();
-            if actual_verbs == expected_verbs { Ok(()) } else { Err(io::Error::other(rights)) }
+            if parse_lease_verbs(&rights) == expected_verbs { Ok(()) } else { Err(io::Error::other(rights)) }
         })
         .await
     }
@@ -157,10 +154,10 @@ impl KubeApiServer {
     /// Kills the server, restarts it with the same port and data, and waits until it is ready.
     ///
     /// # Errors
-    /// [`StartError`] says why it did not come back.
+    /// [`StartError`] if the server did not start again.
     pub async fn restart(&mut self) -> Result<(), StartError> {
         self.server.restart().await?;
-        self.until_ok(|| self.kubectl(&["get", "--raw=/readyz"])).await
+        self.retry_until_ok(|| self.kubectl(&["get", "--raw=/readyz"])).await
     }
 
     /// Starts a kube-controller-manager that campaigns for a lease of the namespace `default`, with
@@ -170,22 +167,27 @@ impl KubeApiServer {
     /// # Errors
     /// If it cannot be started.
     pub fn rival(&self, lease: &str, duration: Duration) -> io::Result<Process> {
-        let mut rival = Command::new(needs::program("kubernetes", "kube-controller-manager"));
-        rival.current_dir(self.dir()).arg("--kubeconfig").arg(&self.admin);
-        rival.args(["--secure-port=0", "--controllers=ttl", "--vmodule=leaderelection=4"]);
-        rival.args(["--leader-elect-resource-namespace=default", "--leader-elect-retry-period=250ms"]);
-        rival.arg(format!("--leader-elect-resource-name={lease}"));
-        rival.arg(format!("--leader-elect-lease-duration={}s", duration.as_secs()));
-        Process::spawn(rival.arg(format!("--leader-elect-renew-deadline={}ms", duration.as_secs() * 800)))
+        let mut command = Command::new(needs::program("kubernetes", "kube-controller-manager"));
+        command.current_dir(self.dir()).arg("--kubeconfig").arg(&self.admin);
+        command.args(["--secure-port=0", "--controllers=ttl", "--vmodule=leaderelection=4"]);
+        command.args(["--leader-elect-resource-namespace=default", "--leader-elect-retry-period=250ms"]);
+        command.arg(format!("--leader-elect-resource-name={lease}"));
+        command.arg(format!("--leader-elect-lease-duration={}s", duration.as_secs()));
+        // client-go requires a renew deadline below the lease duration, so use 80% of it.
+        let renew_deadline_ms = duration.as_secs() * 800;
+        command.arg(format!("--leader-elect-renew-deadline={renew_deadline_ms}ms"));
+        Process::spawn(&mut command)
     }
 }
 
 deref_to_server!(KubeApiServer);
 
+/// Writes the certificates, the audit policy and the token file into `dir`, and returns the server's
+/// arguments.
 fn args(etcd: SocketAddr, dir: &Path, port: u16) -> Vec<OsString> {
     let files = Certificates::in_dir(dir);
     if !files.ca.exists() {
-        files.make();
+        files.generate();
     }
 
     // Requests are logged on receipt, so that each is in the log before it is answered.
@@ -219,4 +221,11 @@ fn args(etcd: SocketAddr, dir: &Path, port: u16) -> Vec<OsString> {
     ]
     .map(Into::into)
     .into()
+}
+
+/// Extracts the verbs allowed on leases from the output of `kubectl auth can-i --list`, which has rows such
+/// as `leases.coordination.k8s.io [] [] [get list]`.
+fn parse_lease_verbs(rights: &str) -> BTreeSet<&str> {
+    let rows = rights.lines().filter_map(|row| row.strip_prefix("leases.")?.rsplit_once('['));
+    rows.flat_map(|(_, verbs)| verbs.trim_end_matches(']').split(' ')).collect()
 }

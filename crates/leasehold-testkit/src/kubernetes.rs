@@ -1,6 +1,6 @@
 //! An imitation of the Kubernetes API server that supports only `Lease` objects.
 //!
-//! It is a stand-in that needs no program, speaks without TLS, and forgets its history on request. The real
+//! It runs in the test's process, serves plain HTTP, and can discard its watch history on demand. The real
 //! server is in [`kube_apiserver`](crate::kube_apiserver).
 //!
 //! ```no_run
@@ -43,10 +43,12 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct KubernetesServer {
     objects: Arc<Objects>,
+    /// Authorizes, counts and pauses requests.
     gate: Arc<Gate>,
     addr: SocketAddr,
     /// `None` while the server is down.
     runtime: Option<Runtime>,
+    /// Holds the kubeconfig files.
     dir: TempDir,
 }
 
@@ -159,10 +161,10 @@ impl KubernetesServer {
     }
 }
 
-/// Runs `act` on a separate thread, because the caller may be on a runtime, which must not block on another.
-fn on_other_thread<T: Send>(act: impl FnOnce() -> T + Send) -> T {
-    std::thread::scope(|scope| scope.spawn(act).join())
-        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+/// Runs `f` on a separate thread, and waits for it. The caller may be an async test, and tokio panics if a
+/// runtime is blocked on or shut down from within another.
+fn on_other_thread<T: Send>(f: impl FnOnce() -> T + Send) -> T {
+    std::thread::scope(|scope| scope.spawn(f).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 impl Drop for KubernetesServer {

@@ -19,38 +19,44 @@ use std::{
 /// a path that does not exist.
 #[must_use]
 pub fn program(package: &str, name: &str) -> PathBuf {
-    find(package, name).unwrap_or_else(|| missing(package, name))
+    find(package, name).unwrap_or_else(|| report_missing(package, name))
 }
 
 /// Like [`program`], but returns `None` if the program is not installed.
 pub(crate) fn find(package: &str, name: &str) -> Option<PathBuf> {
-    if let Some(override_path) =
-        env::var_os(env_var_name(package)).filter(|value| !value.is_empty()).map(PathBuf::from)
+    if let Some(value) = env::var_os(env_var_name(package))
+        && !value.is_empty()
     {
+        let override_path = PathBuf::from(value);
         if override_path.is_absolute() && !override_path.exists() {
-            missing(package, name);
+            report_missing(package, name);
         }
         return Some(if override_path.is_dir() { override_path.join(name) } else { override_path });
     }
 
-    // The test's program is `target/PROFILE/deps/NAME`.
+    // The test binary is `target/PROFILE/deps/NAME`, so one of its ancestors is the target directory.
     let test_binary = env::current_exe().unwrap_or_default();
     let tool_dirs =
         test_binary.ancestors().map(|target| target.join("tools/packages").join(package).join("bin"));
-    let path = env::var_os("PATH").unwrap_or_default();
+    // The system's program may have any version, so it cannot stand in for a package such as `etcd-3.5`.
     let has_version = package.ends_with(|c: char| c.is_ascii_digit());
-    let system_dirs = env::split_paths(&path).chain(["/usr/sbin".into()]).filter(|_| !has_version);
+    let mut system_dirs: Vec<PathBuf> = Vec::new();
+    if !has_version {
+        system_dirs.extend(env::split_paths(&env::var_os("PATH").unwrap_or_default()));
+        system_dirs.push("/usr/sbin".into());
+    }
     tool_dirs.chain(system_dirs).map(|bin| bin.join(name)).find(|program| program.is_file())
 }
 
 /// Reports a missing program, and returns the path at which it would be installed.
-pub(crate) fn missing(package: &str, name: &str) -> PathBuf {
+pub(crate) fn report_missing(package: &str, name: &str) -> PathBuf {
     // A browser needs many system libraries, so `cargo xtask servers` does not install it.
     let remedy = if package == "chromium" { "install it" } else { "run `cargo xtask servers`" };
     report_unmet(&format!("{package}; {remedy}, or name its folder in {}", env_var_name(package)));
     ["target/tools/packages", package, "bin", name].iter().collect()
 }
 
+/// Returns the name of the environment variable that overrides the location of a package.
 fn env_var_name(package: &str) -> String {
     match package {
         "redis-8" => "LEASEHOLD_REDIS_8_2".to_owned(),

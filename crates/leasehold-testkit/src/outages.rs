@@ -33,6 +33,9 @@ use leasehold_core::{
 };
 use std::{fmt::Debug, time::Duration};
 
+/// The pause between two attempts of [`retry`].
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
 /// Makes a `#[tokio::test]` of each [outage](mod@crate::outages) that needs no restart of the server.
 #[macro_export]
 macro_rules! outages {
@@ -101,6 +104,7 @@ pub async fn lost_answers(proxy: &Proxy, store: &impl LeaseStore, changes: [&str
     assert_eq!(proxy.broken(), 3);
 
     let next = win(store, "feed").await.claim;
+    // Invariant I2: the fencing tokens of a lease only grow.
     assert!(next.fence > claim.fence, "I2");
     release(store, &next).await;
 }
@@ -112,11 +116,12 @@ pub async fn lost_answers(proxy: &Proxy, store: &impl LeaseStore, changes: [&str
 /// If a lease is lost, or if a watch misses a change.
 pub async fn lost_connections(proxy: &Proxy, store: &impl LeaseStore, other: &impl LeaseStore) {
     let mut watch = retry(async || store.watch(Scope::All).await).await;
-    for lose in [Proxy::reset, Proxy::forget] {
+    for break_connections in [Proxy::reset, Proxy::forget] {
         let claim = retry_acquire(store, &request("feed", "me")).await;
-        lose(proxy);
+        break_connections(proxy);
         keep(store, &claim).await;
-        retry_release(other, &pass_on(other, &claim, &mut watch).await).await;
+        let last_claim = release_and_reacquire(other, &claim, &mut watch).await;
+        retry_release(other, &last_claim).await;
     }
 }
 
@@ -141,7 +146,8 @@ pub async fn standstill(
     assert!(matches!(acquired, Acquire::Unknown(_) | Acquire::Refused(_)), "{acquired:?}");
 
     keep(store, &claim).await;
-    retry_release(other, &pass_on(other, &claim, &mut watch).await).await;
+    let last_claim = release_and_reacquire(other, &claim, &mut watch).await;
+    retry_release(other, &last_claim).await;
 }
 
 /// Checks that leases and watches survive two crashes and restarts of the server.
@@ -162,13 +168,16 @@ pub async fn restart(server: &mut crate::server::Server, store: &impl LeaseStore
         keep(store, &claim).await;
     }
 
-    // The other store has sent no request since, and must be notified all the same.
-    let next = pass_on(store, &claim, &mut idle_watch).await;
-    retry_release(other, &pass_on(other, &next, &mut watch).await).await;
+    // `other` has sent no request since the restarts, so this checks that its watch reconnects by itself.
+    let next = release_and_reacquire(store, &claim, &mut idle_watch).await;
+    let last_claim = release_and_reacquire(other, &next, &mut watch).await;
+    retry_release(other, &last_claim).await;
 }
 
-/// Passes a lease from one claim to the next, and asserts that the watch reports it.
-async fn pass_on(store: &impl LeaseStore, claim: &Claim, watch: &mut Watch) -> Claim {
+/// Releases `claim`, acquires the lease again, and waits until the watch reports the new claim. Returns that
+/// claim.
+async fn release_and_reacquire(store: &impl LeaseStore, claim: &Claim, watch: &mut Watch) -> Claim {
+    // Wait until the store can reach its server again.
     retry(async || store.inspect(&claim.name).await).await;
     retry_release(store, claim).await;
     let next = retry_acquire(store, &request("feed", "me")).await;
@@ -188,7 +197,7 @@ pub async fn retry<T, E: Debug>(mut attempt: impl AsyncFnMut() -> Result<T, E>) 
                 Ok(answer) => return answer,
                 Err(error) => last_error = Some(error),
             }
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     };
     let answer = tokio::time::timeout(PATIENCE, attempts).await;
@@ -213,6 +222,7 @@ pub async fn retry_acquire(store: &impl LeaseStore, request: &AcquireRequest) ->
 /// # Panics
 /// If the claim was over before any request could have ended it, or as [`retry`].
 pub async fn retry_release(store: &impl LeaseStore, claim: &Claim) {
+    // A request with an unknown outcome may have released the claim, so `NotHolder` is expected after one.
     let mut may_be_released = false;
     retry(async || match store.release(claim, &ReleaseOptions::default()).await {
         Release::Released => Ok(()),

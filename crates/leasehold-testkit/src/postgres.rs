@@ -43,6 +43,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// PostgreSQL's default size of a WAL segment.
+const DEFAULT_WAL_SEGMENT_MIB: u32 = 16;
+/// The smallest size of a WAL segment. It halves the size of the data directory, which each test copies.
+const SMALL_WAL_SEGMENT_MIB: u32 = 1;
+
 /// A builder for a PostgreSQL server.
 ///
 /// The server does not sync its writes to the disk. Its data still survives a restart, even after SIGKILL,
@@ -51,12 +56,15 @@ use std::{
 #[derive(Debug, Clone, Default)]
 pub struct Postgres {
     flavour: Flavour,
+    /// Additional lines of `postgresql.conf`.
     lines: Vec<String>,
+    /// Additional lines of `pg_hba.conf`.
     hba: Vec<String>,
     password: Option<String>,
     tls: bool,
     /// Whether commits are synced to disk.
     is_forced: bool,
+    /// The server to replicate from, if this one is a standby.
     primary: Option<Primary>,
 }
 
@@ -141,9 +149,9 @@ impl Postgres {
         let args = move |dir: &Path, port| builder.args(&server_programs, dir, port);
         let recipe =
             Recipe { user: unprivileged::user(), ..Recipe::new(programs.program("postgres"), ready, args) };
-        let server = Server::start(recipe).await?;
-        let server = PostgresServer::new(server, programs, &self);
+        let server = PostgresServer::new(Server::start(recipe).await?, programs, &self);
 
+        // A standby is read-only, and gets its roles from the primary.
         if self.primary.is_none()
             && let Some(password) = &self.password
         {
@@ -155,7 +163,7 @@ impl Postgres {
     /// Prepares the data directory, and returns the server's arguments. The data directory is created once,
     /// so changes by the server or a test survive a restart.
     fn args(&self, programs: &flavour::Programs, dir: &Path, port: u16) -> Vec<OsString> {
-        let data = dir.join(server::DATA);
+        let data = dir.join(server::DATA_DIR);
         if !data.exists() {
             self.create_data_dir(programs, dir, &data)
                 .unwrap_or_else(|error| panic!("{}: {error}", data.display()));
@@ -163,11 +171,12 @@ impl Postgres {
         vec!["-D".into(), data.into_os_string(), "-p".into(), port.to_string().into()]
     }
 
+    /// Creates and configures the data directory `data`. The Unix socket and the certificates go into `dir`.
     fn create_data_dir(&self, programs: &flavour::Programs, dir: &Path, data: &Path) -> io::Result<()> {
         match &self.primary {
-            Some(Primary { dir, port }) => programs.base_backup(dir, *port, data)?,
-            // Small WAL segments halve the size of a copy.
-            None => home::create(programs, data, if self.is_forced { 16 } else { 1 })?,
+            Some(primary) => programs.base_backup(&primary.dir, primary.port, data)?,
+            None if self.is_forced => home::create(programs, data, DEFAULT_WAL_SEGMENT_MIB)?,
+            None => home::create(programs, data, SMALL_WAL_SEGMENT_MIB)?,
         }
 
         let mut lines = vec![
@@ -182,7 +191,7 @@ impl Postgres {
 
         if self.tls {
             let files = Certificates::in_dir(dir);
-            files.make();
+            files.generate();
             unprivileged::set_owner_and_mode(&files.server_key, 0o600)?;
             // PostgreSQL's own clients refuse a key that other users can read.
             unprivileged::set_mode(&files.client_key, 0o600)?;

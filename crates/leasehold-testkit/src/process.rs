@@ -33,6 +33,11 @@ use std::{
     time::Duration,
 };
 
+/// The environment variable in which [`Process::role`] names the test that the child is to run.
+const ROLE_VARIABLE: &str = "LEASEHOLD_ROLE";
+/// How often [`Process::wait`] checks whether the program has exited.
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(2);
+
 /// A running program, in a process group of its own. It is killed with everything it started when this is
 /// dropped, and also when the test process itself is killed.
 ///
@@ -42,11 +47,11 @@ use std::{
 pub struct Process {
     child: Child,
     pid: Pid,
-    // Once this is set, the process id may belong to another process.
+    /// Set once the child is reaped. From then on, `pid` may belong to another process.
     status: Option<ExitStatus>,
     stdout: Lines,
     stderr: Lines,
-    // Dropped last, because it must guard the group until the group is gone.
+    /// Kills the process group if the test process dies. It is declared last, so that it outlives the group.
     guard: Guard,
 }
 
@@ -71,7 +76,7 @@ impl Process {
         let pid = Pid::from_child(&child);
         let stdout = child.stdout.take();
         let stderr = child.stderr.take();
-        let attach = || Ok((Guard::spawn(pid)?, Lines::of(stdout)?, Lines::of(stderr)?));
+        let attach = || Ok((Guard::spawn(pid)?, Lines::capture(stdout)?, Lines::capture(stderr)?));
         match attach() {
             Ok((guard, stdout, stderr)) => Ok(Self { child, pid, status: None, stdout, stderr, guard }),
             Err(error) => {
@@ -125,14 +130,18 @@ impl Process {
         }
     }
 
+    /// Waits up to `within` for the program to exit. A timeout is not an error.
     pub(crate) async fn wait_for_exit(&mut self, within: Duration) {
         let _ = tokio::time::timeout(within, self.wait()).await;
     }
 
+    /// Waits for a line with `text` on standard output. Returns `false` on timeout, or if the output ends
+    /// first.
     pub(crate) async fn wait_for_stdout(&mut self, text: &str, within: Duration) -> bool {
         self.stdout.find(text, within).await.is_some()
     }
 
+    /// Like [`Self::wait_for_stdout`], but for standard error.
     pub(crate) async fn wait_for_stderr(&mut self, text: &str, within: Duration) -> bool {
         self.stderr.find(text, within).await.is_some()
     }
@@ -181,33 +190,35 @@ impl Process {
     /// Freezes the program and everything it started, and returns when they are frozen.
     pub fn pause(&self) {
         let mut frozen = Vec::new();
-        // Repeated until no running process is left that could have started another one meanwhile.
+        // A process may fork before it stops, so repeat until a scan finds no new descendant.
         loop {
-            let family = if self.status.is_none() { family::of(self.pid) } else { Vec::new() };
-            let running: Vec<_> = family.into_iter().filter(|member| !frozen.contains(member)).collect();
+            let tree = if self.status.is_none() { family::process_tree(self.pid) } else { Vec::new() };
+            let running: Vec<_> = tree.into_iter().filter(|member| !frozen.contains(member)).collect();
             if running.is_empty() {
                 break;
             }
             for member in &running {
                 let _ = rustix::process::kill_process(*member, Signal::STOP);
             }
-            running.iter().for_each(|member| family::wait_until_stopped(*member));
+            for member in &running {
+                family::wait_until_stopped(*member);
+            }
             frozen.extend(running);
         }
 
-        // This reaches orphans, and all processes where there is no `/proc`.
+        // Also stop the group, because the scan misses orphans, and finds no descendants without `/proc`.
         let _ = rustix::process::kill_process_group(self.pid, Signal::STOP);
         family::wait_until_stopped(self.pid);
     }
 
     /// Resumes the program and everything it started.
     pub fn resume(&self) {
-        self.signal_family(Signal::CONT);
+        self.signal_tree(Signal::CONT);
     }
 
     /// Kills the program and everything it started, as a crash of the machine would.
     pub fn kill(&self) {
-        self.signal_family(Signal::KILL);
+        self.signal_tree(Signal::KILL);
     }
 
     /// Returns whether the program has not exited yet. A paused program counts as running.
@@ -243,7 +254,7 @@ impl Process {
             if let Some(status) = self.try_wait() {
                 return status;
             }
-            tokio::time::sleep(Duration::from_millis(2)).await;
+            tokio::time::sleep(EXIT_POLL_INTERVAL).await;
         }
     }
 
@@ -252,10 +263,11 @@ impl Process {
         self.status
     }
 
-    fn signal_family(&self, signal: Signal) {
+    /// Sends a signal to the program, its descendants and its process group.
+    fn signal_tree(&self, signal: Signal) {
         if self.status.is_none() {
-            // The descendants come first, because some programs put their children into separate groups.
-            for member in family::of(self.pid) {
+            // Signal each descendant, because some programs put their children into separate groups.
+            for member in family::process_tree(self.pid) {
                 let _ = rustix::process::kill_process(member, signal);
             }
         }
@@ -289,8 +301,6 @@ pub fn make_fifo(path: &std::path::Path) {
     let result = Command::new("mkfifo").args(["-m", "600"]).arg(path).status();
     assert!(result.is_ok_and(|status| status.success()), "cannot create the pipe {}", path.display());
 }
-
-const ROLE_VARIABLE: &str = "LEASEHOLD_ROLE";
 
 /// Returns whether [`Process::role`] started this process to run that test.
 #[must_use]

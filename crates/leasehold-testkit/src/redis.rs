@@ -33,10 +33,12 @@ use std::{
 #[derive(Debug, Clone, Default)]
 pub struct Redis {
     flavour: Flavour,
+    /// Additional lines of `redis.conf`.
     lines: Vec<String>,
     password: Option<String>,
     socket: bool,
     tls: bool,
+    /// Whether the server runs as a sentinel, and so holds no data.
     sentinel: bool,
     cluster: bool,
 }
@@ -90,8 +92,8 @@ impl Redis {
     }
 
     /// Enables TLS on a second port, with certificates that other servers share.
-    pub(super) fn tls_beside(mut self, port: u16, files: &Certificates) -> Self {
-        for (name, value) in files.lines() {
+    pub(super) fn extra_tls_port(mut self, port: u16, files: &Certificates) -> Self {
+        for (name, value) in files.redis_settings() {
             self = self.config(name, &value);
         }
         self.config("tls-port", &port.to_string())
@@ -143,6 +145,7 @@ impl Redis {
         args
     }
 
+    /// Builds the contents of `redis.conf`. With TLS, also generates the certificates.
     fn config_text(&self, dir: &Path, port: u16) -> String {
         let mut lines = vec![
             format!("dir {}", dir.display()),
@@ -152,25 +155,25 @@ impl Redis {
         ];
         if !self.sentinel {
             lines.push("save \"\"".to_owned());
-            // By default, a new replica waits five seconds for others.
+            // Sync a new replica at once. By default, the primary waits five seconds for more replicas.
             lines.push("repl-diskless-sync-delay 0".to_owned());
-            if self.flavour.knows_debug_setting() {
+            if self.flavour.has_debug_setting() {
                 lines.push("enable-debug-command yes".to_owned());
             }
         }
 
         if self.tls {
             let files = Certificates::in_dir(dir);
-            files.make();
+            files.generate();
             lines.extend(["port 0".to_owned(), format!("tls-port {port}")]);
-            lines.extend(files.lines().map(|(name, value)| format!("{name} {value}")));
+            lines.extend(files.redis_settings().map(|(name, value)| format!("{name} {value}")));
         } else {
             lines.push(format!("port {port}"));
         }
 
         if self.cluster {
-            // The default bus port is 10,000 above the client port, which may exceed 65,535. With 0, the
-            // server tries the default, and is started again if that fails.
+            // Choose the bus port, because the default of 10,000 above the client port may be unusable. If no
+            // port is free, 0 selects that default, and a failed start is retried.
             lines.push(format!("cluster-port {}", free_port().unwrap_or(0)));
         }
         if self.socket {
@@ -232,7 +235,7 @@ impl RedisServer {
     /// # Errors
     /// If there is no answer within [`PATIENCE`](crate::steps::PATIENCE).
     pub fn try_cli(&self, words: &[&str]) -> std::io::Result<Reply> {
-        resp::ask(self.addr(), self.password.as_deref(), words)
+        resp::send_command(self.addr(), self.password.as_deref(), words)
     }
 }
 

@@ -37,7 +37,9 @@ pub struct Keys {
 #[derive(Debug)]
 pub struct S3 {
     server: Server,
+    /// The proxy that drops a header, if the server was started with [`Self::ignoring`].
     front: Option<Ignoring>,
+    /// Whether the server is the simulator moto, and not MinIO.
     is_moto: bool,
 }
 
@@ -56,12 +58,13 @@ impl S3 {
     /// # Errors
     /// [`StartError`] if the server did not start.
     pub async fn start() -> Result<Self, StartError> {
-        let is_moto = moto::is_chosen();
+        let is_moto = moto::should_replace_minio();
         let server = if is_moto { moto::start().await? } else { minio::start().await? };
-        let server = Self { server, front: None, is_moto };
-        server.ask("PUT", "", "")?;
-        server.ask("PUT", "?policy", PUBLIC_POLICY)?;
-        Ok(server)
+        let s3 = Self { server, front: None, is_moto };
+        // Create the bucket, and open it to unsigned requests.
+        s3.ask("PUT", "", "")?;
+        s3.ask("PUT", "?policy", PUBLIC_POLICY)?;
+        Ok(s3)
     }
 
     /// As [`Self::start`], but the server ignores one header of its requests, such as `If-Match`, as some
@@ -103,10 +106,10 @@ impl S3 {
     /// If the server does not answer, or refuses.
     pub fn user(&self, policy: &str) -> io::Result<Keys> {
         if self.is_moto {
-            return moto::user(&self.server, policy);
+            return moto::create_user(&self.server, policy);
         }
         self.ask("DELETE", "?policy", "")?;
-        minio::user(&self.server, policy)
+        minio::create_user(&self.server, policy)
     }
 
     /// Returns the URL of the S3 endpoint.

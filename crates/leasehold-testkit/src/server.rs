@@ -23,7 +23,7 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// How long a server may take to start and to stop. A Java server needs much of it.
+/// How long a server may take to start and to stop. It is generous, because Java servers start slowly.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a server is started before its exit counts as its own failure, and not as a port conflict.
 const MAX_START_ATTEMPTS: usize = 5;
@@ -31,6 +31,10 @@ const MAX_START_ATTEMPTS: usize = 5;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The pause between two checks of readiness. Each check may start a program.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
+/// The time limit of one connection attempt for [`Ready::Port`].
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
+/// The pause between two such attempts.
+const CONNECT_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The arguments of a server, given its directory and its port.
 pub type Args = Arc<dyn Fn(&Path, u16) -> Vec<OsString> + Send + Sync>;
@@ -130,6 +134,7 @@ pub struct Server {
     recipe: Recipe,
     addr: SocketAddr,
     dir: TempDir,
+    /// Keeps other tests from taking the port, even while the server is down.
     _port: Port,
 }
 
@@ -179,12 +184,16 @@ impl Server {
     }
 
     /// Repeats `probe` until it succeeds, for a server that listens before it is ready.
-    pub(crate) async fn until_ok<T>(&self, probe: impl Fn() -> io::Result<T>) -> Result<(), StartError> {
+    pub(crate) async fn retry_until_ok<T>(
+        &self,
+        probe: impl Fn() -> io::Result<T>,
+    ) -> Result<(), StartError> {
         let within = self.recipe.within;
         let deadline = BootClock.now().after(within);
         while let Err(error) = probe() {
             if BootClock.now() >= deadline {
-                let output = format!("{error}\n{}", self.process.printed().1);
+                let (_, stderr) = self.process.printed();
+                let output = format!("{error}\n{stderr}");
                 return Err(StartError::NotReady { program: self.recipe.program.clone(), within, output });
             }
             tokio::time::sleep(PROBE_INTERVAL).await;
@@ -210,10 +219,11 @@ impl Server {
 
     /// Sends SIGTERM to the server, and waits for it to exit.
     pub async fn stop(&mut self) {
-        self.end(Signal::TERM).await;
+        self.stop_with(Signal::TERM).await;
     }
 
-    pub(crate) async fn end(&mut self, signal: Signal) {
+    /// Sends `signal` to the server, and waits for it to exit.
+    pub(crate) async fn stop_with(&mut self, signal: Signal) {
         self.process.signal(signal);
         self.process.exit(self.recipe.within).await;
     }
@@ -222,13 +232,13 @@ impl Server {
     /// first.
     ///
     /// # Errors
-    /// [`StartError`] says why it did not come back.
+    /// [`StartError`] if the server did not start again.
     pub async fn restart(&mut self) -> Result<(), StartError> {
         if self.process.is_running() {
             self.kill().await;
         }
-        // Another program may use the port briefly for an outgoing connection. Or a child of the killed
-        // server has not exited yet, and still holds what the new one needs.
+        // Retry if the server exits, because the cause may be temporary: another program may use the port for
+        // an outgoing connection, or a child of the killed server may not have released its resources yet.
         let deadline = BootClock.now().after(self.recipe.within);
         loop {
             match launch(&self.recipe, self.dir.path(), self.addr).await {
@@ -281,6 +291,7 @@ macro_rules! run_cases {
     }};
 }
 
+/// Runs one case of `run_cases!`, and returns whether it panicked.
 #[doc(hidden)]
 pub async fn panics(case: impl Future<Output = ()>) -> bool {
     AssertUnwindSafe(case).catch_unwind().await.is_err()
@@ -311,26 +322,11 @@ async fn launch(recipe: &Recipe, dir: &Path, addr: SocketAddr) -> Result<Process
         _ => StartError::Io(error),
     })?;
 
-    let ready = async {
-        match recipe.ready {
-            Ready::Port => {
-                while TcpStream::connect_timeout(&addr, Duration::from_millis(100)).is_err() {
-                    if !process.is_running() {
-                        return false;
-                    }
-                    tokio::time::sleep(Duration::from_millis(10)).await;
-                }
-                // Another program may own the port, while our server failed to bind it.
-                process.is_running()
-            }
-            Ready::Line(text) => process.wait_for_stdout(text, Duration::MAX).await,
-            Ready::ErrorLine(text) => process.wait_for_stderr(text, Duration::MAX).await,
-        }
-    };
-    let readiness = tokio::time::timeout(recipe.within, ready).await;
+    let readiness =
+        tokio::time::timeout(recipe.within, becomes_ready(&mut process, recipe.ready, addr)).await;
     match readiness {
         Ok(true) => return Ok(process),
-        // The output closes shortly before the process exits.
+        // The output closes shortly before the process exits. Wait, so that this is not taken for a timeout.
         Ok(false) => process.wait_for_exit(recipe.within).await,
         Err(_) => {}
     }
@@ -343,4 +339,23 @@ async fn launch(recipe: &Recipe, dir: &Path, addr: SocketAddr) -> Result<Process
     } else {
         StartError::Ended { program, output }
     })
+}
+
+/// Waits without a time limit until the server is ready. Returns `false` if it exits or closes its output
+/// first.
+async fn becomes_ready(process: &mut Process, ready: Ready, addr: SocketAddr) -> bool {
+    match ready {
+        Ready::Port => {
+            while TcpStream::connect_timeout(&addr, CONNECT_TIMEOUT).is_err() {
+                if !process.is_running() {
+                    return false;
+                }
+                tokio::time::sleep(CONNECT_INTERVAL).await;
+            }
+            // The connection may have reached another program, so check that our server has not exited.
+            process.is_running()
+        }
+        Ready::Line(text) => process.wait_for_stdout(text, Duration::MAX).await,
+        Ready::ErrorLine(text) => process.wait_for_stderr(text, Duration::MAX).await,
+    }
 }

@@ -66,6 +66,8 @@ impl ZooKeeper {
     /// [`StartError`] if the server did not start.
     pub async fn start(self) -> Result<ZooKeeperServer, StartError> {
         let builder = self.clone();
+        // A standalone server logs the first text at the end of its startup. A member of an ensemble logs the
+        // second when it has joined a quorum, and enters ZAB's broadcast phase.
         let ready = Ready::ErrorLine(match self.id {
             None => "Using checkIntervalMs",
             Some(_) => "- broadcast",
@@ -76,11 +78,12 @@ impl ZooKeeper {
         Ok(ZooKeeperServer { server: Server::start(recipe).await?, password: self.password })
     }
 
+    /// Writes the configuration into `dir`, and returns the arguments for `java`.
     fn args(&self, dir: &Path, port: u16) -> Vec<OsString> {
         let mut lines = vec![
             "tickTime=200".to_owned(),
-            // This is the limit that the usual tick gives. With the default of 20 of our short ticks, a
-            // client would drop its connection after a stall of 1.6 s.
+            // The default is 20 ticks. With our short tick, a client would then drop its connection after a
+            // stall of 1.6 s. So set the 40 s that the usual tick of 2 s gives.
             "maxSessionTimeout=40000".to_owned(),
             format!("dataDir={}", dir.display()),
             format!("clientPort={port}"),
@@ -98,13 +101,14 @@ impl ZooKeeper {
             std::fs::write(dir.join("myid"), id.to_string()).ok();
         }
 
-        // The first logger on the class path is used, and this one writes to standard error.
-        let classes = format!("{0}/slf4j-simple.jar:{0}/*", jars().display());
+        // SLF4J uses the first logger on the class path. Put `slf4j-simple` first, because it writes to
+        // standard error, where `start` looks for the readiness line.
+        let class_path = format!("{0}/slf4j-simple.jar:{0}/*", jar_dir().display());
         let jvm_options =
             ["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dzookeeper.forceSync=no", "-cp"];
         let mut args: Vec<OsString> = jvm_options.map(Into::into).into();
         args.extend([
-            classes.into(),
+            class_path.into(),
             "org.apache.zookeeper.server.quorum.QuorumPeerMain".into(),
             config.into_os_string(),
         ]);
@@ -114,7 +118,7 @@ impl ZooKeeper {
 
 /// Returns the folder of ZooKeeper's jars. `cargo xtask servers` installs them in `target/tools`, and
 /// `LEASEHOLD_ZOOKEEPER` can name another folder.
-fn jars() -> PathBuf {
+fn jar_dir() -> PathBuf {
     crate::needs::program("zookeeper", "zookeeper.jar").with_file_name("")
 }
 
@@ -139,7 +143,7 @@ impl ZooKeeperServer {
     /// Sends a four-letter command, such as `mntr`. Returns the answer, or an empty string if there is none.
     #[must_use]
     pub fn ask(&self, command: &str) -> String {
-        let ask = || {
+        let exchange = || {
             let mut stream = TcpStream::connect(self.addr())?;
             stream.set_read_timeout(Some(PATIENCE))?;
             stream.write_all(command.as_bytes())?;
@@ -147,7 +151,7 @@ impl ZooKeeperServer {
             stream.read_to_string(&mut answer)?;
             std::io::Result::Ok(answer)
         };
-        ask().unwrap_or_default()
+        exchange().unwrap_or_default()
     }
 }
 

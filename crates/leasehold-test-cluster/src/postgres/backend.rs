@@ -2,12 +2,15 @@
 //! execute what the parent module decides.
 //!
 //! To keep a commit open, a deferred trigger makes it wait for an advisory lock, which is called the *gate*.
+//!
+//! A *rival* is a transaction that a fault keeps open: that commit, or a user's transaction that locks rows.
 
 use super::Result;
 use crate::{
     faults::{Host, LockedTable},
     trial::Template,
 };
+use futures_util::future::BoxFuture;
 use leasehold_entity::extension::relay::{Driver, Run};
 use std::{
     collections::BTreeMap,
@@ -26,8 +29,23 @@ const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(2);
 pub(super) struct LockPolicy {
     /// Whether the request stops just before its end, if it has written an owner row.
     pub(super) stays_open: bool,
-    /// Whether a wait for a lock fails. Otherwise the transaction that holds the lock is ended.
-    pub(super) times_out: bool,
+    pub(super) wait: LockWait,
+}
+
+/// What happens when a request needs a lock that a rival holds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum LockWait {
+    /// The request fails.
+    TimeOut,
+    /// The rivals are ended, so that the request can finish.
+    EndRivals,
+}
+
+/// The settings that the SQL functions of the simulation read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Settings {
+    time: SystemTime,
+    wait: LockWait,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,7 +54,14 @@ pub(super) enum RequestOutcome {
     Failed,
     /// The request has waited for a lock, and the other transactions were ended to let it finish.
     Waited,
+    /// The request is a commit that now waits at the gate.
     Open,
+}
+
+impl RequestOutcome {
+    const fn from_success(has_succeeded: bool) -> Self {
+        if has_succeeded { Self::Succeeded } else { Self::Failed }
+    }
 }
 
 pub(super) struct Backend {
@@ -47,10 +72,10 @@ pub(super) struct Backend {
     locker: Client,
     has_locked_rows: bool,
     drivers: BTreeMap<Host, Driver>,
-    /// The commit that waits at the gate.
+    /// The commit that waits at the gate. Its task returns whether it has succeeded.
     open_commit: Option<JoinHandle<bool>>,
-    /// The values last sent to the database: the simulated time, and whether waits for locks time out.
-    settings: (SystemTime, bool),
+    /// The settings last sent to the database.
+    settings: Settings,
     /// Holds the advisory lock that reserves this database for the run.
     _lock: Client,
     /// Holds a snapshot, which prevents the pruning of old rows. Pruning depends on the transactions of the
@@ -69,13 +94,12 @@ async fn select(client: &Client, sql: &str) -> Result<Option<String>> {
     let messages = client.simple_query(sql).await?;
     let is_end = |message: &SimpleQueryMessage| matches!(message, SimpleQueryMessage::CommandComplete(_));
     let last_statement = messages.split_inclusive(is_end).next_back().unwrap_or_default();
-    Ok(last_statement
-        .iter()
-        .find_map(|message| match message {
-            SimpleQueryMessage::Row(row) => Some(row.get(0).map(str::to_owned)),
-            _ => None,
-        })
-        .flatten())
+    for message in last_statement {
+        if let SimpleQueryMessage::Row(row) = message {
+            return Ok(row.get(0).map(str::to_owned));
+        }
+    }
+    Ok(None)
 }
 
 impl Backend {
@@ -104,18 +128,22 @@ impl Backend {
             has_locked_rows: false,
             drivers: BTreeMap::new(),
             open_commit: None,
-            settings: (SystemTime::UNIX_EPOCH, false),
+            settings: Settings { time: SystemTime::UNIX_EPOCH, wait: LockWait::EndRivals },
             _lock: lock,
             _snapshot: snapshot,
         })
     }
 
     /// Sends the simulated time and the lock timeout to the database, if either has changed.
-    async fn apply_settings(&mut self, time: SystemTime, times_out: bool) -> Result<()> {
-        if self.settings != (time, times_out) {
-            self.settings = (time, times_out);
-            let micros = time.duration_since(SystemTime::UNIX_EPOCH)?.as_micros();
-            let lock_timeout_ms = u8::from(times_out);
+    async fn apply_settings(&mut self, settings: Settings) -> Result<()> {
+        if self.settings != settings {
+            self.settings = settings;
+            let micros = settings.time.duration_since(SystemTime::UNIX_EPOCH)?.as_micros();
+            // In PostgreSQL, 1 ms is the shortest timeout, and 0 disables it.
+            let lock_timeout_ms = match settings.wait {
+                LockWait::TimeOut => 1,
+                LockWait::EndRivals => 0,
+            };
             let sql = format!(
                 "SELECT setval('simulation.micros', {micros}), setval('simulation.lock_timeout', {lock_timeout_ms})"
             );
@@ -124,6 +152,7 @@ impl Backend {
         Ok(())
     }
 
+    /// Returns the driver of `host`, and opens it on first use.
     pub(super) async fn driver(&mut self, host: Host) -> Result<Driver> {
         if !self.drivers.contains_key(&host) {
             self.drivers.insert(host, Driver::open(&format!("{}?{DRIVER_TIMEOUTS}", self.url)).await?);
@@ -142,59 +171,61 @@ impl Backend {
         &mut self,
         host: Host,
         time: SystemTime,
-        job: Run,
+        start_request: Run,
         policy: LockPolicy,
     ) -> Result<RequestOutcome> {
-        self.apply_settings(time, policy.times_out).await?;
-        let job = job(self.driver(host).await?);
-        let outcome =
-            |has_succeeded| if has_succeeded { RequestOutcome::Succeeded } else { RequestOutcome::Failed };
-
+        self.apply_settings(Settings { time, wait: policy.wait }).await?;
+        let request = start_request(self.driver(host).await?);
         if policy.stays_open {
-            self.control
-                .batch_execute("SELECT pg_advisory_lock(1), setval('simulation.is_gate_armed', 1)")
-                .await?;
-            let mut job = tokio::spawn(job);
-            let Some(has_succeeded) = self.wait_until_done_or_blocked(&mut job, "'advisory'").await? else {
-                self.open_commit = Some(job);
-                return Ok(RequestOutcome::Open);
-            };
-            self.control
-                .batch_execute("SELECT pg_advisory_unlock(1), setval('simulation.is_gate_armed', 0)")
-                .await?;
-            return Ok(outcome(has_succeeded));
+            return self.run_up_to_gate(request).await;
         }
 
         let has_rival = self.open_commit.is_some() || self.has_locked_rows;
-        if policy.times_out || !has_rival {
-            return Ok(outcome(job.await));
+        if policy.wait == LockWait::TimeOut || !has_rival {
+            return Ok(RequestOutcome::from_success(request.await));
         }
 
-        let mut job = tokio::spawn(job);
-        // The open commit waits for the advisory lock of the gate, so that sort of wait does not count.
-        if let Some(has_succeeded) =
-            self.wait_until_done_or_blocked(&mut job, "'transactionid', 'tuple', 'relation'").await?
-        {
-            return Ok(outcome(has_succeeded));
+        let mut task = tokio::spawn(request);
+        // Advisory locks are left out, because the open commit is itself waiting for one: the gate.
+        let lock_types = "'transactionid', 'tuple', 'relation'";
+        if let Some(outcome) = self.wait_until_done_or_blocked(&mut task, lock_types).await? {
+            return Ok(outcome);
         }
         self.end_rivals().await?;
-        job.await?;
+        task.await?;
         Ok(RequestOutcome::Waited)
     }
 
-    /// Returns the result of the job, or `None` as soon as a session waits for one of these types of locks.
+    /// Closes the gate, and runs a commit until it waits there. If the commit ends without reaching the gate,
+    /// the gate is opened again.
+    async fn run_up_to_gate(&mut self, request: BoxFuture<'static, bool>) -> Result<RequestOutcome> {
+        self.control
+            .batch_execute("SELECT pg_advisory_lock(1), setval('simulation.is_gate_armed', 1)")
+            .await?;
+        let mut task = tokio::spawn(request);
+        let Some(outcome) = self.wait_until_done_or_blocked(&mut task, "'advisory'").await? else {
+            self.open_commit = Some(task);
+            return Ok(RequestOutcome::Open);
+        };
+        self.control
+            .batch_execute("SELECT pg_advisory_unlock(1), setval('simulation.is_gate_armed', 0)")
+            .await?;
+        Ok(outcome)
+    }
+
+    /// Returns the outcome of the task, or `None` as soon as a session waits for one of these types of locks.
     async fn wait_until_done_or_blocked(
         &self,
-        job: &mut JoinHandle<bool>,
-        types: &str,
-    ) -> Result<Option<bool>> {
+        task: &mut JoinHandle<bool>,
+        lock_types: &str,
+    ) -> Result<Option<RequestOutcome>> {
         let waiter_query = format!(
-            "SELECT 1 FROM pg_locks WHERE NOT granted AND locktype IN ({types})
+            "SELECT 1 FROM pg_locks WHERE NOT granted AND locktype IN ({lock_types})
               AND (SELECT datid FROM pg_stat_get_activity(pid)) = (SELECT oid FROM pg_database WHERE datname = real_current_database())"
         );
         loop {
-            if let Ok(result) = timeout(LOCK_POLL_INTERVAL, &mut *job).await {
-                return Ok(Some(result?));
+            if let Ok(result) = timeout(LOCK_POLL_INTERVAL, &mut *task).await {
+                return Ok(Some(RequestOutcome::from_success(result?)));
             }
             if select(&self.control, &waiter_query).await?.is_some() {
                 return Ok(None);
@@ -202,10 +233,11 @@ impl Backend {
         }
     }
 
+    /// Opens the gate, and waits for the commit behind it, if there is one.
     pub(super) async fn end_open_commit(&mut self) -> Result<()> {
-        if let Some(job) = self.open_commit.take() {
+        if let Some(task) = self.open_commit.take() {
             self.control.batch_execute("SELECT pg_advisory_unlock(1)").await?;
-            job.await?;
+            task.await?;
         }
         Ok(())
     }
@@ -245,7 +277,7 @@ impl Backend {
 
     /// Returns the number that the last statement selects.
     pub(super) async fn execute(&mut self, time: SystemTime, sql: &str) -> Result<Option<i64>> {
-        self.apply_settings(time, false).await?;
+        self.apply_settings(Settings { time, wait: LockWait::EndRivals }).await?;
         Ok(select(&self.control, sql).await?.map(|number| number.parse()).transpose()?)
     }
 }

@@ -3,7 +3,7 @@
 use opentelemetry_proto::tonic::{
     collector::{metrics::v1::ExportMetricsServiceRequest, trace::v1::ExportTraceServiceRequest},
     common::v1::{KeyValue, any_value::Value},
-    metrics::v1::{metric::Data, number_data_point},
+    metrics::v1::{Metric, NumberDataPoint, metric::Data, number_data_point},
     trace::v1::status::StatusCode,
 };
 use std::{
@@ -50,9 +50,9 @@ pub struct Point {
     pub labels: Attributes,
     /// The value. For a histogram, this is the sum.
     pub value: f64,
-    /// The number of values in a histogram.
+    /// The number of values in a histogram; 0 for other metrics.
     pub count: u64,
-    /// The bucket bounds of a histogram.
+    /// The bucket bounds of a histogram; empty for other metrics.
     pub bounds: Vec<f64>,
     /// The `service.instance.id` of the sender.
     pub instance: String,
@@ -95,44 +95,46 @@ pub(super) fn points(request: ExportMetricsServiceRequest) -> Vec<Point> {
         let resource = attributes(batch.resource.unwrap_or_default().attributes);
         let instance = resource.get("service.instance.id").cloned().unwrap_or_default();
         for metric in batch.scope_metrics.into_iter().flat_map(|scope| scope.metrics) {
-            let name = metric.name;
-            let unit = metric.unit;
-            let mut push_point = |labels, value, count, bounds| {
-                let name = name.clone();
-                let unit = unit.clone();
-                let instance = instance.clone();
-                let labels = attributes(labels);
-                points.push(Point { name, unit, labels, value, count, bounds, instance });
-            };
-
-            let numbers = match metric.data {
-                Some(Data::Gauge(gauge)) => gauge.data_points,
-                Some(Data::Sum(sum)) => sum.data_points,
-                Some(Data::Histogram(histogram)) => {
-                    for item in histogram.data_points {
-                        push_point(
-                            item.attributes,
-                            item.sum.unwrap_or_default(),
-                            item.count,
-                            item.explicit_bounds,
-                        );
-                    }
-                    continue;
-                }
-                _ => continue,
-            };
-
-            for item in numbers {
-                let value = match item.value {
-                    Some(number_data_point::Value::AsDouble(value)) => value,
-                    Some(number_data_point::Value::AsInt(value)) => value as f64,
-                    None => continue,
-                };
-                push_point(item.attributes, value, 0, Vec::new());
-            }
+            points.extend(metric_points(metric, &instance));
         }
     }
     points
+}
+
+/// Returns the points of one metric. Points without a value and unsupported kinds of metric are skipped.
+fn metric_points(metric: Metric, instance: &str) -> Vec<Point> {
+    let Metric { name, unit, data, .. } = metric;
+    let new_point = |labels: Vec<KeyValue>, value: f64| Point {
+        name: name.clone(),
+        unit: unit.clone(),
+        labels: attributes(labels),
+        value,
+        count: 0,
+        bounds: Vec::new(),
+        instance: instance.to_owned(),
+    };
+    let number_point = |point: NumberDataPoint| {
+        let value = match point.value? {
+            number_data_point::Value::AsDouble(value) => value,
+            number_data_point::Value::AsInt(value) => value as f64,
+        };
+        Some(new_point(point.attributes, value))
+    };
+
+    match data {
+        Some(Data::Gauge(gauge)) => gauge.data_points.into_iter().filter_map(number_point).collect(),
+        Some(Data::Sum(sum)) => sum.data_points.into_iter().filter_map(number_point).collect(),
+        Some(Data::Histogram(histogram)) => histogram
+            .data_points
+            .into_iter()
+            .map(|point| Point {
+                count: point.count,
+                bounds: point.explicit_bounds,
+                ..new_point(point.attributes, point.sum.unwrap_or_default())
+            })
+            .collect(),
+        _ => Vec::new(),
+    }
 }
 
 fn attributes(pairs: Vec<KeyValue>) -> Attributes {

@@ -15,7 +15,7 @@ impl ConsulCluster {
     /// Starts a cluster, and waits until it serves.
     ///
     /// # Errors
-    /// [`StartError`] says what could not be started.
+    /// [`StartError`] if a server did not start.
     pub async fn start() -> Result<Self, StartError> {
         let ports = [free_port()?, free_port()?, free_port()?];
         let server = |port| Consul { peers: Some(Peers { port, all: ports }), ..Consul::new() };
@@ -28,9 +28,9 @@ impl ConsulCluster {
     /// leader, or does not answer.
     #[must_use]
     pub fn leader(&self, index: usize) -> Option<usize> {
-        let peers = self.servers[index].run_cli(&["operator", "raft", "list-peers"]).stdout;
-        let peers = String::from_utf8_lossy(&peers);
-        let leader = peers.lines().find(|line| line.contains(" leader "))?.to_owned();
-        self.servers.iter().position(|server| leader.contains(&server.name()))
+        let stdout = self.servers[index].run_cli(&["operator", "raft", "list-peers"]).stdout;
+        let peers = String::from_utf8_lossy(&stdout);
+        let leader_row = peers.lines().find(|line| line.contains(" leader "))?.to_owned();
+        self.servers.iter().position(|server| leader_row.contains(&server.name()))
     }
 }

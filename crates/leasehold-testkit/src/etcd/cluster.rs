@@ -15,12 +15,11 @@ impl EtcdCluster {
     /// Starts a cluster, and waits until it serves.
     ///
     /// # Errors
-    /// [`StartError`] says what could not be started.
+    /// [`StartError`] if a member did not start.
     pub async fn start() -> Result<Self, StartError> {
         let ports = [free_port()?, free_port()?, free_port()?];
-        let initial_cluster: Vec<_> =
-            ports.iter().map(|port| format!("m{port}=http://127.0.0.1:{port}")).collect();
-        let initial_cluster = initial_cluster.join(",");
+        let peer_urls: Vec<_> = ports.iter().map(|port| format!("m{port}=http://127.0.0.1:{port}")).collect();
+        let initial_cluster = peer_urls.join(",");
         let member =
             |port| Etcd { peers: Some((format!("m{port}"), port, initial_cluster.clone())), ..Etcd::new() };
         // The members start concurrently, because none serves before the others run.

@@ -1,7 +1,11 @@
 //! The storage of the fake Kubernetes API server: its `Lease` objects, and the history of their changes.
+//!
+//! As on the real server, one counter versions all objects. Each change increments it, and stores it as the
+//! object's `resourceVersion`. An update must name the object's current version, which makes it a
+//! compare-and-swap.
 
 use super::{
-    refusal::{Answer, Refusal},
+    refusal::{ApiResult, Refusal},
     rules,
     selector::Selector,
 };
@@ -19,6 +23,7 @@ const API_VERSION: &str = "coordination.k8s.io/v1";
 #[derive(Debug, Default)]
 pub(super) struct Objects {
     all: Mutex<State>,
+    /// Wakes the watches after each change.
     changed: watch::Sender<()>,
 }
 
@@ -40,8 +45,22 @@ pub(super) struct Change {
     pub(super) after: Option<Value>,
 }
 
+/// Whether a new object is stored, or only validated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CreateMode {
+    Persist,
+    DryRun,
+}
+
+/// The outcome of a successful update, with the object as it is now stored.
+#[derive(Debug)]
+pub(super) enum UpdateOutcome {
+    Created(Value),
+    Replaced(Value),
+}
+
 impl Objects {
-    pub(super) fn get(&self, name: &str) -> Answer<Value> {
+    pub(super) fn get(&self, name: &str) -> ApiResult<Value> {
         lock(&self.all).objects.get(name).cloned().ok_or_else(|| Refusal::not_found(name))
     }
 
@@ -51,8 +70,9 @@ impl Objects {
         (state.version, state.objects.values().filter(|object| selector.selects(object)).cloned().collect())
     }
 
-    pub(super) fn create(&self, mut object: Value, manager: &str, is_dry_run: bool) -> Answer<Value> {
-        let name = name(&object);
+    /// Creates an object. `manager` is the client's name, for `managedFields`.
+    pub(super) fn create(&self, mut object: Value, manager: &str, mode: CreateMode) -> ApiResult<Value> {
+        let name = object_name(&object);
         if !object["metadata"]["resourceVersion"].as_str().unwrap_or_default().is_empty() {
             return Err(Refusal::internal("resourceVersion should not be set on objects to be created"));
         }
@@ -63,23 +83,21 @@ impl Objects {
             return Err(Refusal::already_exists(&name));
         }
 
-        let uid = AttemptId::random().to_hex();
-        let parts = [&uid[..8], &uid[8..12], &uid[12..16], &uid[16..20], &uid[20..]];
-        object["metadata"]["uid"] = parts.join("-").into();
+        object["metadata"]["uid"] = random_uid().into();
         object["metadata"]["creationTimestamp"] = now().into();
         add_server_fields(&mut object, manager);
-        if is_dry_run {
+        if mode == CreateMode::DryRun {
             return Ok(object);
         }
         Ok(self.put(&mut state, object))
     }
 
-    /// Replaces an object. Returns the new object, and whether the update has created it.
-    pub(super) fn update(&self, name: &str, mut object: Value, manager: &str) -> Answer<(Value, bool)> {
-        if self::name(&object) != name {
+    /// Replaces an object if its uid and version match, or creates it if it is missing.
+    pub(super) fn update(&self, name: &str, mut object: Value, manager: &str) -> ApiResult<UpdateOutcome> {
+        if object_name(&object) != name {
             let message = format!(
                 "the name of the object ({}) does not match the name on the URL ({name})",
-                self::name(&object)
+                object_name(&object)
             );
             return Err(Refusal::bad_request(message));
         }
@@ -92,16 +110,16 @@ impl Objects {
         let Some(before) = state.objects.get(name) else {
             // An update may create a lease, unless it names a uid.
             if !uid.is_empty() {
-                return Err(Refusal::other_uid(name, &uid, ""));
+                return Err(Refusal::uid_mismatch(name, &uid, ""));
             }
             object["metadata"]["resourceVersion"] = "".into();
             drop(state);
-            return Ok((self.create(object, manager, false)?, true));
+            return self.create(object, manager, CreateMode::Persist).map(UpdateOutcome::Created);
         };
 
         let metadata = &before["metadata"];
         if !uid.is_empty() && metadata["uid"] != *uid {
-            return Err(Refusal::other_uid(name, &uid, text(&metadata["uid"])));
+            return Err(Refusal::uid_mismatch(name, &uid, text(&metadata["uid"])));
         }
         if version.is_empty() {
             return Err(Refusal::missing_version(name));
@@ -115,20 +133,22 @@ impl Objects {
             object["metadata"][field] = metadata[field].clone();
         }
         add_server_fields(&mut object, manager);
+        // An update that changes nothing gets no new version, and wakes no watch.
         if *before == object {
-            return Ok((object, false));
+            return Ok(UpdateOutcome::Replaced(object));
         }
-        Ok((self.put(&mut state, object), false))
+        Ok(UpdateOutcome::Replaced(self.put(&mut state, object)))
     }
 
-    pub(super) fn delete(&self, name: &str, options: &Value) -> Answer<Value> {
+    /// Deletes an object if it meets the preconditions in `options`, and returns a `Status` object.
+    pub(super) fn delete(&self, name: &str, options: &Value) -> ApiResult<Value> {
         let mut state = lock(&self.all);
         let before = state.objects.get(name).ok_or_else(|| Refusal::not_found(name))?;
         for (field, title) in [("uid", "UID"), ("resourceVersion", "ResourceVersion")] {
             let expected = &options["preconditions"][field];
             let actual = &before["metadata"][field];
             if !expected.is_null() && expected != actual {
-                return Err(Refusal::precondition(name, title, text(expected), text(actual)));
+                return Err(Refusal::precondition_failed(name, title, text(expected), text(actual)));
             }
         }
 
@@ -141,7 +161,7 @@ impl Objects {
     }
 
     /// Returns the changes after a version.
-    pub(super) fn since(&self, version: u64) -> Answer<Vec<Arc<Change>>> {
+    pub(super) fn since(&self, version: u64) -> ApiResult<Vec<Arc<Change>>> {
         let state = lock(&self.all);
         if version < state.forgotten {
             return Err(Refusal::version_expired(version, state.forgotten));
@@ -153,9 +173,10 @@ impl Objects {
         self.changed.subscribe()
     }
 
+    /// Discards the history, so that every watch fails and its client must list again.
     pub(super) fn forget_history(&self) {
         let mut state = lock(&self.all);
-        // This makes a watch from the present version too old as well.
+        // Skip a version, so that even a watch that is up to date counts as too old.
         state.version += 1;
         state.forgotten = state.version;
         state.history.clear();
@@ -163,9 +184,10 @@ impl Objects {
         self.changed.send_replace(());
     }
 
+    /// Stores an object under the next version, and returns it with that version set.
     fn put(&self, state: &mut State, mut object: Value) -> Value {
         object["metadata"]["resourceVersion"] = (state.version + 1).to_string().into();
-        let before = state.objects.insert(name(&object), object.clone());
+        let before = state.objects.insert(object_name(&object), object.clone());
         self.record_change(state, before, Some(object.clone()));
         object
     }
@@ -177,12 +199,18 @@ impl Objects {
     }
 }
 
-fn name(object: &Value) -> String {
+fn object_name(object: &Value) -> String {
     text(&object["metadata"]["name"]).to_owned()
 }
 
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
+}
+
+/// Returns 128 random bits in the 8-4-4-4-12 format of a UUID.
+fn random_uid() -> String {
+    let hex = AttemptId::random().to_hex();
+    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }
 
 fn now() -> String {
@@ -194,9 +222,8 @@ fn add_server_fields(object: &mut Value, manager: &str) {
     object["kind"] = "Lease".into();
     object["apiVersion"] = API_VERSION.into();
     object["metadata"]["namespace"] = "default".into();
-    let managed_fields = object["metadata"]["managedFields"].as_array().cloned().unwrap_or_default();
+    let mut managed_fields = object["metadata"]["managedFields"].as_array().cloned().unwrap_or_default();
     if !managed_fields.iter().any(|field| field["manager"] == *manager) {
-        let mut managed_fields = managed_fields;
         managed_fields.push(json!({
             "manager": manager, "operation": "Update", "apiVersion": API_VERSION, "time": now(),
             "fieldsType": "FieldsV1", "fieldsV1": { "f:spec": {} },

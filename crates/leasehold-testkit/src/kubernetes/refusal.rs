@@ -11,9 +11,10 @@ use serde_json::{Value, json};
 #[derive(Debug, Clone)]
 pub(super) struct Refusal(Value);
 
-pub(super) type Answer<T> = Result<T, Refusal>;
+pub(super) type ApiResult<T> = Result<T, Refusal>;
 
 impl Refusal {
+    /// Builds the `Status` for an HTTP status code. An empty `reason` and null `details` are omitted.
     fn new(code: u16, reason: &str, message: String, details: Value) -> Self {
         let mut status = json!({
             "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
@@ -28,7 +29,7 @@ impl Refusal {
         Self(status)
     }
 
-    /// Creates a refusal that concerns one lease.
+    /// Creates a refusal that concerns the lease `name`, or the whole collection if `name` is empty.
     fn for_lease(code: u16, reason: &str, name: &str, message: String) -> Self {
         let mut details = json!({ "group": "coordination.k8s.io", "kind": "leases" });
         if !name.is_empty() {
@@ -41,12 +42,12 @@ impl Refusal {
         Self::for_lease(404, "NotFound", name, format!("leases.coordination.k8s.io {name:?} not found"))
     }
 
-    pub(super) fn no_namespace(name: &str) -> Self {
+    pub(super) fn unknown_namespace(name: &str) -> Self {
         let details = json!({ "name": name, "kind": "namespaces" });
         Self::new(404, "NotFound", format!("namespaces {name:?} not found"), details)
     }
 
-    pub(super) fn no_path() -> Self {
+    pub(super) fn unknown_path() -> Self {
         Self::new(404, "NotFound", "the server could not find the requested resource".into(), json!({}))
     }
 
@@ -60,31 +61,33 @@ impl Refusal {
     }
 
     pub(super) fn version_conflict(name: &str) -> Self {
-        let why =
+        let cause =
             "the object has been modified; please apply your changes to the latest version and try again";
-        Self::conflict(name, why)
+        Self::conflict(name, cause)
     }
 
-    fn conflict(name: &str, why: &str) -> Self {
-        let message = format!("Operation cannot be fulfilled on leases.coordination.k8s.io {name:?}: {why}");
+    fn conflict(name: &str, cause: &str) -> Self {
+        let message =
+            format!("Operation cannot be fulfilled on leases.coordination.k8s.io {name:?}: {cause}");
         Self::for_lease(409, "Conflict", name, message)
     }
 
     /// Refuses an update of an object that was removed, and perhaps created again.
-    pub(super) fn other_uid(name: &str, wanted: &str, actual: &str) -> Self {
-        let why = format!(
+    pub(super) fn uid_mismatch(name: &str, expected: &str, actual: &str) -> Self {
+        let cause = format!(
             "StorageError: invalid object, Code: 4, Key: /registry/leases/default/{name}, ResourceVersion: 0, AdditionalErrorMsg: \
-             Precondition failed: UID in precondition: {wanted}, UID in object meta: {actual}"
+             Precondition failed: UID in precondition: {expected}, UID in object meta: {actual}"
         );
-        Self::conflict(name, &why)
+        Self::conflict(name, &cause)
     }
 
-    /// Refuses a deletion whose precondition does not match the object.
-    pub(super) fn precondition(name: &str, what: &str, wanted: &str, actual: &str) -> Self {
-        let likely_cause = if what == "UID" { "been deleted and then recreated" } else { "been modified" };
+    /// Refuses a deletion whose precondition does not match the object. `field` is `UID` or
+    /// `ResourceVersion`.
+    pub(super) fn precondition_failed(name: &str, field: &str, expected: &str, actual: &str) -> Self {
+        let likely_cause = if field == "UID" { "been deleted and then recreated" } else { "been modified" };
         let message = format!(
-            "Operation cannot be fulfilled on Lease.coordination.k8s.io {name:?}: the {what} in the precondition ({wanted}) does not \
-             match the {what} in record ({actual}). The object might have {likely_cause}"
+            "Operation cannot be fulfilled on Lease.coordination.k8s.io {name:?}: the {field} in the precondition ({expected}) does not \
+             match the {field} in record ({actual}). The object might have {likely_cause}"
         );
         let details = json!({ "name": name, "group": "coordination.k8s.io", "kind": "Lease" });
         Self::new(409, "Conflict", message, details)
@@ -115,14 +118,16 @@ impl Refusal {
         Self::new(400, "BadRequest", message, Value::Null)
     }
 
-    pub(super) fn version_expired(asked: u64, oldest: u64) -> Self {
-        Self::new(410, "Expired", format!("too old resource version: {asked} ({oldest})"), Value::Null)
+    /// Refuses a watch that starts before the oldest version in the history.
+    pub(super) fn version_expired(requested: u64, oldest: u64) -> Self {
+        Self::new(410, "Expired", format!("too old resource version: {requested} ({oldest})"), Value::Null)
     }
 
     pub(super) fn unauthorized() -> Self {
         Self::new(401, "Unauthorized", "Unauthorized".into(), Value::Null)
     }
 
+    /// Refuses a verb that the user may not use. `name` is empty for a request on the whole collection.
     pub(super) fn forbidden(verb: &str, namespace: &str, name: &str) -> Self {
         let subject = if name.is_empty() { String::new() } else { format!(" {name:?}") };
         let message = format!(
@@ -140,7 +145,7 @@ impl Refusal {
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
         let code = self.0["code"].as_u64().and_then(|code| u16::try_from(code).ok()).unwrap_or(500);
-        let code = StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        (code, [(CONTENT_TYPE, "application/json")], Body::from(self.0.to_string())).into_response()
+        let status = StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        (status, [(CONTENT_TYPE, "application/json")], Body::from(self.0.to_string())).into_response()
     }
 }

@@ -1,8 +1,8 @@
 //! Authenticates, authorizes and routes the requests to the fake Kubernetes API server.
 
 use super::{
-    objects::Objects,
-    refusal::{Answer, Refusal},
+    objects::{CreateMode, Objects, UpdateOutcome},
+    refusal::{ApiResult, Refusal},
     selector::Selector,
     watch::Watch,
 };
@@ -22,13 +22,18 @@ use std::{
 };
 use tokio::sync::watch;
 
+/// How long a watch lasts if the client sets no `timeoutSeconds`.
+const DEFAULT_WATCH_TIMEOUT_SECS: u64 = 1_800;
+
 /// The controls that each request passes: the allowed verbs, the request counters, and the switch that pauses
 /// the server.
 #[derive(Debug, Default)]
 pub(super) struct Gate {
-    // `None` allows every verb.
+    /// The verbs that the user may use. `None` allows every verb.
     allowed: Mutex<Option<BTreeSet<String>>>,
+    /// The number of requests for each verb, including the forbidden ones.
     asked: Mutex<BTreeMap<String, u64>>,
+    /// While this is true, the server is paused and requests wait.
     is_closed: watch::Sender<bool>,
 }
 
@@ -51,7 +56,9 @@ impl Gate {
         allowed.as_ref().is_none_or(|allowed| allowed.contains(verb))
     }
 
-    fn count_and_authorize(&self, verb: &str, namespace: &str, name: &str) -> Answer<()> {
+    /// Counts a request, and refuses it unless its verb is allowed. `name` is empty for a request on the
+    /// whole collection.
+    fn count_and_authorize(&self, verb: &str, namespace: &str, name: &str) -> ApiResult<()> {
         *lock(&self.asked).entry(verb.to_owned()).or_default() += 1;
         if self.allows(verb) { Ok(()) } else { Err(Refusal::forbidden(verb, namespace, name)) }
     }
@@ -76,7 +83,7 @@ async fn handle_request(
     headers: HeaderMap,
     body: String,
 ) -> Response {
-    // A dropped sender counts as an open gate.
+    // Hold the request while the server is paused. The wait cannot fail, because `server` owns the sender.
     let _ = server.gate.is_closed.subscribe().wait_for(|is_paused| !is_paused).await;
 
     let token = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
@@ -86,24 +93,34 @@ async fn handle_request(
 
     let path: Vec<_> = uri.path().split('/').skip(1).collect();
     let response = match (&method, &path[..]) {
-        (&Method::GET, ["version"]) => Ok(Json(json!({
-            "major": "1", "minor": "33", "gitVersion": "v1.33.0", "gitCommit": "", "gitTreeState": "", "buildDate": "",
-            "goVersion": "", "compiler": "", "platform": "",
-        }))
-        .into_response()),
-        (&Method::POST, ["apis", "authorization.k8s.io", "v1", "selfsubjectaccessreviews"]) => server.handle_access_review(&body),
+        (&Method::GET, ["version"]) => Ok(Json(version_info()).into_response()),
+        (&Method::POST, ["apis", "authorization.k8s.io", "v1", "selfsubjectaccessreviews"]) => {
+            server.handle_access_review(&body)
+        }
         (_, ["apis", "coordination.k8s.io", "v1", "namespaces", namespace, "leases"]) => {
             server.handle_collection(&method, namespace, &parameters, &body)
         }
         (_, ["apis", "coordination.k8s.io", "v1", "namespaces", namespace, "leases", name]) => {
             server.handle_object(&method, namespace, name, &parameters, &body)
         }
-        _ => Err(Refusal::no_path()),
+        _ => Err(Refusal::unknown_path()),
     };
     response.unwrap_or_else(Refusal::into_response)
 }
 
-fn parse_body(body: &str) -> Answer<Value> {
+fn version_info() -> Value {
+    json!({
+        "major": "1", "minor": "33", "gitVersion": "v1.33.0", "gitCommit": "", "gitTreeState": "",
+        "buildDate": "", "goVersion": "", "compiler": "", "platform": "",
+    })
+}
+
+/// Returns a query parameter, or the empty string if it is missing.
+fn parameter<'a>(parameters: &'a Parameters, name: &str) -> &'a str {
+    parameters.get(name).map_or("", String::as_str)
+}
+
+fn parse_body(body: &str) -> ApiResult<Value> {
     let parsed = if body.is_empty() { Ok(Value::Null) } else { serde_json::from_str(body) };
     parsed.map_err(|error| Refusal::bad_request(format!("the object provided is unrecognized: {error}")))
 }
@@ -114,7 +131,7 @@ fn manager(parameters: &Parameters) -> &str {
 }
 
 impl Server {
-    fn handle_access_review(&self, body: &str) -> Answer<Response> {
+    fn handle_access_review(&self, body: &str) -> ApiResult<Response> {
         let mut review = parse_body(body)?;
         let attributes = &review["spec"]["resourceAttributes"];
         let is_about_leases =
@@ -130,47 +147,64 @@ impl Server {
         namespace: &str,
         parameters: &Parameters,
         body: &str,
-    ) -> Answer<Response> {
-        let parameter = |name: &str| parameters.get(name).map_or("", String::as_str);
+    ) -> ApiResult<Response> {
         if *method == Method::POST {
-            let object = parse_body(body)?;
-            self.gate.count_and_authorize("create", namespace, "")?;
-            if namespace != "default" {
-                return Err(Refusal::no_namespace(namespace));
-            }
-            let created = self.objects.create(object, manager(parameters), parameter("dryRun") == "All")?;
-            return Ok((StatusCode::CREATED, Json(created)).into_response());
+            return self.handle_create(namespace, parameters, body);
         }
-
-        let selector = Selector::parse(parameter("labelSelector"))?;
-        if matches!(parameter("watch"), "true" | "1") {
-            self.gate.count_and_authorize("watch", namespace, "")?;
-            let watch = Watch {
-                objects: self.objects.clone(),
-                selector,
-                version: parameter("resourceVersion")
-                    .parse()
-                    .map_err(|_| Refusal::bad_request("invalid resourceVersion".into()))?,
-                timeout: Duration::from_secs(parameter("timeoutSeconds").parse().unwrap_or(1_800)),
-                bookmarks: parameter("allowWatchBookmarks") == "true",
-            };
-            return Ok(Body::from_stream(watch.lines()).into_response());
+        let selector = Selector::parse(parameter(parameters, "labelSelector"))?;
+        if matches!(parameter(parameters, "watch"), "true" | "1") {
+            self.handle_watch(namespace, selector, parameters)
+        } else {
+            self.handle_list(namespace, &selector, parameters)
         }
+    }
 
+    fn handle_create(&self, namespace: &str, parameters: &Parameters, body: &str) -> ApiResult<Response> {
+        let object = parse_body(body)?;
+        self.gate.count_and_authorize("create", namespace, "")?;
+        if namespace != "default" {
+            return Err(Refusal::unknown_namespace(namespace));
+        }
+        let mode =
+            if parameter(parameters, "dryRun") == "All" { CreateMode::DryRun } else { CreateMode::Persist };
+        let created = self.objects.create(object, manager(parameters), mode)?;
+        Ok((StatusCode::CREATED, Json(created)).into_response())
+    }
+
+    fn handle_watch(
+        &self,
+        namespace: &str,
+        selector: Selector,
+        parameters: &Parameters,
+    ) -> ApiResult<Response> {
+        self.gate.count_and_authorize("watch", namespace, "")?;
+        let Ok(version) = parameter(parameters, "resourceVersion").parse::<u64>() else {
+            return Err(Refusal::bad_request("invalid resourceVersion".into()));
+        };
+        let timeout_secs =
+            parameter(parameters, "timeoutSeconds").parse().unwrap_or(DEFAULT_WATCH_TIMEOUT_SECS);
+        let watch = Watch {
+            objects: self.objects.clone(),
+            selector,
+            version,
+            timeout: Duration::from_secs(timeout_secs),
+            is_bookmark_pending: parameter(parameters, "allowWatchBookmarks") == "true",
+        };
+        Ok(Body::from_stream(watch.lines()).into_response())
+    }
+
+    fn handle_list(
+        &self,
+        namespace: &str,
+        selector: &Selector,
+        parameters: &Parameters,
+    ) -> ApiResult<Response> {
         self.gate.count_and_authorize("list", namespace, "")?;
-        let (version, mut items) = self.objects.list(&selector);
+        let (version, mut items) = self.objects.list(selector);
         if namespace != "default" {
             items.clear();
         }
-
-        // Paginate. The `continue` token is the name of the last item on the previous page.
-        let name =
-            |item: &serde_json::Value| item["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-        items.retain(|item| *name(item) > *parameter("continue"));
-        items.sort_by_cached_key(name);
-        let limit = parameter("limit").parse().ok().filter(|limit| (1..items.len()).contains(limit));
-        let next = limit.map(|limit| name(&items[limit - 1]));
-        items.truncate(limit.unwrap_or(usize::MAX));
+        let next = paginate(&mut items, parameters);
 
         let list = json!({
             "kind": "LeaseList", "apiVersion": "coordination.k8s.io/v1",
@@ -186,27 +220,42 @@ impl Server {
         name: &str,
         parameters: &Parameters,
         body: &str,
-    ) -> Answer<Response> {
+    ) -> ApiResult<Response> {
         let verb = match *method {
             Method::GET => "get",
             Method::PUT => "update",
             Method::DELETE => "delete",
-            _ => return Err(Refusal::no_path()),
+            _ => return Err(Refusal::unknown_path()),
         };
         self.gate.count_and_authorize(verb, namespace, name)?;
         if namespace != "default" {
             return Err(Refusal::not_found(name));
         }
 
-        let answer = match verb {
-            "get" => self.objects.get(name)?,
-            "update" => {
-                let (object, is_new) = self.objects.update(name, parse_body(body)?, manager(parameters))?;
-                let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
-                return Ok((status, Json(object)).into_response());
-            }
-            _ => self.objects.delete(name, &parse_body(body)?)?,
+        let (status, object) = match verb {
+            "get" => (StatusCode::OK, self.objects.get(name)?),
+            "update" => match self.objects.update(name, parse_body(body)?, manager(parameters))? {
+                UpdateOutcome::Created(object) => (StatusCode::CREATED, object),
+                UpdateOutcome::Replaced(object) => (StatusCode::OK, object),
+            },
+            _ => (StatusCode::OK, self.objects.delete(name, &parse_body(body)?)?),
         };
-        Ok(Json(answer).into_response())
+        Ok((status, Json(object)).into_response())
     }
+}
+
+/// Cuts `items` down to the requested page. If more pages follow, returns the `continue` token for the next
+/// one, which is the name of the last item on this page.
+fn paginate(items: &mut Vec<Value>, parameters: &Parameters) -> Option<String> {
+    let name_of = |item: &Value| item["metadata"]["name"].as_str().unwrap_or_default().to_owned();
+    items.retain(|item| name_of(item).as_str() > parameter(parameters, "continue"));
+    items.sort_by_cached_key(name_of);
+
+    // A limit that is missing or zero asks for all items.
+    let limit: usize = parameter(parameters, "limit").parse().ok()?;
+    if limit == 0 || limit >= items.len() {
+        return None;
+    }
+    items.truncate(limit);
+    items.last().map(name_of)
 }

@@ -1,11 +1,14 @@
 //! Parses and evaluates label selectors, for the lists and watches of the fake Kubernetes API server.
 
-use super::refusal::{Answer, Refusal};
+use super::refusal::{ApiResult, Refusal};
 use serde_json::Value;
 
 /// A label selector. It matches an object that meets all its requirements.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Selector(Vec<(String, Requirement)>);
+pub(super) struct Selector {
+    /// Each requirement, with the name of the label that it applies to.
+    requirements: Vec<(String, Requirement)>,
+}
 
 #[derive(Debug, Clone)]
 enum Requirement {
@@ -17,24 +20,32 @@ enum Requirement {
 }
 
 impl Selector {
-    pub(super) fn parse(text: &str) -> Answer<Self> {
-        // A comma between parentheses separates values.
+    /// Parses a selector such as `app=web,tier in (a, b),!canary`. An empty one matches every object.
+    pub(super) fn parse(text: &str) -> ApiResult<Self> {
+        // Split only at commas outside parentheses. Those inside separate the values of one requirement.
         let mut depth = 0;
         let parts = text.split(|c: char| {
-            depth += i32::from(c == '(') - i32::from(c == ')');
+            match c {
+                '(' => depth += 1,
+                ')' => depth -= 1,
+                _ => {}
+            }
             c == ',' && depth == 0
         });
-        let parts = parts.map(str::trim).filter(|part| !part.is_empty());
-        parts
-            .map(parse_requirement)
-            .collect::<Option<_>>()
-            .map(Self)
-            .ok_or_else(|| Refusal::bad_request(format!("unable to parse requirement: {text}")))
+
+        let mut requirements = Vec::new();
+        for part in parts.map(str::trim).filter(|part| !part.is_empty()) {
+            let Some(requirement) = parse_requirement(part) else {
+                return Err(Refusal::bad_request(format!("unable to parse requirement: {text}")));
+            };
+            requirements.push(requirement);
+        }
+        Ok(Self { requirements })
     }
 
     pub(super) fn selects(&self, object: &Value) -> bool {
         let labels = &object["metadata"]["labels"];
-        self.0.iter().all(|(name, requirement)| match (requirement, labels[name].as_str()) {
+        self.requirements.iter().all(|(name, requirement)| match (requirement, labels[name].as_str()) {
             (Requirement::In(values), Some(value)) => values.iter().any(|listed| listed == value),
             (Requirement::NotIn(values), Some(value)) => values.iter().all(|listed| listed != value),
             (Requirement::Exists, value) => value.is_some(),
@@ -45,18 +56,20 @@ impl Selector {
     }
 }
 
+/// Returns the name of a label and the requirement on it, or `None` if a set of values lacks its parentheses.
 fn parse_requirement(text: &str) -> Option<(String, Requirement)> {
-    let values = |text: &str| {
-        let values = text.trim().strip_prefix('(')?.strip_suffix(')')?;
+    let parse_set = |set: &str| {
+        let values = set.trim().strip_prefix('(')?.strip_suffix(')')?;
         Some(values.split(',').map(|value| value.trim().to_owned()).collect())
     };
     let (name, requirement) = if let Some((name, rest)) = text.split_once(" notin ") {
-        (name, Requirement::NotIn(values(rest)?))
+        (name, Requirement::NotIn(parse_set(rest)?))
     } else if let Some((name, rest)) = text.split_once(" in ") {
-        (name, Requirement::In(values(rest)?))
+        (name, Requirement::In(parse_set(rest)?))
     } else if let Some((name, value)) = text.split_once("!=") {
         (name, Requirement::NotIn(vec![value.to_owned()]))
     } else if let Some((name, value)) = text.split_once('=') {
+        // `==` means the same as `=`.
         (name, Requirement::In(vec![value.trim_start_matches('=').to_owned()]))
     } else if let Some(name) = text.strip_prefix('!') {
         (name, Requirement::DoesNotExist)

@@ -13,13 +13,15 @@ use tokio::time::{Instant, timeout_at};
 /// This long before its end, a watch sends a bookmark with the version that it has reached.
 const BOOKMARK_LEAD_TIME: Duration = Duration::from_secs(2);
 
+/// One client's watch of the leases that match a selector.
 pub(super) struct Watch {
     pub(super) objects: Arc<Objects>,
     pub(super) selector: Selector,
     /// The client knows all changes up to this version.
     pub(super) version: u64,
     pub(super) timeout: Duration,
-    pub(super) bookmarks: bool,
+    /// Whether the client has asked for bookmarks, and none has been sent yet.
+    pub(super) is_bookmark_pending: bool,
 }
 
 impl Watch {
@@ -27,6 +29,7 @@ impl Watch {
     pub(super) fn lines(self) -> impl Stream<Item = Result<String, Infallible>> + Send {
         let changes = self.objects.changes();
         let deadline = Instant::now() + self.timeout;
+        // The state is `None` after an error event, which must be the last item.
         stream::unfold(Some((self, changes, deadline)), async |state| {
             let (mut watch, mut changes, deadline) = state?;
 
@@ -34,33 +37,37 @@ impl Watch {
                 changes.borrow_and_update();
                 let history = match watch.objects.since(watch.version) {
                     Ok(history) => history,
-                    // The real server also reports this in the body of the answer.
+                    // Like the real server, report an expired version as an event, and end the stream.
                     Err(refusal) => return Some((Ok(line("ERROR", &refusal.into_value())), None)),
                 };
                 watch.version = history.last().map_or(watch.version, |last| last.version);
-                let lines: String = history.iter().filter_map(|change| watch.event_line(change)).collect();
-                if !lines.is_empty() {
-                    return Some((Ok(lines), Some((watch, changes, deadline))));
+                let events: String = history.iter().filter_map(|change| watch.event_line(change)).collect();
+                if !events.is_empty() {
+                    return Some((Ok(events), Some((watch, changes, deadline))));
                 }
 
                 // Wait for the next change. At most one bookmark is sent, shortly before the deadline.
-                if std::mem::take(&mut watch.bookmarks) {
-                    if timeout_at(deadline - BOOKMARK_LEAD_TIME.min(watch.timeout), changes.changed())
-                        .await
-                        .is_err()
-                    {
-                        let bookmark = json!({
-                            "kind": "Lease", "apiVersion": "coordination.k8s.io/v1",
-                            "metadata": { "resourceVersion": watch.version.to_string(), "creationTimestamp": null }, "spec": {},
-                        });
-                        return Some((Ok(line("BOOKMARK", &bookmark)), Some((watch, changes, deadline))));
+                if watch.is_bookmark_pending {
+                    let bookmark_at = deadline - BOOKMARK_LEAD_TIME.min(watch.timeout);
+                    if timeout_at(bookmark_at, changes.changed()).await.is_err() {
+                        watch.is_bookmark_pending = false;
+                        return Some((Ok(watch.bookmark_line()), Some((watch, changes, deadline))));
                     }
-                    watch.bookmarks = true;
                 } else if timeout_at(deadline, changes.changed()).await.is_err() {
                     return None;
                 }
             }
         })
+    }
+
+    /// Formats a bookmark, which tells the client the version from which to resume.
+    fn bookmark_line(&self) -> String {
+        let bookmark = json!({
+            "kind": "Lease", "apiVersion": "coordination.k8s.io/v1",
+            "metadata": { "resourceVersion": self.version.to_string(), "creationTimestamp": null },
+            "spec": {},
+        });
+        line("BOOKMARK", &bookmark)
     }
 
     /// Formats a change, if it concerns this watch. An object that no longer matches the selector is reported

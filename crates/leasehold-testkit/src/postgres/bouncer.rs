@@ -1,6 +1,6 @@
 //! Starts a real PgBouncer in front of a PostgreSQL test server.
 
-use super::{PostgresServer, reachable::reachable, unprivileged};
+use super::{PostgresServer, reachable::ensure_executable, unprivileged};
 use crate::server::{Ready, Recipe, Server, StartError, deref_to_server};
 use std::{ffi::OsString, fmt, fs, net::SocketAddr, path::Path};
 
@@ -29,6 +29,7 @@ impl fmt::Display for PoolMode {
 #[derive(Debug, Clone)]
 pub struct PgBouncer {
     mode: PoolMode,
+    /// Additional lines for the `[pgbouncer]` section of the configuration.
     lines: Vec<String>,
 }
 
@@ -53,7 +54,7 @@ impl PgBouncer {
     /// [`StartError`] if the pooler did not start.
     pub async fn in_front_of(self, server: &PostgresServer) -> Result<PgBouncerServer, StartError> {
         let upstream = server.addr();
-        let program = reachable(&crate::needs::program("pgbouncer", "pgbouncer"))?;
+        let program = ensure_executable(&crate::needs::program("pgbouncer", "pgbouncer"))?;
         let args = move |dir: &Path, port| self.args(upstream, dir, port);
         let recipe = Recipe {
             user: unprivileged::user(),
@@ -62,12 +63,21 @@ impl PgBouncer {
         Ok(PgBouncerServer { server: Server::start(recipe).await? })
     }
 
+    /// Writes `pgbouncer.ini` into `dir`, and returns the pooler's arguments.
     fn args(&self, upstream: SocketAddr, dir: &Path, port: u16) -> Vec<OsString> {
         let path = dir.join("pgbouncer.ini");
         let text = format!(
-            "[databases]\n* = host={} port={} user=postgres\n\n[pgbouncer]\nlisten_addr = 127.0.0.1\n\
-             listen_port = {port}\nunix_socket_dir =\nauth_type = any\nadmin_users = postgres\n\
-             ignore_startup_parameters = extra_float_digits\npool_mode = {}\n{}\n",
+            "[databases]\n\
+             * = host={} port={} user=postgres\n\n\
+             [pgbouncer]\n\
+             listen_addr = 127.0.0.1\n\
+             listen_port = {port}\n\
+             unix_socket_dir =\n\
+             auth_type = any\n\
+             admin_users = postgres\n\
+             ignore_startup_parameters = extra_float_digits\n\
+             pool_mode = {}\n\
+             {}\n",
             upstream.ip(),
             upstream.port(),
             self.mode,

@@ -8,6 +8,7 @@ use std::{
 };
 use tempfile::TempDir;
 
+/// Returns the cache directory of the current user.
 pub(super) fn folder() -> PathBuf {
     std::env::temp_dir().join(format!("leasehold-postgres-{}", rustix::process::geteuid().as_raw()))
 }
@@ -21,9 +22,12 @@ pub(super) fn get_or_create(name: &str, make: impl FnOnce(&Path) -> io::Result<(
     {
         return Err(error);
     }
+    // Any user can create this path in the temporary directory. Programs are run from the cache, so refuse
+    // one that belongs to another user.
     if fs::symlink_metadata(&cache_dir)?.uid() != user_id {
         return Err(io::Error::other(format!("{} is somebody else's", cache_dir.display())));
     }
+    // The servers may run as `nobody`, who must be able to read the cache.
     unprivileged::set_mode(&cache_dir, 0o755)?;
 
     let path = cache_dir.join(name);
@@ -47,8 +51,12 @@ pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
     copy_each(from, to, &|_| Ok(()))
 }
 
-/// As [`copy`], and calls `then` for each file and directory of the copy.
-pub(super) fn copy_each(from: &Path, to: &Path, then: &dyn Fn(&Path) -> io::Result<()>) -> io::Result<()> {
+/// As [`copy`], and calls `after_copy` for each new file and directory, but not for symbolic links.
+pub(super) fn copy_each(
+    from: &Path,
+    to: &Path,
+    after_copy: &dyn Fn(&Path) -> io::Result<()>,
+) -> io::Result<()> {
     let metadata = fs::symlink_metadata(from)?;
     if metadata.is_symlink() {
         return std::os::unix::fs::symlink(fs::read_link(from)?, to);
@@ -58,10 +66,10 @@ pub(super) fn copy_each(from: &Path, to: &Path, then: &dyn Fn(&Path) -> io::Resu
         fs::set_permissions(to, metadata.permissions())?;
         for entry in fs::read_dir(from)? {
             let entry = entry?;
-            copy_each(&entry.path(), &to.join(entry.file_name()), then)?;
+            copy_each(&entry.path(), &to.join(entry.file_name()), after_copy)?;
         }
     } else {
         fs::copy(from, to)?;
     }
-    then(to)
+    after_copy(to)
 }

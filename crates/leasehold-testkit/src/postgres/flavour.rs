@@ -1,11 +1,12 @@
 //! The versions of PostgreSQL that tests run against.
 
-use super::{reachable::reachable, unprivileged};
+use super::{reachable::ensure_executable, unprivileged};
 use crate::{
     needs,
     server::{StartError, output},
 };
 use std::{
+    cmp::Ordering,
     fs, io,
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -36,7 +37,7 @@ impl Flavour {
                 let path = needs::find("postgres", "postgres")
                     .or_else(|| Some(newest_debian_bin()?.join("postgres")));
                 if path.is_none() {
-                    needs::missing("postgres", "postgres");
+                    needs::report_missing("postgres", "postgres");
                 }
                 path?
             }
@@ -48,19 +49,18 @@ impl Flavour {
     }
 }
 
+/// Returns the `bin` directory of the newest server that Debian's packages have installed, if any.
 fn newest_debian_bin() -> Option<PathBuf> {
     let has_servers = |bin: &PathBuf| bin.join("postgres").is_file() && bin.join("initdb").is_file();
     // Versions are compared as numbers, so that 9.6 is below 15.
     let version = |dir: &Path| dir.file_name()?.to_str()?.parse::<f64>().ok();
-    let versions =
-        fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten().map(|entry| entry.path());
-    let mut versions: Vec<_> = versions.filter(|dir| has_servers(&dir.join("bin"))).collect();
-    versions
-        .sort_by(|one, other| version(one).partial_cmp(&version(other)).unwrap_or(std::cmp::Ordering::Equal));
-    Some(versions.pop()?.join("bin"))
+    let entries = fs::read_dir("/usr/lib/postgresql").ok()?.flatten();
+    let installations = entries.map(|entry| entry.path()).filter(|dir| has_servers(&dir.join("bin")));
+    let newest = installations.max_by(|a, b| version(a).partial_cmp(&version(b)).unwrap_or(Ordering::Equal));
+    Some(newest?.join("bin"))
 }
 
-/// Programs that the servers' user can execute.
+/// The programs of one installation, at a path where the user that runs the servers can execute them.
 #[derive(Debug, Clone)]
 pub(super) struct Programs {
     bin: PathBuf,
@@ -69,14 +69,16 @@ pub(super) struct Programs {
 }
 
 impl Programs {
+    /// Locates the programs of `flavour`, and reads their version.
     pub(super) fn of(flavour: Flavour) -> Result<Self, StartError> {
         let missing = |bin: &Path| StartError::NotInstalled(bin.join("postgres"));
         let bin = flavour.bin().ok_or_else(|| missing(Path::new("")))?;
         let result = Command::new(bin.join("postgres")).arg("--version").stdin(Stdio::null()).output();
         let stdout = result.map_err(|_| missing(&bin))?.stdout;
         let stdout = String::from_utf8_lossy(&stdout);
+        // The output begins like `postgres (PostgreSQL) 15.14`.
         let version = stdout.split_whitespace().nth(2).ok_or_else(|| missing(&bin))?.to_owned();
-        Ok(Self { bin: reachable(&bin.join("postgres"))?.with_file_name(""), version })
+        Ok(Self { bin: ensure_executable(&bin.join("postgres"))?.with_file_name(""), version })
     }
 
     pub(super) fn program(&self, name: &str) -> PathBuf {
@@ -84,12 +86,12 @@ impl Programs {
     }
 
     /// Copies the data of a running server, for a standby.
-    pub(super) fn base_backup(&self, dir: &Path, port: u16, data: &Path) -> io::Result<()> {
+    pub(super) fn base_backup(&self, socket_dir: &Path, port: u16, data: &Path) -> io::Result<()> {
         let mut command = Command::new(self.program("pg_basebackup"));
         command.args(["--write-recovery-conf", "--checkpoint=fast", "--wal-method=stream", "--no-sync"]);
         command
             .args(["--username=postgres", &format!("--port={port}"), "--host"])
-            .arg(dir)
+            .arg(socket_dir)
             .arg("--pgdata")
             .arg(data);
         run_to_success(&mut command)
@@ -98,5 +100,5 @@ impl Programs {
 
 /// Runs a program as the servers' user, and fails unless it succeeds.
 pub(super) fn run_to_success(command: &mut Command) -> io::Result<()> {
-    output(unprivileged::run(command).current_dir("/")).map(drop)
+    output(unprivileged::as_server_user(command).current_dir("/")).map(drop)
 }

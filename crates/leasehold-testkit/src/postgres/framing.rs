@@ -2,6 +2,19 @@
 
 use crate::faults::Framing;
 
+/// The size of a message's length field. The length includes this field, but not the tag before it.
+const LENGTH_SIZE: usize = 4;
+
+/// The first byte of a startup message. It has no tag, and begins with a big-endian length far below 2^24.
+const UNTAGGED: u8 = 0;
+
+// The tags of the messages that end a command.
+const QUERY: u8 = b'Q';
+const SYNC: u8 = b'S';
+const TERMINATE: u8 = b'X';
+const PASSWORD: u8 = b'p';
+const FUNCTION_CALL: u8 = b'F';
+
 /// Returns the framing for a [`Proxy`](crate::Proxy) that counts commands. A command is whatever the client
 /// awaits an answer to: a simple `Query`, a whole extended query up to its `Sync`, or a step of the login.
 #[must_use]
@@ -15,15 +28,14 @@ fn first_command_len(bytes: &[u8]) -> Option<usize> {
     loop {
         let rest = bytes.get(end..)?;
         let tag = *rest.first()?;
-        // Messages before the login have no tag. They begin with their length, which is far below 2^24.
-        let tag_length = usize::from(tag != 0);
-        let length = rest.get(tag_length..tag_length + 4)?;
-        let length = u32::from_be_bytes(length.try_into().ok()?);
-        end += tag_length + usize::try_from(length).ok()?.max(4);
+        let tag_size = usize::from(tag != UNTAGGED);
+        let length_field = rest.get(tag_size..tag_size + LENGTH_SIZE)?;
+        let length = u32::from_be_bytes(length_field.try_into().ok()?);
+        end += tag_size + usize::try_from(length).ok()?.max(LENGTH_SIZE);
         if end > bytes.len() {
             return None;
         }
-        if matches!(tag, 0 | b'Q' | b'S' | b'X' | b'p' | b'F') {
+        if matches!(tag, UNTAGGED | QUERY | SYNC | TERMINATE | PASSWORD | FUNCTION_CALL) {
             return Some(end);
         }
     }

@@ -7,16 +7,17 @@
 use super::{
     cache::{copy_each, get_or_create},
     flavour::{Programs, run_to_success},
-    reachable::identity,
+    reachable::installation_id,
     unprivileged,
 };
 use std::{fs, io, os::unix::fs::PermissionsExt, path::Path, process::Command};
 
-/// Creates a new data directory that belongs to the servers' user. The size of its WAL segments also sets the
-/// distance of checkpoints.
+/// Creates the data directory `data`, owned by the user that runs the servers. `segment_mib` is the size of a
+/// WAL segment, which also determines how much WAL is written between checkpoints.
 pub(super) fn create(programs: &Programs, data: &Path, segment_mib: u32) -> io::Result<()> {
-    let name = format!("data-{segment_mib}-{}", identity(&programs.program("postgres")));
+    let name = format!("data-{segment_mib}-{}", installation_id(&programs.program("postgres")));
     let template = get_or_create(&name, |path| {
+        // `initdb` runs as the servers' user, and must be allowed to create `path` in its parent.
         let dir = path.parent().unwrap_or(path);
         unprivileged::set_owner_and_mode(dir, 0o755)?;
         let mut init = Command::new(programs.program("initdb"));
@@ -24,10 +25,11 @@ pub(super) fn create(programs: &Programs, data: &Path, segment_mib: u32) -> io::
         init.args(["--no-sync", &format!("--wal-segsize={segment_mib}")]).arg("--pgdata").arg(path);
         run_to_success(&mut init)
     })?;
-    copy_to_owner(&template, data)
+    copy_for_server_user(&template, data)
 }
 
-fn copy_to_owner(from: &Path, to: &Path) -> io::Result<()> {
+/// Copies a directory with its permissions, and makes the servers' user the owner of the copy.
+fn copy_for_server_user(from: &Path, to: &Path) -> io::Result<()> {
     copy_each(from, to, &|path| {
         let mode = fs::symlink_metadata(path)?.permissions().mode();
         unprivileged::set_owner_and_mode(path, mode & 0o7777)

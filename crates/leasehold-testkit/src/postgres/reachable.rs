@@ -12,7 +12,7 @@ use std::{
 
 /// Returns a path at which the servers' user can run `PREFIX/bin/NAME`. If necessary, that is in a copy of
 /// `PREFIX`.
-pub(super) fn reachable(program: &Path) -> io::Result<PathBuf> {
+pub(super) fn ensure_executable(program: &Path) -> io::Result<PathBuf> {
     if !program.is_file() || unprivileged::can_execute(program) {
         return Ok(program.to_owned());
     }
@@ -20,28 +20,34 @@ pub(super) fn reachable(program: &Path) -> io::Result<PathBuf> {
     let program = program.canonicalize()?;
     let prefix = program.ancestors().nth(2).unwrap_or(&program);
     let relative_path = program.strip_prefix(prefix).map_err(io::Error::other)?;
-    let name = format!("programs-{}", identity(&program));
-    let new_path = cache::folder().join(&name);
+    let name = format!("programs-{}", installation_id(&program));
+    let new_prefix = cache::folder().join(&name);
     let copy = cache::get_or_create(&name, |staging| {
         cache::copy(prefix, staging)?;
-        let programs = ["bin/postgres", "bin/initdb"].map(|program| staging.join(program));
-        // Symbolic links are not patched, because they may lead out of the copy.
-        let mut copied = programs.iter().filter(|program| program.is_file() && !program.is_symlink());
-        copied.try_for_each(|program| relocate(program, prefix, &new_path))
+        for binary in ["bin/postgres", "bin/initdb"] {
+            let path = staging.join(binary);
+            // Symbolic links are not patched, because they may lead out of the copy.
+            if path.is_file() && !path.is_symlink() {
+                relocate(&path, prefix, &new_prefix)?;
+            }
+        }
+        Ok(())
     })?;
     Ok(copy.join(relative_path))
 }
 
 /// Returns a hash that distinguishes the installations of a program.
-pub(super) fn identity(program: &Path) -> String {
+pub(super) fn installation_id(program: &Path) -> String {
     let mut hasher = DefaultHasher::new();
-    (program.canonicalize().ok(), fs::metadata(program).and_then(|file| file.modified()).ok())
-        .hash(&mut hasher);
+    program.canonicalize().ok().hash(&mut hasher);
+    fs::metadata(program).and_then(|file| file.modified()).ok().hash(&mut hasher);
     format!("{:x}", hasher.finish())
 }
 
-/// Replaces the installation prefix in a program, wherever the new one fits. conda embeds that prefix in
-/// strings that it pads with zeros.
+/// Replaces the installation prefix `from` with `to` in the C strings of a binary.
+///
+/// conda embeds the prefix in strings that it pads with zeros, so a longer path can extend into the padding.
+/// A string with too little padding is left unchanged.
 fn relocate(program: &Path, from: &Path, to: &Path) -> io::Result<()> {
     let from = from.as_os_str().as_bytes();
     let to = to.as_os_str().as_bytes();
@@ -51,6 +57,7 @@ fn relocate(program: &Path, from: &Path, to: &Path) -> io::Result<()> {
     for string in old.split(|byte| *byte == 0) {
         if let Some(rest) = string.strip_prefix(from) {
             let mut new_path = [to, rest].concat();
+            // Add a terminator, and enough zeros to overwrite all of the old string.
             new_path.resize(new_path.len().max(string.len()) + 1, 0);
             let padding = old.get(offset + string.len()..offset + new_path.len());
             if padding.is_some_and(|padding| padding.iter().all(|byte| *byte == 0)) {

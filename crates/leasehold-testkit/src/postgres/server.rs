@@ -13,7 +13,10 @@ use std::{
 };
 
 /// The name of the data directory.
-pub(super) const DATA: &str = "data";
+pub(super) const DATA_DIR: &str = "data";
+
+/// The index of the line in `postmaster.pid` that holds the key and the id of the shared memory segment.
+const SHARED_MEMORY_LINE: usize = 6;
 
 /// Ends the sessions of all clients except this module's `psql`, waits until they are gone, and returns their
 /// number.
@@ -116,7 +119,7 @@ impl PostgresServer {
         self.try_sql(statements).unwrap_or_else(|error| panic!("{statements}\non {}: {error}", self.addr()))
     }
 
-    /// Opens a connection as the superuser. Use it inside a wait: [`Self::sql`] starts a program each time,
+    /// Opens a connection as the superuser. Prefer it for polling: [`Self::sql`] starts a program each time,
     /// and blocks the thread that the awaited tasks need.
     ///
     /// # Panics
@@ -130,7 +133,7 @@ impl PostgresServer {
     /// whenever the result comes closer.
     ///
     /// # Panics
-    /// As [`Self::sql`], and if it does not within [`PATIENCE`](crate::steps::PATIENCE).
+    /// As [`Self::sql`], and if the result still differs after [`PATIENCE`](crate::steps::PATIENCE).
     pub async fn until(&self, statement: &str, wanted: &str) {
         let mut session = self.session();
         until_answer(statement, wanted, async || session.sql(statement).await).await;
@@ -151,6 +154,7 @@ impl PostgresServer {
         Ok(String::from_utf8_lossy(&output.stdout).trim_end().to_owned())
     }
 
+    /// Builds a `psql` command that connects as the superuser over the Unix socket, and prints bare rows.
     fn psql(&self) -> Command {
         let mut psql = Command::new(self.programs.program("psql"));
         psql.args(["--no-psqlrc", "--no-align", "--tuples-only", "--quiet", "--set=ON_ERROR_STOP=1"]);
@@ -185,7 +189,7 @@ impl PostgresServer {
     /// Makes a standby a primary, and waits until it takes writes.
     ///
     /// # Panics
-    /// If it does not within a minute.
+    /// If the server is not a standby, or is not promoted within a minute.
     pub fn promote(&self) {
         assert_eq!(self.sql("SELECT pg_promote(true, 60)"), "t", "it is no standby, or cannot be promoted");
     }
@@ -193,7 +197,7 @@ impl PostgresServer {
     /// Waits until this standby has replayed everything that its primary has now.
     ///
     /// # Panics
-    /// If it has not within [`PATIENCE`].
+    /// If the standby has not caught up within [`PATIENCE`].
     pub async fn catch_up_with(&self, primary: &Self) {
         let lsn = primary.sql("SELECT pg_current_wal_lsn()");
         self.until(&format!("SELECT pg_last_wal_replay_lsn() >= '{lsn}'"), "t").await;
@@ -201,14 +205,14 @@ impl PostgresServer {
 
     /// Requests a fast shutdown, which ends all sessions, and waits for it.
     pub async fn stop(&mut self) {
-        self.server.end(Signal::INT).await;
+        self.server.stop_with(Signal::INT).await;
     }
 
-    /// Returns the id of the server's System V shared memory. A killed server leaves it behind, and a system
-    /// allows only so many segments.
+    /// Returns the id of the server's System V shared memory, or `None` after a clean shutdown.
     fn shared_memory_id(&self) -> Option<String> {
-        let pid_file = fs::read_to_string(self.dir().join(DATA).join("postmaster.pid")).ok()?;
-        Some(pid_file.lines().nth(6)?.split_whitespace().nth(1)?.to_owned())
+        let pid_file = fs::read_to_string(self.dir().join(DATA_DIR).join("postmaster.pid")).ok()?;
+        let key_and_id = pid_file.lines().nth(SHARED_MEMORY_LINE)?;
+        Some(key_and_id.split_whitespace().nth(1)?.to_owned())
     }
 }
 
@@ -219,9 +223,11 @@ impl Drop for PostgresServer {
         let shared_memory_id = self.shared_memory_id();
         self.server.process().kill();
         blocking_poll_within(PATIENCE, || (!self.server.process().is_running()).then_some(()));
+        // A killed server leaves its segment behind. Remove it, because the system limits their number.
         if let Some(id) = shared_memory_id {
             let mut ipcrm = Command::new("ipcrm");
-            let _ = unprivileged::run(ipcrm.args(["--shmem-id", &id]).stderr(Stdio::null())).status();
+            let _ =
+                unprivileged::as_server_user(ipcrm.args(["--shmem-id", &id]).stderr(Stdio::null())).status();
         }
     }
 }

@@ -7,25 +7,26 @@ use tokio::{
     process::{Child, ChildStdin, ChildStdout},
 };
 
-/// The line that follows each answer.
-const END: &str = "leasehold-testkit-end-of-answer";
+/// The line that `psql` is told to echo after each result, so that the reader knows where the result ends.
+const END_MARKER: &str = "leasehold-testkit-end-of-answer";
 
 /// One connection as the superuser: see [`PostgresServer::session`](super::PostgresServer::session). Dropping
 /// it ends it.
 #[derive(Debug)]
 pub struct Session {
+    /// `None` after a statement has failed, which makes `psql` exit.
     psql: Option<Child>,
     input: ChildStdin,
     output: Lines<BufReader<ChildStdout>>,
 }
 
 impl Session {
-    pub(super) fn start(psql: Command) -> Self {
-        let mut psql = tokio::process::Command::from(psql);
-        psql.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+    pub(super) fn start(command: Command) -> Self {
+        let mut command = tokio::process::Command::from(command);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         // Notices are turned off, because standard error is read only at the end, and its pipe could fill up.
-        psql.env("PGOPTIONS", "-c client_min_messages=error");
-        let mut psql = psql.spawn().expect("psql starts");
+        command.env("PGOPTIONS", "-c client_min_messages=error");
+        let mut psql = command.spawn().expect("psql starts");
         let input = psql.stdin.take().expect("a pipe");
         let output = BufReader::new(psql.stdout.take().expect("a pipe")).lines();
         Self { psql: Some(psql), input, output }
@@ -38,11 +39,11 @@ impl Session {
     /// # Panics
     /// If a statement fails, or the connection ends.
     pub async fn sql(&mut self, statements: &str) -> String {
-        // If psql has ended, its own message says more than the broken pipe.
-        let _ = self.input.write_all(format!("{statements}\n;\n\\echo {END}\n").as_bytes()).await;
+        // A write error means that `psql` has exited. Ignore it, and report the message of `psql` below.
+        let _ = self.input.write_all(format!("{statements}\n;\n\\echo {END_MARKER}\n").as_bytes()).await;
         let mut rows = Vec::new();
         while let Some(line) = self.output.next_line().await.expect("an answer in UTF-8") {
-            if line == END {
+            if line == END_MARKER {
                 return rows.join("\n").trim_end().to_owned();
             }
             rows.push(line);

@@ -9,21 +9,29 @@ use std::{
     process::Command,
 };
 
-/// Returns the user that runs the servers, or `None` for the user of the tests.
+/// The conventional ids of `nobody`, for a system whose `/etc/passwd` does not list that user.
+const DEFAULT_NOBODY: User = User { uid: 65_534, gid: 65_534 };
+
+/// Returns the user that runs the servers, or `None` if they run as the same user as the tests.
 pub(super) fn user() -> Option<User> {
-    rustix::process::geteuid().is_root().then(|| {
-        let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
-        let nobody = users.lines().find_map(|line| line.strip_prefix("nobody:"));
-        let mut numbers = nobody.into_iter().flat_map(|line| line.split(':').skip(1)).map(str::parse);
-        match (numbers.next(), numbers.next()) {
-            (Some(Ok(uid)), Some(Ok(gid))) => User { uid, gid },
-            _ => User { uid: 65_534, gid: 65_534 },
-        }
-    })
+    if !rustix::process::geteuid().is_root() {
+        return None;
+    }
+    Some(look_up_nobody().unwrap_or(DEFAULT_NOBODY))
+}
+
+/// Reads the ids of `nobody` from `/etc/passwd`, whose lines begin with `name:password:uid:gid`.
+fn look_up_nobody() -> Option<User> {
+    let passwd = fs::read_to_string("/etc/passwd").ok()?;
+    let mut fields = passwd.lines().find_map(|line| line.strip_prefix("nobody:"))?.split(':');
+    let _password = fields.next()?;
+    let uid = fields.next()?.parse().ok()?;
+    let gid = fields.next()?.parse().ok()?;
+    Some(User { uid, gid })
 }
 
 /// Makes a command run as the servers' [`user`].
-pub(super) fn run(command: &mut Command) -> &mut Command {
+pub(super) fn as_server_user(command: &mut Command) -> &mut Command {
     match user() {
         Some(User { uid, gid }) => command.uid(uid).gid(gid),
         None => command,

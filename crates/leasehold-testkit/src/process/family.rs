@@ -4,43 +4,59 @@ use crate::steps::{PATIENCE, blocking_poll_within};
 use rustix::process::Pid;
 use std::{collections::HashMap, fs};
 
+/// The fields of `/proc/ID/stat` that this module needs.
+struct Stat {
+    /// The one-letter state, as listed in proc(5).
+    state: char,
+    parent: i32,
+}
+
 /// Returns a process and its descendants. Parents come first, so that they can be stopped before they start
 /// more children.
-pub(super) fn of(root: Pid) -> Vec<Pid> {
+pub(super) fn process_tree(root: Pid) -> Vec<Pid> {
     let mut children: HashMap<i32, Vec<i32>> = HashMap::new();
     for id in ids_in("/proc") {
-        if let Some((_, parent)) = stat(id) {
+        if let Some(Stat { parent, .. }) = read_stat(id) {
             children.entry(parent).or_default().push(id);
         }
     }
-    let mut family = vec![root.as_raw_nonzero().get()];
+    let mut tree = vec![root.as_raw_nonzero().get()];
     let mut next = 0;
-    while let Some(member) = family.get(next) {
-        family.extend(children.remove(member).unwrap_or_default());
+    while let Some(member) = tree.get(next) {
+        tree.extend(children.remove(member).unwrap_or_default());
         next += 1;
     }
-    family.into_iter().filter_map(Pid::from_raw).collect()
+    tree.into_iter().filter_map(Pid::from_raw).collect()
 }
 
 /// Waits until every thread of the process is stopped or gone, because a stop signal takes effect with a
 /// delay.
 pub(super) fn wait_until_stopped(pid: Pid) {
-    // In the kernel (D) a thread runs none of its own code, and stops when it returns. A shell can stay there
-    // while it waits for a child that was frozen between fork and exec.
-    let is_stopped = |id| matches!(stat(id), Some(('T' | 't' | 'D' | 'Z' | 'X', _)) | None);
     let threads = format!("/proc/{pid}/task");
     blocking_poll_within(PATIENCE, || ids_in(&threads).all(is_stopped).then_some(()));
 }
 
+/// Returns whether a thread is stopped (`T`, `t`), dead (`Z`, `X`), gone, or in uninterruptible sleep (`D`).
+///
+/// `D` counts because such a thread runs none of its own code, and stops when it leaves the kernel. Waiting
+/// for that could hang: a shell stays in `D` while its child is frozen between fork and exec.
+fn is_stopped(thread_id: i32) -> bool {
+    read_stat(thread_id).is_none_or(|stat| matches!(stat.state, 'T' | 't' | 'D' | 'Z' | 'X'))
+}
+
+/// Lists the process or thread ids in a directory of `/proc`. An unreadable directory counts as empty.
 fn ids_in(folder: &str) -> impl Iterator<Item = i32> + use<> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
-/// Returns the state of a process and the id of its parent. They are parsed from the end, because the name
-/// before them may contain spaces and parentheses.
-fn stat(id: i32) -> Option<(char, i32)> {
-    let stat = fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
-    let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace();
-    Some((fields.next()?.chars().next()?, fields.next()?.parse().ok()?))
+/// Reads the status of a process or thread. Returns `None` if it is gone.
+fn read_stat(id: i32) -> Option<Stat> {
+    let line = fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
+    // The line begins with `ID (NAME) STATE PARENT`. The name may contain parentheses, so split at the last.
+    let (_, after_name) = line.rsplit_once(')')?;
+    let mut fields = after_name.split_ascii_whitespace();
+    let state = fields.next()?.chars().next()?;
+    let parent = fields.next()?.parse().ok()?;
+    Some(Stat { state, parent })
 }

@@ -1,4 +1,7 @@
 //! Captures the output of a child process, and lets tests wait for its lines.
+//!
+//! A background thread moves the bytes from a non-blocking pipe into a buffer that only grows. Each [`Lines`]
+//! is a cursor into that buffer, and can wait for more from either a thread or an async task.
 
 use leasehold_core::{BootClock, Clock, sync::lock};
 use rustix::{
@@ -13,6 +16,12 @@ use std::{
 };
 use tokio::sync::Notify;
 
+/// The default capacity of a pipe on Linux. One read of this size empties the pipe.
+const PIPE_CAPACITY: usize = 64 * 1024;
+/// One read empties the pipe, and a second detects its end. More would let a busy writer keep the buffer
+/// locked.
+const MAX_READS_PER_DRAIN: usize = 2;
+
 /// A reader of one output of a [`Process`](super::Process). All lines are kept, and each clone has its own
 /// position.
 ///
@@ -20,13 +29,16 @@ use tokio::sync::Notify;
 #[derive(Debug, Clone)]
 pub struct Lines {
     output: Arc<Output>,
+    /// The index of the next line to return.
     position: usize,
 }
 
 #[derive(Debug)]
 struct Output {
     received: Mutex<Buffer>,
+    /// Wakes blocking readers when the buffer may have changed.
     for_threads: Condvar,
+    /// Wakes async readers when the buffer may have changed.
     for_tasks: Notify,
 }
 
@@ -41,8 +53,8 @@ struct Buffer {
 
 impl Lines {
     /// Starts reading `pipe` on a separate thread, so that a test without a runtime, or with a blocked one,
-    /// never blocks the process.
-    pub(super) fn of(pipe: Option<impl Into<OwnedFd>>) -> io::Result<Self> {
+    /// never blocks the process. Without a pipe, the output is empty and has already ended.
+    pub(super) fn capture(pipe: Option<impl Into<OwnedFd>>) -> io::Result<Self> {
         let pipe: Option<Arc<OwnedFd>> = pipe.map(|pipe| Arc::new(pipe.into()));
         let received = Mutex::new(Buffer { pipe: pipe.clone(), ..Buffer::default() });
         let output = Arc::new(Output { received, for_threads: Condvar::new(), for_tasks: Notify::new() });
@@ -51,7 +63,7 @@ impl Lines {
             ioctl_fionbio(&pipe, true)?;
             let output = output.clone();
             std::thread::Builder::new().name("process output".into()).spawn(move || {
-                while output.drain().pipe.is_some() {
+                while !output.drain().is_closed() {
                     let _ = poll(&mut [PollFd::new(&pipe, PollFlags::IN)], None);
                 }
             })?;
@@ -62,6 +74,7 @@ impl Lines {
     /// Waits for the next line. Returns `None` at the end of the output. This method is cancel safe.
     pub async fn next_line(&mut self) -> Option<String> {
         loop {
+            // Register before checking the buffer, so that a line that arrives in between is not missed.
             let changed = self.output.for_tasks.notified();
             {
                 let buffer = self.output.lock();
@@ -69,7 +82,9 @@ impl Lines {
                     self.position += 1;
                     return Some(line);
                 }
-                buffer.pipe.as_ref()?;
+                if buffer.is_closed() {
+                    return None;
+                }
             }
             changed.await;
         }
@@ -94,14 +109,14 @@ impl Lines {
     pub fn blocking_find(&mut self, within: Duration, mut fits: impl FnMut(&str) -> bool) -> Option<String> {
         let deadline = BootClock.now().after(within);
         loop {
-            let line = self
-                .output
-                .wait(deadline.since(BootClock.now()), |ends| ends > self.position)
-                .line(self.position)?;
+            let remaining = deadline.since(BootClock.now());
+            let line =
+                self.output.wait(remaining, |line_count| line_count > self.position).line(self.position)?;
             self.position += 1;
             if fits(&line) {
                 return Some(line);
             }
+            // A timeout of zero still searches all lines that have already been written.
             if BootClock.now() >= deadline && !within.is_zero() {
                 return None;
             }
@@ -112,7 +127,7 @@ impl Lines {
     /// [text](Self::text). `None` when the time is up.
     #[must_use]
     pub fn blocking_to_end(&self, within: Duration) -> Option<String> {
-        let has_ended = self.output.wait(within, |_| false).pipe.is_none();
+        let has_ended = self.output.wait(within, |_| false).is_closed();
         has_ended.then(|| self.text())
     }
 
@@ -143,10 +158,8 @@ impl Output {
     /// depend on when the reading thread last ran.
     fn drain(&self) -> MutexGuard<'_, Buffer> {
         let mut buffer = self.lock();
-        // The chunk is as large as a pipe's buffer, so that one read empties the pipe.
-        let mut chunk = vec![0; 64 * 1024];
-        // The second read sees the end of the output. More would let a busy writer keep the lock.
-        for _ in 0..2 {
+        let mut chunk = vec![0; PIPE_CAPACITY];
+        for _ in 0..MAX_READS_PER_DRAIN {
             let Some(pipe) = &buffer.pipe else { break };
             match read(pipe, &mut chunk[..]) {
                 Ok(length @ 1..) => buffer.append(&chunk[..length]),
@@ -162,7 +175,7 @@ impl Output {
 
     /// Blocks until the number of lines is `enough`, the output has ended, or the time is up.
     fn wait(&self, within: Duration, enough: impl Fn(usize) -> bool) -> MutexGuard<'_, Buffer> {
-        let should_wait = |buffer: &mut Buffer| buffer.pipe.is_some() && !enough(buffer.ends.len());
+        let should_wait = |buffer: &mut Buffer| !buffer.is_closed() && !enough(buffer.ends.len());
         let (buffer, wait_result) = self
             .for_threads
             .wait_timeout_while(self.lock(), within, should_wait)
@@ -171,19 +184,27 @@ impl Output {
             return buffer;
         }
 
-        // The thread may not have run since the process wrote.
+        // The background thread may not have run since the process wrote, so read the pipe before giving up.
         drop(buffer);
         self.drain()
     }
 }
 
 impl Buffer {
+    const fn is_closed(&self) -> bool {
+        self.pipe.is_none()
+    }
+
     fn append(&mut self, bytes: &[u8]) {
-        let ends = (self.bytes.len() + 1..).zip(bytes).filter(|(_, byte)| **byte == b'\n');
-        self.ends.extend(ends.map(|(end, _)| end));
+        for (index, byte) in bytes.iter().enumerate() {
+            if *byte == b'\n' {
+                self.ends.push(self.bytes.len() + index + 1);
+            }
+        }
         self.bytes.extend_from_slice(bytes);
     }
 
+    /// Marks the end of the output. Any text after the last newline becomes the last line.
     fn close(&mut self) {
         self.pipe = None;
         if self.bytes.last().is_some_and(|last| *last != b'\n') {
@@ -191,6 +212,7 @@ impl Buffer {
         }
     }
 
+    /// Returns the line with this zero-based number, or `None` if it is not complete yet.
     fn line(&self, number: usize) -> Option<String> {
         let end = *self.ends.get(number)?;
         let start = number.checked_sub(1).map_or(0, |before| self.ends[before]);

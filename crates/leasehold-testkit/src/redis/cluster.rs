@@ -2,10 +2,18 @@
 
 use super::{Certificates, Redis, RedisServer, free_port};
 use crate::{server::StartError, steps::eventually};
+use std::ops::RangeInclusive;
 use tempfile::TempDir;
 
 /// How many slots a Cluster has.
 const SLOTS: u16 = 16_384;
+/// How many primaries a Cluster starts with.
+const INITIAL_NODES: usize = 3;
+
+// The arguments of the commands that move the keys of a slot.
+const KEYS_PER_BATCH: &str = "100";
+const DATABASE: &str = "0";
+const MIGRATE_TIMEOUT_MS: &str = "30000";
 
 /// A Cluster of three primaries without replicas. Dropping it kills all of them.
 #[derive(Debug)]
@@ -26,7 +34,7 @@ impl Cluster {
     /// Starts a Cluster, and waits until it serves.
     ///
     /// # Errors
-    /// [`StartError`] says what could not be started.
+    /// [`StartError`] if a node did not start.
     ///
     /// # Panics
     /// If the nodes do not find each other within [`PATIENCE`](crate::steps::PATIENCE).
@@ -38,25 +46,26 @@ impl Cluster {
     /// for [`RedisServer::cli`].
     ///
     /// # Errors
-    /// [`StartError`] says what could not be started.
+    /// [`StartError`] if a node did not start.
     ///
     /// # Panics
     /// As [`Self::start`].
     pub async fn start_with_tls() -> Result<Self, StartError> {
         let dir = tempfile::tempdir()?;
-        Certificates::in_dir(dir.path()).make();
+        Certificates::in_dir(dir.path()).generate();
         Self::start_with(Some(Tls { dir, ports: Vec::new() })).await
     }
 
     async fn start_with(mut tls: Option<Tls>) -> Result<Self, StartError> {
         let mut nodes = Vec::new();
-        for _ in 0..3 {
+        for _ in 0..INITIAL_NODES {
             let mut node = Redis::new().cluster_node();
             if let Some(tls) = &mut tls {
                 let port = free_port()?;
                 tls.ports.push(port);
-                node =
-                    node.tls_beside(port, &Certificates::in_dir(tls.dir.path())).config("tls-cluster", "yes");
+                node = node
+                    .extra_tls_port(port, &Certificates::in_dir(tls.dir.path()))
+                    .config("tls-cluster", "yes");
             }
             nodes.push(node.start().await?);
         }
@@ -64,8 +73,8 @@ impl Cluster {
         for (index, node) in nodes.iter().enumerate() {
             let epoch = (index + 1).to_string();
             node.cli(&["CLUSTER", "SET-CONFIG-EPOCH", &epoch]);
-            let (first, last) = Self::slot_range(index);
-            node.cli(&["CLUSTER", "ADDSLOTSRANGE", &first.to_string(), &last.to_string()]);
+            let slots = Self::slot_range(index);
+            node.cli(&["CLUSTER", "ADDSLOTSRANGE", &slots.start().to_string(), &slots.end().to_string()]);
             meet(node, &nodes[..index]);
         }
 
@@ -77,11 +86,11 @@ impl Cluster {
     /// Adds a primary without slots, and waits until all know it.
     ///
     /// # Errors
-    /// [`StartError`] says why it could not be started.
+    /// [`StartError`] if a node did not start.
     ///
     /// # Panics
-    /// If the nodes do not find each other within [`PATIENCE`](crate::steps::PATIENCE), as in a Cluster with
-    /// TLS.
+    /// If the nodes do not find each other within [`PATIENCE`](crate::steps::PATIENCE). The new node has no
+    /// TLS, so this always happens in a Cluster with TLS.
     pub async fn add_node(&mut self) -> Result<(), StartError> {
         let node = Redis::new().cluster_node().start().await?;
         meet(&node, &self.nodes);
@@ -90,11 +99,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns the first and the last slot that node `index` initially owns.
-    fn slot_range(index: usize) -> (u16, u16) {
-        let third = SLOTS / 3;
-        let first = third * u16::try_from(index).unwrap_or(0);
-        (first, if index == 2 { SLOTS - 1 } else { first + third - 1 })
+    /// Returns the slots that node `index` initially owns. The last node also gets the remainder.
+    fn slot_range(index: usize) -> RangeInclusive<u16> {
+        let slots_per_node = SLOTS / INITIAL_NODES as u16;
+        let first = slots_per_node * u16::try_from(index).unwrap_or(0);
+        let last = if index == INITIAL_NODES - 1 { SLOTS - 1 } else { first + slots_per_node - 1 };
+        first..=last
     }
 
     /// Returns the address of a store on this Cluster.
@@ -125,49 +135,56 @@ impl Cluster {
     /// Returns the index of the node that initially owns a slot.
     #[must_use]
     pub fn owner(&self, slot: u16) -> usize {
-        (0..3)
-            .find(|&index| (Self::slot_range(index).0..=Self::slot_range(index).1).contains(&slot))
-            .unwrap_or(0)
+        (0..INITIAL_NODES).find(|&index| Self::slot_range(index).contains(&slot)).unwrap_or(0)
     }
 
     /// Moves a slot with its keys to another node, while both serve.
     pub fn move_slot(&self, slot: u16, from: usize, to: usize) {
         let id = |index: usize| self.nodes[index].cli(&["CLUSTER", "MYID"]).text();
-        let source = id(from);
-        let target = id(to);
+        let source_id = id(from);
+        let target_id = id(to);
         let slot_arg = slot.to_string();
-        self.nodes[to].cli(&["CLUSTER", "SETSLOT", &slot_arg, "IMPORTING", &source]);
-        self.nodes[from].cli(&["CLUSTER", "SETSLOT", &slot_arg, "MIGRATING", &target]);
+        self.nodes[to].cli(&["CLUSTER", "SETSLOT", &slot_arg, "IMPORTING", &source_id]);
+        self.nodes[from].cli(&["CLUSTER", "SETSLOT", &slot_arg, "MIGRATING", &target_id]);
 
         let addr = self.nodes[to].addr();
         loop {
-            let keys = self.nodes[from].cli(&["CLUSTER", "GETKEYSINSLOT", &slot_arg, "100"]).text();
+            let keys = self.nodes[from].cli(&["CLUSTER", "GETKEYSINSLOT", &slot_arg, KEYS_PER_BATCH]).text();
             if keys.is_empty() {
                 break;
             }
             for key in keys.lines() {
                 let host = addr.ip().to_string();
                 let port = addr.port().to_string();
-                self.nodes[from].cli(&["MIGRATE", &host, &port, key, "0", "30000", "REPLACE"]);
+                self.nodes[from].cli(&[
+                    "MIGRATE",
+                    &host,
+                    &port,
+                    key,
+                    DATABASE,
+                    MIGRATE_TIMEOUT_MS,
+                    "REPLACE",
+                ]);
             }
         }
 
         for index in [to, from] {
-            self.nodes[index].cli(&["CLUSTER", "SETSLOT", &slot_arg, "NODE", &target]);
+            self.nodes[index].cli(&["CLUSTER", "SETSLOT", &slot_arg, "NODE", &target_id]);
         }
-        // Gossip would inform the others only later. This fails on a node that is down or a replica.
+        // Tell the other nodes now, without waiting for gossip. Errors are ignored, because a node may be
+        // down or a replica.
         for node in &self.nodes {
-            node.try_cli(&["CLUSTER", "SETSLOT", &slot_arg, "NODE", &target]).ok();
+            node.try_cli(&["CLUSTER", "SETSLOT", &slot_arg, "NODE", &target_id]).ok();
         }
     }
 
+    /// Waits until every node sees all slots served, and has finished its handshakes with all other nodes.
     async fn wait_until_ready(&self) {
         let known_nodes_line = format!("cluster_known_nodes:{}", self.nodes.len());
         let is_ready = |node: &RedisServer| {
             let info = node.cli(&["CLUSTER", "INFO"]).text();
-            ["cluster_state:ok", "cluster_slots_ok:16384", &known_nodes_line]
-                .iter()
-                .all(|line| info.contains(line))
+            let expected_lines = ["cluster_state:ok", "cluster_slots_ok:16384", &known_nodes_line];
+            expected_lines.iter().all(|line| info.contains(line))
                 && !node.cli(&["CLUSTER", "NODES"]).text().contains("handshake")
         };
         eventually("the nodes of the Cluster find each other", async || self.nodes.iter().all(is_ready))
@@ -175,7 +192,7 @@ impl Cluster {
     }
 }
 
-/// Introduces a node to each of the others. Gossip would take seconds.
+/// Introduces a node to each of the others, because discovery by gossip would take seconds.
 fn meet(node: &RedisServer, others: &[RedisServer]) {
     for other in others {
         let addr = other.addr();

@@ -34,7 +34,7 @@ impl Flavour {
     }
 
     /// Returns whether the server supports the setting `enable-debug-command`.
-    pub(super) fn knows_debug_setting(self) -> bool {
+    pub(super) fn has_debug_setting(self) -> bool {
         self != Self::Redis62
     }
 }

@@ -46,21 +46,23 @@ impl fmt::Display for Reply {
             Self::Int(number) => write!(f, "{number}"),
             Self::Bytes(bytes) => f.write_str(&String::from_utf8_lossy(bytes)),
             Self::Error(error) => f.write_str(error),
-            Self::Array(items) => items.iter().enumerate().try_for_each(|(index, reply)| {
-                let separator = if index == 0 { "" } else { "\n" };
-                write!(f, "{separator}{reply}")
-            }),
+            Self::Array(items) => {
+                for (index, reply) in items.iter().enumerate() {
+                    let separator = if index == 0 { "" } else { "\n" };
+                    write!(f, "{separator}{reply}")?;
+                }
+                Ok(())
+            }
         }
     }
 }
 
 /// Sends one command on a connection of its own.
-pub(super) fn ask(to: SocketAddr, password: Option<&str>, words: &[&str]) -> io::Result<Reply> {
-    let stream = TcpStream::connect_timeout(&to, PATIENCE)?;
+pub(super) fn send_command(server: SocketAddr, password: Option<&str>, words: &[&str]) -> io::Result<Reply> {
+    let mut stream = TcpStream::connect_timeout(&server, PATIENCE)?;
     stream.set_read_timeout(Some(PATIENCE))?;
     stream.set_write_timeout(Some(PATIENCE))?;
     let mut reader = BufReader::new(stream.try_clone()?);
-    let mut stream = stream;
     if let Some(password) = password {
         stream.write_all(&encode_command(&["AUTH", password]))?;
         read_reply(&mut reader)?;
@@ -69,6 +71,7 @@ pub(super) fn ask(to: SocketAddr, password: Option<&str>, words: &[&str]) -> io:
     read_reply(&mut reader)
 }
 
+/// Encodes a command as an array of bulk strings.
 fn encode_command(words: &[&str]) -> Vec<u8> {
     let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
     for word in words {
@@ -77,9 +80,10 @@ fn encode_command(words: &[&str]) -> Vec<u8> {
     bytes
 }
 
-fn read_reply(from: &mut impl BufRead) -> io::Result<Reply> {
+/// Reads one RESP2 reply. Its first byte gives its type, and a negative length stands for a null reply.
+fn read_reply(reader: &mut impl BufRead) -> io::Result<Reply> {
     let mut line = String::new();
-    if from.read_line(&mut line)? == 0 {
+    if reader.read_line(&mut line)? == 0 {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     let (kind, rest) = line.trim_end().split_at(1.min(line.len()));
@@ -90,15 +94,15 @@ fn read_reply(from: &mut impl BufRead) -> io::Result<Reply> {
         ":" => Reply::Int(number()?),
         "$" => match usize::try_from(number()?) {
             Ok(length) => {
-                let mut bytes = vec![0; length + 2];
-                from.read_exact(&mut bytes)?;
+                let mut bytes = vec![0; length + "\r\n".len()];
+                reader.read_exact(&mut bytes)?;
                 bytes.truncate(length);
                 Reply::Bytes(bytes)
             }
             Err(_) => Reply::Nil,
         },
         "*" => match usize::try_from(number()?) {
-            Ok(length) => Reply::Array((0..length).map(|_| read_reply(from)).collect::<io::Result<_>>()?),
+            Ok(length) => Reply::Array((0..length).map(|_| read_reply(reader)).collect::<io::Result<_>>()?),
             Err(_) => Reply::Nil,
         },
         _ => return Err(io::Error::other(format!("not an answer: {line:?}"))),

@@ -5,10 +5,22 @@ use crate::{server::StartError, steps::eventually};
 use std::net::SocketAddr;
 use tempfile::TempDir;
 
-/// After how many milliseconds sentinels consider a server dead, and give up a failover.
-type Timeouts = [u32; 2];
-const QUICK_TIMEOUTS: Timeouts = [500, 2_000];
-const MANUAL_TIMEOUTS: Timeouts = [600_000, 600_000];
+const REPLICAS: u8 = 2;
+const SENTINELS: u8 = 3;
+/// How many sentinels must agree that the primary is down.
+const QUORUM: u8 = 2;
+
+#[derive(Clone, Copy)]
+struct Timeouts {
+    /// How long a server may be silent before a sentinel considers it down.
+    down_after_ms: u32,
+    /// How long a failover may take before a sentinel gives it up.
+    failover_ms: u32,
+}
+
+const QUICK_TIMEOUTS: Timeouts = Timeouts { down_after_ms: 500, failover_ms: 2_000 };
+/// Ten minutes, so that a failover happens only when the test asks for one.
+const MANUAL_TIMEOUTS: Timeouts = Timeouts { down_after_ms: 600_000, failover_ms: 600_000 };
 
 /// Servers and sentinels. Dropping it kills all of them.
 #[derive(Debug)]
@@ -29,10 +41,19 @@ struct Tls {
 }
 
 impl Tls {
-    fn add(&mut self, recipe: Redis) -> std::io::Result<Redis> {
+    fn generate() -> std::io::Result<Self> {
+        let dir = tempfile::tempdir()?;
+        Certificates::in_dir(dir.path()).generate();
+        Ok(Self { dir, ports: Vec::new() })
+    }
+
+    /// Gives a server or a sentinel a TLS port, and records that port.
+    fn add(&mut self, builder: Redis) -> std::io::Result<Redis> {
         let port = free_port()?;
         self.ports.push(port);
-        Ok(recipe.tls_beside(port, &Certificates::in_dir(self.dir.path())).config("tls-replication", "yes"))
+        Ok(builder
+            .extra_tls_port(port, &Certificates::in_dir(self.dir.path()))
+            .config("tls-replication", "yes"))
     }
 }
 
@@ -43,60 +64,55 @@ impl Sentinels {
     /// Starts a primary with two replicas, and three sentinels that find it dead after half a second.
     ///
     /// # Errors
-    /// [`StartError`] says what could not be started.
+    /// [`StartError`] if a server or a sentinel did not start.
     ///
     /// # Panics
     /// If they do not find each other within [`PATIENCE`](crate::steps::PATIENCE).
     pub async fn start() -> Result<Self, StartError> {
-        Self::start_with(false, QUICK_TIMEOUTS).await
+        Self::start_with(None, QUICK_TIMEOUTS).await
     }
 
     /// Like [`Self::start`], but with TLS among the servers and for clients with a certificate. The plain
     /// ports remain, for [`RedisServer::cli`].
     ///
     /// # Errors
-    /// [`StartError`] says what could not be started.
+    /// [`StartError`] if a server or a sentinel did not start.
     ///
     /// # Panics
     /// As [`Self::start`].
     pub async fn start_with_tls() -> Result<Self, StartError> {
-        Self::start_with(true, QUICK_TIMEOUTS).await
+        Self::start_with(Some(Tls::generate()?), QUICK_TIMEOUTS).await
     }
 
     /// Like [`Self::start`], but with or without TLS. The primary changes only at [`Self::fail_over`], and
     /// never because the machine is busy.
     ///
     /// # Errors
-    /// [`StartError`] says what could not be started.
+    /// [`StartError`] if a server or a sentinel did not start.
     ///
     /// # Panics
     /// As [`Self::start`].
     pub async fn start_manual(tls: bool) -> Result<Self, StartError> {
-        Self::start_with(tls, MANUAL_TIMEOUTS).await
+        let tls_setup = if tls { Some(Tls::generate()?) } else { None };
+        Self::start_with(tls_setup, MANUAL_TIMEOUTS).await
     }
 
-    async fn start_with(has_tls: bool, [down_after, failover_timeout]: Timeouts) -> Result<Self, StartError> {
-        let dir = has_tls.then(tempfile::tempdir).transpose()?;
-        let mut tls = dir.map(|dir| {
-            Certificates::in_dir(dir.path()).make();
-            Tls { dir, ports: Vec::new() }
-        });
-        let mut with_tls = |recipe: Redis| match &mut tls {
-            Some(tls) => tls.add(recipe),
-            None => Ok(recipe),
+    async fn start_with(mut tls: Option<Tls>, timeouts: Timeouts) -> Result<Self, StartError> {
+        let mut with_tls = |builder: Redis| match &mut tls {
+            Some(tls) => tls.add(builder),
+            None => Ok(builder),
         };
 
         let mut servers = vec![with_tls(Redis::new())?.start().await?];
         let mut primary = servers[0].addr();
-        for _ in 0..2 {
+        for _ in 0..REPLICAS {
             let replica = with_tls(Redis::new())?;
             servers.push(replica.start().await?);
         }
 
-        let name = Self::MASTER;
-        let mut recipes = Vec::new();
-        for _ in 0..3 {
-            recipes.push(with_tls(Redis::new())?);
+        let mut sentinel_builders = Vec::new();
+        for _ in 0..SENTINELS {
+            sentinel_builders.push(with_tls(Redis::new())?);
         }
 
         if let Some(port) = tls.as_ref().and_then(|tls| tls.ports.first()) {
@@ -104,37 +120,52 @@ impl Sentinels {
         }
         for replica in &servers[1..] {
             replica.cli(&["REPLICAOF", &primary.ip().to_string(), &primary.port().to_string()]);
-            // The setting must survive a restart.
+            // Write the setting to the configuration file, so that it survives a restart.
             replica.cli(&["CONFIG", "REWRITE"]);
         }
-        // A sentinel asks for replicas when it starts, and then only every ten seconds.
-        eventually("the replicas follow", async || servers[0].cli(&["WAIT", "2", "1"]).number() == Some(2))
-            .await;
+        // Wait for the replicas first. A sentinel looks for them at its start, and then only every 10 s.
+        eventually("the replicas follow", async || {
+            let acknowledgements = servers[0].cli(&["WAIT", &REPLICAS.to_string(), "1"]).number();
+            acknowledgements == Some(i64::from(REPLICAS))
+        })
+        .await;
 
         let mut sentinels = Vec::new();
-        for recipe in recipes {
-            let mut sentinel = recipe
-                .config("sentinel", &format!("monitor {name} {} {} 2", primary.ip(), primary.port()))
-                .config("sentinel", &format!("down-after-milliseconds {name} {down_after}"))
-                .config("sentinel", &format!("failover-timeout {name} {failover_timeout}"));
-            sentinel.sentinel = true;
-            let sentinel = sentinel.start().await?;
-            // By default, a stall of two seconds puts a sentinel into TILT mode, where it does nothing for
-            // thirty. Redis 6.2 lacks this setting.
-            sentinel.try_cli(&["SENTINEL", "DEBUG", "tilt-trigger", "600000"])?;
-            sentinels.push(sentinel);
+        for builder in sentinel_builders {
+            sentinels.push(Self::start_sentinel(builder, primary, timeouts).await?);
         }
 
         let deployment = Self { servers, sentinels, tls };
         eventually("sentinels and replicas know each other", async || {
-            deployment.sentinels.iter().all(|sentinel| {
-                let read_field = |field| sentinel.cli(&["SENTINEL", "MASTER", name]).field(field);
-                read_field("num-slaves") == Some("2".into())
-                    && read_field("num-other-sentinels") == Some("2".into())
-            })
+            deployment.sentinels.iter().all(Self::knows_all_peers)
         })
         .await;
         Ok(deployment)
+    }
+
+    async fn start_sentinel(
+        builder: Redis,
+        primary: SocketAddr,
+        timeouts: Timeouts,
+    ) -> Result<RedisServer, StartError> {
+        let name = Self::MASTER;
+        let mut builder = builder
+            .config("sentinel", &format!("monitor {name} {} {} {QUORUM}", primary.ip(), primary.port()))
+            .config("sentinel", &format!("down-after-milliseconds {name} {}", timeouts.down_after_ms))
+            .config("sentinel", &format!("failover-timeout {name} {}", timeouts.failover_ms));
+        builder.sentinel = true;
+        let sentinel = builder.start().await?;
+        // By default, a stall of 2 s puts a sentinel into TILT mode, where it does nothing for 30 s. Raise
+        // that threshold to ten minutes. An error reply is ignored, because Redis 6.2 lacks the setting.
+        sentinel.try_cli(&["SENTINEL", "DEBUG", "tilt-trigger", "600000"])?;
+        Ok(sentinel)
+    }
+
+    /// Returns whether a sentinel has discovered all replicas and all other sentinels.
+    fn knows_all_peers(sentinel: &RedisServer) -> bool {
+        let read_field = |field| sentinel.cli(&["SENTINEL", "MASTER", Self::MASTER]).field(field);
+        read_field("num-slaves") == Some(REPLICAS.to_string())
+            && read_field("num-other-sentinels") == Some((SENTINELS - 1).to_string())
     }
 
     /// Returns the address of a store that uses these sentinels.
@@ -153,9 +184,9 @@ impl Sentinels {
     /// Returns the index of the server that the sentinels name as the primary.
     #[must_use]
     pub fn primary(&self) -> Option<usize> {
-        let primary_addr =
+        let host_and_port =
             self.sentinels[0].cli(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", Self::MASTER]).text();
-        let primary_addr = primary_addr.replace('\n', ":");
+        let primary_addr = host_and_port.replace('\n', ":");
         (0..self.servers.len()).find(|&index| self.announced_addr(index).to_string() == primary_addr)
     }
 
@@ -175,10 +206,10 @@ impl Sentinels {
     pub async fn fail_over(&self) {
         let before = self.primary();
         let sentinel = &self.sentinels[0];
-        let state = || sentinel.cli(&["SENTINEL", "MASTER", Self::MASTER]);
-        let epoch = state().field("config-epoch");
+        let read_state = || sentinel.cli(&["SENTINEL", "MASTER", Self::MASTER]);
+        let epoch = read_state().field("config-epoch");
         eventually("a replica is promoted", async || {
-            let state = state();
+            let state = read_state();
             let is_promoted = state.field("config-epoch") != epoch;
             // The request is repeated, because a sentinel refuses or aborts a failover unless a replica has
             // answered lately.
@@ -197,11 +228,11 @@ impl Sentinels {
     /// If they do not within [`PATIENCE`](crate::steps::PATIENCE).
     pub async fn until_another_leads(&self, before: Option<usize>) {
         eventually("another primary", async || {
-            let now = self.primary();
-            now != before
-                && now.is_some_and(|index| {
-                    self.servers[index].try_cli(&["ROLE"]).is_ok_and(|role| role.text().starts_with("master"))
-                })
+            let Some(index) = self.primary() else { return false };
+            if Some(index) == before {
+                return false;
+            }
+            self.servers[index].try_cli(&["ROLE"]).is_ok_and(|role| role.text().starts_with("master"))
         })
         .await;
     }

@@ -1,5 +1,7 @@
 //! A proxy that drops one header of each request, because no real server can be configured to ignore a
 //! condition.
+//!
+//! Tests use it to imitate an S3 service that silently ignores a conditional header such as `If-Match`.
 
 use std::{
     io::{self, BufRead, BufReader, Read, Write},
@@ -15,55 +17,63 @@ use std::{
 #[derive(Debug)]
 pub(super) struct Ignoring {
     pub(super) addr: SocketAddr,
+    /// Set on drop, to stop the thread that accepts connections.
     is_over: Arc<AtomicBool>,
 }
 
 impl Ignoring {
     pub(super) fn start(server: SocketAddr, header: &str) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        let front = Self { addr: listener.local_addr()?, is_over: Arc::default() };
+        let proxy = Self { addr: listener.local_addr()?, is_over: Arc::default() };
         let header = header.to_owned();
-        let is_over = front.is_over.clone();
+        let is_over = proxy.is_over.clone();
         thread::spawn(move || {
-            for client in listener.incoming().take_while(|_| !is_over.load(Ordering::SeqCst)).flatten() {
+            for connection in listener.incoming() {
+                if is_over.load(Ordering::SeqCst) {
+                    break;
+                }
+                let Ok(client) = connection else { continue };
                 let header = header.clone();
                 thread::spawn(move || relay(client, server, &header));
             }
         });
-        Ok(front)
+        Ok(proxy)
     }
 }
 
 impl Drop for Ignoring {
     fn drop(&mut self) {
         self.is_over.store(true, Ordering::SeqCst);
-        // Wakes the listener.
+        // Connect once, so that the thread returns from `accept` and sees the flag.
         TcpStream::connect(self.addr).ok();
     }
 }
 
-fn relay(mut client: TcpStream, server: SocketAddr, ignored: &str) -> io::Result<()> {
-    let mut server = TcpStream::connect(server)?;
+/// Forwards the HTTP/1.1 requests of one connection without `ignored_header`, and the responses unchanged.
+fn relay(mut client: TcpStream, upstream: SocketAddr, ignored_header: &str) -> io::Result<()> {
+    let mut server = TcpStream::connect(upstream)?;
     server.set_nodelay(true)?;
     let mut requests = BufReader::new(client.try_clone()?);
-    let mut answers = server.try_clone()?;
+    let mut responses = server.try_clone()?;
     thread::spawn(move || {
-        io::copy(&mut answers, &mut client).ok();
+        io::copy(&mut responses, &mut client).ok();
         client.shutdown(Shutdown::Both)
     });
 
     let mut line = String::new();
-    let mut length = 0;
+    let mut body_length = 0;
     while requests.read_line(&mut line)? > 0 {
         let (name, value) = line.split_once(':').unwrap_or_default();
         if name.eq_ignore_ascii_case("content-length") {
-            length = value.trim().parse().map_err(io::Error::other)?;
+            body_length = value.trim().parse().map_err(io::Error::other)?;
         }
-        if !name.eq_ignore_ascii_case(ignored) {
+        if !name.eq_ignore_ascii_case(ignored_header) {
             server.write_all(line.as_bytes())?;
         }
+        // An empty line ends the headers. The body follows, and is copied without being parsed.
         if line == "\r\n" {
-            io::copy(&mut requests.by_ref().take(std::mem::take(&mut length)), &mut server)?;
+            io::copy(&mut requests.by_ref().take(body_length), &mut server)?;
+            body_length = 0;
         }
         line.clear();
     }

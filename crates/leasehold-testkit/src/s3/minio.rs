@@ -7,6 +7,7 @@ use crate::{
 };
 use std::{io, path::Path, process::Command};
 
+/// Starts MinIO, and waits until its health check passes.
 pub(super) async fn start() -> Result<Server, StartError> {
     let args = |dir: &Path, port| {
         let address = format!("--address=127.0.0.1:{port}");
@@ -28,11 +29,12 @@ pub(super) async fn start() -> Result<Server, StartError> {
         ..Recipe::new(needs::program("minio", "minio"), Ready::ErrorLine("API: http"), args)
     };
     let server = Server::start(recipe).await?;
-    server.until_ok(|| request::send(server.addr(), "s3", "GET", "/minio/health/cluster", "")).await?;
+    server.retry_until_ok(|| request::send(server.addr(), "s3", "GET", "/minio/health/cluster", "")).await?;
     Ok(server)
 }
 
-pub(super) fn user(server: &Server, policy: &str) -> io::Result<Keys> {
+/// Creates a user with this policy through MinIO's client `mc`, and returns the user's credentials.
+pub(super) fn create_user(server: &Server, policy: &str) -> io::Result<Keys> {
     let keys = Keys { id: "application".into(), secret: "secret-of-the-application".into() };
     std::fs::write(server.dir().join("policy.json"), policy)?;
     for words in [
@@ -41,6 +43,7 @@ pub(super) fn user(server: &Server, policy: &str) -> io::Result<Keys> {
         ["policy", "attach", "test", "leases", &format!("--user={}", keys.id)],
     ] {
         let mut mc = Command::new(needs::program("minio", "mc"));
+        // This variable defines `test`, the alias by which the commands above name the server.
         mc.env("MC_HOST_test", format!("http://{}:{}@{}", S3::KEY_ID, S3::SECRET, server.addr()));
         output(mc.current_dir(server.dir()).env("HOME", server.dir()).arg("admin").args(words))?;
     }

@@ -16,6 +16,7 @@ const PORTS: Range<u16> = 12_000..22_000;
 /// The distance from a TCP port to the UDP port that reserves it. It is not zero, because Consul gossips over
 /// both protocols.
 const LOCK_OFFSET: u16 = 10_000;
+/// How many random ports are tried before the reservation fails.
 const MAX_ATTEMPTS: usize = 100;
 /// How many results of [`free_port`] stay reserved. Each takes a file descriptor.
 const MAX_RESERVED: usize = 64;
@@ -32,6 +33,8 @@ impl Port {
         let attempt = || -> io::Result<Self> {
             let number = rand::random_range(PORTS);
             let lock = UdpSocket::bind((Ipv4Addr::LOCALHOST, number + LOCK_OFFSET))?;
+            // Check that nothing listens on the port. The listener is closed at once, for the server to bind
+            // it.
             TcpListener::bind((Ipv4Addr::LOCALHOST, number))?;
             Ok(Self { number, _lock: lock })
         };

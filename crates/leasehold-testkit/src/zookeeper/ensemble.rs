@@ -15,15 +15,16 @@ impl ZooKeeperEnsemble {
     /// Starts an ensemble, and waits until it serves.
     ///
     /// # Errors
-    /// [`StartError`] says what could not be started.
+    /// [`StartError`] if a member did not start.
     pub async fn start() -> Result<Self, StartError> {
-        let mut ensemble = ZooKeeper::new().setting("initLimit=20").setting("syncLimit=10");
+        let mut builder = ZooKeeper::new().setting("initLimit=20").setting("syncLimit=10");
         for id in 1..=3 {
+            // Each member needs one port for replication, and one for leader election.
             let line = format!("server.{id}=127.0.0.1:{}:{}", free_port()?, free_port()?);
-            ensemble = ensemble.setting(&line);
+            builder = builder.setting(&line);
         }
         // The members start concurrently, because none serves without a majority.
-        let members = (1..=3).map(|id| ZooKeeper { id: Some(id), ..ensemble.clone() }.start());
+        let members = (1..=3).map(|id| ZooKeeper { id: Some(id), ..builder.clone() }.start());
         Ok(Self { members: try_join_all(members).await? })
     }
 
