@@ -43,7 +43,7 @@ use std::ffi::OsString;
 
 /// Runs the verb.
 pub(crate) async fn perform(cli: Cli, observed: &Observed) -> Exit {
-    let done = match cli.verb {
+    let result = match cli.verb {
         Verb::Run(run) => run::run(run, cli.common, observed).await,
         Verb::Elect(elect) => elect::elect(elect, cli.common, observed).await,
         Verb::Cron(cron) => cron::cron(*cron, cli.common, observed).await,
@@ -64,10 +64,11 @@ pub(crate) async fn perform(cli: Cli, observed: &Observed) -> Exit {
         Verb::Completions { shell } => Ok(pages::completions(shell)),
         Verb::Man { verb } => Ok(pages::man(verb.as_deref())),
     };
-    done.unwrap_or_else(|exit| exit)
+    result.unwrap_or_else(|exit| exit)
 }
 
-/// Returns whether a signal can end the verb between two of its changes, so that it must be repeated.
+/// Returns whether the verb makes several separate writes. If a signal interrupts such a verb, the user has
+/// to repeat it to finish the job.
 pub(crate) const fn changes_in_steps(verb: &Verb) -> bool {
     match verb {
         Verb::Entity(entity) => entity::changes_in_steps(&entity.verb),

@@ -1,4 +1,7 @@
 //! `cron`: runs a command once in each slot of a timetable, on one of the hosts, until a signal ends it.
+//!
+//! A *slot* is one time at which the command is due. Every host runs the same schedule, and the store decides
+//! which of them gets each slot.
 
 use super::{
     command_runner, reaper_and_signals,
@@ -30,7 +33,7 @@ use tokio::{sync::mpsc::UnboundedReceiver, time::timeout};
 
 pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Result<Exit, Exit> {
     let timing = timing(&cron.holding)?;
-    check(&cron)?;
+    validate_options(&cron)?;
     let (reaper, mut signals) = reaper_and_signals()?;
     let session = Session::wait_for(common, None, &mut signals).await.map_err(Exit::for_daemon)?;
     require_shared_store(&session)?;
@@ -59,13 +62,15 @@ pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Res
     Ok(exit)
 }
 
-/// Reports mistakes before the store is opened.
-fn check(cron: &Cron) -> Result<(), Exit> {
+/// Rejects an invalid timetable and warns of likely mistakes, without opening the store.
+fn validate_options(cron: &Cron) -> Result<(), Exit> {
     let timetable = timetable::of(&cron.when).map_err(usage_error)?;
     if let Some(warning) = timetable::unnamed_zone(&cron.when, &timetable) {
         say::note(warning);
     }
-    [cron.promised.unused(), cron.when.unused()].into_iter().flatten().for_each(say::note);
+    for warning in [cron.promised.unused(), cron.when.unused()].into_iter().flatten() {
+        say::note(warning);
+    }
     if let Some(warning) = missing_program(cron) {
         say::note(warning);
     }
@@ -81,6 +86,8 @@ pub(super) fn missing_program(cron: &Cron) -> Option<String> {
     ))
 }
 
+/// Returns whether `program` can be executed. A bare name is looked up in `PATH`, and is assumed to exist if
+/// `PATH` is not set.
 fn is_executable(program: &Path) -> bool {
     let can_run = |path: &Path| path.is_file() && access(path, Access::EXEC_OK).is_ok();
     if program.components().count() > 1 {
@@ -90,7 +97,8 @@ fn is_executable(program: &Path) -> bool {
         .is_none_or(|path| env::split_paths(&path).any(|folder| can_run(&folder.join(program))))
 }
 
-/// Lets running commands finish, until the time is over or another signal asks to end.
+/// Lets running commands finish, until the time of `--drain` is over or another TERM or INT arrives. Does
+/// nothing without `--drain`.
 pub(super) async fn drain(
     draining: &Draining,
     schedules: impl IntoIterator<Item = &Schedule>,
@@ -100,12 +108,14 @@ pub(super) async fn drain(
     let Some(within) = draining.drain else { return };
     say::to_a_person("draining: running commands may finish; another TERM or INT ends them");
     systemd::extend_stop_timeout(within + grace);
+    let is_command_running = || true;
     tokio::select! {
         _ = timeout(within, join_all(schedules.into_iter().map(Schedule::drain))) => {}
-        _ = signals.next_end_beside(|| true) => {}
+        _ = signals.next_end_beside(is_command_running) => {}
     }
 }
 
+/// Starts the schedule with the guarantee that `--promise` selects: at most once or at least once per slot.
 pub(super) async fn start(
     cron: &Cron,
     timing: &Timing,
@@ -115,10 +125,11 @@ pub(super) async fn start(
     let name = &cron.holding.name;
     match cron.promised.repeated() {
         None => start_with(node.schedule(name, AtMostOnce), cron, timing, command).await,
-        Some(promise) => start_with(node.schedule(name, promise), cron, timing, command).await,
+        Some(at_least_once) => start_with(node.schedule(name, at_least_once), cron, timing, command).await,
     }
 }
 
+/// Applies the options to `schedule`, and starts it. This is generic because each guarantee is a type.
 async fn start_with<P: Promise<Done = ()>>(
     schedule: ScheduleBuilder<P>,
     cron: &Cron,
@@ -132,23 +143,21 @@ async fn start_with<P: Promise<Done = ()>>(
         .at_least_for(when.at_least_for.unwrap_or(Duration::ZERO))
         .revision(when.revision)
         .job_version(command.digest());
-    let schedule = match &when.schedule {
+    let mut schedule = match &when.schedule {
         Some(expression) => schedule.cron(expression, when.zone()),
         None => schedule.every(when.every.unwrap_or_default()),
     };
-    let schedule = match when.pause_after {
-        Some(failures) => schedule.pause_after(failures),
-        None => schedule,
-    };
-    let schedule = match when.jitter {
-        Some(jitter) => schedule.jitter(jitter),
-        None => schedule,
-    };
+    if let Some(failures) = when.pause_after {
+        schedule = schedule.pause_after(failures);
+    }
+    if let Some(jitter) = when.jitter {
+        schedule = schedule.jitter(jitter);
+    }
     let schedule = command.configure(schedule, &cron.holding.name, &cron.promised);
     schedule.run(move |run| command.clone().run(run)).await
 }
 
-/// Waits for a reason to end.
+/// Waits until a termination signal arrives or the command cannot be started, and returns the exit status.
 async fn until_asked_to_end(
     signals: &mut Signals,
     ends_rx: &mut UnboundedReceiver<CommandEnd>,

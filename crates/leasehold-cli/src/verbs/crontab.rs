@@ -1,4 +1,7 @@
-//! `crontab`: all jobs of some files, as schedules of one node.
+//! `crontab`: runs the jobs of crontab files, each on one of the hosts whenever it is due.
+//!
+//! Each job becomes a schedule, as under `leasehold cron`, and all of them share one connection to the store.
+//! HUP or USR2 reloads the files. `--check` only validates and lists the jobs, and `--run` runs one by hand.
 
 mod annotation;
 mod fields;
@@ -41,6 +44,7 @@ use leasehold::{
 };
 use problem::{Problem, Severity};
 use rustix::process::{Signal, geteuid};
+use sources::LoadKind;
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use tokio::{task::spawn_blocking, time::timeout};
 
@@ -48,7 +52,7 @@ use tokio::{task::spawn_blocking, time::timeout};
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn crontab(crontab: Crontab, common: Common, observed: &Observed) -> Result<Exit, Exit> {
-    let jobs = load(&crontab, false)?;
+    let jobs = load(&crontab, LoadKind::Initial)?;
     match &crontab.run {
         Some(name) => run_by_hand(&crontab, name, jobs, common, observed).await,
         None if crontab.check => check(&crontab, &jobs, common).await,
@@ -60,21 +64,27 @@ pub(super) async fn crontab(crontab: Crontab, common: Common, observed: &Observe
 }
 
 /// Reads the files, and reports all that is wrong with them. This blocks.
-fn load(crontab: &Crontab, is_reload: bool) -> Result<Vec<Job>, Exit> {
+fn load(crontab: &Crontab, kind: LoadKind) -> Result<Vec<Job>, Exit> {
     let mut reader = Reader::new(crontab).map_err(usage_error)?;
     let must_be_root_owned = crontab.system && geteuid().is_root();
-    let sources = sources::read(&crontab.files, is_reload, must_be_root_owned).map_err(usage_error)?;
-    sources.files.iter().for_each(|source| reader.read(source));
+    let sources = sources::read(&crontab.files, kind, must_be_root_owned).map_err(usage_error)?;
+    for source in &sources.files {
+        reader.read(source);
+    }
     let Reader { jobs, mut problems, .. } = reader;
     if crontab.run.is_some() {
         problems.retain(|problem| problem.severity == Severity::Error);
         return report(&problems, crontab).map(|()| jobs);
     }
 
-    sources.warnings.iter().for_each(say::note);
+    for warning in &sources.warnings {
+        say::note(warning);
+    }
     report(&problems, crontab)?;
     if jobs.is_empty() {
-        crontab.files.iter().for_each(|path| say::note(format_args!("{} has no jobs", path.display())));
+        for path in &crontab.files {
+            say::note(format_args!("{} has no jobs", path.display()));
+        }
     }
     if let Some(warning) = jobs.iter().find_map(|job| timetable::unnamed_zone(&job.cron.when, &job.timetable))
     {
@@ -104,7 +114,7 @@ fn report(problems: &[Problem], crontab: &Crontab) -> Result<(), Exit> {
     }
 }
 
-/// Returns the jobs that a store would refuse.
+/// Returns an error for each job whose options the store does not support.
 fn find_unsupported(jobs: &[Job], store: &Capabilities) -> Vec<Problem> {
     let problem = |job: &Job| match job.timing.within(store.min_ttl, store.max_ttl) {
         Err(error) => Some(job.error(format_args!("job {}: {error}", job.cron.holding.name))),
@@ -169,9 +179,11 @@ async fn run_by_hand(
     schedule::run(by_hand, Some(order), common, observed).await
 }
 
+/// Runs the jobs until a termination signal arrives, and then shuts down.
 async fn serve(crontab: Crontab, jobs: Vec<Job>, common: Common, observed: &Observed) -> Result<Exit, Exit> {
     let (reaper, mut signals) = reaper_and_signals()?;
-    // A listener of its own waits for the store, so that a request to reload is kept meanwhile.
+    // Waiting for the store consumes signals. Use a second listener for that, so that a request to reload
+    // stays queued in `signals`.
     let mut startup_signals = Signals::listen().map_err(|_| Exit::Internal)?;
     let session = Session::wait_for(common, None, &mut startup_signals).await.map_err(Exit::for_daemon)?;
     require_shared_store(&session)?;
@@ -190,12 +202,19 @@ async fn serve(crontab: Crontab, jobs: Vec<Job>, common: Common, observed: &Obse
     };
     let result = scheduler.serve(jobs, &mut signals).await;
 
-    let schedules = scheduler.running.values().map(|(_, schedule)| schedule).chain(&scheduler.draining);
+    let schedules = scheduler.running.values().map(|job| &job.schedule).chain(&scheduler.draining);
     cron::drain(&crontab.draining, schedules, scheduler.grace, &mut signals).await;
     scheduler.session.shut_down(&scheduler.node, scheduler.grace + REAP_TIMEOUT).await;
     scheduler.reaper.settle().await;
     scheduler.session.finish();
     result.map(|()| Exit::Done)
+}
+
+/// A job whose schedule has been started.
+struct RunningJob {
+    /// Compared on a reload, to tell whether the job has changed.
+    definition: Definition,
+    schedule: Schedule,
 }
 
 /// The schedules of this process.
@@ -205,10 +224,10 @@ struct Scheduler<'a> {
     session: Session,
     node: Node,
     reaper: Reaper,
-    running: HashMap<LeaseName, (Definition, Schedule)>,
+    running: HashMap<LeaseName, RunningJob>,
     /// Jobs that a reload has changed or removed, whose commands may still run.
     draining: Vec<Schedule>,
-    /// The longest grace of any job.
+    /// The longest time that any job's command gets between TERM and KILL.
     grace: Duration,
 }
 
@@ -225,7 +244,7 @@ impl Scheduler<'_> {
                         // Read on another thread, because a file may be large or its disk dead. An earlier
                         // read is abandoned.
                         let crontab = self.crontab.clone();
-                        reload_task = Some(spawn_blocking(move || load(&crontab, true)));
+                        reload_task = Some(spawn_blocking(move || load(&crontab, LoadKind::Reload)));
                     }
                     Signal::TSTP => signals::pause(),
                     signal if signals.asks_to_end(signal) => return Ok(()),
@@ -249,33 +268,29 @@ impl Scheduler<'_> {
     /// jobs.
     fn prepare(&self, jobs: Vec<Job>) -> Result<Vec<(Job, CommandRunner)>, Exit> {
         report(&find_unsupported(&jobs, self.session.store.capabilities()), &self.crontab)?;
-        let with_runner = |job: Job| {
-            let Job { cron, timing, .. } = &job;
-            let words = cron.command.clone();
-            match command_runner(
-                &cron.holding,
-                timing,
-                words,
-                &self.session,
-                &self.reaper,
-                Passing::None,
-                self.observed,
-            ) {
-                Ok(runner) => {
-                    let command = ancestor::pass_on(job.order());
-                    let runner = CommandRunner { command, output: cron.output, offers_drain: true, ..runner };
-                    Ok((job, runner))
-                }
-                Err(exit) => {
-                    say::note(format_args!(
-                        "{}:{}: job {} is refused",
-                        job.file, job.line, cron.holding.name
-                    ));
-                    Err(exit)
-                }
-            }
-        };
-        jobs.into_iter().map(with_runner).collect()
+        let mut prepared = Vec::new();
+        for job in jobs {
+            let runner = self.runner_for(&job)?;
+            prepared.push((job, runner));
+        }
+        Ok(prepared)
+    }
+
+    /// Builds the runner of a job's command. A failure is reported with the job's file and line.
+    fn runner_for(&self, job: &Job) -> Result<CommandRunner, Exit> {
+        let Job { cron, timing, file, line, .. } = job;
+        let runner = command_runner(
+            &cron.holding,
+            timing,
+            cron.command.clone(),
+            &self.session,
+            &self.reaper,
+            Passing::None,
+            self.observed,
+        )
+        .inspect_err(|_| say::note(format_args!("{file}:{line}: job {} is refused", cron.holding.name)))?;
+        let command = ancestor::pass_on(job.order());
+        Ok(CommandRunner { command, output: cron.output, offers_drain: true, ..runner })
     }
 
     /// Runs these jobs from now on. Unchanged ones are left alone, and no running command is disturbed. It
@@ -284,16 +299,16 @@ impl Scheduler<'_> {
         let definitions: HashMap<_, _> =
             jobs.iter().map(|(job, _)| (&job.cron.holding.name, &job.definition)).collect();
         let outdated =
-            self.running.extract_if(|name, (definition, _)| definitions.get(name) != Some(&&*definition));
-        for (name, (_, schedule)) in outdated {
+            self.running.extract_if(|name, job| definitions.get(name).copied() != Some(&job.definition));
+        for (name, RunningJob { schedule, .. }) in outdated {
             if !definitions.contains_key(&name) {
-                // The first poll begins the retirement. If the line comes back, the slots in between are not
-                // run.
+                // Retire a removed job, so that it does not catch up on missed runs if it is added again. One
+                // poll starts the retirement, and the reload need not wait for its end.
                 schedule.retire().now_or_never();
             }
             self.draining.push(schedule);
         }
-        // The first poll begins the drain.
+        // Poll each drain once: that starts it, and shows which schedules have finished and can be dropped.
         self.draining.retain(|schedule| schedule.drain().now_or_never().is_none());
 
         // Start the jobs that are new or changed.
@@ -307,7 +322,7 @@ impl Scheduler<'_> {
             let schedule = cron::start(&cron, &timing, &self.node, command)
                 .await
                 .map_err(|error| schedule_failed(&error))?;
-            self.running.insert(cron.holding.name, (definition, schedule));
+            self.running.insert(cron.holding.name, RunningJob { definition, schedule });
         }
 
         self.observed.set_reload_failed(false);

@@ -22,20 +22,36 @@ use leasehold::store::{Durability, Finding, Reach, Severity, Timing, Verb};
 use measure::{Measurements, Percentiles};
 use serde_json::{Value, json};
 use std::time::Duration;
+use tools::Advice;
 
 /// The advised ttl is at least this many times the slowest round trip, including runtime lag. A renewal is
 /// due after a third of the ttl, and ten such round trips fit into the next third.
-const SLOWEST_IN_TTL: u32 = 30;
+const ROUND_TRIPS_PER_TTL: u32 = 30;
 /// With a shorter ttl, any garbage collection, slow disk or busy host costs the lease, whatever was measured.
 const MIN_ADVISED_TTL: Duration = Duration::from_millis(500);
-/// An outage may begin just before a renewal, and work is asked to stop one grace before its trust ends.
+/// The outages that a lease survives are well below its ttl: one may begin just before a renewal, and the
+/// work is asked to stop one grace period before the holder stops relying on the lease. A test checks the
+/// figures.
 const OUTAGE_ADVICE: &str = "a ttl of 10s survives 5.7s without the store, or 3.7s with a grace of 2s; \
     for a failover, use twice the sum of its duration and the grace";
+
+/// The report in both output formats, and the exit status that goes with it.
+struct Report {
+    json: Value,
+    text: String,
+    exit: Exit,
+}
+
+impl Report {
+    fn empty(exit: Exit) -> Self {
+        Self { json: json!({}), text: String::new(), exit }
+    }
+}
 
 pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit> {
     let database = doctor.at.database.as_deref().filter(|url| !url.is_empty());
     if doctor.print_sql {
-        return layout::print(common, database, doctor.role.as_deref());
+        return layout::print_sql(common, database, doctor.role.as_deref());
     }
 
     let checks_store = common.store.is_some() || database.is_none();
@@ -48,14 +64,15 @@ pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit>
     }
 
     // Both checks run, so that a failure of one does not hide the result of the other.
-    let store = OptionFuture::from(checks_store.then(|| Box::pin(check_store(&doctor, common)))).await;
-    let entities = OptionFuture::from(database.map(|url| Box::pin(entities::check(url)))).await;
+    let store_result = OptionFuture::from(checks_store.then(|| Box::pin(check_store(&doctor, common)))).await;
+    let entities_result = OptionFuture::from(database.map(|url| Box::pin(entities::check(url)))).await;
 
-    let (mut json, mut text, mut exit) = match store {
+    let Report { mut json, mut text, mut exit } = match store_result {
         Some(Ok(report)) => report,
-        other => (json!({}), String::new(), other.and_then(Result::err).unwrap_or(Exit::Done)),
+        Some(Err(failure)) => Report::empty(failure),
+        None => Report::empty(Exit::Done),
     };
-    match entities {
+    match entities_result {
         Some(Ok(report)) => {
             json["entities"] = report.json();
             text += &report.text();
@@ -66,16 +83,19 @@ pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit>
     Ok(say::answer(&if doctor.json && !text.is_empty() { format!("{json}\n") } else { text }, exit))
 }
 
-/// Checks the store. Returns the report as JSON and as text, and the exit status.
-async fn check_store(doctor: &Doctor, common: Common) -> Result<(Value, String, Exit), Exit> {
+/// Checks the store's settings, and measures its latency. Fails only if the store cannot be opened.
+async fn check_store(doctor: &Doctor, common: Common) -> Result<Report, Exit> {
     let session = Session::open_or_create(common).await?;
     // Both run even if one fails, because the findings may explain why writes fail.
     let mut diagnosis = session.ask(Verb::Diagnose, session.store.diagnose()).await;
     if let Ok(findings) = &mut diagnosis {
-        findings.extend(layout::old_snapshot(&session.url, "renewals and contended leases").await);
+        findings.extend(layout::check_old_snapshots(&session.url, "renewals and contended leases").await);
     }
     let measurements = measure::measure(&session, doctor.length).await;
-    let exit = *measurements.as_ref().and(diagnosis.as_ref()).err().unwrap_or(&Exit::Done);
+    let exit = match (&measurements, &diagnosis) {
+        (Err(exit), _) | (_, Err(exit)) => *exit,
+        (Ok(_), Ok(_)) => Exit::Done,
+    };
 
     let failure_finding = |code, what: &str| Finding {
         severity: Severity::Warning,
@@ -93,14 +113,15 @@ async fn check_store(doctor: &Doctor, common: Common) -> Result<(Value, String, 
     let measurements = measurements.as_ref().ok();
     let ttl =
         measurements.map(|measurements| advised_ttl(measurements, session.store.capabilities().min_ttl));
-    Ok((
-        render_json(&session, measurements, &findings, ttl),
-        render_text(&session, measurements, &findings, ttl),
+    Ok(Report {
+        json: render_json(&session, measurements, &findings, ttl),
+        text: render_text(&session, measurements, &findings, ttl),
         exit,
-    ))
+    })
 }
 
-/// Returns whether the store has a crash witness that this user can use from this host.
+/// Returns whether this user can use a crash witness from this host: a connection or file lock whose closing
+/// tells the store at once that the holder has died.
 fn has_crash_witness(session: &Session, findings: &[Finding]) -> bool {
     session.store.capabilities().crash_witness
         && !findings
@@ -124,17 +145,15 @@ const SHORT_TTL: Duration = Duration::from_secs(1);
 const LOSS_INTERVAL: Duration = Duration::from_hours(30 * 24);
 
 /// Stalls raise the advised ttl to at most this many times the longest stall that was seen.
-const LONGEST_STALLS_IN_TTL: u32 = 100;
+const MAX_STALLS_PER_TTL: u32 = 100;
 
 /// Returns the shortest ttl to use, rounded up to one that people would write.
 fn advised_ttl(measurements: &Measurements, min_ttl: Duration) -> Duration {
     let slowest = measurements.write.max.max(measurements.read.max) + measurements.lag.max;
-    // From the few stalls of some seconds, the estimate for a month can be hours.
-    let for_stalls = measurements
-        .stalls
-        .ttl(Duration::ZERO, LOSS_INTERVAL)
-        .min(measurements.lag.max * LONGEST_STALLS_IN_TTL);
-    let ttl = (slowest * SLOWEST_IN_TTL).max(for_stalls).max(min_ttl).max(MIN_ADVISED_TTL);
+    // Extrapolating a month from a few seconds of samples can yield a ttl of hours, so cap the estimate.
+    let for_stalls =
+        measurements.stalls.ttl(Duration::ZERO, LOSS_INTERVAL).min(measurements.lag.max * MAX_STALLS_PER_TTL);
+    let ttl = (slowest * ROUND_TRIPS_PER_TTL).max(for_stalls).max(min_ttl).max(MIN_ADVISED_TTL);
     let round_ttls = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000].map(Duration::from_secs);
     std::iter::once(MIN_ADVISED_TTL).chain(round_ttls).find(|round| *round >= ttl).unwrap_or(ttl)
 }
@@ -161,6 +180,9 @@ fn render_json(
     let us = |duration: Duration| u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
     let spread = |s: &Percentiles| json!({ "p50_us": us(s.p50), "p99_us": us(s.p99), "max_us": us(s.max) });
     let findings_json: Vec<_> = findings.iter().map(finding_json).collect();
+    let tools_json: Vec<_> = tools::advice_for(capabilities.kind)
+        .map(|Advice { writes, tool }| json!({ "for": writes, "use": tool }))
+        .collect();
     json!({
         "store": session.store.address(),
         "kind": capabilities.kind,
@@ -179,7 +201,7 @@ fn render_json(
         "wall_clock_step_ms": measurements.map(|measurements| measurements.wall_clock_step_ms),
         "findings": findings_json,
         "advised_ttl_ms": ttl.map(ms),
-        "tools": tools::tools(capabilities.kind).map(|(what, tool)| json!({ "for": what, "use": tool })).collect::<Vec<_>>(),
+        "tools": tools_json,
     })
 }
 
@@ -240,8 +262,8 @@ fn render_text(
     if capabilities.reach == Reach::Network {
         line(format!("outages      {OUTAGE_ADVICE}"));
     }
-    for (what, tool) in tools::tools(capabilities.kind) {
-        line(format!("use          for {what}: {tool}"));
+    for Advice { writes, tool } in tools::advice_for(capabilities.kind) {
+        line(format!("use          for {writes}: {tool}"));
     }
     text
 }
@@ -250,14 +272,15 @@ fn render_measurements(measurements: &Measurements, mut line: impl FnMut(String)
     for (what, spread) in
         [("read", &measurements.read), ("write", &measurements.write), ("runtime lag", &measurements.lag)]
     {
-        let ms = |duration: Duration| format!("{:.2} ms", duration.as_secs_f64() * 1e3);
-        let p50 = ms(spread.p50);
-        let p99 = ms(spread.p99);
-        let max = ms(spread.max);
+        let format_ms = |duration: Duration| format!("{:.2} ms", duration.as_secs_f64() * 1e3);
+        let p50 = format_ms(spread.p50);
+        let p99 = format_ms(spread.p99);
+        let max = format_ms(spread.max);
         line(format!("{what:<11}  median {p50}, p99 {p99}, max {max}"));
     }
     if let Some(every) = loss_interval(measurements) {
         let every = humantime::format_duration(Duration::from_secs(every.as_secs().max(1))).to_string();
+        // The estimate is rough, so show only its largest unit.
         let about = every.split(' ').next().unwrap_or_default();
         line(format!("lag costs    a lease with a ttl of 1s about every {about}"));
     }

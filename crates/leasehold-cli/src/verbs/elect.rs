@@ -1,4 +1,4 @@
-//! `elect`: campaign for ever, run a command whenever leading, end on a signal.
+//! `elect`: campaigns for a lease until a signal arrives, and runs a command during each term as leader.
 
 mod shards;
 
@@ -29,7 +29,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::mpsc,
+    sync::{mpsc, watch},
     time::{sleep, timeout},
 };
 use tracing::Instrument;
@@ -50,7 +50,7 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
     if let Some(count) = elect.sharding.shards {
         return Box::pin(shards::elect(elect, count, common, observed)).await;
     }
-    let Elect { holding, waiting, lost, drain, command, .. } = elect;
+    let Elect { holding, waiting, lost, drain: drain_timeout, command, .. } = elect;
     let timing = timing(&holding)?;
     let (reaper, mut signals) = reaper_and_signals()?;
     // Without `--wait` or `--try`, the wait for the store has no limit either.
@@ -64,14 +64,15 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
     // TERM and INT are handled here, so that the lease is released in order.
     let runner =
         command_runner(&holding, &timing, command, &session, &reaper, Passing::AllButEnds, observed)?;
-    let runner = runner.with_drain(drain);
-    let stop_time = runner.grace + REAP_TIMEOUT;
+    let runner = runner.with_drain(drain_timeout);
+    let stop_timeout = runner.grace + REAP_TIMEOUT;
     let drain = runner.drain.clone();
+    // Publish how long a drain may take, so that `leasehold handoff` waits long enough.
     let announcement = drain.as_ref().map(|drain| drain.announce(&session, &node, runner.grace));
 
     let is_running = Arc::new(AtomicBool::new(false));
     let (stop_tx, mut stop_rx) = mpsc::unbounded_channel();
-    let lead = {
+    let worker = {
         let is_running = is_running.clone();
         move |term: Term| lead(runner.clone(), term, is_running.clone(), stop_tx.clone())
     };
@@ -81,7 +82,7 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
         .grace(timing.grace())
         .crash_witness(holding.crash_witness)
         .priority(waiting.priority);
-    let mut election = match builder.lead(lead).instrument(observed.election_start()).await {
+    let mut election = match builder.lead(worker).instrument(observed.election_start()).await {
         Ok(election) => election,
         Err(error) => {
             say::note(&error);
@@ -92,49 +93,26 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
     // A candidate counts as ready, since it may never lead.
     systemd::ready(format!("candidate for lease {}", holding.name));
     let mut position = election.position();
-    let first_election = wait_for_first_term(&waiting, &holding.name, &session, &node, election.position());
-    tokio::pin!(first_election);
-    let mut is_waiting = true;
-    let reason = loop {
-        tokio::select! {
-            biased;
-            Some(reason) = stop_rx.recv() => break reason,
-            signal = signals.next_end_beside(|| is_running.load(Ordering::Relaxed)) => {
-                set_shutdown_trigger(&node, signal);
-                break StopReason::Signal;
-            }
-            Ok(()) = position.changed() => {
-                if let Position::Failed(defeat) = &*position.borrow_and_update() {
-                    break StopReason::Defeated(defeat.clone());
-                }
-            }
-            stop_reason = &mut first_election, if is_waiting => {
-                is_waiting = false;
-                if let Some(reason) = stop_reason {
-                    break reason;
-                }
-            }
-        }
-    };
+    let first_term = wait_for_first_term(&waiting, &holding.name, &session, &node, election.position());
+    tokio::pin!(first_term);
+    let reason =
+        wait_for_stop(&node, &mut position, first_term, &mut stop_rx, &mut signals, &is_running).await;
 
-    let term = election.leading();
+    let last_fence = election.leading();
     if let Some(drain) = drain {
-        drain.run(&node, stop_time, &mut signals).await;
+        drain.run(&node, stop_timeout, &mut signals).await;
     }
     drop(announcement);
-    // This ends the election too. Its standings stay readable.
-    session.shut_down(&node, stop_time).await;
-    let was_lost = was_lost(&mut election, term).await;
+    // This ends the election too, but its state changes can still be read afterwards.
+    session.shut_down(&node, stop_timeout).await;
+    let was_lost = was_term_lost(&mut election, last_fence).await;
     reaper.settle().await;
 
     let exit = match reason {
         StopReason::Fatal(exit) => exit,
         StopReason::NotElected if waiting.wait.is_some() => {
-            if !matches!(
-                timeout(closing::CLOSE_TIMEOUT, session.store.inspect(&holding.name)).await,
-                Ok(Ok(_))
-            ) {
-                say_may_be_held(&holding.name);
+            if !is_store_reachable(&session, &holding.name).await {
+                warn_may_be_held(&holding.name);
             }
             Exit::NotAcquired(waiting.conflict_exit_code)
         }
@@ -147,7 +125,40 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
     Ok(exit)
 }
 
-/// Runs the command for one term.
+/// Waits until the election has to end. `first_term` is the future of [`wait_for_first_term`].
+async fn wait_for_stop(
+    node: &Node,
+    position: &mut watch::Receiver<Position>,
+    mut first_term: impl Future<Output = Option<StopReason>> + Unpin,
+    stop_rx: &mut mpsc::UnboundedReceiver<StopReason>,
+    signals: &mut Signals,
+    is_running: &AtomicBool,
+) -> StopReason {
+    let mut is_waiting = true;
+    loop {
+        tokio::select! {
+            biased;
+            Some(reason) = stop_rx.recv() => break reason,
+            signal = signals.next_end_beside(|| is_running.load(Ordering::Relaxed)) => {
+                set_shutdown_trigger(node, signal);
+                break StopReason::Signal;
+            }
+            Ok(()) = position.changed() => {
+                if let Position::Failed(defeat) = &*position.borrow_and_update() {
+                    break StopReason::Defeated(defeat.clone());
+                }
+            }
+            stop_reason = &mut first_term, if is_waiting => {
+                is_waiting = false;
+                if let Some(reason) = stop_reason {
+                    break reason;
+                }
+            }
+        }
+    }
+}
+
+/// Runs the command for one term. Sends on `stop_tx` if its outcome ends the whole election.
 async fn lead(
     runner: CommandRunner,
     term: Term,
@@ -155,7 +166,7 @@ async fn lead(
     stop_tx: mpsc::UnboundedSender<StopReason>,
 ) -> Result<(), BoxError> {
     let mut signals = Signals::listen()?;
-    let _working = RunningFlag::begin(is_running);
+    let _running = RunningFlag::begin(is_running);
     match runner.run(&term, &mut signals).await {
         RunOutcome::Exited { on_request: true, .. } | RunOutcome::Signalled(_) => {
             stop_tx.send(StopReason::Signal).ok();
@@ -193,13 +204,13 @@ impl Drop for RunningFlag {
     }
 }
 
-/// Waits for the first election. Returns a reason to stop if the time to wait ends first.
+/// Returns `None` once this replica leads, or a reason to stop if `--wait` or `--try` gives up first.
 async fn wait_for_first_term(
     waiting: &Waiting,
     name: &LeaseName,
     session: &Session,
     node: &Node,
-    mut position: tokio::sync::watch::Receiver<Position>,
+    mut position: watch::Receiver<Position>,
 ) -> Option<StopReason> {
     let elected = async {
         // This fails only if the election has ended, which the caller handles.
@@ -226,10 +237,12 @@ async fn wait_for_first_term(
 async fn wait_for_other_holder(name: &LeaseName, session: &Session, node: &Node) -> StopReason {
     /// How long the store may keep failing. The library's `try_once` retries for as long.
     const MAX_OUTAGE: Duration = Duration::from_secs(5);
+    const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
     let mut failing_since = None;
     loop {
-        // Wait for the election's first request, which acquires a vacant lease.
-        sleep(Duration::from_millis(50)).await;
+        // Sleep before the first read too, so that the election has time to acquire a vacant lease.
+        sleep(POLL_INTERVAL).await;
         match session.store.inspect(name).await.map(|record| record.state) {
             Ok(LeaseState::Held { claim, .. }) if claim.replica != *node.replica() => {
                 return StopReason::NotElected;
@@ -241,7 +254,7 @@ async fn wait_for_other_holder(name: &LeaseName, session: &Session, node: &Node)
             Err(error) => {
                 if failing_since.get_or_insert_with(tokio::time::Instant::now).elapsed() >= MAX_OUTAGE {
                     let exit = store_failed(&error);
-                    say_may_be_held(name);
+                    warn_may_be_held(name);
                     return StopReason::Fatal(exit);
                 }
             }
@@ -249,20 +262,27 @@ async fn wait_for_other_holder(name: &LeaseName, session: &Session, node: &Node)
     }
 }
 
-fn say_may_be_held(name: &LeaseName) {
+/// Returns whether the store answers a read of the lease in time.
+async fn is_store_reachable(session: &Session, name: &LeaseName) -> bool {
+    matches!(timeout(closing::CLOSE_TIMEOUT, session.store.inspect(name)).await, Ok(Ok(_)))
+}
+
+/// Warns that a request whose answer was lost may have acquired the lease.
+fn warn_may_be_held(name: &LeaseName) {
     say::note(format_args!(
-        "lease {name} was not acquired, and the store does not answer; the work did not run, but the lease may be held \
-         until its ttl ends"
+        "lease {name} was not acquired, and the store does not answer; the work did not run, but the lease \
+         may be held until its ttl ends"
     ));
 }
 
-/// Returns whether the lease of the last `term` was lost before it was released.
-async fn was_lost(election: &mut Election, term: Option<Fence>) -> bool {
+/// Returns whether the term with the token `fence` lost its lease instead of releasing it. Returns `false` if
+/// there was no term, or if its end is not reported in time.
+async fn was_term_lost(election: &mut Election, fence: Option<Fence>) -> bool {
     let lost = async {
         while let Some(change) = election.standings().next().await {
-            // The stream begins with the first term.
+            // The stream replays the state changes of all terms, so skip those of earlier ones.
             if let Standing::Lost { cause } = &change.standing
-                && Some(change.fence) == term
+                && Some(change.fence) == fence
             {
                 return !cause.is_voluntary();
             }

@@ -1,4 +1,7 @@
 //! `entity`: reads and changes entities and checkpoints in their database.
+//!
+//! An *entity* is a virtual actor whose state is a database row, addressed by its *kind* (its type) and a
+//! key. A *checkpoint* is a value that the holder of a lease has saved, such as its offset in a log.
 
 mod all_keys;
 mod failures;
@@ -24,7 +27,7 @@ use std::io::Read;
 const KEYS_PER_PAGE: usize = 1000;
 /// How many rows one request reads if each may have 256 KiB.
 const ROWS_PER_PAGE: usize = 100;
-/// More than any message or checkpoint may have, so that an endless input is refused too.
+/// How many bytes of input are read at most. This exceeds the size of any valid message or checkpoint.
 const MAX_INPUT: u64 = 1 << 20;
 
 impl From<Error> for Exit {
@@ -46,11 +49,13 @@ pub(super) async fn entity(Entity { verb, at, json }: Entity, common: Common) ->
     let missing = || usage("name the database of the entities with --database or LEASEHOLD_DATABASE");
     let url = at.database.filter(|url| !url.is_empty()).ok_or_else(missing)?;
     let url = if is_write { url } else { session::allow_read_only(&url) };
-    let command =
-        async { EntityCommands { admin: Admin::open(&url, false).await?, json }.perform(verb, common).await };
+    let command = async {
+        let installs_tables = false;
+        EntityCommands { admin: Admin::open(&url, installs_tables).await?, json }.perform(verb, common).await
+    };
     Box::pin(command).await.map(|()| Exit::Done).map_err(|exit| match exit.may_have_happened() {
-        Some(may) if is_write && json => {
-            say::answer(&format!("{}\n", json!({ "may_have_happened": may })), exit)
+        Some(may_have_happened) if is_write && json => {
+            say::answer(&format!("{}\n", json!({ "may_have_happened": may_have_happened })), exit)
         }
         _ => exit,
     })
@@ -83,18 +88,10 @@ struct EntityCommands {
 
 impl EntityCommands {
     async fn perform(&self, verb: EntityVerb, common: Common) -> Result<(), Exit> {
-        let admin = &self.admin;
         match verb {
-            EntityVerb::Kinds => {
-                let kinds = admin.kinds().await?;
-                if self.json {
-                    return print(&kinds.iter().map(|kind| format!("{}\n", json!(kind))).collect::<String>());
-                }
-                let rows = kinds.into_iter().map(|row| [row.kind, row.group, row.shards.to_string()]);
-                print(&table::render(["KIND", "GROUP", "SHARDS"], rows))
-            }
+            EntityVerb::Kinds => self.kinds().await,
             EntityVerb::List { kind, prefix, after, limit } => {
-                admin.layout(&kind).await?;
+                self.require_kind(&kind).await?;
                 let line = |key: &str| self.line(&json!({ "kind": kind, "key": key }), &render::key(key));
                 self.list(&kind, prefix, after, limit, line).await
             }
@@ -103,24 +100,10 @@ impl EntityCommands {
             EntityVerb::History { kind, key, before, after, limit } => {
                 self.history(&kind, &key, before, after, limit).await
             }
-            EntityVerb::Show { kind, key, limit } => {
-                // Read one extra row, to learn whether the list is cut.
-                let entity = admin.entity(&kind, &key, usize::from(limit) + 1).await?;
-                let causes = self.causes_if_cut(&entity, limit.into()).await?;
-                let unknown = (common.store.is_none() && !self.json).then_some("unknown without --store");
-                let owner = read_owner(&entity.lease, common).await;
-                let render = if self.json { render::entity_json } else { render::entity_text };
-                print(&render(
-                    &entity,
-                    &causes,
-                    owner.as_ref().ok().and_then(Option::as_deref).or(unknown),
-                    limit.into(),
-                ))?;
-                owner.map(drop)
-            }
+            EntityVerb::Show { kind, key, limit } => self.show(&kind, &key, limit.into(), common).await,
             EntityVerb::Send { kind, key, value } => {
-                let id = admin.send(&kind, &key, &read_input(value)?).await?;
-                report(&self.line(&json!({ "id": id }), &format!("sent message {id}")))
+                let id = self.admin.send(&kind, &key, &read_input(value)?).await?;
+                print_change(&self.line(&json!({ "id": id }), &format!("sent message {id}")))
             }
             EntityVerb::Failures { kind, filter, limit } => self.failures(&kind, &filter, limit).await,
             EntityVerb::DeadLetters { kind, filter, limit } => self.dead_letters(&kind, &filter, limit).await,
@@ -128,23 +111,7 @@ impl EntityCommands {
             EntityVerb::Revive(args) => self.repair_in_order(Action::Revive, &args).await,
             EntityVerb::SetAside { repair, waiting } => self.set_aside(&repair, waiting).await,
             EntityVerb::Drop(repair) => self.repair(Action::Drop, &repair, Options::default()).await,
-            EntityVerb::Erase { kind, key } => {
-                let line = |(key, had_state): (&String, bool)| {
-                    let text = format!(
-                        "erased {}{}",
-                        render::key(key),
-                        if had_state { "" } else { ", which had no state" }
-                    );
-                    self.line(&json!({ "kind": kind, "key": key, "had_state": had_state }), &text)
-                };
-                for (lease, keys) in &admin.by_shard(&kind, key).await? {
-                    for keys in keys.chunks(KEYS_PER_PAGE) {
-                        let had_state = admin.erase(&kind, lease, keys).await?;
-                        report(&keys.iter().zip(had_state).map(line).collect::<String>())?;
-                    }
-                }
-                Ok(())
-            }
+            EntityVerb::Erase { kind, key: keys } => self.erase(&kind, keys).await,
             EntityVerb::Versions { kind } => self.versions(&kind).await,
             EntityVerb::KeepHistory { kind, time, shorten, dry_run } => {
                 let shortening = if shorten { Shortening::Allowed } else { Shortening::Forbidden };
@@ -155,38 +122,106 @@ impl EntityCommands {
             }
             EntityVerb::Rename { old, new, force } => {
                 if !force {
-                    ensure_not_served(admin, &old, common).await?;
+                    ensure_not_served(&self.admin, &old, common).await?;
                 }
-                let moved = admin.rename(&old, &new).await?;
-                let text = format!(
-                    "moved {} states, and {} messages, timers and tasks, from `{old}` to `{new}`",
-                    moved.states, moved.messages
-                );
-                report(&self.line(&json!(moved), &text))
+                self.rename(&old, &new).await
             }
-            EntityVerb::Checkpoints { prefix } => {
-                let line = |key: &str| {
-                    let (lease, name) = admin::lease_and_name(key);
-                    let text = name.map_or_else(|| lease.to_owned(), |name| format!("{lease} --name {name}"));
-                    self.line(&json!({ "lease": lease, "name": name }), &text)
-                };
-                self.list(admin::CHECKPOINTS, prefix, None, None, line).await
-            }
-            EntityVerb::Checkpoint(args) => {
-                let stored = admin.checkpoint(&args.lease, args.name.as_deref()).await?;
-                let stored = stored.ok_or_else(|| usage("this checkpoint has no value"))?;
-                print(&self.checkpoint(&args, &stored))
-            }
-            EntityVerb::Reset { of: args, value, value_version } => {
-                let json = read_input(value)?;
-                let name = args.name.as_deref();
-                let old = admin.checkpoint(&args.lease, name).await?.map(|old| old.version);
-                let missing = || usage("this checkpoint has no value: check it, or give --value-version");
-                let stored = Stored { version: value_version.or(old).ok_or_else(missing)?, json };
-                admin.reset(&args.lease, name, &stored).await?;
-                report(&self.checkpoint(&args, &stored))
+            EntityVerb::Checkpoints { prefix } => self.list_checkpoints(prefix).await,
+            EntityVerb::Checkpoint(args) => self.show_checkpoint(&args).await,
+            EntityVerb::Reset { of, value, value_version } => {
+                self.reset_checkpoint(&of, value, value_version).await
             }
         }
+    }
+
+    /// Fails with a usage error if the database has never had this kind.
+    async fn require_kind(&self, kind: &str) -> Result<(), Exit> {
+        self.admin.layout(kind).await?;
+        Ok(())
+    }
+
+    async fn kinds(&self) -> Result<(), Exit> {
+        let kinds = self.admin.kinds().await?;
+        if self.json {
+            return print(&kinds.iter().map(|kind| format!("{}\n", json!(kind))).collect::<String>());
+        }
+        let rows = kinds.into_iter().map(|row| [row.kind, row.group, row.shards.to_string()]);
+        print(&table::render(["KIND", "GROUP", "SHARDS"], rows))
+    }
+
+    /// Prints one entity, with at most `limit` rows of each of its lists.
+    async fn show(&self, kind: &str, key: &str, limit: usize, common: Common) -> Result<(), Exit> {
+        // Read one extra row, to learn whether a list is truncated.
+        let entity = self.admin.entity(kind, key, limit + 1).await?;
+        let causes = self.causes_if_truncated(&entity, limit).await?;
+        let has_store = common.store.is_some();
+        let owner_result = read_owner(&entity.lease, common).await;
+        let owner = match &owner_result {
+            Ok(Some(replica)) => Some(replica.as_str()),
+            _ if !has_store && !self.json => Some("unknown without --store"),
+            _ => None,
+        };
+        let render = if self.json { render::entity_json } else { render::entity_text };
+        print(&render(&entity, &causes, owner, limit))?;
+        // The entity is printed even if the store has failed, but the exit status reports that failure.
+        owner_result.map(drop)
+    }
+
+    /// Erases entities in batches, each within one shard, and prints a line for each key.
+    async fn erase(&self, kind: &str, keys: Vec<String>) -> Result<(), Exit> {
+        for (lease, shard_keys) in &self.admin.by_shard(kind, keys).await? {
+            for batch in shard_keys.chunks(KEYS_PER_PAGE) {
+                let results = self.admin.erase(kind, lease, batch).await?;
+                let mut lines = String::new();
+                for (key, had_state) in batch.iter().zip(results) {
+                    let remark = if had_state { "" } else { ", which had no state" };
+                    let text = format!("erased {}{remark}", render::key(key));
+                    lines += &self.line(&json!({ "kind": kind, "key": key, "had_state": had_state }), &text);
+                }
+                print_change(&lines)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn rename(&self, old: &str, new: &str) -> Result<(), Exit> {
+        let moved = self.admin.rename(old, new).await?;
+        let text = format!(
+            "moved {} states, and {} messages, timers and tasks, from `{old}` to `{new}`",
+            moved.states, moved.messages
+        );
+        print_change(&self.line(&json!(moved), &text))
+    }
+
+    async fn list_checkpoints(&self, prefix: Option<String>) -> Result<(), Exit> {
+        let line = |key: &str| {
+            let (lease, name) = admin::lease_and_name(key);
+            let text = name.map_or_else(|| lease.to_owned(), |name| format!("{lease} --name {name}"));
+            self.line(&json!({ "lease": lease, "name": name }), &text)
+        };
+        self.list(admin::CHECKPOINTS, prefix, None, None, line).await
+    }
+
+    async fn show_checkpoint(&self, args: &Checkpoint) -> Result<(), Exit> {
+        let stored = self.admin.checkpoint(&args.lease, args.name.as_deref()).await?;
+        let stored = stored.ok_or_else(|| usage("this checkpoint has no value"))?;
+        print(&self.format_checkpoint(args, &stored))
+    }
+
+    /// Overwrites a checkpoint. It keeps its version, unless `value_version` is given.
+    async fn reset_checkpoint(
+        &self,
+        args: &Checkpoint,
+        value: Option<String>,
+        value_version: Option<u32>,
+    ) -> Result<(), Exit> {
+        let json = read_input(value)?;
+        let name = args.name.as_deref();
+        let old = self.admin.checkpoint(&args.lease, name).await?.map(|old| old.version);
+        let missing = || usage("this checkpoint has no value: check it, or give --value-version");
+        let stored = Stored { version: value_version.or(old).ok_or_else(missing)?, json };
+        self.admin.reset(&args.lease, name, &stored).await?;
+        print_change(&self.format_checkpoint(args, &stored))
     }
 
     /// Formats one line of output: `object` with `--json`, and otherwise `text`.
@@ -194,7 +229,7 @@ impl EntityCommands {
         if self.json { format!("{object}\n") } else { escape::line(text) + "\n" }
     }
 
-    fn checkpoint(&self, args: &Checkpoint, Stored { version, json }: &Stored) -> String {
+    fn format_checkpoint(&self, args: &Checkpoint, Stored { version, json }: &Stored) -> String {
         let fields = json!({ "lease": args.lease, "name": args.name, "version": version });
         if self.json {
             render::object(&fields, [render::stored("value", json)]) + "\n"
@@ -274,11 +309,12 @@ fn usage(why: &str) -> Exit {
     Exit::Usage
 }
 
+/// Prints to standard output. A closed pipe ends the command early with `Err(Exit::Done)`.
 fn print(text: &str) -> Result<(), Exit> {
     say::out(text).map_err(Unwritten::exit)
 }
 
-/// Prints what was changed. The other changes go on if the reader has gone.
-fn report(text: &str) -> Result<(), Exit> {
+/// Prints what was changed. A closed pipe is not an error, so that the remaining changes are still made.
+fn print_change(text: &str) -> Result<(), Exit> {
     print(text).or_else(|exit| if exit == Exit::Done { Ok(()) } else { Err(exit) })
 }

@@ -19,15 +19,17 @@ use leasehold::store::{Admit, BootClock, Clock, GateGuard, Retry, Verb};
 use std::{future::pending, io::IsTerminal, pin::pin, time::Duration};
 use tokio::time::timeout;
 
-/// The grace of processes that the command leaves behind.
-const GRACE: Duration = Duration::from_secs(2);
-/// The grace when the gate is about to be lost.
-const LAST_GRACE: Duration = Duration::from_secs(1);
+/// The time between TERM and KILL for processes that the command leaves behind.
+const LEFTOVER_GRACE: Duration = Duration::from_secs(2);
+/// The time between TERM and KILL when the gate is about to expire.
+const GATE_LOSS_GRACE: Duration = Duration::from_secs(1);
 /// How long the store may take to release the gate at the end. A slow store, whose gates last longer, gets
 /// more time.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How often a sharer tries a gate that a former holder still has.
-const TRY_EVERY: Duration = Duration::from_millis(250);
+/// How often a holder of a shared lease retries a gate that a former holder still has.
+const SHARED_GATE_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a wait for the gate lasts before it is reported.
+const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(2);
 const GATE_REMOVED_MESSAGE: &str = "the store has lost the gate (by an eviction, a failover or a deletion)";
 
 pub(super) async fn check(check: FenceCheck, common: Common) -> Result<Exit, Exit> {
@@ -56,9 +58,9 @@ pub(super) async fn check(check: FenceCheck, common: Common) -> Result<Exit, Exi
     Ok(exit)
 }
 
-/// After two seconds, reports the wait to a terminal.
+/// Reports the wait after [`WAIT_NOTICE_DELAY`], if standard error is a terminal.
 async fn report_wait(check: &FenceCheck) {
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    tokio::time::sleep(WAIT_NOTICE_DELAY).await;
     if std::io::stderr().is_terminal() {
         say::note(format_args!(
             "waiting for the gate of resource {}, which another command holds",
@@ -67,6 +69,7 @@ async fn report_wait(check: &FenceCheck) {
     }
 }
 
+/// Checks the token without taking the gate. This is all that `fence check` does without a command.
 async fn admit(check: &FenceCheck, session: &Session) -> Result<Exit, Exit> {
     let request = async { Ok(session.store.admit(&check.resource, &check.lease, check.token).await) };
     Ok(match session.ask(Verb::CheckFence, request).await? {
@@ -77,15 +80,15 @@ async fn admit(check: &FenceCheck, session: &Session) -> Result<Exit, Exit> {
 
 struct EnteredGate {
     guard: GateGuard,
-    /// Whether the token is that of sharers, who hold the gate together.
+    /// Whether the token belongs to a shared lease, whose holders enter the gate together.
     is_shared: bool,
 }
 
-/// Enters the gate. Returns `None` if `only_tries` is set and the gate is held.
+/// Enters the gate. Returns `None` if `try_once` is set and the gate is held.
 async fn enter_gate(
     check: &FenceCheck,
     session: &Session,
-    only_tries: bool,
+    try_once: bool,
 ) -> Result<Option<EnteredGate>, Admit> {
     let FenceCheck { resource, lease, token, .. } = check;
     let store = &session.store;
@@ -97,7 +100,7 @@ async fn enter_gate(
         // An exclusive gate is always safe, and may not need the record of the lease.
         Err(_) => false,
     };
-    let guard = match (is_shared, only_tries) {
+    let guard = match (is_shared, try_once) {
         (true, true) => store.try_share_gate(resource, lease, *token).await?,
         (true, false) => Some(wait_for_shared_gate(check, session).await?),
         (false, true) => store.try_gate(resource, lease, *token).await?,
@@ -113,7 +116,7 @@ async fn wait_for_shared_gate(check: &FenceCheck, session: &Session) -> Result<G
         if let Some(guard) = session.store.try_share_gate(&check.resource, &check.lease, check.token).await? {
             return Ok(guard);
         }
-        tokio::time::sleep(TRY_EVERY).await;
+        tokio::time::sleep(SHARED_GATE_POLL_INTERVAL).await;
     }
 }
 
@@ -125,48 +128,12 @@ async fn run_with_gate(
     reaper: &Reaper,
     signals: &mut Signals,
 ) -> Exit {
-    // A long queue is no failure of the store, so only `--wait` limits it.
-    let wait_limit = async {
-        match check.wait {
-            Some(at_most) => tokio::time::sleep(at_most).await,
-            None => pending().await,
-        }
-    };
-    let is_nested = ancestor::entered_gate(session, &check.resource, &check.lease);
-    let gate = {
-        let gate = enter_gate(check, session, check.try_once || is_nested);
-        tokio::pin!(gate, wait_limit);
-        let mut report_wait = pin!(report_wait(check));
-        let mut is_unreported = true;
-        loop {
-            tokio::select! {
-                biased;
-                gate = &mut gate => break gate,
-                signal = signals.next_end() => return Exit::Signalled(signal.as_raw()),
-                () = &mut wait_limit => break Ok(None),
-                () = &mut report_wait, if is_unreported => is_unreported = false,
-            }
-        }
+    let EnteredGate { guard, is_shared } = match wait_for_gate(check, session, signals).await {
+        Ok(entered) => entered,
+        Err(exit) => return exit,
     };
 
-    let EnteredGate { guard, is_shared } = match gate {
-        Ok(Some(entered)) => entered,
-        Ok(None) if is_nested => {
-            say::note(format_args!(
-                "the gate of resource {} is held by the command that started this one, so this one would wait forever: run the \
-                 inner command without `fence check`",
-                check.resource
-            ));
-            return Exit::NotAcquired(check.conflict_exit_code);
-        }
-        Ok(None) => {
-            say::note(format_args!("the gate of resource {} is held by another command", check.resource));
-            return Exit::NotAcquired(check.conflict_exit_code);
-        }
-        Err(refusal) => return report_refusal(check, session, &refusal),
-    };
-
-    // The inherited variable may describe another lease of the same hold.
+    // Always set or clear the variable, because an inherited value may describe another lease.
     let order =
         if is_shared { order.with("LEASEHOLD_SHARED", "1") } else { order.without("LEASEHOLD_SHARED") };
     let exit = run(&order, reaper, signals, &guard, check).await;
@@ -174,7 +141,8 @@ async fn run_with_gate(
     // Release the gate before exiting, since others wait for it. If the store does not answer, the gate
     // expires.
     let within = RELEASE_TIMEOUT.max(guard.trusted_until().since(BootClock.now()) / 3);
-    if timeout(within, guard.open_checked()).await == Ok(false) && matches!(exit, Exit::Child(_)) {
+    let was_removed = timeout(within, guard.open_checked()).await == Ok(false);
+    if was_removed && matches!(exit, Exit::Child(_)) {
         say::note(format_args!(
             "{GATE_REMOVED_MESSAGE}, so another command may have written to resource {} beside this one",
             check.resource
@@ -182,6 +150,55 @@ async fn run_with_gate(
         return Exit::Lost(Exit::LOST);
     }
     exit
+}
+
+/// Waits for the gate as long as `--wait` and `--try` allow, or until a termination signal arrives.
+async fn wait_for_gate(
+    check: &FenceCheck,
+    session: &Session,
+    signals: &mut Signals,
+) -> Result<EnteredGate, Exit> {
+    // A long queue is no failure of the store, so only `--wait` limits it.
+    let wait_limit = async {
+        match check.wait {
+            Some(at_most) => tokio::time::sleep(at_most).await,
+            None => pending().await,
+        }
+    };
+    // If an outer `fence check` holds this gate, waiting for it would deadlock, so try only once.
+    let is_nested = ancestor::entered_gate(session, &check.resource, &check.lease);
+    let result = {
+        let entry = enter_gate(check, session, check.try_once || is_nested);
+        tokio::pin!(entry, wait_limit);
+        let mut wait_notice = pin!(report_wait(check));
+        let mut is_unreported = true;
+        loop {
+            tokio::select! {
+                biased;
+                result = &mut entry => break result,
+                signal = signals.next_end() => return Err(Exit::Signalled(signal.as_raw())),
+                () = &mut wait_limit => break Ok(None),
+                () = &mut wait_notice, if is_unreported => is_unreported = false,
+            }
+        }
+    };
+
+    match result {
+        Ok(Some(entered)) => Ok(entered),
+        Ok(None) if is_nested => {
+            say::note(format_args!(
+                "the gate of resource {} is held by the command that started this one, so this one would \
+                 wait forever: run the inner command without `fence check`",
+                check.resource
+            ));
+            Err(Exit::NotAcquired(check.conflict_exit_code))
+        }
+        Ok(None) => {
+            say::note(format_args!("the gate of resource {} is held by another command", check.resource));
+            Err(Exit::NotAcquired(check.conflict_exit_code))
+        }
+        Err(refusal) => Err(report_refusal(check, session, &refusal)),
+    }
 }
 
 /// Runs the command, and ends it if the gate is lost.
@@ -196,8 +213,8 @@ async fn run(
         return Exit::Signalled(signal.as_raw());
     }
 
-    // The guard enforces this deadline even if this process is paused.
-    let deadline = || gate.trusted_until().after(LAST_GRACE);
+    // A separate guard process kills the command at this deadline, even if this process is paused.
+    let deadline = || gate.trusted_until().after(GATE_LOSS_GRACE);
     let keeper = Keeper::without_term(reaper);
     let mut child = match Child::spawn(&keeper, order.clone(), Terminal::of_this_process(), deadline).await {
         Ok(Some(child)) => child,
@@ -217,30 +234,37 @@ async fn run(
     let is_held = || gate.is_trusted();
     let gate_loss = async {
         gate.lost().await;
-        // Another command may be writing already.
-        if gate.is_removed() { Duration::ZERO } else { LAST_GRACE }
+        // If the gate was removed, another command may be writing already, so kill this one at once.
+        if gate.is_removed() { Duration::ZERO } else { GATE_LOSS_GRACE }
     };
     let send_deadlines = child.keep_trusted(deadline);
     let supervision = async {
-        let Supervised { why, .. } = supervise(&mut child, signals, Passing::All, is_held, gate_loss).await;
-        (why, child.end(why.unwrap_or(GRACE), signals).await)
+        let Supervised { why: loss_grace, .. } =
+            supervise(&mut child, signals, Passing::All, is_held, gate_loss).await;
+        (loss_grace, child.end(loss_grace.unwrap_or(LEFTOVER_GRACE), signals).await)
     };
-    let (why, group_end) = tokio::select! {
+    let (loss_grace, group_end) = tokio::select! {
         biased;
-        group_end = supervision => group_end,
+        outcome = supervision => outcome,
         never = send_deadlines => match never {},
     };
 
     if let Some(kill) = group_end.kill {
         say::note(format_args!("resource {}: {kill}", check.resource));
     }
-    if why.is_none() && child.was_killed_by_guard(group_end.status) {
+    let was_stopped = loss_grace.is_some();
+    if !was_stopped && child.was_killed_by_guard(group_end.status) {
         say::note(format_args!("resource {}: {}", check.resource, Child::KILLED_BY_GUARD));
         return Exit::Lost(Exit::LOST);
     }
-    if why.is_none() && is_held() {
+    if !was_stopped && is_held() {
         return Exit::Child(group_end.status);
     }
+    report_gate_loss(check, gate)
+}
+
+/// Reports that the gate was lost while the command ran, and returns the exit status.
+fn report_gate_loss(check: &FenceCheck, gate: &GateGuard) -> Exit {
     let cause = if gate.is_removed() {
         GATE_REMOVED_MESSAGE
     } else {

@@ -1,6 +1,8 @@
-//! `handoff`: ask the leader to hand over, and print each step.
+//! `handoff`: asks the leader of a lease to hand over to a successor, and prints each step.
 //!
-//! Messages may be lost. If no answer comes, the lease's record shows who leads.
+//! The request and the leader's progress reports ([`News`]) are messages that pass through the store, and may
+//! be lost. The request is therefore repeated until it is answered. If the leader stays silent, the result is
+//! derived from the lease's record.
 
 mod report;
 mod words;
@@ -18,7 +20,7 @@ use crate::{
     session::{Session, change_failed, report_unknown, store_failed},
 };
 use leasehold::{
-    ReplicaId,
+    LeaseName, ReplicaId,
     handoff::HandoffId,
     store::{
         Claim, Inbox, LeaseRecord, LeaseState, StoreError, Verb,
@@ -35,7 +37,7 @@ use tokio::time::{Instant, timeout_at};
 /// How often the record is read while no message comes.
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// The request is sent again after this time without an answer.
-const ASK_AGAIN_AFTER: Duration = Duration::from_secs(5);
+const RESEND_AFTER: Duration = Duration::from_secs(5);
 /// How far a leader may exceed its own time limits.
 const MARGIN: Duration = Duration::from_secs(5);
 /// A leader that is silent for this long will send no more steps. While it waits for its successor to start,
@@ -88,6 +90,7 @@ impl RequestStart {
     }
 }
 
+/// Sends the request to the current leader, if there is one, and follows the handoff to its end.
 async fn perform(handoff: &Handoff, common: Common, start: RequestStart) -> Result<Report, Exit> {
     let session = Session::open(common).await?;
     let name = &session.existing(&handoff.name).await?;
@@ -96,15 +99,7 @@ async fn perform(handoff: &Handoff, common: Common, start: RequestStart) -> Resu
     let exchange_time = read_start.elapsed() * READS_PER_EXCHANGE;
 
     let Some(claim) = record.claim().cloned() else {
-        let why = match Composite::find(name, &session).await {
-            Some(Composite::Group(_)) => format!(
-                "this is a group; hand over one of its leases, {name}/shard/INDEX or {name}/partition/NAME, or stop a replica to move all of its shards"
-            ),
-            Some(semaphore) => {
-                format!("this is {semaphore}; a place cannot be handed over, but `release` ends its term")
-            }
-            None => format!("{}; there is nothing to hand over", describe_holder(&record)),
-        };
+        let why = explain_no_leader(name, &record, &session).await;
         say::note(format_args!("lease {}: {why}", handoff.name));
         return Ok(start.report(Verdict::Vacated, None, Some(why)));
     };
@@ -119,7 +114,8 @@ async fn perform(handoff: &Handoff, common: Common, start: RequestStart) -> Resu
         None => {
             let drain =
                 Drain::announced_by(&session, &claim.replica).await.map_err(|error| store_failed(&error))?;
-            // Half of the default is for finding a successor, and the first candidate may be dead.
+            // Allow several exchanges on a slow store: the leader spends only half of this time on finding a
+            // successor, and the first candidate may be dead.
             DEFAULT_WITHIN.max(exchange_time * 3) + drain
         }
     };
@@ -143,11 +139,11 @@ async fn perform(handoff: &Handoff, common: Common, start: RequestStart) -> Resu
         request,
         exchange_time,
         json: handoff.json,
-        last: None,
+        last_step: None,
     };
 
     let change = format!("lease {name} is handed over");
-    pending.ask().await.map_err(|error| change_failed(&error, &change))?;
+    pending.send_request().await.map_err(|error| change_failed(&error, &change))?;
     // From here on the outcome of a failure is unknown, because the leader acts on the request without us.
     let report = pending.follow(inbox).await.map_err(|error| {
         store_failed(&error);
@@ -155,6 +151,20 @@ async fn perform(handoff: &Handoff, common: Common, start: RequestStart) -> Resu
     })?;
     session.finish();
     Ok(report)
+}
+
+/// Explains why a name without a leader cannot be handed over.
+async fn explain_no_leader(name: &LeaseName, record: &LeaseRecord, session: &Session) -> String {
+    match Composite::find(name, session).await {
+        Some(Composite::Group(_)) => format!(
+            "this is a group; hand over one of its leases, {name}/shard/INDEX or {name}/partition/NAME, or \
+             stop a replica to move all of its shards"
+        ),
+        Some(semaphore) => {
+            format!("this is {semaphore}; a place cannot be handed over, but `release` ends its term")
+        }
+        None => format!("{}; there is nothing to hand over", describe_holder(record)),
+    }
 }
 
 /// One request, and what is known of it.
@@ -168,11 +178,12 @@ struct PendingHandoff<'a> {
     /// How long a message and its answer may take.
     exchange_time: Duration,
     json: bool,
-    last: Option<News>,
+    /// The latest step that the leader has reported, or `None` if it has not answered yet.
+    last_step: Option<News>,
 }
 
 impl PendingHandoff<'_> {
-    async fn ask(&self) -> Result<(), StoreError> {
+    async fn send_request(&self) -> Result<(), StoreError> {
         let message = request::encode(&self.request, &self.reply_to);
         self.session.handle.send(&self.claim.replica, &message).await
     }
@@ -188,15 +199,14 @@ impl PendingHandoff<'_> {
             match timeout_at((Instant::now() + POLL_EVERY).min(deadline), inbox.next()).await {
                 Ok(Some(message)) => {
                     let news = request::decode_news(&message).ok().map(without_passwords);
-                    let is_new_step = |news: &News| {
-                        news.handoff == self.request.id.to_string() && self.last.as_ref() != Some(news)
-                    };
-                    if let Some(news) = news.filter(is_new_step) {
+                    if let Some(news) = news
+                        && self.is_new_step(&news)
+                    {
                         if let Some(outcome) = news.outcome() {
                             return Ok(self.final_report(news, outcome));
                         }
                         self.show(&news);
-                        self.last = Some(news);
+                        self.last_step = Some(news);
                         last_message_at = Some(Instant::now());
                     }
                     continue;
@@ -218,31 +228,41 @@ impl PendingHandoff<'_> {
                 return Ok(report);
             }
 
-            if self.last.is_none() && last_request_at.elapsed() >= ASK_AGAIN_AFTER.max(self.exchange_time) {
-                if last_request_at == started_at {
+            if self.last_step.is_none() && last_request_at.elapsed() >= RESEND_AFTER.max(self.exchange_time) {
+                let is_first_resend = last_request_at == started_at;
+                if is_first_resend {
                     say::to_a_person(format_args!(
                         "lease {}: {} has not answered yet; only an election of leasehold can hand over",
                         self.request.lease, self.claim.replica
                     ));
                 }
                 last_request_at = Instant::now();
-                self.ask().await?;
+                self.send_request().await?;
             }
         }
     }
 
+    /// Returns whether `news` is about this request, and does not repeat the previous step.
+    fn is_new_step(&self, news: &News) -> bool {
+        news.handoff == self.request.id.to_string() && self.last_step.as_ref() != Some(news)
+    }
+
     /// Returns the result according to the record, if another replica leads or the time is over.
     fn report_from_record(&self, record: &LeaseRecord, is_timed_out: bool) -> Option<Report> {
-        let was_starting = self.last.as_ref().is_some_and(|news| news.step == "starting");
+        let was_starting = self.last_step.as_ref().is_some_and(|news| news.step == "starting");
         let verdict = match Verdict::of(record, &self.claim, &self.request.to) {
             Verdict::HandedOver if was_starting => Verdict::Unconfirmed,
             verdict => verdict,
+        };
+        let has_unrequested_leader = match (&self.request.to, record.claim()) {
+            (To::Replica(successor), Some(claim)) => claim.replica != *successor,
+            _ => false,
         };
         let detail = match verdict {
             // The leader's messages may be lost or late, and the record is enough.
             Verdict::HandedOver => String::new(),
             Verdict::Unconfirmed => "; the start of its worker is not confirmed".into(),
-            Verdict::TakenOver if matches!((&self.request.to, record.claim()), (To::Replica(to), Some(claim)) if claim.replica != *to) => {
+            Verdict::TakenOver if has_unrequested_leader => {
                 "; this is a takeover, and not the requested successor".into()
             }
             Verdict::TakenOver => format!(
@@ -250,7 +270,7 @@ impl PendingHandoff<'_> {
                 record.predecessor.end_reason().as_str()
             ),
             _ if !is_timed_out => return None,
-            Verdict::Kept if self.last.is_none() => {
+            Verdict::Kept if self.last_step.is_none() => {
                 "; it did not answer: it may be another client or an older version of leasehold, be paused, or be disconnected; it may still get the request within a minute"
                     .into()
             }
@@ -268,16 +288,17 @@ impl PendingHandoff<'_> {
         if !self.json {
             self.show(&news);
         }
-        let outcome = match outcome {
+        let verdict = match outcome {
             Outcome::Done if news.why.is_some() => Verdict::Unconfirmed,
             Outcome::Done => Verdict::HandedOver,
             Outcome::Aborted => Verdict::Kept,
             Outcome::Released if news.why == Some(Vacated::TakenByAnother.to_string()) => Verdict::TakenOver,
             Outcome::Released => Verdict::Vacated,
         };
-        Report { news, outcome, may_have_happened: None }
+        Report { news, outcome: verdict, may_have_happened: None }
     }
 
+    /// Prints one step.
     fn show(&self, news: &News) {
         let line = if self.json {
             serde_json::to_string(news).unwrap_or_default()
@@ -288,7 +309,7 @@ impl PendingHandoff<'_> {
                 describe_step(news, &self.request.lease, &self.claim.replica)
             )
         };
-        // Without a reader, the exit status still reports the result.
+        // Ignore a failed write, because the exit status still reports the result.
         say::out(&format!("{line}\n")).ok();
     }
 }

@@ -1,4 +1,6 @@
 //! `--on-failure`: a command that runs when a slot is given up, or a schedule is overdue.
+//!
+//! A *slot* is one time at which a scheduled job is due. It is given up when its last attempt has failed.
 
 use crate::{
     child::{Child, ChildEvent, ChildStatus, Keeper, Order, Reaper},
@@ -7,13 +9,13 @@ use crate::{
 };
 use leasehold::{
     LeaseName,
-    schedule::{Failure, SlotOutcome},
+    schedule::{Failure, Slot, SlotOutcome},
     store::{BootClock, Clock},
 };
 use std::{path::Path, time::Duration};
 use tokio::time::timeout;
 
-/// The command is killed after this time, so that those of a frequent job cannot pile up.
+/// The command is killed after this time, so that hung commands of a frequently failing job cannot pile up.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const SHELL: &str = "/bin/sh";
 
@@ -27,13 +29,10 @@ pub(super) struct OnFailure {
 
 impl OnFailure {
     pub(super) fn new(name: &LeaseName, script: &str, job: &CommandRunner) -> Self {
-        // In an image without a shell, it is a program with plain arguments.
-        let words =
-            if Path::new(SHELL).exists() { Vec::new() } else { shlex::split(script).unwrap_or_default() };
-        let command = Order::of_words(words.into_iter().map(Into::into))
-            .unwrap_or_else(|| Order::new(SHELL.into(), vec!["-c".into(), script.into()]));
-        let mut command = job.command.clone().with_command_of(command).with("LEASEHOLD_NAME", name.as_str());
-        // The address may have a password, which is not for other users.
+        let mut command =
+            job.command.clone().with_command_of(command_for(script)).with("LEASEHOLD_NAME", name.as_str());
+        // The store's address may contain a password, so withhold it from a command that runs as another
+        // user.
         if command.other_user().is_none() {
             command = command.with("LEASEHOLD_STORE", &*job.url);
         }
@@ -48,29 +47,52 @@ impl OnFailure {
     }
 }
 
+/// Returns the command that runs `script`. In a container image without a shell, the script is split into a
+/// program and its arguments.
+fn command_for(script: &str) -> Order {
+    if !Path::new(SHELL).exists()
+        && let Some(words) = shlex::split(script)
+        && let Some(command) = Order::of_words(words.into_iter().map(Into::into))
+    {
+        return command;
+    }
+    Order::new(SHELL.into(), vec!["-c".into(), script.into()])
+}
+
 /// Describes the failure in the command's environment. Returns `None` for an unknown kind of failure.
 fn with_failure(command: Order, failure: Failure) -> Option<Order> {
-    let (command, slot, kind, why) = match failure {
+    match failure {
         Failure::GivenUp { run, output, .. } => {
             let command = command
                 .with("LEASEHOLD_ATTEMPT", run.attempts.to_string())
                 .with("LEASEHOLD_FAILED_REPLICA", run.replica.to_string())
                 .with_input(&output.map(|output| format!("{output}\n")).unwrap_or_default());
-            (command, run.slot, run.outcome.as_str(), failure_reason(&run.outcome).unwrap_or_default())
+            let reason = failure_reason(&run.outcome).unwrap_or_default();
+            Some(with_summary(command, run.slot, run.outcome.as_str(), &reason))
         }
         Failure::Overdue { slot, .. } => {
-            (command, slot, "overdue", "it should have begun or ended more than a minute ago".to_owned())
+            let reason = "it should have begun or ended more than a minute ago";
+            Some(with_summary(command, slot, "overdue", reason))
         }
-        _ => return None,
-    };
-    let command = command.with("LEASEHOLD_SLOT", slot.to_string()).with("LEASEHOLD_FAILURE", kind);
-    Some(command.with("LEASEHOLD_REASON", crate::escape::line(&why)))
+        _ => None,
+    }
 }
 
+/// Sets the variables that all kinds of failure have.
+fn with_summary(command: Order, slot: Slot, kind: &str, reason: &str) -> Order {
+    command
+        .with("LEASEHOLD_SLOT", slot.to_string())
+        .with("LEASEHOLD_FAILURE", kind)
+        .with("LEASEHOLD_REASON", crate::escape::line(reason))
+}
+
+/// Runs the command for at most [`TIMEOUT`], and kills whatever it leaves behind. The error completes the
+/// sentence "the command …".
 async fn run_to_end(command: Order, reaper: &Reaper) -> Result<(), String> {
     let keeper = Keeper::without_term(reaper);
 
-    // The guard enforces this deadline if we are paused.
+    // If this process is paused and cannot enforce the timeout, a separate guard process kills the command at
+    // this later deadline.
     let deadline = BootClock.now().after(TIMEOUT * 2);
     let spawn = Box::pin(Child::spawn(&keeper, command, None, || deadline));
     let spawned = reaper

@@ -4,12 +4,14 @@ use crate::{cli, exit::Exit, say};
 use clap_complete::Shell;
 use clap_mangen::Man;
 
+/// Prints the completion script for `shell`.
 pub(super) fn completions(shell: Shell) -> Exit {
     let mut text = Vec::new();
     clap_complete::generate(shell, &mut cli::command(), "leasehold", &mut text);
     write(&text)
 }
 
+/// Prints the manual page of the subcommand `verb`, or of the whole program.
 pub(super) fn man(verb: Option<&str>) -> Exit {
     let mut program = cli::command();
     // Fills in the full names of the verbs, as `leasehold-run`.
@@ -17,7 +19,7 @@ pub(super) fn man(verb: Option<&str>) -> Exit {
     let page = match verb {
         None => program,
         Some(verb) => match program.find_subcommand(verb) {
-            Some(verb) => verb.clone(),
+            Some(subcommand) => subcommand.clone(),
             None => {
                 say::note(format_args!("there is no command {verb:?}; see leasehold --help"));
                 return Exit::Usage;
@@ -35,6 +37,6 @@ pub(super) fn man(verb: Option<&str>) -> Exit {
 }
 
 fn write(text: &[u8]) -> Exit {
-    // A closed pipe is no failure: `leasehold man | head`.
+    // `answer` ignores a closed pipe, so `leasehold man | head` succeeds.
     say::answer(&String::from_utf8_lossy(text), Exit::Done)
 }

@@ -1,4 +1,7 @@
-//! `pause` and `resume`: whether the slots of a schedule are run, on all hosts.
+//! `pause` and `resume`: stop and restart a schedule on all hosts.
+//!
+//! Both change the schedule's *ledger*, the store's record of which *slots* (due times) were run or skipped.
+//! `resume` also accepts a group of shards, or one shard, that was paused after crashes.
 
 use super::{resume_shards, scheduled::ledger_of, timetable::now};
 use crate::{
@@ -38,7 +41,8 @@ pub(super) async fn resume(resume: Resume, common: Common) -> Result<Exit, Exit>
         let before = ledger.clone();
         (ledger.unpause(now), before.skipped_range(ledger, now))
     };
-    // Resuming yields the slots that were skipped during the pause, and that no host has reported.
+    // Resuming skips the slots that fell due during the pause, and no host will report them, so do that here.
+    // The latest ones have a report each, and any older ones are summarized as a range.
     let (reports, range) = change_ledger(&session, &resume.name, "resumed", unpause).await?;
     if let Some(last) = reports.last() {
         let count = reports.len() as u64 + range.map_or(0, |range| range.count);
@@ -47,26 +51,30 @@ pub(super) async fn resume(resume: Resume, common: Common) -> Result<Exit, Exit>
 
     let skip_events =
         range.map(Happening::SlotsSkipped).into_iter().chain(reports.into_iter().map(Happening::Slot));
-    skip_events
-        .filter_map(|what| Event::of(&what))
-        .for_each(|event| session.events.put(&resume.name, None, &event));
+    for happening in skip_events {
+        if let Some(event) = Event::of(&happening) {
+            session.events.put(&resume.name, None, &event);
+        }
+    }
     session.finish();
     Ok(Exit::Done)
 }
 
-/// Applies `decide` to the ledger of an existing schedule. `action` names the change in an error message.
+/// Applies `modify` to the ledger of an existing schedule. `action` names the change in an error message.
 async fn change_ledger<A>(
     session: &Session,
     name: &LeaseName,
     action: &str,
-    decide: impl Fn(&mut Ledger, Slot) -> A + Send + Sync,
+    modify: impl Fn(&mut Ledger, Slot) -> A + Send + Sync,
 ) -> Result<A, Exit> {
     let name = &session.existing(name).await?;
     let current = ledger_of(session, name).await?;
     let now = now();
     let ledger = current.ledger.clone();
     let update =
-        change(&*session.store, name, Some(current), || (*ledger).clone(), |ledger| decide(ledger, now));
+        change(&*session.store, name, Some(current), || (*ledger).clone(), |ledger| modify(ledger, now));
     let result = session.handle.ask(Verb::WriteSchedule, || update).await;
-    Ok(result.map_err(|error| change_failed(&error, format_args!("schedule {name} was {action}")))?.0)
+    let (output, _stored_ledger) =
+        result.map_err(|error| change_failed(&error, format_args!("schedule {name} was {action}")))?;
+    Ok(output)
 }

@@ -1,4 +1,4 @@
-//! A line on the terminal that shows how far a long listing is.
+//! A progress line on the terminal for long listings.
 
 use futures_util::{Stream, StreamExt};
 use std::{
@@ -7,8 +7,8 @@ use std::{
 };
 use tokio::time::{Instant, sleep_until};
 
-/// Work that ends sooner shows nothing.
-const QUIET_FOR: Duration = Duration::from_millis(300);
+/// The delay before the line first appears, so that a quick listing shows none.
+const SHOW_AFTER: Duration = Duration::from_millis(300);
 
 pub(super) struct Progress {
     /// When the line first appears, or `None` if standard error is not a terminal.
@@ -17,10 +17,11 @@ pub(super) struct Progress {
 
 impl Progress {
     pub(super) fn new() -> Self {
-        Self { show_at: stderr().is_terminal().then(|| Instant::now() + QUIET_FOR) }
+        Self { show_at: stderr().is_terminal().then(|| Instant::now() + SHOW_AFTER) }
     }
 
-    /// Shows `text` while it waits for the next page. The line is erased before anything else is written.
+    /// Waits for the next page, and shows `text` meanwhile. The line is erased before this returns, so that
+    /// it does not mix with the caller's output.
     pub(super) async fn next<S: Stream + Unpin>(&self, pages: &mut S, text: &str) -> Option<S::Item> {
         let Some(show_at) = self.show_at else { return pages.next().await };
         tokio::select! {
@@ -28,6 +29,7 @@ impl Progress {
             () = sleep_until(show_at) => {}
             page = pages.next() => return page,
         }
+        // The line is only cosmetic, so write errors are ignored.
         let line = format!("leasehold: {text}");
         let _ = stderr().write_all(format!("{line}\r").as_bytes());
         let page = pages.next().await;

@@ -1,4 +1,7 @@
-//! `prune`: remove leases that nobody used for long.
+//! `prune`: removes the records of leases that have been unused for a long time, and prints their names.
+//!
+//! `--retired` also removes *fence marks*, which record the highest fencing token that a resource has
+//! accepted.
 
 use super::progress::Progress;
 use crate::{
@@ -7,7 +10,7 @@ use crate::{
     say::{self, Unwritten},
     session::{Session, report_unknown, store_failed},
 };
-use leasehold::store::listing::PruneOptions;
+use leasehold::store::{StoreError, listing::PruneOptions};
 
 pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
     let session = Session::open(common).await?;
@@ -31,28 +34,22 @@ pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
         progress.next(&mut steps, &format!("{examined} examined, {removed} {action_label}")).await
     {
         let step = step.map_err(|error| {
-            let exit = store_failed(&error);
-            let has_removed = examined > 0 && !prune.dry_run;
-            if has_removed {
-                say::note(format_args!("stopped after removing {removed} leases; run it again for the rest"));
-            }
-            // A listing that fails removes nothing.
-            if error.is_unknown() && has_removed {
-                report_unknown("more was removed than is listed")
-            } else {
-                exit
-            }
+            // An error before the first page comes from the listing, which removes nothing.
+            let may_have_removed = examined > 0 && !prune.dry_run;
+            if may_have_removed { report_partial_prune(&error, removed) } else { store_failed(&error) }
         })?;
 
         examined += step.examined;
         removed += step.leases.len();
         marks += step.marks;
         in_use += step.in_use;
-        step.unreadable.iter().for_each(|error| exit = store_failed(error));
-        // Without a reader, as in `prune | head`, the work is still finished.
-        if let Err(write_error @ Unwritten::Failed(_)) =
-            say::out(&step.leases.iter().map(|name| format!("{name}\n")).collect::<String>())
-        {
+        for error in &step.unreadable {
+            exit = store_failed(error);
+        }
+
+        let names: String = step.leases.iter().map(|name| format!("{name}\n")).collect();
+        // Keep pruning if the pipe was merely closed, as in `prune | head`.
+        if let Err(write_error @ Unwritten::Failed(_)) = say::out(&names) {
             return Err(write_error.exit());
         }
     }
@@ -69,4 +66,11 @@ pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
         ));
     }
     Ok(exit)
+}
+
+/// Reports an error that has interrupted the removal, and returns the exit status.
+fn report_partial_prune(error: &StoreError, removed: usize) -> Exit {
+    let exit = store_failed(error);
+    say::note(format_args!("stopped after removing {removed} leases; run it again for the rest"));
+    if error.is_unknown() { report_unknown("more was removed than is listed") } else { exit }
 }

@@ -48,6 +48,7 @@ pub(super) async fn release(release: Release, common: Common) -> Result<Exit, Ex
 async fn report_vacant(name: &LeaseName, session: &Session) -> Exit {
     let hint = match session.handle.inspect(name).await.map(|record| record.state) {
         Ok(LeaseState::Reserved { successor, remaining }) => {
+            // Round up to whole seconds, because the message states an upper bound.
             let left = humantime::format_duration(Duration::from_secs(remaining.as_secs() + 1));
             format!(
                 "; it is reserved for replica {successor}, to which it was handed over, for at most {left}"
@@ -55,8 +56,8 @@ async fn report_vacant(name: &LeaseName, session: &Session) -> Exit {
         }
         _ => match Composite::find(name, session).await {
             None => String::new(),
-            Some(idle) if matches!(&idle, Composite::Semaphore(_, held) if held.is_empty()) => {
-                format!("; this is {idle}")
+            Some(semaphore) if semaphore.is_idle_semaphore() => {
+                format!("; this is {semaphore}")
             }
             // This exits with 0 for compatibility with existing scripts.
             Some(composite) => {

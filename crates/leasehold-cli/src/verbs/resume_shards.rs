@@ -1,4 +1,7 @@
 //! `resume` for a group or one of its shards: ends the pauses that follow crashes.
+//!
+//! A *group* is a set of leases, its *shards*, named `GROUP/shard/INDEX` or `GROUP/partition/NAME`. A shard
+//! can be paused if its holders keep crashing, so that it does not take down one replica after another.
 
 use super::status::{groups::Group, named};
 use crate::{
@@ -14,27 +17,31 @@ use leasehold::{
 
 /// Resumes the paused shards that `name` refers to. Returns whether it is the name of a group or a shard.
 pub(super) async fn resume(name: &LeaseName, session: &Session) -> Result<bool, Exit> {
-    for owner in [name.as_str()].into_iter().chain(Group::possible_owners(name)) {
-        let Ok(owner) = LeaseName::from_stored(owner) else { continue };
-        let read = Box::pin(named::group(owner.as_str(), &session.store));
+    // `name` is either a group, or a shard of a group whose name is a prefix of it. Try each reading in turn.
+    for candidate in [name.as_str()].into_iter().chain(Group::possible_owners(name)) {
+        let Ok(group) = LeaseName::from_stored(candidate) else { continue };
+        let read = Box::pin(named::read_group(group.as_str(), &session.store));
         let Some((_, records)) = session.ask(Verb::List, read).await? else { continue };
-        let is_selected = |lease: &LeaseName| owner == *name || lease == name;
+        let is_whole_group = group == *name;
+        let is_selected = |lease: &LeaseName| is_whole_group || lease == name;
         let mut shards = Vec::new();
         for record in records {
             match record {
                 Ok(record) if is_selected(&record.name) => shards.push(record),
+                // An unreadable record matters only if it may be one of the selected shards.
                 Err(error) if error.lease().is_none_or(is_selected) => return Err(store_failed(&error)),
                 _ => {}
             }
         }
-        if owner == *name || !shards.is_empty() {
-            end_pauses(&owner, &shards, session).await?;
+        if is_whole_group || !shards.is_empty() {
+            end_pauses(&group, &shards, session).await?;
             return Ok(true);
         }
     }
     Ok(false)
 }
 
+/// Resumes those of `shards` that are paused, and prints a line for each.
 async fn end_pauses(group: &LeaseName, shards: &[LeaseRecord], session: &Session) -> Result<(), Exit> {
     let suspects = Suspects::read(&session.handle, group).await.map_err(|error| store_failed(&error))?;
     let paused: Vec<_> =

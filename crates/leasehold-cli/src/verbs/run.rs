@@ -1,4 +1,7 @@
 //! `run`: hold the lease while a command runs, then end with its status.
+//!
+//! With `--limit`, the name is a semaphore, and the command holds one of its *places*, the leases
+//! `NAME/place/N`. With `--shared`, it holds the lease together with other *sharers*, as under a read lock.
 
 use super::{command_runner, reaper_and_signals, timing};
 use crate::{
@@ -33,6 +36,10 @@ use std::{
 /// The library's limit on the names of one hold. It is checked here too, because wrong usage must not wait
 /// for a store.
 const MAX_NAMES: usize = 64;
+/// How long a wait for a lease lasts before it is reported.
+const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(2);
+/// How much longer the wait lasts before it is checked for a deadlock.
+const DEADLOCK_WARNING_DELAY: Duration = Duration::from_secs(8);
 
 pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result<Exit, Exit> {
     let Run { limit, sharing, holding, waiting, lost, command } = run;
@@ -55,16 +62,15 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
 
     // Refuse to wait for a lease that an outer `leasehold` holds.
     let awaited_leases = if let Some(limit) = limit {
-        // A name that is too long for its places is refused by the semaphore.
-        let place = |place| LeaseName::new(format!("{}/place/{place}", holding.name)).ok();
+        let places = (0..limit).filter_map(|place| place_lease(&holding.name, place));
         if !waiting.try_once {
-            ancestor::refuse_deadlock(&session, (0..limit).filter_map(place), waiting.conflict_exit_code)
-                .await?;
+            ancestor::refuse_deadlock(&session, places, waiting.conflict_exit_code).await?;
         }
-        Vec::from_iter(place(0))
+        // The first place stands for the semaphore in reports of a long wait.
+        Vec::from_iter(place_lease(&holding.name, 0))
     } else {
-        // A nested sharer that only tries would succeed or fail by chance, depending on whether a writer
-        // waits.
+        // `--try` cannot deadlock. A nested sharer is refused anyway, because its attempt would succeed or
+        // fail by chance, depending on whether a writer is waiting.
         if !waiting.try_once || sharing.shared || names.len() > 1 {
             for name in &names {
                 ancestor::refuse_deadlock(&session, [name.clone()], waiting.conflict_exit_code).await?;
@@ -126,14 +132,7 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
             name,
             defeat: defeat @ (Defeat::Busy(_) | Defeat::TimedOut { last: Some(Obstacle::Held(_)) }),
         })) if limit.is_some() => {
-            match defeat {
-                Defeat::Busy(_) => say::to_a_person(format_args!("all places of semaphore {name} are taken")),
-                _ => {
-                    say::note(format_args!(
-                        "no place of semaphore {name} was acquired within the time limit"
-                    ));
-                }
-            }
+            report_full_semaphore(&name, &defeat);
             Exit::NotAcquired(waiting.conflict_exit_code)
         }
         Ok(result) => exit_status(&names, result, &waiting, Exit::Lost(lost.lost_exit_code)),
@@ -143,16 +142,31 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
     Ok(exit)
 }
 
+/// Returns the lease of a place, or `None` if its name is too long. The semaphore reports that error itself.
+fn place_lease(semaphore: &LeaseName, place: u32) -> Option<LeaseName> {
+    LeaseName::new(format!("{semaphore}/place/{place}")).ok()
+}
+
+/// Reports that no place was free. That is expected with `--try`, so only a terminal is told then.
+fn report_full_semaphore(name: &LeaseName, defeat: &Defeat) {
+    match defeat {
+        Defeat::Busy(_) => say::to_a_person(format_args!("all places of semaphore {name} are taken")),
+        _ => {
+            say::note(format_args!("no place of semaphore {name} was acquired within the time limit"));
+        }
+    }
+}
+
 /// Waits for the lease and the command. A termination signal ends the wait for the lease; later signals go to
 /// the command.
 async fn until_asked_to_end<T>(
     hold: impl Future<Output = T>,
     signals: &mut Signals,
     has_started: &AtomicBool,
-    report_wait: impl Future<Output = ()>,
+    reports: impl Future<Output = ()>,
 ) -> Result<T, Signal> {
     let mut hold = Box::pin(hold);
-    tokio::pin!(report_wait);
+    tokio::pin!(reports);
     let mut is_unreported = true;
     loop {
         tokio::select! {
@@ -164,14 +178,14 @@ async fn until_asked_to_end<T>(
                 signal if signals.asks_to_end(signal) => return Err(signal),
                 _ => {}
             },
-            () = &mut report_wait, if is_unreported && !has_started.load(Ordering::Relaxed) => is_unreported = false,
+            () = &mut reports, if is_unreported && !has_started.load(Ordering::Relaxed) => is_unreported = false,
         }
     }
 }
 
-/// After two seconds, reports the wait to systemd and to a terminal.
+/// After [`WAIT_NOTICE_DELAY`], reports the wait to systemd and to a terminal.
 async fn report_wait(session: &Session, names: &[LeaseName], has_started: &AtomicBool) {
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    tokio::time::sleep(WAIT_NOTICE_DELAY).await;
     let Some(Claim { name, replica, fence, .. }) = blocking_claim(session, names).await else { return };
     if has_started.load(Ordering::Relaxed) {
         return;
@@ -184,9 +198,9 @@ async fn report_wait(session: &Session, names: &[LeaseName], has_started: &Atomi
     }
 }
 
-/// After eight more seconds, warns of a wait that may be part of a deadlock.
+/// After [`DEADLOCK_WARNING_DELAY`], warns of a wait that may be part of a deadlock.
 async fn report_nested_wait(session: &Session, names: &[LeaseName], has_started: &AtomicBool) {
-    tokio::time::sleep(Duration::from_secs(8)).await;
+    tokio::time::sleep(DEADLOCK_WARNING_DELAY).await;
     if !has_started.load(Ordering::Relaxed)
         && let Some(claim) = blocking_claim(session, names).await
     {
@@ -194,13 +208,15 @@ async fn report_nested_wait(session: &Session, names: &[LeaseName], has_started:
     }
 }
 
-/// Returns the claim on the first of these leases that this replica has not acquired yet.
+/// Returns the holder of the first of these leases that this replica has not acquired yet. Returns `None` if
+/// that lease is vacant, or if the store fails.
 async fn blocking_claim(session: &Session, names: &[LeaseName]) -> Option<Claim> {
     let (last, earlier) = names.split_last()?;
     for name in earlier {
         let claim = session.store.inspect(name).await.ok()?.claim()?.clone();
         let is_ours = if claim.replica.is_shared() {
-            session.store.sharers(name).await.ok()??.seats.contains(&session.replica)
+            let sharers = session.store.sharers(name).await.ok().flatten()?;
+            sharers.seats.contains(&session.replica)
         } else {
             claim.replica == session.replica
         };
@@ -211,6 +227,8 @@ async fn blocking_claim(session: &Session, names: &[LeaseName]) -> Option<Claim>
     session.store.inspect(last).await.ok()?.claim().cloned()
 }
 
+/// Reports any trouble with the lease, and returns the exit status: `lost` if the lease was lost, and
+/// normally the command's own.
 fn exit_status(
     names: &[LeaseName],
     result: Result<Finished<RunOutcome>, HoldError>,

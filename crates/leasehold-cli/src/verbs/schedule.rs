@@ -1,4 +1,8 @@
-//! `schedule`: the list, the next slots, the history, a run by hand, and removal.
+//! `schedule`: lists schedules, shows their next slots and their history, runs slots by hand, and removes
+//! schedules.
+//!
+//! A *slot* is one time at which a schedule is due, and its *timetable* is the cron expression or interval
+//! that defines the slots. Its *ledger* is the store's record of which slots were run or skipped.
 
 pub(super) mod history;
 pub(super) mod list;
@@ -47,13 +51,15 @@ fn is_expression(text: &str) -> bool {
         || (text.starts_with(|first: char| first.is_ascii_digit()) && text.split_whitespace().count() > 2)
 }
 
+/// Prints the next slots of a cron expression or of a stored schedule.
 async fn next(next: Next, common: Common) -> Result<Exit, Exit> {
     let what = masked(&next.what);
     let (timetable, after) = if is_expression(&next.what) && !has_password(&next.what) {
         (timetable::of_expression(&next.what, next.tz.as_deref()).map_err(usage_error)?, now())
     } else if next.tz.is_some() {
         return Err(usage_error(format_args!(
-            "--tz is for expressions, and {what:?} is read as the name of a schedule, which has its own zone: leave --tz out"
+            "--tz is for expressions, and {what:?} is read as the name of a schedule, which has its own \
+             zone: leave --tz out"
         )));
     } else {
         let name = LeaseName::from_stored(next.what.as_str()).map_err(usage_error)?;
@@ -91,13 +97,19 @@ pub(super) async fn run(
 ) -> Result<Exit, Exit> {
     let ByHand { holding, at, from, to, at_most_for, lost, command, .. } = &by_hand;
     let name = &holding.name;
-    if let Some((from, to)) = from.zip(*to).filter(|(from, to)| from > to) {
+    if let Some((from, to)) = from.zip(*to)
+        && from > to
+    {
         return Err(usage_error(format_args!("--from {from} is later than --to {to}: swap them")));
     }
 
-    // Kept outside the backfill, which returns nothing if a signal or a lost lease cuts it short.
+    // `--at` selects a range of one slot.
+    let first_slot = at.or(*from);
+    let last_slot = at.or(*to);
+
+    // Collect the outcomes here, because `backfill` returns none if a signal or a lost lease interrupts it.
     let runs = watch::Sender::new(BTreeMap::new());
-    let run = async |timing: &Timing, node: &Node, mut command: SlotCommand| {
+    let run_slots = async |timing: &Timing, node: &Node, mut command: SlotCommand| {
         if by_hand.json {
             command.send_output_to_stderr();
         }
@@ -106,7 +118,7 @@ pub(super) async fn run(
         let schedule =
             with_lease_options(node.schedule(name, AtMostOnce), holding, timing).attach(job).await?;
         let timetable = schedule.definition().await?.timetable;
-        match at.or(*from).zip(at.or(*to)) {
+        match first_slot.zip(last_slot) {
             Some((from, to)) => schedule.backfill(from..=to).await.map(|_| timetable),
             None => schedule.run_now().await.map(|_| timetable),
         }
@@ -120,14 +132,17 @@ pub(super) async fn run(
         output: by_hand.output,
         order,
     };
-    let result = slot::perform(one_shot, common, observed, run).await;
+    let result = slot::perform(one_shot, common, observed, run_slots).await;
 
     let runs = runs.borrow();
-    let rows: Vec<_> = runs.iter().map(|(slot, outcome)| Row::from_outcome(*slot, outcome, 1)).collect();
+    // Manual runs are not retried.
+    let attempts = 1;
+    let rows: Vec<_> =
+        runs.iter().map(|(slot, outcome)| Row::from_outcome(*slot, outcome, attempts)).collect();
     let answer = |exit| if by_hand.json { say::answer(&json(&rows), exit) } else { exit };
     let (timetable, exits) = result.map_err(answer)?;
     if runs.is_empty() {
-        let hint = match at.or(*from).and_then(|from| timetable.next(from)) {
+        let hint = match first_slot.and_then(|from| timetable.next(from)) {
             Some(next) => format!("the next one is {next}"),
             None => "name one with --at".to_owned(),
         };
@@ -136,15 +151,21 @@ pub(super) async fn run(
         )));
     }
 
-    let exit = if runs.values().all(|outcome| *outcome == SlotOutcome::Done) {
+    Ok(answer(exit_status(&runs, exits)))
+}
+
+/// Returns success if all runs have succeeded. Otherwise returns the status of the last command that failed,
+/// or 1 if no command has exited with a failure of its own.
+fn exit_status(runs: &BTreeMap<Slot, SlotOutcome>, exits: Vec<Exit>) -> Exit {
+    if runs.values().all(|outcome| *outcome == SlotOutcome::Done) {
         Exit::Done
     } else {
         let failure = exits.into_iter().rfind(|exit| *exit != Exit::Child(ChildStatus::Exited(0)));
         failure.unwrap_or(Exit::Child(ChildStatus::Exited(1)))
-    };
-    Ok(answer(exit))
+    }
 }
 
+/// Runs the command for one slot, and records its outcome in `runs`.
 async fn run_and_record(
     command: SlotCommand,
     run: Run,
@@ -176,13 +197,14 @@ async fn remove(args: Named, common: Common) -> Result<Exit, Exit> {
 async fn remove_ledger(args: &Named, common: Common) -> Result<Exit, Exit> {
     let session = Session::open(common).await?;
     let name = &session.existing(&args.name).await?;
-    // A ledger that cannot be read is removed too.
+    // Stop only if the ledger is known to be missing. A read error is ignored, so that a damaged ledger can
+    // be removed.
     if let Ok(None) = session.ask(Verb::ReadSchedule, async { Ok(session.store.ledger(name).await) }).await? {
         return Err(not_found(&session, name).await);
     }
-    let removed = session.handle.ask(Verb::WriteSchedule, || session.store.remove_ledger(name)).await;
-    removed.map_err(|error| change_failed(&error, format_args!("schedule {name} was removed")))?;
+    let result = session.handle.ask(Verb::WriteSchedule, || session.store.remove_ledger(name)).await;
+    result.map_err(|error| change_failed(&error, format_args!("schedule {name} was removed")))?;
     say::to_a_person(format_args!("schedule {name} is removed; a host that still runs it creates it again"));
-    let removed = json(&[serde_json::json!({ "schedule": name.to_string(), "removed": true })]);
-    Ok(if args.json { say::answer(&removed, Exit::Done) } else { Exit::Done })
+    let output = json(&[serde_json::json!({ "schedule": name.to_string(), "removed": true })]);
+    Ok(if args.json { say::answer(&output, Exit::Done) } else { Exit::Done })
 }

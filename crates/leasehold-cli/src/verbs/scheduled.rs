@@ -1,4 +1,7 @@
-//! The command of a slot: what `cron` and `slot` have in common.
+//! The parts that the subcommands for schedules share: running a command for a slot, and reporting errors.
+//!
+//! A *slot* is one time at which a schedule is due. The schedule's *ledger* in the store records which slots
+//! were run.
 
 use super::{on_failure::OnFailure, status::named::Composite};
 use crate::{
@@ -11,7 +14,7 @@ use crate::{
 };
 use leasehold::{
     BoxError, LeaseName,
-    schedule::{Promise, Run, ScheduleBuilder, ScheduleError, ScheduleError::Store},
+    schedule::{Promise, Run, ScheduleBuilder, ScheduleError},
     store::{Reach, Timing, Verb, schedule::StoredLedger},
 };
 use rustix::process::Signal;
@@ -26,11 +29,14 @@ use tokio::sync::mpsc;
 
 /// The time for KILL and for reaping, after the command's grace.
 pub(super) const REAP_TIMEOUT: Duration = Duration::from_secs(2);
+/// As in a shell, a command that is killed by signal N has the status 128 + N.
+const SIGNAL_STATUS_BASE: i32 = 128;
 
 /// Runs the command in each slot that this replica claims. Clones share their state.
 #[derive(Clone)]
 pub(super) struct SlotCommand {
     runner: CommandRunner,
+    /// The number of running commands. It can exceed one if slots may overlap.
     running: Arc<AtomicUsize>,
     ends_tx: mpsc::UnboundedSender<CommandEnd>,
 }
@@ -47,6 +53,7 @@ pub(super) enum CommandEnd {
 }
 
 impl SlotCommand {
+    /// Creates the command, and a channel that reports how its runs end. `at_most_for` limits each run.
     pub(super) fn new(
         mut runner: CommandRunner,
         at_most_for: Option<Duration>,
@@ -87,6 +94,7 @@ impl SlotCommand {
         schedule.on_failure(move |failure| hook.clone().run(failure))
     }
 
+    /// Runs one attempt of a slot.
     pub(super) async fn run(self, run: Run) -> Result<(), BoxError> {
         let mut signals = Signals::listen()?;
         let _running = RunningGuard::begin(self.running.clone());
@@ -95,6 +103,12 @@ impl SlotCommand {
         if let Some(tail) = runner.stderr_tail() {
             run.keep_output(tail);
         }
+        self.report_outcome(outcome)
+    }
+
+    /// Reports the end of the command on the channel, and returns the result of the attempt for the
+    /// scheduler.
+    fn report_outcome(&self, outcome: RunOutcome) -> Result<(), BoxError> {
         let status = match outcome {
             RunOutcome::Exited { status, on_request: true } => {
                 self.report(CommandEnd::Signalled(signal_of(status.code())));
@@ -105,7 +119,8 @@ impl SlotCommand {
                 return Err("a signal arrived before the command was started".into());
             }
             RunOutcome::Ended(status) if status.code() == 0 => status,
-            // The term is quiescing, so this error counts as an interruption, and the slot stays due.
+            // The scheduler has asked for the stop, so it counts this error as an interruption, and the slot
+            // stays due.
             RunOutcome::Ended(_) => return Err("the command was told to stop".into()),
             RunOutcome::KilledByGuard => {
                 self.report(CommandEnd::Exited(Exit::Lost(Exit::LOST)));
@@ -131,9 +146,9 @@ impl SlotCommand {
     }
 }
 
-/// Returns the signal behind a status of 128 and more.
+/// Returns the signal that an exit status encodes, or TERM if it encodes none.
 fn signal_of(code: u8) -> Signal {
-    Signal::from_named_raw(i32::from(code) - 128).unwrap_or(Signal::TERM)
+    Signal::from_named_raw(i32::from(code) - SIGNAL_STATUS_BASE).unwrap_or(Signal::TERM)
 }
 
 /// Counts a running command until it is dropped.
@@ -167,7 +182,8 @@ pub(super) fn require_shared_store(session: &Session) -> Result<(), Exit> {
         return Ok(());
     }
     say::note(format_args!(
-        "only this process can see {}, so it cannot record which slots were run; use another store with --store",
+        "only this process can see {}, so it cannot record which slots were run; use another store with \
+         --store",
         session.store.address()
     ));
     Err(Exit::Usage)
@@ -187,6 +203,7 @@ pub(super) async fn ledger_of(session: &Session, name: &LeaseName) -> Result<Sto
     }
 }
 
+/// Reports that there is no such schedule, with a hint if the name is a group of shards or a semaphore.
 pub(super) async fn not_found(session: &Session, name: &LeaseName) -> Exit {
     let hint = Composite::find(name, session).await.map(|composite| format!("; this is {composite}"));
     usage_error(format_args!(
@@ -198,7 +215,7 @@ pub(super) async fn not_found(session: &Session, name: &LeaseName) -> Exit {
 
 /// Reports why a schedule cannot run. `slot` reports lost leases itself.
 pub(super) fn schedule_failed(error: &ScheduleError) -> Exit {
-    if let Store(error) = error {
+    if let ScheduleError::Store(error) = error {
         return store_failed(error);
     }
     say::note(error);

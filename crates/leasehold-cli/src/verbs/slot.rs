@@ -1,4 +1,7 @@
 //! `slot`: run a command for one slot, unless another host has.
+//!
+//! A *slot* is one time at which a job is due. An external scheduler starts this subcommand on every host,
+//! and the schedule's record in the store, its *ledger*, decides which host runs the slot.
 
 use super::{
     command_runner, reaper_and_signals,
@@ -37,9 +40,9 @@ pub(super) async fn slot(slot: Slot, common: Common, observed: &Observed) -> Res
     }
 
     let name = &slot.holding.name;
-    let run = async |timing: &Timing, node: &Node, command| match slot.promised.repeated() {
-        None => run(node.schedule(name, AtMostOnce), &slot, timing, command).await,
-        Some(promise) => run(node.schedule(name, promise), &slot, timing, command).await,
+    let run_with_promise = async |timing: &Timing, node: &Node, command| match slot.promised.repeated() {
+        None => run_slot(node.schedule(name, AtMostOnce), &slot, timing, command).await,
+        Some(promise) => run_slot(node.schedule(name, promise), &slot, timing, command).await,
     };
     let one_shot = OneShot {
         holding: &slot.holding,
@@ -50,7 +53,7 @@ pub(super) async fn slot(slot: Slot, common: Common, observed: &Observed) -> Res
         output: slot.output,
         order: None,
     };
-    let (outcome, exits) = perform(one_shot, common, observed, run).await?;
+    let (outcome, exits) = perform(one_shot, common, observed, run_with_promise).await?;
     Ok(exit_status(&slot, outcome, exits.last().copied().unwrap_or(Exit::Done)))
 }
 
@@ -70,42 +73,23 @@ pub(super) struct OneShot<'a> {
 /// Starts a node, calls `run`, and shuts the node down. Returns what `run` returns, and the status of each
 /// command that exited by itself.
 pub(super) async fn perform<T>(
-    slot: OneShot<'_>,
+    one_shot: OneShot<'_>,
     common: Common,
     observed: &Observed,
     run: impl AsyncFnOnce(&Timing, &Node, SlotCommand) -> Result<T, ScheduleError>,
 ) -> Result<(T, Vec<Exit>), Exit> {
-    let timing = timing(slot.holding)?;
+    let timing = timing(one_shot.holding)?;
     let (reaper, mut signals) = reaper_and_signals()?;
-    let session = if slot.is_manual {
-        tokio::select! {
-            opened = Session::open(common) => opened?,
-            signal = signals.next_end() => return Err(Exit::Signalled(signal.as_raw())),
-        }
-    } else {
-        Session::wait_for(common, Some(STORE_WAIT), &mut signals).await?
-    };
-    let name = &slot.holding.name;
-    if slot.is_manual {
-        ledger_of(&session, name).await.inspect_err(|exit| {
-            if *exit == Exit::Usage && slot.order.is_some() {
-                say::note(
-                    "a host must have loaded the job before: give the same --prefix and --store as there",
-                );
-            }
-        })?;
-    }
-    require_shared_store(&session)?;
-    ancestor::refuse_deadlock(&session, [name.clone()], Exit::NOT_ACQUIRED).await?;
+    let session = open_session(&one_shot, common, &mut signals).await?;
 
     let node = session.node(observed).await?;
-    let words = slot.command.to_vec();
+    let words = one_shot.command.to_vec();
     let mut runner =
-        command_runner(slot.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
-    runner.output = slot.output;
-    runner.command = slot.order.map_or(runner.command, ancestor::pass_on);
-    let within = runner.grace + REAP_TIMEOUT;
-    let (command, mut ends_rx) = SlotCommand::new(runner, slot.at_most_for);
+        command_runner(one_shot.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
+    runner.output = one_shot.output;
+    runner.command = one_shot.order.map_or(runner.command, ancestor::pass_on);
+    let stop_timeout = runner.grace + REAP_TIMEOUT;
+    let (command, mut ends_rx) = SlotCommand::new(runner, one_shot.at_most_for);
 
     let mut exits = Vec::new();
     let mut run_future = Box::pin(run(&timing, &node, command.clone()));
@@ -121,7 +105,7 @@ pub(super) async fn perform<T>(
             let _ = run_future.await;
         }
     };
-    tokio::join!(session.shut_down(&node, within), finish_run);
+    tokio::join!(session.shut_down(&node, stop_timeout), finish_run);
     reaper.settle().await;
     while let Ok(end) = ends_rx.try_recv() {
         if let CommandEnd::Exited(exit) = end {
@@ -133,13 +117,44 @@ pub(super) async fn perform<T>(
     match result? {
         Ok(output) => Ok((output, exits)),
         Err(ScheduleError::Hold(error) | ScheduleError::Incomplete { error, .. }) => {
-            Err(hold_failed(&error, Exit::NOT_ACQUIRED, Exit::Lost(slot.lost.lost_exit_code)))
+            Err(hold_failed(&error, Exit::NOT_ACQUIRED, Exit::Lost(one_shot.lost.lost_exit_code)))
         }
         Err(error) => Err(schedule_failed(&error)),
     }
 }
 
-async fn run<P: Promise<Done = ()>>(
+/// Opens the store, and checks that the schedule can be run there.
+async fn open_session(
+    one_shot: &OneShot<'_>,
+    common: Common,
+    signals: &mut Signals,
+) -> Result<Session, Exit> {
+    let session = if one_shot.is_manual {
+        tokio::select! {
+            opened = Session::open(common) => opened?,
+            signal = signals.next_end() => return Err(Exit::Signalled(signal.as_raw())),
+        }
+    } else {
+        Session::wait_for(common, Some(STORE_WAIT), signals).await?
+    };
+
+    let name = &one_shot.holding.name;
+    if one_shot.is_manual
+        && let Err(exit) = ledger_of(&session, name).await
+    {
+        let is_crontab_job = one_shot.order.is_some();
+        if exit == Exit::Usage && is_crontab_job {
+            say::note("a host must have loaded the job before: give the same --prefix and --store as there");
+        }
+        return Err(exit);
+    }
+    require_shared_store(&session)?;
+    ancestor::refuse_deadlock(&session, [name.clone()], Exit::NOT_ACQUIRED).await?;
+    Ok(session)
+}
+
+/// Applies the options, and runs the slot. Returns `None` if another replica has taken it or a later slot.
+async fn run_slot<P: Promise<Done = ()>>(
     schedule: ScheduleBuilder<P>,
     slot: &Slot,
     timing: &Timing,
@@ -173,7 +188,9 @@ async fn until_asked_to_end(
     }
 }
 
-fn exit_status(slot: &Slot, outcome: Option<SlotOutcome>, last: Exit) -> Exit {
+/// Returns the exit status for the slot's outcome. `last_exit` is that of the last attempt, or `Exit::Done`
+/// if no command has exited by itself.
+fn exit_status(slot: &Slot, outcome: Option<SlotOutcome>, last_exit: Exit) -> Exit {
     let name = &slot.holding.name;
     let at = slot.at;
     match outcome {
@@ -189,12 +206,12 @@ fn exit_status(slot: &Slot, outcome: Option<SlotOutcome>, last: Exit) -> Exit {
             ));
             Exit::Done
         }
-        Some(SlotOutcome::Failed(why)) if last == Exit::Done => {
+        Some(SlotOutcome::Failed(why)) if last_exit == Exit::Done => {
             // The command was ended by leasehold, so it has no status of its own.
             say::note(format_args!("slot {at} of schedule {name} has failed: {why}"));
             Exit::Child(crate::child::ChildStatus::Exited(1))
         }
-        Some(_) if matches!(last, Exit::Lost(_)) => Exit::Lost(slot.lost.lost_exit_code),
-        Some(_) => last,
+        Some(_) if matches!(last_exit, Exit::Lost(_)) => Exit::Lost(slot.lost.lost_exit_code),
+        Some(_) => last_exit,
     }
 }

@@ -43,24 +43,28 @@ pub(crate) struct Row {
     since: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) held_for_ms: Option<u64>,
+    /// Whether the store notices a crash of the holder at once, without waiting for the ttl.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) crash_witness: bool,
     /// The sharers, if the lease is shared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) shared: Option<SharerList>,
     pub(crate) predecessor: PreviousTerm,
-    /// The candidates, in the order of their turns.
+    /// The replicas that wait for the lease, in queue order.
     pub(crate) candidates: Vec<Waiter>,
 }
 
+/// The lease's previous term, and how it ended.
 #[derive(Debug, Serialize)]
 pub(crate) struct PreviousTerm {
     #[serde(flatten)]
     pub(crate) past: Past,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) replica: Option<String>,
+    /// Who ended the term, if it was released by force.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) by: Option<String>,
+    /// The reason that was given for a forced release.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) reason: Option<String>,
 }
@@ -70,6 +74,7 @@ pub(crate) struct PreviousTerm {
 pub(crate) struct Waiter {
     pub(crate) replica: String,
     priority: i32,
+    /// Whether it wants to share the lease, rather than hold it exclusively.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     shared: bool,
 }
@@ -77,12 +82,15 @@ pub(crate) struct Waiter {
 pub(super) async fn status(list: List, common: Common) -> Result<Exit, Exit> {
     let session = Session::open_to_read(common).await?;
     let mut report = Report::new(list.json);
-    let read = if list.names.is_empty() {
+    let read_result = if list.names.is_empty() {
         all::read(&session, &mut report).await
     } else {
         named::read(&session.all_existing(&list.names).await?, &session, &mut report).await
     };
-    read.and(report.flush().await)?;
+    // Finish writing the rows that were read, even after a read error.
+    let flush_result = report.flush().await;
+    read_result?;
+    flush_result?;
     Ok(report.finish())
 }
 
@@ -104,6 +112,7 @@ impl Row {
             crash_witness: false,
             shared: record.claim().and_then(SharerList::of),
             predecessor: PreviousTerm::of(&record.predecessor),
+            // Hints are internal entries of the queue, and do not stand for waiting replicas.
             candidates: candidates.iter().filter(|entry| !entry.is_hint()).map(Waiter::of).collect(),
         };
         match &record.state {
@@ -137,7 +146,7 @@ impl Row {
 
     /// Returns the holder, the successor, or at most `limit` sharers.
     pub(crate) fn holders(&self, limit: usize) -> Option<String> {
-        self.shared.as_ref().and_then(|seats| seats.text(limit)).or_else(|| self.replica.clone())
+        self.shared.as_ref().and_then(|sharers| sharers.text(limit)).or_else(|| self.replica.clone())
     }
 }
 

@@ -1,13 +1,17 @@
 //! Builds a timetable from the options `--schedule`, `--every` and `--tz`.
+//!
+//! A *timetable* is the rule for when a job is due: a cron expression in a time zone, or an interval.
 
 use crate::cli::When;
 use jiff::{Timestamp, tz::TimeZone};
 use leasehold::schedule::{Slot, Timetable};
 
+/// Returns the current wall-clock time in whole seconds.
 pub(super) fn now() -> Slot {
     Slot::from_unix(Timestamp::now().as_second())
 }
 
+/// Returns the timetable that the options describe, or a message for the user.
 pub(super) fn of(when: &When) -> Result<Timetable, String> {
     match &when.schedule {
         Some(expression) => of_expression(expression, when.tz.as_deref()),
@@ -26,17 +30,21 @@ pub(super) fn of_expression(expression: &str, zone: Option<&str>) -> Result<Time
     }
 }
 
+/// Returns whether the timetable uses `zone`. A cron timetable is displayed as `EXPRESSION in ZONE`, and an
+/// interval has no zone.
 fn is_in_zone(timetable: &Timetable, zone: &str) -> bool {
     timetable.to_string().rsplit_once(" in ").is_some_and(|(_, own_zone)| own_zone.eq_ignore_ascii_case(zone))
 }
 
 /// Returns a warning if the zone is UTC only by default, and the host's own cron would use another.
 pub(super) fn unnamed_zone(when: &When, timetable: &Timetable) -> Option<String> {
-    if when.tz.is_some() || when.schedule.as_ref()?.contains("TZ=") || !is_in_zone(timetable, "UTC") {
+    let expression = when.schedule.as_ref()?;
+    let has_explicit_zone = when.tz.is_some() || expression.contains("TZ=");
+    if has_explicit_zone || !is_in_zone(timetable, "UTC") {
         return None;
     }
-    let host_zone = TimeZone::system();
-    let host_zone = host_zone.iana_name().filter(|host_zone| !["UTC", "Etc/UTC"].contains(host_zone))?;
+    let system_zone = TimeZone::system();
+    let host_zone = system_zone.iana_name().filter(|host_zone| !["UTC", "Etc/UTC"].contains(host_zone))?;
     Some(format!(
         "the schedule goes by the clocks of UTC, and those of this host show {host_zone}: say which by --tz"
     ))

@@ -33,20 +33,17 @@ struct Console {
     palette: Palette,
 }
 
+/// Serves the console until a termination signal arrives.
 pub(super) async fn ui(Ui { listen, trace_url, timeout, at }: Ui, common: Common) -> Result<Exit, Exit> {
-    let fail = |exit, why: String| {
-        say::note(why);
-        exit
-    };
     let database = at.database.filter(|url| !url.is_empty());
     // If only a database is given, the default store would be the wrong one, so none is used.
     let has_store = common.store.is_some() || database.is_none();
-    let store = has_store.then(|| session::store_url(common.store)).transpose()?;
+    let store = if has_store { Some(session::store_url(common.store)?) } else { None };
 
     let mut signals = Signals::listen()
         .map_err(|error| fail(Exit::Internal, format!("cannot install signal handlers: {error}")))?;
-    let listener = TcpListener::bind(listen).await.and_then(|bound| Ok((bound.local_addr()?, bound)));
-    let (address, listener) = listener.map_err(|error| {
+    let bind_result = TcpListener::bind(listen).await.and_then(|bound| Ok((bound.local_addr()?, bound)));
+    let (address, listener) = bind_result.map_err(|error| {
         fail(Exit::Usage, format!("cannot listen on {listen}: {error}; choose another port with --listen"))
     })?;
 
@@ -64,4 +61,10 @@ pub(super) async fn ui(Ui { listen, trace_url, timeout, at }: Ui, common: Common
         result = Box::pin(serve) => result.map(|()| Exit::Done),
         _ = signals.next_end() => Ok(Exit::Done),
     }
+}
+
+/// Prints an error message, and returns `exit`.
+fn fail(exit: Exit, message: String) -> Exit {
+    say::note(message);
+    exit
 }

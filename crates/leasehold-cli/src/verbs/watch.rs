@@ -1,4 +1,7 @@
 //! `watch`: a line per event of any lease, until interrupted.
+//!
+//! Lines come from three sources: the store's watch, which delivers states of leases; timers, because stores
+//! do not report an expiry; and messages from leaders about the steps of their handoffs.
 
 mod steps;
 mod tracker;
@@ -29,6 +32,8 @@ const READER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const UNUSED_NAME_POLL: Duration = Duration::from_secs(2);
 /// How long after its expected expiry a lease is read.
 const EXPIRY_MARGIN: Duration = Duration::from_millis(5);
+/// How long after a failed read of an expired lease it is read again.
+const READ_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
     let (_reaper, mut signals) = reaper_and_signals()?;
@@ -42,34 +47,32 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
     }
 
     let scope = if names.is_empty() { Scope::All } else { Scope::Names(names.clone()) };
-    let is_wanted = |lease: &LeaseName| {
+    let is_selected = |lease: &LeaseName| {
         names.is_empty() || names.iter().any(|name| name == lease || Composite::has_member(name, lease))
     };
     let mut composite = pin!(until_composite(&names, &session).fuse());
     let mut events = session.handle.watch(scope).await.map_err(|error| store_failed(&error))?;
     let mut steps = Steps::open(&session).await;
-    let mut trackers = BTreeMap::new();
-    let mut expiries = BTreeMap::new();
+    let mut leases = WatchedLeases::default();
     let mut reader_check = interval(READER_CHECK_INTERVAL);
     // An outage is reported once, not for each retry.
-    let mut is_broken = false;
+    let mut has_reported_outage = false;
 
     loop {
-        let next_expiry =
-            expiries.iter().min_by_key(|(_, at)| **at).map(|(name, at)| (LeaseName::clone(name), *at));
+        let next_expiry = leases.next_expiry();
         let lines = tokio::select! {
             biased;
             _ = signals.next_end() => return Ok(Exit::Done),
             event = events.next() => match event {
-                WatchEvent::State(record) if !is_wanted(&record.name) => continue,
+                WatchEvent::State(record) if !is_selected(&record.name) => continue,
                 WatchEvent::State(record) => {
-                    is_broken = false;
+                    has_reported_outage = false;
                     steps.follow(&record);
-                    lines_for(&record, list.json, &mut trackers, &mut expiries)
+                    leases.update(&record, list.json)
                 }
                 WatchEvent::Trouble(error) => {
-                    if !is_broken {
-                        is_broken = true;
+                    if !has_reported_outage {
+                        has_reported_outage = true;
                         say::note(format_args!(
                             "the watch is being restored; until then events come late: {error}"
                         ));
@@ -77,8 +80,8 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
                     String::new()
                 }
             },
-            // Members come and go, and no store watches a prefix. States that the new watch repeats print
-            // nothing.
+            // A group or a semaphore consists of many leases, and no store can watch a prefix. So watch all
+            // leases, and filter them above. States that the new watch repeats print nothing.
             () = &mut composite => {
                 events = session.handle.watch(Scope::All).await.map_err(|error| store_failed(&error))?;
                 continue;
@@ -86,19 +89,20 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
             step = steps.next() => step.line(list.json),
             // Stores do not report an expiry, so read the lease when it is due.
             name = wait_for_expiry(next_expiry) => {
-                expiries.remove(&name);
+                leases.expiries.remove(&name);
                 match session.handle.inspect(&name).await {
-                    Ok(record) => lines_for(&record, list.json, &mut trackers, &mut expiries),
+                    Ok(record) => leases.update(&record, list.json),
                     Err(error) => {
-                        if !is_broken {
-                            is_broken = true;
+                        if !has_reported_outage {
+                            has_reported_outage = true;
                             say::note(error);
                         }
-                        expiries.insert(name, Instant::now() + READER_CHECK_INTERVAL);
+                        leases.expiries.insert(name, Instant::now() + READ_RETRY_DELAY);
                         String::new()
                     }
                 }
             }
+            // Fall through with no output, to notice below if the pipe has been closed.
             _ = reader_check.tick() => String::new(),
         };
 
@@ -129,7 +133,9 @@ async fn until_composite(names: &[LeaseName], session: &Session) {
             if Composite::find(&name, session).await.is_some() {
                 return;
             }
-            if !session.handle.inspect(&name).await.is_ok_and(|record| record.counter.is_some()) {
+            let is_plain_lease =
+                session.handle.inspect(&name).await.is_ok_and(|record| record.counter.is_some());
+            if !is_plain_lease {
                 undecided.push(name);
             }
         }
@@ -138,6 +144,7 @@ async fn until_composite(names: &[LeaseName], session: &Session) {
     std::future::pending::<()>().await;
 }
 
+/// Returns the lease's name at the given time. Never returns for `None`.
 async fn wait_for_expiry(next: Option<(LeaseName, Instant)>) -> LeaseName {
     match next {
         Some((name, at)) => {
@@ -148,18 +155,27 @@ async fn wait_for_expiry(next: Option<(LeaseName, Instant)>) -> LeaseName {
     }
 }
 
-/// Returns the lines for a new state of a lease.
-fn lines_for(
-    record: &LeaseRecord,
-    json: bool,
-    trackers: &mut BTreeMap<LeaseName, Tracker>,
-    expiries: &mut BTreeMap<LeaseName, Instant>,
-) -> String {
-    match record.state {
-        LeaseState::Vacant => expiries.remove(&record.name),
-        LeaseState::Held { remaining, .. } | LeaseState::Reserved { remaining, .. } => {
-            expiries.insert(record.name.clone(), Instant::now() + remaining + EXPIRY_MARGIN)
-        }
-    };
-    trackers.entry(record.name.clone()).or_default().update(record, json)
+/// What is known about the leases that have been seen.
+#[derive(Default)]
+struct WatchedLeases {
+    trackers: BTreeMap<LeaseName, Tracker>,
+    /// When to read each lease that is not vacant, to see whether it has expired.
+    expiries: BTreeMap<LeaseName, Instant>,
+}
+
+impl WatchedLeases {
+    fn next_expiry(&self) -> Option<(LeaseName, Instant)> {
+        self.expiries.iter().min_by_key(|(_, at)| **at).map(|(name, at)| (name.clone(), *at))
+    }
+
+    /// Records a new state of a lease, and returns the lines to print for it.
+    fn update(&mut self, record: &LeaseRecord, json: bool) -> String {
+        match record.state {
+            LeaseState::Vacant => self.expiries.remove(&record.name),
+            LeaseState::Held { remaining, .. } | LeaseState::Reserved { remaining, .. } => {
+                self.expiries.insert(record.name.clone(), Instant::now() + remaining + EXPIRY_MARGIN)
+            }
+        };
+        self.trackers.entry(record.name.clone()).or_default().update(record, json)
+    }
 }

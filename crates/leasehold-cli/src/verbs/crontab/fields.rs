@@ -1,17 +1,24 @@
-//! Handles what cron accepts in time fields and a timetable does not: random values, long steps, and dates
-//! that never come.
+//! Rewrites cron time fields that [`Timetable`] would reject: random values (`A~B`), and steps that are
+//! longer than their field. Also detects dates that never occur.
 
 use leasehold::schedule::Timetable;
 use sha2::{Digest, Sha256};
 
-/// The values of a field.
+/// The range of values that a time field accepts.
 struct Field {
     first: u32,
     last: u32,
-    /// The end of `A~`. It is the 28th for days, which every month has.
+    /// The default upper bound of a random value. For days it is the 28th, which every month has.
     last_random: u32,
+    /// The names of the values from `first` on, separated by spaces.
     names: &'static str,
 }
+
+/// The number of fields in a classic expression, which begins with the minute. Longer ones begin with the
+/// second.
+const CLASSIC_FIELD_COUNT: usize = 5;
+/// Cron accepts this number for Sunday, as well as 0.
+const ALTERNATE_SUNDAY: u32 = 7;
 
 /// The fields, from the second to the day of the week.
 const FIELDS: [Field; 6] = [
@@ -29,28 +36,27 @@ pub(super) struct ResolvedExpression {
     pub(super) warning: Option<String>,
 }
 
-/// Chooses the values of `~` by `seed`, and shortens steps that are longer than their field. All hosts and
-/// versions must choose the same. Other mistakes stay, for the timetable to refuse.
+/// Replaces each `~` with a value derived from `seed`, and clamps steps to the length of their field. Other
+/// mistakes are left for [`Timetable`] to reject.
 pub(super) fn resolve(expression: &str, seed: &str) -> Result<ResolvedExpression, String> {
     let mut words: Vec<_> = expression.split(' ').map(str::to_owned).collect();
     let mut warning = None;
 
     // A shorthand such as `@daily` has no fields, and an expression of five fields has no seconds.
-    let first_field = match words.len() {
+    let absent_fields = match words.len() {
         _ if expression.starts_with('@') => FIELDS.len(),
-        5 => 1,
+        CLASSIC_FIELD_COUNT => 1,
         _ => 0,
     };
 
-    for (word, (field_index, field)) in words.iter_mut().zip(FIELDS.iter().enumerate().skip(first_field)) {
+    for (word, (field_index, field)) in words.iter_mut().zip(FIELDS.iter().enumerate().skip(absent_fields)) {
         let mut parts = Vec::new();
         for (index, part) in word.split(',').enumerate() {
             let (range, step) =
                 part.split_once('/').map_or((part, None), |(range, step)| (range, Some(step)));
             let count = field.last - field.first + 1;
             parts.push(if let Some((from, to)) = range.split_once('~') {
-                let hash = Sha256::digest(format!("{seed}\n{field_index}\n{index}"));
-                let hash = u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]);
+                let hash = stable_hash(seed, field_index, index);
                 field.choose(from, to, step, hash).ok_or_else(|| {
                     let first = field.first;
                     let last = field.last;
@@ -58,8 +64,8 @@ pub(super) fn resolve(expression: &str, seed: &str) -> Result<ResolvedExpression
                 })?
             } else if step.and_then(|step| step.parse::<u32>().ok()).is_some_and(|step| step > count) {
                 warning = Some(format!(
-                    "the step of {part} is longer than its field, so only the first value matches, as under cron: for a \
-                     longer interval, write @every 90m or the like"
+                    "the step of {part} is longer than its field, so only the first value matches, as under \
+                     cron: for a longer interval, write @every 90m or the like"
                 ));
                 format!("{range}/{count}")
             } else {
@@ -71,7 +77,15 @@ pub(super) fn resolve(expression: &str, seed: &str) -> Result<ResolvedExpression
     Ok(ResolvedExpression { expression: words.join(" "), warning })
 }
 
+/// Returns the pseudo-random number for one comma-separated part of a field. This must never change, because
+/// all hosts and versions have to agree on when a job is due.
+fn stable_hash(seed: &str, field_index: usize, part_index: usize) -> u32 {
+    let digest = Sha256::digest(format!("{seed}\n{field_index}\n{part_index}"));
+    u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]])
+}
+
 impl Field {
+    /// Parses a number or a name. Returns `default` for an empty text, and `None` for an invalid one.
     fn parse_value(&self, text: &str, default: u32) -> Option<u32> {
         if text.is_empty() {
             return Some(default);
@@ -79,15 +93,17 @@ impl Field {
         let name_match =
             (self.first..).zip(self.names.split(' ')).find(|(_, name)| name.eq_ignore_ascii_case(text));
         let number = name_match.map(|(number, _)| number).or_else(|| text.parse().ok())?;
-        // Sunday is also 7.
-        (self.first..=self.last.max(7)).contains(&number).then_some(number)
+        // This widens only the day of the week. All other fields end above 7.
+        let valid = self.first..=self.last.max(ALTERNATE_SUNDAY);
+        valid.contains(&number).then_some(number)
     }
 
     /// Resolves `from~to` with `hash`: to one value, or with a `step` to a range whose start depends on the
     /// hash.
     fn choose(&self, from: &str, to: &str, step: Option<&str>, hash: u32) -> Option<String> {
         let from = self.parse_value(from, self.first)?;
-        let to = self.parse_value(to, if step.is_some() { self.last } else { self.last_random }.max(from))?;
+        let default_to = if step.is_some() { self.last } else { self.last_random };
+        let to = self.parse_value(to, default_to.max(from))?;
         let count = to.checked_sub(from)? + 1;
         Some(match step {
             None => (from + hash % count).to_string(),
@@ -103,12 +119,15 @@ impl Field {
 /// off.
 pub(super) fn is_never_due(expression: &str) -> bool {
     let words: Vec<_> = expression.split(' ').collect();
-    let day = if words.len() == 5 { 2 } else { 3 };
-    let is_valid_without = |place: usize| {
+    let day_index = if words.len() == CLASSIC_FIELD_COUNT { 2 } else { 3 };
+    let month_index = day_index + 1;
+    let is_valid_without = |index: usize| {
         let mut words = words.clone();
-        let Some(word) = words.get_mut(place) else { return false };
+        let Some(word) = words.get_mut(index) else { return false };
         *word = "*";
         Timetable::cron(&words.join(" "), "UTC").is_ok()
     };
-    Timetable::cron(expression, "UTC").is_err() && is_valid_without(day) && is_valid_without(day + 1)
+    Timetable::cron(expression, "UTC").is_err()
+        && is_valid_without(day_index)
+        && is_valid_without(month_index)
 }

@@ -1,4 +1,7 @@
-//! Turns the text of crontabs into jobs, each as `cron` would get it from its command line.
+//! Turns the text of crontabs into jobs.
+//!
+//! Each job is translated into a command line of `leasehold cron`, and parsed as such, so both accept the
+//! same options. Reading continues after a bad line, so that all problems are reported at once.
 
 use super::{
     annotation::{Annotations, is_annotation},
@@ -22,12 +25,17 @@ use leasehold::{
 use sha2::{Digest, Sha256};
 use std::{collections::HashMap, sync::Arc};
 
-/// The most variables of a file. A job that follows an assignment has a list of its own.
+/// The maximum number of variables in a file. It bounds memory, because each job may need a copy of them.
 const MAX_VARIABLES: usize = 256;
-/// The most words of the defaults in force, which are parsed again for each job.
+/// The maximum number of words in a file's default options, which are parsed again for each job.
 const MAX_DEFAULTS: usize = 256;
 
-const MISPLACED: &str =
+/// How many characters of the program's name a generated job name includes.
+const NAME_PROGRAM_CHARS: usize = 24;
+/// How many bytes of the hash a generated job name includes.
+const NAME_HASH_BYTES: usize = 6;
+
+const MISPLACED_ANNOTATION: &str =
     "a `# leasehold:` comment at the end of a line has no effect: put it on a line of its own, above the job";
 
 /// A parsed and validated job of a crontab.
@@ -77,6 +85,7 @@ pub(super) struct Reader<'a> {
     common_defaults: Vec<String>,
     /// The file and line of each name.
     names: HashMap<LeaseName, (Arc<str>, usize)>,
+    /// A cache of user lookups. `None` means that there is no such user.
     accounts: HashMap<String, Option<Arc<Account>>>,
     file: FileState,
     pub(super) jobs: Vec<Job>,
@@ -97,11 +106,11 @@ struct FileState {
 impl<'a> Reader<'a> {
     /// Creates a reader. Fails if an option of the command line is invalid.
     pub(super) fn new(crontab: &'a Crontab) -> Result<Self, String> {
-        timetable::of_expression("@daily", crontab.tz.as_deref())?;
+        validate_zone(crontab.tz.as_deref())?;
         let mut parser = JobParser::new();
         let common_defaults = shlex::split(crontab.defaults.as_deref().unwrap_or_default())
             .ok_or("in --defaults: a quote is not closed")?;
-        parser.defaults(&common_defaults).map_err(|error| format!("in --defaults: {error}"))?;
+        parser.parse_defaults(&common_defaults).map_err(|error| format!("in --defaults: {error}"))?;
         Ok(Self {
             crontab,
             parser,
@@ -114,6 +123,7 @@ impl<'a> Reader<'a> {
         })
     }
 
+    /// Reads one file, and appends to `jobs` and `problems`.
     pub(super) fn read(&mut self, source: &Source) {
         self.file = FileState { path: source.path.as_str().into(), ..FileState::default() };
         let first_problem = self.problems.len();
@@ -128,7 +138,9 @@ impl<'a> Reader<'a> {
         }
         self.problems.extend(self.file.annotations.finish());
         let problems = &mut self.problems[first_problem..];
-        problems.iter_mut().for_each(|problem| problem.file = self.file.path.clone());
+        for problem in problems.iter_mut() {
+            problem.file = self.file.path.clone();
+        }
         problems.sort_by_key(|problem| problem.line);
     }
 
@@ -139,12 +151,12 @@ impl<'a> Reader<'a> {
     fn read_line(&mut self, text: &[u8]) -> Result<(), String> {
         let FileState { line, annotations, .. } = &mut self.file;
         match line::parse(text, self.crontab.system)? {
-            CrontabLine::Blank => annotations.blank(),
-            CrontabLine::Comment(text) => annotations.comment(*line, &text, &mut self.parser),
-            CrontabLine::Annotation(words) => self.problems.extend(annotations.annotation(*line, words)),
+            CrontabLine::Blank => annotations.on_blank(),
+            CrontabLine::Comment(text) => annotations.on_comment(*line, &text, &mut self.parser),
+            CrontabLine::Annotation(words) => self.problems.extend(annotations.on_annotation(*line, words)),
             CrontabLine::Defaults(options) if options.is_empty() => self.file.defaults.clear(),
             CrontabLine::Defaults(options) => self.add_defaults(&options)?,
-            CrontabLine::Variable(name, value) => self.set_variable(name, value)?,
+            CrontabLine::Variable { name, value } => self.set_variable(name, value)?,
             CrontabLine::Job(job) => {
                 let (words, problems) = annotations.take_for(*line, &job);
                 self.problems.extend(problems);
@@ -157,11 +169,13 @@ impl<'a> Reader<'a> {
     fn add_defaults(&mut self, options: &[String]) -> Result<(), String> {
         if self.file.defaults.len() + options.len() > MAX_DEFAULTS {
             return Err(format!(
-                "the defaults may add up to at most {MAX_DEFAULTS} words: clear them with `# leasehold: --defaults` alone"
+                "the defaults may add up to at most {MAX_DEFAULTS} words: clear them with `# leasehold: \
+                 --defaults` alone"
             ));
         }
-        self.parser.defaults(options)?;
-        let cron = self.parser.defaults(&[&self.common_defaults, &self.file.defaults, options].concat())?;
+        self.parser.parse_defaults(options)?;
+        let cron =
+            self.parser.parse_defaults(&[&self.common_defaults, &self.file.defaults, options].concat())?;
         self.warn_of_unused(&cron, options);
         self.file.defaults.extend_from_slice(options);
         Ok(())
@@ -171,25 +185,32 @@ impl<'a> Reader<'a> {
         let variables = &self.file.variables;
         match name {
             _ if name.starts_with("LEASEHOLD_") => {
-                return Err(format!("{name} cannot be set in a crontab: set it in the environment of leasehold"));
+                return Err(format!(
+                    "{name} cannot be set in a crontab: set it in the environment of leasehold"
+                ));
             }
             _ if variables.len() >= MAX_VARIABLES && !variables.contains_key(name) => {
                 return Err(format!("a crontab may set at most {MAX_VARIABLES} variables"));
             }
-            _ if value.split(" #").skip(1).any(is_annotation) => return Err(MISPLACED.to_owned()),
+            _ if value.split(" #").skip(1).any(is_annotation) => return Err(MISPLACED_ANNOTATION.to_owned()),
             _ if value.is_empty() => {}
             "CRON_TZ" if has_password(value) => {
                 return Err("CRON_TZ contains an address with a password".to_owned());
             }
-            "CRON_TZ" => drop(timetable::of_expression("@daily", Some(value))?),
+            "CRON_TZ" => validate_zone(Some(value))?,
             "MAILTO" => self.warn(
-                "no mail is sent: commands write to the output of leasehold, and --on-failure can report a failed job",
+                "no mail is sent: commands write to the output of leasehold, and --on-failure can report a \
+                 failed job",
             ),
-            "RANDOM_DELAY" if value != "0" => self.warn("RANDOM_DELAY has no effect: give a job the option --jitter"),
+            "RANDOM_DELAY" if value != "0" => {
+                self.warn("RANDOM_DELAY has no effect: give a job the option --jitter")
+            }
             "TZ" if self.crontab.tz.is_none() && !variables.contains_key("CRON_TZ") && !is_utc(value) => {
                 self.warn("TZ is only passed to the commands: CRON_TZ sets the zone of the times");
             }
-            "PATH" if value.contains('$') => self.warn("variables are not expanded in a crontab: write out the directories"),
+            "PATH" if value.contains('$') => {
+                self.warn("variables are not expanded in a crontab: write out the directories")
+            }
             _ => {}
         }
         Arc::make_mut(&mut self.file.variables).insert(name.into(), value.into());
@@ -199,22 +220,13 @@ impl<'a> Reader<'a> {
     /// Adds a job. `words` come from its `# leasehold:` comment.
     fn add_job(&mut self, job: &JobLine, words: &[String]) -> Result<(), String> {
         let in_comment = |error| format!("in the comment above: {error}");
-        // The errors of a timetable quote parts of a field, in which no password can be recognised.
+        // Check this first: a parse error would quote a fragment of the address, too short to be masked.
         if has_password(&job.expression) {
             return Err("the time of the job contains an address with a password".to_owned());
         }
-        JobParser::allows(words).map_err(in_comment)?;
-        let (name, options) = match words.split_first() {
-            Some((name, options)) if !name.starts_with('-') => (Some(name), options),
-            _ => (None, words),
-        };
-        if options.first().is_some_and(|word| !word.starts_with('-')) {
-            return Err(in_comment(
-                "`# leasehold:` takes a name of one word, and then options: if this is a remark, remove `leasehold:`".to_owned(),
-            ));
-        }
+        let (given_name, options) = split_annotation(words).map_err(in_comment)?;
 
-        let Some(expression) = self.resolve_expression(job, name)? else { return Ok(()) };
+        let Some(expression) = self.resolve_expression(job, given_name)? else { return Ok(()) };
         let variables = self.file.variables.clone();
         let zone = variables.get("CRON_TZ").map(|zone| &**zone).filter(|zone| !zone.is_empty());
         let is_interval = expression.to_ascii_lowercase().starts_with("@every");
@@ -224,7 +236,7 @@ impl<'a> Reader<'a> {
         let shell = Shell::new(&variables);
         let command = Command::scan(&job.command);
         if command.comment.is_some_and(is_annotation) {
-            return Err(MISPLACED.to_owned());
+            return Err(MISPLACED_ANNOTATION.to_owned());
         }
         let user = match &job.user {
             Some(user) => Some(self.user(user)?),
@@ -233,7 +245,7 @@ impl<'a> Reader<'a> {
 
         // Build the equivalent `cron` command line: the common defaults, the file's defaults, then the job's
         // options.
-        let name = name.cloned().unwrap_or_else(|| default_name(&timetable, job));
+        let name = given_name.cloned().unwrap_or_else(|| default_name(&timetable, job));
         let mut arguments = vec![format!("{}{name}", self.crontab.prefix)];
         arguments.extend([&self.common_defaults, &self.file.defaults, options].concat());
         arguments.push(format!("--schedule={expression}"));
@@ -242,12 +254,19 @@ impl<'a> Reader<'a> {
         let (cron, shown_options) = self.parser.parse(&arguments).map_err(in_comment)?;
         let timing = cron.holding.timing().map_err(|error| error.to_string())?;
 
-        self.check_command(job, &shell, &command)?;
+        self.check_for_user_column(job, &shell)?;
+        self.warn_of_command(job, &shell, &command);
         self.register_name(&cron)?;
         self.warn_of_unused(&cron, options);
-        // A schedule that starts logs its ambiguity by itself.
-        let ambiguity = if self.crontab.check { timetable.ambiguity().map(str::to_owned) } else { None };
-        missing_program(&cron).into_iter().chain(ambiguity).for_each(|warning| self.warn(warning));
+        if let Some(warning) = missing_program(&cron) {
+            self.warn(warning);
+        }
+        // Only `--check` needs this warning, because a schedule logs it when it starts.
+        if self.crontab.check
+            && let Some(warning) = timetable.ambiguity()
+        {
+            self.warn(warning);
+        }
 
         let definition =
             Definition { arguments, variables, input: job.input.clone().unwrap_or_default(), user };
@@ -261,8 +280,8 @@ impl<'a> Reader<'a> {
     fn resolve_expression(&mut self, job: &JobLine, name: Option<&String>) -> Result<Option<String>, String> {
         if line::is_reboot(&job.expression) {
             self.warn(
-                "@reboot is skipped, because hosts start at different times: leave it to each host's own cron or service \
-                 manager, or keep it running on one host with `leasehold elect`",
+                "@reboot is skipped, because hosts start at different times: leave it to each host's own \
+                 cron or service manager, or keep it running on one host with `leasehold elect`",
             );
             return Ok(None);
         }
@@ -295,7 +314,8 @@ impl<'a> Reader<'a> {
         let is_first = !self.accounts.contains_key(name);
         let account = self.lookup_account(name)?.ok_or_else(|| {
             format!(
-                "there is no user {} on this host: create it, or leave out --system if the file has no column of users",
+                "there is no user {} on this host: create it, or leave out --system if the file has no \
+                 column of users",
                 display_program(name.as_ref())
             )
         })?;
@@ -308,41 +328,49 @@ impl<'a> Reader<'a> {
         Ok(account)
     }
 
-    /// Warns of a command that cannot work, and notices a column of users where none is expected.
-    fn check_command(
-        &mut self,
-        job: &JobLine,
-        shell: &Shell<'_>,
-        command: &Command<'_>,
-    ) -> Result<(), String> {
+    /// Detects a system crontab that is read without `--system`, so that its user column is taken for the
+    /// command. Fails if that is nearly certain, and warns if the user's name is also a program.
+    fn check_for_user_column(&mut self, job: &JobLine, shell: &Shell<'_>) -> Result<(), String> {
+        if job.user.is_some() {
+            return Ok(());
+        }
         let mut words = job.command.split_ascii_whitespace();
         let first = words.next().unwrap_or_default();
-        let second = words.next().unwrap_or("-");
+        let second = words.next().unwrap_or_default();
         let may_be_user =
-            job.user.is_none() && !first.contains('/') && !second.starts_with(['-', '>', '&', '|', ';']);
-        if job.user.is_none() && first == "root"
-            || may_be_user && matches!(self.lookup_account(first), Ok(Some(_)))
-        {
-            // Every system has these accounts, also one that only checks the file and lacks the programs of
-            // the same name.
-            let may_be_program =
-                ["backup", "ftp", "list", "lp", "mail", "man", "news", "proxy"].contains(&first);
-            let is_command = second.contains("bin/") || ["cd", "test", "["].contains(&second);
-            let text = format!(
-                "{first} is a user: add --system if the file has a column of users, or write the program's path"
-            );
-            match shell.can_run(first) {
-                _ if first == "root" => return Err(text),
-                false if !may_be_program || is_command || shell.can_run(second) => return Err(text),
-                true if is_command => self.warn(text),
-                _ => {}
-            }
+            !first.contains('/') && !second.is_empty() && !second.starts_with(['-', '>', '&', '|', ';']);
+        let is_user = first == "root" || (may_be_user && matches!(self.lookup_account(first), Ok(Some(_))));
+        if !is_user {
+            return Ok(());
         }
 
+        // These standard accounts are also names of programs, which a host that only checks the file may
+        // lack.
+        let may_be_program = ["backup", "ftp", "list", "lp", "mail", "man", "news", "proxy"].contains(&first);
+        let is_followed_by_command = second.contains("bin/") || ["cd", "test", "["].contains(&second);
+        let text = format!(
+            "{first} is a user: add --system if the file has a column of users, or write the program's path"
+        );
+        let is_program = shell.can_run(first);
+        if first == "root" {
+            return Err(text);
+        }
+        if is_program {
+            if is_followed_by_command {
+                self.warn(text);
+            }
+        } else if !may_be_program || is_followed_by_command || shell.can_run(second) {
+            return Err(text);
+        }
+        Ok(())
+    }
+
+    /// Warns of a command that cannot work, or that behaves differently than under cron.
+    fn warn_of_command(&mut self, job: &JobLine, shell: &Shell<'_>, command: &Command<'_>) {
         if let Some(mistake) = shell.find_mistake(command, job.input.as_deref()) {
             self.warn(mistake);
         }
-        // The line may be right, so a running host does not repeat this.
+        // The backslashes may be intended, so only `--check` warns of them.
         if self.crontab.check && job.command.contains(r"\\") {
             self.warn(r"the shell gets \\ as it is, while Debian's cron makes it \: if the line comes from there, write one");
         }
@@ -351,15 +379,15 @@ impl<'a> Reader<'a> {
         if is_relative && job.user.is_none() && self.file.variables.contains_key("HOME") {
             self.warn("unlike cron, leasehold starts this command in its own directory: write `cd && ` before it for HOME");
         }
-        Ok(())
     }
 
     /// Registers the job's name. Fails if it is taken, or too long for the leases `NAME~N` of overlapping
     /// runs.
     fn register_name(&mut self, cron: &Cron) -> Result<(), String> {
         let name = &cron.holding.name;
-        if let last @ 1.. = cron.when.overlap().lanes() - 1 {
-            LeaseName::new(format!("{name}~{last}").as_str()).map_err(|error| error.to_string())?;
+        let last_lane = cron.when.overlap().lanes() - 1;
+        if last_lane > 0 {
+            LeaseName::new(format!("{name}~{last_lane}").as_str()).map_err(|error| error.to_string())?;
         }
         let Some((file, line)) = self.names.insert(name.clone(), (self.file.path.clone(), self.file.line))
         else {
@@ -371,20 +399,38 @@ impl<'a> Reader<'a> {
         ))
     }
 
-    /// Warns of options without effect among `own`. That a default does not apply to every job is no mistake.
-    fn warn_of_unused(&mut self, cron: &Cron, own: &[String]) {
+    /// Warns if any of `options` has no effect. Inherited defaults are not checked, because they need not
+    /// apply to every job.
+    fn warn_of_unused(&mut self, cron: &Cron, options: &[String]) {
         for warning in [cron.promised.unused(), cron.when.unused()].into_iter().flatten() {
             // A warning begins with the options that it is about.
             let unused = warning.split(" have no effect").next().unwrap_or_default();
-            if own
-                .iter()
-                .filter_map(|word| word.split('=').next())
-                .any(|word| word.starts_with("--") && unused.contains(word))
-            {
+            let mut flags = options.iter().filter_map(|word| word.split('=').next());
+            if flags.any(|flag| flag.starts_with("--") && unused.contains(flag)) {
                 self.warn(warning);
             }
         }
     }
+}
+
+/// Splits the words of a `# leasehold:` comment into the job's name, if it has one, and its options.
+fn split_annotation(words: &[String]) -> Result<(Option<&String>, &[String]), String> {
+    JobParser::check_allowed(words)?;
+    let (name, options) = match words.split_first() {
+        Some((name, options)) if !name.starts_with('-') => (Some(name), options),
+        _ => (None, words),
+    };
+    if options.first().is_some_and(|word| !word.starts_with('-')) {
+        let error = "`# leasehold:` takes a name of one word, and then options: if this is a remark, remove \
+                     `leasehold:`";
+        return Err(error.to_owned());
+    }
+    Ok((name, options))
+}
+
+/// Checks a time zone by building an arbitrary timetable in it.
+fn validate_zone(zone: Option<&str>) -> Result<(), String> {
+    timetable::of_expression("@daily", zone).map(drop)
 }
 
 fn is_utc(zone: &str) -> bool {
@@ -395,18 +441,22 @@ fn is_utc(zone: &str) -> bool {
 /// and versions must agree about it.
 fn default_name(timetable: &Timetable, job: &JobLine) -> String {
     let JobLine { command, input, user, .. } = job;
-    // What follows an assignment may be the rest of a password.
-    let program =
+    // Do not look past a leading `NAME=value` for the program: the next word may be part of a quoted
+    // password.
+    let path =
         command.split_ascii_whitespace().next().filter(|word| !word.contains('=') && !has_password(word));
-    let program = program.and_then(|path| path.rsplit('/').next()).unwrap_or_default();
-    let program = program.chars().skip_while(|c| !c.is_alphanumeric());
-    let program: String =
-        program.take_while(|c| c.is_alphanumeric() || "._-".contains(*c)).take(24).collect();
+    let file_name = path.and_then(|path| path.rsplit('/').next()).unwrap_or_default();
+    let program: String = file_name
+        .chars()
+        .skip_while(|c| !c.is_alphanumeric())
+        .take_while(|c| c.is_alphanumeric() || "._-".contains(*c))
+        .take(NAME_PROGRAM_CHARS)
+        .collect();
 
-    // An input ends with a newline, so a user cannot be mistaken for one.
+    // The input ends with a newline, so the hashed text needs no separator before the user.
     let input = input.as_deref().unwrap_or_default();
     let user = user.as_deref().unwrap_or_default();
     let hash = Sha256::digest(format!("{timetable}\n{command}\n{input}{user}"));
-    let hash: String = hash[..6].iter().map(|byte| format!("{byte:02x}")).collect();
+    let hash: String = hash[..NAME_HASH_BYTES].iter().map(|byte| format!("{byte:02x}")).collect();
     format!("{}-{hash}", if program.is_empty() { "job" } else { &program })
 }

@@ -12,11 +12,15 @@ pub(super) enum CrontabLine<'a> {
     Annotation(Vec<String>),
     /// `# leasehold: --defaults --option …`, for all jobs below.
     Defaults(Vec<String>),
-    Variable(&'a str, &'a str),
+    Variable {
+        name: &'a str,
+        value: &'a str,
+    },
     Job(JobLine),
 }
 
 pub(super) struct JobLine {
+    /// The time fields, joined by single spaces.
     pub(super) expression: String,
     /// The user column, which only a system crontab has.
     pub(super) user: Option<String>,
@@ -27,8 +31,16 @@ pub(super) struct JobLine {
     pub(super) whole_command: String,
 }
 
-/// The longest line, in bytes. The kernel takes no argument or variable of twice this length.
+/// The maximum length of a line in bytes: half of the kernel's limit for one argument or variable.
 const MAX_LINE: usize = 64 * 1024;
+/// The number of time fields from the minute to the day of the week.
+const CLASSIC_FIELDS: usize = 5;
+/// The number of time fields if the second and the year are given too.
+const EXTENDED_FIELDS: usize = 7;
+/// How many more words may follow the first duration of `@every`, as in `@every 1h 30m`.
+const MAX_EXTRA_DURATIONS: usize = 6;
+/// How many words decide the form of a job: the time fields, the user, and the program.
+const LEADING_WORDS: usize = EXTENDED_FIELDS + 2;
 
 /// Parses a line. `has_user` says whether jobs have a user column.
 pub(super) fn parse(bytes: &[u8], has_user: bool) -> Result<CrontabLine<'_>, &'static str> {
@@ -62,13 +74,16 @@ pub(super) fn parse(bytes: &[u8], has_user: bool) -> Result<CrontabLine<'_>, &'s
         return Err("a crontab is no shell script: write NAME=value without `export`");
     }
     match parse_variable(text) {
-        Some(CrontabLine::Variable(name, _)) if name.contains(is_invisible) => Err(INVISIBLE),
+        Some(CrontabLine::Variable { name, .. }) if name.contains(is_invisible) => {
+            Err(INVISIBLE_CHARACTER_ERROR)
+        }
         Some(variable) => Ok(variable),
         None => parse_job(text, has_user).map(CrontabLine::Job),
     }
 }
 
-const INVISIBLE: &str = "the line has an invisible character, such as a zero-width space: type it again";
+const INVISIBLE_CHARACTER_ERROR: &str =
+    "the line has an invisible character, such as a zero-width space: type it again";
 
 /// Returns whether `c` is the soft hyphen, or a mark of width, direction or byte order. A word with such a
 /// character looks like another word.
@@ -79,17 +94,20 @@ pub(super) const fn is_invisible(c: char) -> bool {
 /// Returns the text after the time fields if a comment looks like a job. The time need not be valid, because
 /// that may be why the job was commented out.
 pub(super) fn commented_job(text: &str) -> Option<String> {
-    let words: Vec<_> = text.split_ascii_whitespace().take(6).collect();
+    let words: Vec<_> = text.split_ascii_whitespace().take(CLASSIC_FIELDS + 1).collect();
     let is_numeric = |word: &&str| word.chars().all(|c| c.is_ascii_digit() || "*,-/~?LW".contains(c));
-    let is_time_of_day = words.len() == 6 && words[..3].iter().all(is_numeric);
-    if !is_time_of_day && !text.starts_with(['@', '-']) {
+    // Test only the minute, hour and day, because the month and the weekday may be names.
+    let has_time_fields = words.len() > CLASSIC_FIELDS && words[..3].iter().all(is_numeric);
+    if !has_time_fields && !text.starts_with(['@', '-']) {
         return None;
     }
-    let has_wildcard = is_time_of_day && words[..5].iter().any(|word| word.starts_with(['*', '~']));
+    let has_wildcard =
+        has_time_fields && words[..CLASSIC_FIELDS].iter().any(|word| word.starts_with(['*', '~']));
     match parse_job(text.trim_ascii(), false) {
         Ok(JobLine { expression, whole_command, .. }) => {
-            (has_wildcard || is_reboot(&expression) || Timetable::cron(&expression, "UTC").is_ok())
-                .then_some(whole_command)
+            let is_job =
+                has_wildcard || is_reboot(&expression) || Timetable::cron(&expression, "UTC").is_ok();
+            is_job.then_some(whole_command)
         }
         Err(_) => has_wildcard.then(String::new),
     }
@@ -104,7 +122,7 @@ fn parse_variable(text: &str) -> Option<CrontabLine<'_>> {
     let (name, value) = text.split_once('=').map(|(name, value)| (name.trim_ascii(), value.trim_ascii()))?;
     let is_word = !name.contains(|c: char| c.is_whitespace() || c.is_control());
     let name = strip_quotes(name).or_else(|| is_word.then_some(name)).filter(|name| !name.is_empty())?;
-    Some(CrontabLine::Variable(name, strip_quotes(value).unwrap_or(value)))
+    Some(CrontabLine::Variable { name, value: strip_quotes(value).unwrap_or(value) })
 }
 
 fn strip_quotes(text: &str) -> Option<&str> {
@@ -112,33 +130,17 @@ fn strip_quotes(text: &str) -> Option<&str> {
 }
 
 fn parse_job(text: &str, has_user: bool) -> Result<JobLine, &'static str> {
-    // In cronie, a `-` keeps the job out of the system log.
+    // Ignore a leading `-`, with which cronie keeps a job out of the system log.
     let text = text.strip_prefix('-').filter(|rest| !rest.starts_with(char::is_whitespace)).unwrap_or(text);
-    let words: Vec<_> = text.split_ascii_whitespace().take(9).collect();
-    let time_words =
-        || words.iter().take(if text.trim_start_matches(is_invisible).starts_with('@') { 1 } else { 5 });
+    let words: Vec<_> = text.split_ascii_whitespace().take(LEADING_WORDS).collect();
+    let is_shorthand = text.trim_start_matches(is_invisible).starts_with('@');
+    let time_words = || words.iter().take(if is_shorthand { 1 } else { CLASSIC_FIELDS });
     refuse_no_break_spaces(time_words())?;
     if time_words().any(|word| word.contains(is_invisible)) {
-        return Err(INVISIBLE);
+        return Err(INVISIBLE_CHARACTER_ERROR);
     }
 
-    // Decide how many of the words belong to the time expression.
-    let field_count = match words[..] {
-        [first, _, ref more @ ..] if first.eq_ignore_ascii_case("@every") => {
-            2 + more.iter().take(6).take_while(|word| is_duration(word)).count()
-        }
-        [first, ..] if first.starts_with('@') => 1,
-        [_, _, _, _, _, sixth, seventh, ..] if is_weekday_or_year(sixth) && is_weekday_or_year(seventh) => 7,
-        // A user may be called `mon`.
-        [_, _, _, _, _, sixth, ..] if has_user && sixth.chars().all(|c| c.is_ascii_lowercase()) => 5,
-        [_, _, _, _, _, sixth, ..] if is_weekday_or_year(sixth) => {
-            return Err(
-                "crons disagree about six fields: write five, or seven with the second in front and * for the year; if the \
-                 sixth word is the command, write its path",
-            );
-        }
-        _ => 5,
-    };
+    let field_count = count_time_fields(&words, has_user)?;
     if words.len() <= field_count + usize::from(has_user) {
         return Err(if has_user {
             "expected NAME=value, or five fields of a time, a user and then a command"
@@ -150,7 +152,7 @@ fn parse_job(text: &str, has_user: bool) -> Result<JobLine, &'static str> {
     let text_after =
         |count| words[..count].iter().fold(text, |rest, word: &&str| rest[word.len()..].trim_ascii_start());
     let rest = text_after(field_count + usize::from(has_user));
-    // In cronie, `-n` sends mail only after a failure.
+    // Ignore `-n`, with which cronie sends mail only after a failure.
     let rest = rest
         .strip_prefix("-n")
         .filter(|rest| rest.starts_with([' ', '\t']))
@@ -165,6 +167,31 @@ fn parse_job(text: &str, has_user: bool) -> Result<JobLine, &'static str> {
     })
 }
 
+/// Returns how many of a job's leading words belong to its time expression.
+fn count_time_fields(words: &[&str], has_user: bool) -> Result<usize, &'static str> {
+    let field_count = match words[..] {
+        [first, _, ref more @ ..] if first.eq_ignore_ascii_case("@every") => {
+            2 + more.iter().take(MAX_EXTRA_DURATIONS).take_while(|word| is_duration(word)).count()
+        }
+        [first, ..] if first.starts_with('@') => 1,
+        [_, _, _, _, _, sixth, seventh, ..] if is_weekday_or_year(sixth) && is_weekday_or_year(seventh) => {
+            EXTENDED_FIELDS
+        }
+        // A lowercase word in the user column is a user, even if it looks like a weekday, such as `mon`.
+        [_, _, _, _, _, sixth, ..] if has_user && sixth.chars().all(|c| c.is_ascii_lowercase()) => {
+            CLASSIC_FIELDS
+        }
+        [_, _, _, _, _, sixth, ..] if is_weekday_or_year(sixth) => {
+            return Err(
+                "crons disagree about six fields: write five, or seven with the second in front and * for \
+                 the year; if the sixth word is the command, write its path",
+            );
+        }
+        _ => CLASSIC_FIELDS,
+    };
+    Ok(field_count)
+}
+
 /// Refuses no-break spaces, which text from a web page may have. They look like the spaces between words.
 fn refuse_no_break_spaces(words: impl IntoIterator<Item: AsRef<str>>) -> Result<(), &'static str> {
     if words.into_iter().any(|word| word.as_ref().contains(['\u{a0}', '\u{202f}'])) {
@@ -174,13 +201,13 @@ fn refuse_no_break_spaces(words: impl IntoIterator<Item: AsRef<str>>) -> Result<
     }
 }
 
-/// Returns whether a word continues an interval, perhaps in a unit that is then refused. `7z` and `2to3` are
-/// commands.
+/// Returns whether a word is part of an `@every` interval, as opposed to a command such as `7z` or `2to3`.
+/// Whether its unit is supported is checked later.
 fn is_duration(word: &str) -> bool {
     word.parse::<u64>().is_ok() || humantime::parse_duration(&word.to_ascii_lowercase()).is_ok()
 }
 
-/// Returns whether a word is a field of weekdays or years, and no command.
+/// Returns whether a word looks like a field of weekdays or years rather than a command.
 fn is_weekday_or_year(word: &str) -> bool {
     word.split([',', '-', '/', '#', '~']).all(|part| {
         let names = ["*", "?", "SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];

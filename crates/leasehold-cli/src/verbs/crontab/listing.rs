@@ -9,27 +9,32 @@ use crate::{
     },
 };
 
+/// Renders the jobs as a table, or as one JSON object per line.
 pub(super) fn list(jobs: &[Job], crontab: &Crontab) -> String {
     if crontab.json {
-        return json(&jobs.iter().map(row).collect::<Vec<_>>());
+        return json(&jobs.iter().map(job_json).collect::<Vec<_>>());
     }
     let has_one_file = matches!(&crontab.files[..], [file] if !file.is_dir());
     let cells = |job: &Job| {
         let Job { file, line, cron, options, timetable, .. } = job;
-        let options = user(job).map(|user| format!("as {user}")).into_iter().chain(options.iter().cloned());
+        let mut settings = Vec::new();
+        if let Some(name) = user(job) {
+            settings.push(format!("as {name}"));
+        }
+        settings.extend_from_slice(options);
         [
             if has_one_file { line.to_string() } else { format!("{file}:{line}") },
             cron.holding.name.to_string(),
             timetable.to_string(),
             timetable.next(now()).map_or_else(table::none, |next| timetable.local(next)),
             promise(job).to_owned(),
-            options.reduce(|all, next| format!("{all} {next}")).unwrap_or_else(table::none),
+            if settings.is_empty() { table::none() } else { settings.join(" ") },
         ]
     };
     table::render(["LINE", "SCHEDULE", "DUE", "NEXT", "PROMISE", "OPTIONS"], jobs.iter().map(cells))
 }
 
-fn row(job: &Job) -> serde_json::Value {
+fn job_json(job: &Job) -> serde_json::Value {
     serde_json::json!({
         "file": *job.file,
         "line": job.line,
@@ -42,6 +47,7 @@ fn row(job: &Job) -> serde_json::Value {
     })
 }
 
+/// Returns how often the job is guaranteed to run each time it is due, spelled as for `--promise`.
 const fn promise(job: &Job) -> &'static str {
     match job.cron.promised.promise {
         Promise::AtMostOnce => "at-most-once",
@@ -49,6 +55,7 @@ const fn promise(job: &Job) -> &'static str {
     }
 }
 
+/// Returns the user that the job runs as. Only system crontabs name one.
 fn user(job: &Job) -> Option<&str> {
     job.definition.user.as_ref().map(|user| user.name.as_str())
 }

@@ -10,6 +10,7 @@ pub(super) enum Severity {
     Error,
 }
 
+/// A warning or an error about one line.
 pub(super) struct Problem {
     pub(super) severity: Severity,
     pub(super) file: Arc<str>,
@@ -18,7 +19,8 @@ pub(super) struct Problem {
 }
 
 impl Problem {
-    /// Returns a problem without a file name, which the reader adds later.
+    /// Creates a problem, with any passwords in `text` masked. `file` is empty until the file's reader sets
+    /// it.
     pub(super) fn new(severity: Severity, line: usize, text: impl ToString) -> Self {
         Self { severity, file: Arc::default(), line, text: masked(&text.to_string()).into() }
     }

@@ -1,7 +1,7 @@
 //! Scans the shell command of a job, to warn of common mistakes and to make the shell exit with the job's own
 //! status.
 //!
-//! This is no full parser. Where it is unsure, it neither warns nor changes the command.
+//! This is not a full parser. Where it is unsure, it neither warns nor changes the command.
 
 use crate::child::{Variables, display_program};
 use rustix::fs::{Access, access};
@@ -19,8 +19,9 @@ const BUILTINS: &str = ". : [ alias bg break case cd chdir command continue do d
 /// Reserved words and built-in commands of bash that dash lacks.
 const BASH_BUILTINS: &str = "[[ bind builtin caller compgen coproc declare dirs disown enable function help history let logout \
     mapfile popd pushd readarray select shopt source suspend time typeset";
-/// Commands after which the shell has no traps and no functions.
-const PREPARATIONS: [&str; 6] = ["cd", "test", "[", "sleep", "export", "umask"];
+/// Commands that often precede the real program. They define no traps or functions, so the shell can still be
+/// replaced by `exec` after them.
+const SETUP_COMMANDS: [&str; 6] = ["cd", "test", "[", "sleep", "export", "umask"];
 
 /// Lets the shell outlive TERM, which the running command gets too. If that command succeeds, the line goes
 /// on; otherwise its status is the result. A plain `exit` would report success with the rest of the line
@@ -111,6 +112,7 @@ impl<'a> Shell<'a> {
         Some(text.to_owned())
     }
 
+    /// Returns a warning if the first program certainly cannot be run on this host.
     fn missing_program(&self, command: &Command<'_>) -> Option<String> {
         let program = command.program()?;
         if !self.is_predictable() {
@@ -132,8 +134,9 @@ impl<'a> Shell<'a> {
     }
 }
 
+/// Returns a warning if the output is redirected into a directory that does not exist.
 fn missing_directory(command: &Command<'_>) -> Option<String> {
-    // Shells make up some paths below `/dev`.
+    // Skip `/dev`, where shells emulate paths such as `/dev/tcp/HOST/PORT`.
     let file = command.first_output().filter(|file| file.is_absolute() && !file.starts_with("/dev"))?;
     let directory = file.parent().filter(|directory| matches!(directory.try_exists(), Ok(false)))?;
     Some(format!(
@@ -152,14 +155,23 @@ fn is_literal(word: &str) -> bool {
         || (!word.starts_with('-') && word.chars().all(|c| c.is_alphanumeric() || "_-./+,:@".contains(c)))
 }
 
+/// The first word of a simple command.
+#[derive(Clone, Copy)]
+struct Program<'a> {
+    /// The byte offset of the word in the command line.
+    offset: usize,
+    word: &'a str,
+}
+
 /// The structure of a command line, outside of quotes and brackets.
 #[derive(Default)]
 pub(super) struct Command<'a> {
     text: &'a str,
-    /// The first word of each simple command, with its position.
-    programs: Vec<(usize, &'a str)>,
+    /// The simple commands, in order.
+    programs: Vec<Program<'a>>,
     /// Whether it has a pipe, a background job or a `case`.
     is_compound: bool,
+    /// Whether a quote or a bracket is still open at the end.
     is_unclosed: bool,
     ends_in_backslash: bool,
     ends_in_ampersand: bool,
@@ -195,7 +207,7 @@ impl<'a> Command<'a> {
                 _ => {
                     let end = command.end_of_word(at);
                     if std::mem::take(&mut expects_program) {
-                        command.programs.push((at, &text[at..end]));
+                        command.programs.push(Program { offset: at, word: &text[at..end] });
                     }
                     command.ends_in_ampersand = false;
                     end - at
@@ -213,7 +225,8 @@ impl<'a> Command<'a> {
         const ESCAPING_QUOTE: u8 = b'$';
         let bytes = self.text.as_bytes();
         let mut at = start;
-        // The characters that will close what is open.
+        // A stack of the characters that close the open quotes and brackets. The order of the arms below
+        // matters: an empty arm for a kind of quote disables all later syntax inside that quote.
         let mut closers = Vec::new();
         while at < bytes.len() {
             let mut length = 1;
@@ -250,10 +263,10 @@ impl<'a> Command<'a> {
 
     /// Returns the first word, if it is certain to be run as a command.
     pub(super) fn program(&self) -> Option<&'a str> {
-        let &(at, word) = self.programs.first()?;
+        let &Program { offset, word } = self.programs.first()?;
         // `name () { … }` defines a function.
-        let is_function = self.text[at + word.len()..].trim_start().starts_with("()");
-        Some(word).filter(|word| is_literal(word) && !is_function)
+        let is_function = self.text[offset + word.len()..].trim_start().starts_with("()");
+        (is_literal(word) && !is_function).then_some(word)
     }
 
     /// Returns the file to which the first program's output goes, if only plain words come before it. The
@@ -267,7 +280,7 @@ impl<'a> Command<'a> {
 
     /// Returns where `exec` lets the last program replace the shell, if that changes nothing else.
     fn exec_position(&self) -> Option<usize> {
-        let (&(at, last), earlier) = self.programs.split_last()?;
+        let (&Program { offset, word: last }, earlier) = self.programs.split_last()?;
         let is_program =
             is_literal(last) && !contains_word(BUILTINS, last) && !contains_word(BASH_BUILTINS, last);
         // As the leader of its group, `setsid` would fork and return at once.
@@ -275,27 +288,25 @@ impl<'a> Command<'a> {
             || self.redirects_both
             || self.text.contains("setsid")
             || self.text.contains("()")
-            || earlier.iter().any(|(_, program)| !PREPARATIONS.contains(program));
-        (is_program && !needs_shell).then_some(at)
+            || earlier.iter().any(|program| !SETUP_COMMANDS.contains(&program.word));
+        (is_program && !needs_shell).then_some(offset)
     }
 
-    /// Returns whether a false test at its beginning is the status of the whole line, as in
-    /// `test -x job && job`.
+    /// Returns whether the line begins with a test whose failure makes the whole line fail, as in `test -x
+    /// job && job`.
     fn is_guarded(&self) -> bool {
-        let is_test = |&(at, word): &(usize, &str)| {
-            contains_word("test [ [[", word) || self.text[at..].starts_with("command -v ")
+        let is_test = |&Program { offset, word }: &Program<'_>| {
+            contains_word("test [ [[", word) || self.text[offset..].starts_with("command -v ")
         };
-        let is_chained = |&(at, word): &(usize, &str)| {
-            let before = self.text[..at].trim_end();
+        let is_chained = |&Program { offset, word }: &Program<'_>| {
+            let before = self.text[..offset].trim_end();
             (before.ends_with(['&', '|']) && !before.ends_with("||"))
                 || contains_word("then else fi do done }", word)
         };
-        let test =
-            self.programs.iter().position(|program| is_test(program) || !PREPARATIONS.contains(&program.1));
-        test.is_some_and(|at| {
-            let rest = &self.programs[at + 1..];
-            is_test(&self.programs[at]) && !rest.is_empty() && rest.iter().all(is_chained)
-        })
+        let ends_setup = |program: &Program<'_>| is_test(program) || !SETUP_COMMANDS.contains(&program.word);
+        let Some(index) = self.programs.iter().position(ends_setup) else { return false };
+        let rest = &self.programs[index + 1..];
+        is_test(&self.programs[index]) && !rest.is_empty() && rest.iter().all(is_chained)
     }
 
     /// Returns whether the `%` before `input` was meant as a character: in a quote, a format of `date`, or a

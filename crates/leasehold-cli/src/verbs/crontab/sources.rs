@@ -7,9 +7,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The most bytes of all files together.
+/// The maximum size of all files together.
 const MAX_BYTES: usize = 1 << 20;
 const MAX_FILES: usize = 1000;
+/// The maximum number of entries in a directory, including those that are skipped.
+const MAX_DIRECTORY_ENTRIES: usize = 10 * MAX_FILES;
+const UTF16_BYTE_ORDER_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
+
+/// Whether the files are read for the first time.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum LoadKind {
+    Initial,
+    Reload,
+}
 
 /// The text of one file.
 pub(super) struct Source {
@@ -28,7 +38,7 @@ pub(super) struct Sources {
 }
 
 /// Reads these files, and the crontabs in these directories. An error begins with the path.
-pub(super) fn read(paths: &[PathBuf], is_reload: bool, must_be_root_owned: bool) -> Result<Sources, String> {
+pub(super) fn read(paths: &[PathBuf], kind: LoadKind, must_be_root_owned: bool) -> Result<Sources, String> {
     let mut sources = Sources { must_be_root_owned, ..Sources::default() };
     for path in paths {
         let describe_error = |path: &Path, error: io::Error| format!("{}: {error}", path.display());
@@ -38,69 +48,80 @@ pub(super) fn read(paths: &[PathBuf], is_reload: bool, must_be_root_owned: bool)
             vec![path.clone()]
         };
         for file in files {
-            sources.add(&file, is_reload).map_err(|error| describe_error(&file, error))?;
+            sources.add(&file, kind).map_err(|error| describe_error(&file, error))?;
         }
     }
     Ok(sources)
 }
 
 impl Sources {
-    /// Returns the crontabs of a directory, by name. As in Debian's cron, a dot marks a copy that must not
-    /// run.
+    /// Returns the crontabs in a directory, sorted by name.
     fn list(&mut self, directory: &Path) -> io::Result<Vec<PathBuf>> {
         if self.must_be_root_owned {
             trust::check_directory(directory)?;
         }
-        let entries = fs::read_dir(directory)?.take(10 * MAX_FILES + 1).map(|entry| Ok(entry?.path()));
+        let entries = fs::read_dir(directory)?.take(MAX_DIRECTORY_ENTRIES + 1).map(|entry| Ok(entry?.path()));
         let mut paths = entries.collect::<io::Result<Vec<_>>>()?;
-        if paths.len() > 10 * MAX_FILES {
+        if paths.len() > MAX_DIRECTORY_ENTRIES {
             return Err(too_many_files());
         }
 
         paths.sort();
-        paths.retain(|path| {
-            let name = path.file_name().unwrap_or_default().to_string_lossy();
-            if is_leftover(&name) || fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
-                return false;
-            }
-            // After any other error the file stays, and fails when it is read: its jobs must not vanish.
-            if path.is_symlink() && matches!(path.try_exists(), Ok(false)) {
-                self.warnings.push(format!("{}: skipped, because it is a link to nothing", path.display()));
-                return false;
-            }
-            let stem = [".cron", ".crontab"].iter().find_map(|end| name.strip_suffix(end)).unwrap_or(&name);
-            let is_crontab = stem.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
-            if !is_crontab {
-                self.warnings.push(format!(
-                    "{}: skipped because of its name: use only letters, digits, - and _, or give the file as an argument",
-                    path.display()
-                ));
-            }
-            is_crontab
-        });
+        paths.retain(|path| self.accept_entry(path));
         Ok(paths)
     }
 
-    fn add(&mut self, path: &Path, is_reload: bool) -> io::Result<()> {
+    /// Returns whether a directory entry should be read. Records a warning if skipping it may be a surprise.
+    ///
+    /// As in Debian's cron, names with a dot are skipped. The extensions `.cron` and `.crontab` are
+    /// exceptions.
+    fn accept_entry(&mut self, path: &Path) -> bool {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        if is_leftover(&name) || fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
+            return false;
+        }
+        // Skip a link only if its target is known to be missing. Any other error is left to fail the read, so
+        // that jobs are not dropped silently.
+        if path.is_symlink() && matches!(path.try_exists(), Ok(false)) {
+            self.warnings.push(format!("{}: skipped, because it is a link to nothing", path.display()));
+            return false;
+        }
+        let stem = [".cron", ".crontab"].iter().find_map(|end| name.strip_suffix(end)).unwrap_or(&name);
+        let is_crontab = stem.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
+        if !is_crontab {
+            self.warnings.push(format!(
+                "{}: skipped because of its name: use only letters, digits, - and _, or give the file as an \
+                 argument",
+                path.display()
+            ));
+        }
+        is_crontab
+    }
+
+    /// Reads one file, and appends it to `files`.
+    fn add(&mut self, path: &Path, kind: LoadKind) -> io::Result<()> {
         if self.files.len() == MAX_FILES {
             return Err(too_many_files());
         }
 
         let file = if self.must_be_root_owned { trust::open(path) } else { File::open(path) }?;
         let mut bytes = Vec::new();
+        // Read one byte beyond the limit, to detect that it is exceeded.
         (&file).take((MAX_BYTES - self.total_bytes) as u64 + 1).read_to_end(&mut bytes)?;
         self.total_bytes += bytes.len();
         if self.total_bytes > MAX_BYTES {
             return Err(io::Error::other("the files of a crontab may have at most 1 MiB in all"));
         }
 
-        // A pipe that was read before is empty now. That does not mean that its jobs were removed.
-        if is_reload && bytes.is_empty() && !file.metadata()?.is_file() && path != Path::new("/dev/null") {
+        // A pipe is empty when it is read again. Fail the reload, which would otherwise remove all of its
+        // jobs.
+        let is_empty_on_reload = kind == LoadKind::Reload && bytes.is_empty();
+        if is_empty_on_reload && !file.metadata()?.is_file() && path != Path::new("/dev/null") {
             return Err(io::Error::other(
                 "it is no regular file, and cannot be read again: restart leasehold instead",
             ));
         }
-        if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
+        if UTF16_BYTE_ORDER_MARKS.iter().any(|mark| bytes.starts_with(mark)) {
             return Err(io::Error::other("it is in UTF-16: save it as UTF-8"));
         }
 

@@ -13,21 +13,32 @@ use std::{
 
 /// The most symbolic links that Linux follows in one path.
 const MAX_LINKS: u32 = 40;
-const WRITABLE_BY_OTHERS: u32 = 0o022;
+const WRITABLE_BY_GROUP_OR_OTHERS: u32 = 0o022;
 const STICKY: u32 = 0o1000;
+const ROOT_UID: u32 = 0;
+
+/// Why a file or directory is checked.
+#[derive(Clone, Copy, PartialEq)]
+enum Role {
+    /// The path leads through it. A sticky directory such as /tmp is accepted, because other users cannot
+    /// replace what root owns in it.
+    PathComponent,
+    /// Its contents are read, so other users must not be able to add to them either.
+    Target,
+}
 
 /// Opens a file that only root can change or replace.
 pub(super) fn open(path: &Path) -> io::Result<File> {
     resolve(path)?;
     let file = File::open(path)?;
-    check(path, &file.metadata()?, false)?;
+    check(path, &file.metadata()?, Role::Target)?;
     Ok(file)
 }
 
 /// Checks that only root can add files to a directory, or replace it.
 pub(super) fn check_directory(path: &Path) -> io::Result<()> {
     let path = resolve(path)?;
-    check(&path, &fs::metadata(&path)?, false)
+    check(&path, &fs::metadata(&path)?, Role::Target)
 }
 
 /// Follows a path as the kernel does, and checks each step.
@@ -40,14 +51,15 @@ fn resolve(path: &Path) -> io::Result<PathBuf> {
         let Some(component) = components.next() else { return Ok(resolved_path) };
         let next = resolved_path.join(component);
         let after = components.as_path().to_owned();
-        // Links in /proc lead to files that are already open, as from /dev/stdin, and need not be paths.
+        // Stop at /proc, where /dev/stdin leads. Its links refer to open files such as pipes, and their
+        // targets need not be paths that could be followed.
         if next == Path::new("/proc") {
             return Ok(next.join(after));
         }
 
         let metadata = fs::symlink_metadata(&next)?;
         if component != Component::RootDir {
-            check(&next, &metadata, true)?;
+            check(&next, &metadata, Role::PathComponent)?;
         }
         if !metadata.is_symlink() {
             resolved_path = next;
@@ -61,24 +73,26 @@ fn resolve(path: &Path) -> io::Result<PathBuf> {
     }
 }
 
-/// Checks that only root can change this file or directory. A sticky directory such as /tmp is accepted if
-/// `is_ancestor` is set, because others cannot replace what root owns in it.
-fn check(path: &Path, metadata: &Metadata, is_ancestor: bool) -> io::Result<()> {
-    let is_writable = metadata.mode() & WRITABLE_BY_OTHERS != 0 && !metadata.is_symlink();
-    let is_guarded =
-        || metadata.is_dir() && ((is_ancestor && metadata.mode() & STICKY != 0) || is_kubelet_volume(path));
+/// Checks that only root can change this file or directory.
+fn check(path: &Path, metadata: &Metadata, role: Role) -> io::Result<()> {
+    // Anyone may write to a device such as /dev/null, but that does not change what is read from it.
+    if metadata.file_type().is_char_device() {
+        return Ok(());
+    }
+
+    let is_writable = metadata.mode() & WRITABLE_BY_GROUP_OR_OTHERS != 0 && !metadata.is_symlink();
+    let is_sticky_component = role == Role::PathComponent && metadata.mode() & STICKY != 0;
+    let is_protected_directory = || metadata.is_dir() && (is_sticky_component || is_kubelet_volume(path));
     let (problem, remedy) = match metadata.uid() {
-        // The mode of /dev/null says nothing about what is read from it.
-        _ if metadata.file_type().is_char_device() => return Ok(()),
-        0 if !is_writable || is_guarded() => return Ok(()),
-        0 => ("its group or others may write to", "chmod go-w"),
+        ROOT_UID if !is_writable || is_protected_directory() => return Ok(()),
+        ROOT_UID => ("its group or others may write to", "chmod go-w"),
         _ if metadata.is_symlink() => ("root does not own the link", "chown -h root"),
         _ => ("root does not own", "chown root"),
     };
     let path = path.display();
     Err(io::Error::other(format!(
-        "{problem} {path}, so another user could run commands as root: run `{remedy} {path}`, or use a copy in a directory \
-         of root's"
+        "{problem} {path}, so another user could run commands as root: run `{remedy} {path}`, or use a copy \
+         in a directory of root's"
     )))
 }
 
@@ -86,6 +100,7 @@ fn check(path: &Path, metadata: &Metadata, is_ancestor: bool) -> io::Result<()> 
 /// 777, and mounts it read-only. The link `..data` marks it. A read-only mount alone proves nothing, because
 /// a service may see /etc in that way while others write to it.
 fn is_kubelet_volume(directory: &Path) -> bool {
-    fs::symlink_metadata(directory.join("..data")).is_ok_and(|link| link.is_symlink() && link.uid() == 0)
+    fs::symlink_metadata(directory.join("..data"))
+        .is_ok_and(|link| link.is_symlink() && link.uid() == ROOT_UID)
         && statvfs(directory).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY))
 }

@@ -1,4 +1,4 @@
-//! Checks and creates the tables of entities.
+//! The part of `doctor` that checks or creates the database tables of entities (virtual actors).
 
 use super::{finding_json, finding_text, layout};
 use crate::{exit::Exit, say};
@@ -6,21 +6,27 @@ use leasehold::store::Finding;
 use leasehold_entity::extension::admin::Admin;
 use serde_json::{Value, json};
 
+/// The result of checking the database. The most severe finding comes first.
 pub(super) struct Report {
     address: String,
     findings: Vec<Finding>,
 }
 
+/// Runs `--migrate`: creates or upgrades the tables.
 pub(super) async fn migrate(url: &str) -> Result<Exit, Exit> {
-    let admin = Admin::open(url, true).await?;
+    let installs_tables = true;
+    let admin = Admin::open(url, installs_tables).await?;
+    // PostgreSQL only warns if it skips an upgrade, so verify the result.
     admin.need_upgraded_tables().await?;
     Ok(say::answer(&format!("{} has the tables of entities of this version\n", admin.address()), Exit::Done))
 }
 
+/// Checks the database without changing it.
 pub(super) async fn check(url: &str) -> Result<Report, Exit> {
-    let admin = Admin::open(url, false).await?;
+    let installs_tables = false;
+    let admin = Admin::open(url, installs_tables).await?;
     let mut findings = admin.diagnose().await?;
-    findings.extend(layout::old_snapshot(url, "commits of entities").await);
+    findings.extend(layout::check_old_snapshots(url, "commits of entities").await);
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     Ok(Report { address: admin.address().into(), findings })
 }

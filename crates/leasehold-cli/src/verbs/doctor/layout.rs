@@ -1,5 +1,10 @@
-//! The PostgreSQL part of `doctor`: creates or prints the schema, and looks for old snapshots that hold back
-//! vacuum.
+//! The PostgreSQL part of `doctor`: creates the tables (`--migrate`), prints their SQL (`--print-sql`), and
+//! looks for old snapshots that hold back vacuum.
+//!
+//! The *layout* is the versioned set of tables in which the store keeps its leases. The same schema has
+//! tables of *marks*, which record the highest fencing token that a resource has accepted, and which
+//! scheduled runs have committed. Entities (virtual actors) have separate tables, possibly in another
+//! database.
 
 use crate::{cli::Common, config, exit::Exit, say, session};
 use leasehold::store::{Finding, Severity, StoreError, StoreErrorKind, Verb};
@@ -17,10 +22,17 @@ use tokio::time::timeout;
 /// locked.
 const MIGRATE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Finds what keeps the oldest row versions alive, if that costs each change of a busy row about a hundred
-/// pages. Every role sees these columns. A transaction that has written, in any database, holds back all
-/// later snapshots, so it is named before them. Vacuum has no user, and holds back nothing.
-const OLD_SNAPSHOT: &str = "SELECT holder, age(id) FROM (
+/// Selects the session, prepared transaction or replication slot that holds back vacuum the furthest, as one
+/// row `(holder, age)`. The age is a number of transactions. The query needs no special privileges.
+///
+/// Vacuum cannot remove row versions that an old snapshot may still see, so a frequently updated row piles
+/// them up. Ages below 5000 are ignored; at that age, each update of such a row reads about a hundred pages.
+///
+/// `rank` breaks ties. An open transaction that has written, in any database, makes all later snapshots as
+/// old as itself. It is the cause, so it has rank 0 and is reported in preference to those snapshots.
+///
+/// `usename IS NOT NULL` leaves out autovacuum workers, which do not keep old row versions alive.
+const OLDEST_SNAPSHOT_SQL: &str = "SELECT holder, age(id) FROM (
         SELECT format('process %s of the user %s', pid, usename), backend_xid, 0 FROM pg_stat_activity WHERE usename IS NOT NULL
         UNION ALL SELECT format('the prepared transaction %L', gid), transaction, 0 FROM pg_prepared_xacts
         UNION ALL SELECT format('the replication slot %s', slot_name), xmin, 1 FROM pg_replication_slots
@@ -28,10 +40,12 @@ const OLD_SNAPSHOT: &str = "SELECT holder, age(id) FROM (
             WHERE usename IS NOT NULL AND coalesce(datname = current_database(), true)
     ) held(holder, id, rank) WHERE age(id) >= 5000 ORDER BY 2 DESC, rank LIMIT 1";
 
+/// Returns whether `url` is the address of a PostgreSQL server.
 pub(super) fn is_postgres(url: &str) -> bool {
     leasehold::store::driver::address::clean(url).is_ok_and(|url| url.starts_with("postgres"))
 }
 
+/// Runs `--migrate`: creates the store's tables, or upgrades them to the current layout.
 pub(super) async fn migrate(common: Common) -> Result<Exit, Exit> {
     let config = parse_config(common.store)?;
     match timeout(MIGRATE_TIMEOUT, create_tables(&config)).await {
@@ -42,64 +56,74 @@ pub(super) async fn migrate(common: Common) -> Result<Exit, Exit> {
         Ok(Err(error)) => Err(session::store_failed(&error)),
         Err(_) => {
             say::note(format_args!(
-                "the store did not answer within {MIGRATE_TIMEOUT:?}, so it is unknown whether the schema was updated; repeating this is harmless"
+                "the store did not answer within {MIGRATE_TIMEOUT:?}, so it is unknown whether the schema \
+                 was updated; repeating this is harmless"
             ));
             Err(Exit::Unreachable)
         }
     }
 }
 
-/// Creates the store's tables, and those for fence marks and slot marks.
+/// Creates or upgrades the tables of leases, and then those of marks.
 async fn create_tables(config: &Config) -> Result<(), StoreError> {
     leasehold_postgres::migrate(config).await?;
     let store_error = |kind| StoreError::new(kind, Verb::Connect, format!("schema {}", config.schema()));
     let (server, tls) = config.connector().map_err(store_error)?;
     let Some(schema) = marks_schema(config) else { return Ok(()) };
-    let unreachable = |error| store_error(StoreErrorKind::Other).because(error);
-    let (mut client, connection) = server.connect(tls).await.map_err(unreachable)?;
-    // The connection must be driven for an answer to come. It ends with its client.
+    let connection_error = |error| store_error(StoreErrorKind::Other).because(error);
+    let (mut client, connection) = server.connect(tls).await.map_err(connection_error)?;
+    // `connection` performs the client's I/O, so it must be polled while the statements run.
     tokio::select! {
         result = fences::install_marks(&mut client, &schema) => {
             result.map_err(|error| store_error(StoreErrorKind::Other).because(error))
         }
-        connection_result = connection => connection_result.map_err(unreachable),
+        connection_result = connection => connection_result.map_err(connection_error),
     }
 }
 
-fn marks_sql(config: &Config) -> String {
-    marks_schema(config).map_or_else(String::new, |schema| fences::marks_sql(&schema))
-}
-
-/// Returns the store's schema as an identifier for fence marks. Every valid schema converts.
+/// Converts the name of the store's schema to the identifier type of `leasehold_fence`. That type accepts
+/// every name that `Config` does, so `None` is not expected.
 fn marks_schema(config: &Config) -> Option<fences::Identifier> {
     fences::Identifier::new(config.schema().as_str()).ok()
 }
 
-pub(super) fn print(common: Common, database: Option<&str>, role: Option<&str>) -> Result<Exit, Exit> {
-    // The text depends on the schemas alone; the server need not be there.
-    let database = database.filter(|url| is_postgres(url));
+/// Runs `--print-sql`: prints the statements that create the tables, without connecting to a server.
+///
+/// `database` is the address of the entities' database. If `role` is given, its grants are printed too.
+pub(super) fn print_sql(common: Common, database: Option<&str>, role: Option<&str>) -> Result<Exit, Exit> {
+    let postgres_database = database.filter(|url| is_postgres(url));
+    // Another kind of store is skipped if there is SQL for entities to print. Otherwise `parse_config`
+    // reports it as a usage error.
+    let includes_store = postgres_database.is_none() || common.store.as_deref().is_some_and(is_postgres);
+
     let mut text = String::new();
-    if database.is_none() || common.store.as_deref().is_some_and(is_postgres) {
+    if includes_store {
         text += &store_sql(&parse_config(common.store)?, role)?;
     }
-    if let Some(url) = database {
-        let config = parse_config(Some(url.to_owned()))?;
-        let sql = Storage::postgres_sql(config.schema().as_str());
-        text += &format!("\n{}", sql.map_err(admin::Error::from)?);
-        if let Some(role) = role {
-            // This checks the name of the role.
-            store_grants(&config, role)?;
-            text += &format!(
-                "\n-- What a role needs to serve entities.\n\n{}",
-                admin::grants_sql(config.schema(), role)
-            );
-        }
+    if let Some(url) = postgres_database {
+        text += &entities_sql(&parse_config(Some(url.to_owned()))?, role)?;
     }
     Ok(say::answer(&text, Exit::Done))
 }
 
+/// Returns the SQL for the tables of entities, followed by the grants for `role`.
+fn entities_sql(config: &Config, role: Option<&str>) -> Result<String, Exit> {
+    let tables = Storage::postgres_sql(config.schema().as_str()).map_err(admin::Error::from)?;
+    let mut text = format!("\n{tables}");
+    if let Some(role) = role {
+        validate_role(config, role)?;
+        let grants = admin::grants_sql(config.schema(), role);
+        text += &format!("\n-- What a role needs to serve entities.\n\n{grants}");
+    }
+    Ok(text)
+}
+
+/// Returns the SQL for the tables of leases and marks, followed by the grants for `role`.
 fn store_sql(config: &Config, role: Option<&str>) -> Result<String, Exit> {
-    let mut text = format!("{}\n{}", layout_sql(config.schema()), marks_sql(config));
+    let mut text = format!("{}\n", layout_sql(config.schema()));
+    if let Some(schema) = marks_schema(config) {
+        text += &fences::marks_sql(&schema);
+    }
     if let Some(role) = role {
         text += &format!("\n-- What a role needs to use the store.\n\n{}", store_grants(config, role)?);
         if let Some(schema) = marks_schema(config) {
@@ -110,6 +134,7 @@ fn store_sql(config: &Config, role: Option<&str>) -> Result<String, Exit> {
     Ok(text)
 }
 
+/// Returns the `GRANT` statements for the tables of leases. An invalid role name is a usage error.
 fn store_grants(config: &Config, role: &str) -> Result<String, Exit> {
     grants_sql(config.schema(), role).map_err(|problem| {
         say::note(problem);
@@ -117,30 +142,43 @@ fn store_grants(config: &Config, role: &str) -> Result<String, Exit> {
     })
 }
 
-/// Warns if PostgreSQL has to keep old versions of rows. `affected_work` names the operations that this slows
-/// down, for the warning's text.
-pub(super) async fn old_snapshot(url: &str, affected_work: &str) -> Option<Finding> {
+/// Rejects the role names that [`store_grants`] rejects. `admin::grants_sql` only quotes the name.
+fn validate_role(config: &Config, role: &str) -> Result<(), Exit> {
+    store_grants(config, role).map(drop)
+}
+
+/// Returns a warning if an old snapshot holds back vacuum, or an informational finding if the query fails.
+/// `affected_work` names the operations that are slowed down, for the text of the warning.
+///
+/// Returns `None` if there is no old snapshot, or if `url` is not a usable PostgreSQL address. Callers have
+/// already opened that address, so its errors need no report here.
+pub(super) async fn check_old_snapshots(url: &str, affected_work: &str) -> Option<Finding> {
     if !is_postgres(url) {
         return None;
     }
     let session = Session::new(&Config::parse(url).ok()?).ok()?;
-    let (severity, code, text) = match session.query(&Query::new(OLD_SNAPSHOT.into(), &[], None), &[]).await {
-        Ok(rows) => {
-            let holder: &str = rows.first()?.try_get(0).ok()?;
-            let age: i32 = rows.first()?.try_get(1).ok()?;
-            let text = format!(
-                "A snapshot is {age} transactions old. Until it ends, old versions of rows cannot be cleaned up, and {affected_work} \
-                 become ever slower. It is held by {holder}: end that, unless it is a backup that will finish."
-            );
-            (Severity::Warning, "old-snapshot", text)
-        }
+    let query = Query::new(OLDEST_SNAPSHOT_SQL.into(), &[], None);
+    let rows = match session.query(&query, &[]).await {
+        Ok(rows) => rows,
         Err(failure) => {
-            (Severity::Info, "blind", format!("Old snapshots were not looked for: {}.", failure.error.kind()))
+            let text = format!("Old snapshots were not looked for: {}.", failure.error.kind());
+            return Some(Finding { severity: Severity::Info, code: "blind", text });
         }
     };
-    Some(Finding { severity, code, text })
+
+    let oldest = rows.first()?;
+    let holder: &str = oldest.try_get(0).ok()?;
+    let age: i32 = oldest.try_get(1).ok()?;
+    let text = format!(
+        "A snapshot is {age} transactions old. Until it ends, old versions of rows cannot be cleaned up, and \
+         {affected_work} become ever slower. It is held by {holder}: end that, unless it is a backup that \
+         will finish."
+    );
+    Some(Finding { severity: Severity::Warning, code: "old-snapshot", text })
 }
 
+/// Parses `url`, or the address of the default store if `url` is missing or empty. An address of anything but
+/// PostgreSQL is a usage error.
 fn parse_config(url: Option<String>) -> Result<Config, Exit> {
     let url = url.filter(|url| !url.is_empty()).unwrap_or_else(config::default_store);
     let scheme = url.split_once(':').map_or("", |(scheme, _)| scheme);

@@ -15,8 +15,9 @@ pub(super) struct Measurements {
     pub(super) samples: usize,
     pub(super) read: Percentiles,
     pub(super) write: Percentiles,
+    /// How late the runtime woke up from its sleeps.
     pub(super) lag: Percentiles,
-    /// The lags again, to estimate rare stalls.
+    /// The same samples as `lag`, in a form that can estimate how often longer stalls occur.
     pub(super) stalls: Stalls,
     /// How far the wall clock moved against the clock that leases use. A slew of a few ms counts as zero.
     pub(super) wall_clock_step_ms: i64,
@@ -32,11 +33,16 @@ pub(super) struct Percentiles {
 
 /// The pause between two samples, which keeps the load low.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
-/// A wall clock that is off by less is being slewed, not stepped.
+/// How long the test entry stays in the store if this process cannot withdraw it.
+const CANDIDACY_TTL: Duration = Duration::from_secs(5);
+
+/// A smaller drift of the wall clock is taken for gradual adjustment, and is not reported as a step.
 const MAX_SLEW_MS: i64 = 20;
 
-/// Reads and writes for the duration `length`. The write is a candidacy: it expires by itself, and concerns
-/// no lease.
+/// Samples reads, writes and sleeps for the duration `length`, and at least once.
+///
+/// The write announces a candidacy, which is an entry in the queue for a lease. That is harmless, because it
+/// acquires nothing and expires by itself.
 pub(super) async fn measure(session: &Session, length: Duration) -> Result<Measurements, Exit> {
     let clock = BootClock;
     // The name is random, so that it cannot collide with a real lease.
@@ -57,7 +63,7 @@ pub(super) async fn measure(session: &Session, length: Duration) -> Result<Measu
         reads.push(clock.now().since(sent_at));
 
         let sent_at = clock.now();
-        session.ask(Verb::Announce, session.store.announce(&candidacy, Duration::from_secs(5))).await?;
+        session.ask(Verb::Announce, session.store.announce(&candidacy, CANDIDACY_TTL)).await?;
         writes.push(clock.now().since(sent_at));
 
         let sleep_start = clock.now();
@@ -70,9 +76,9 @@ pub(super) async fn measure(session: &Session, length: Duration) -> Result<Measu
     }
 
     let elapsed = clock.now().since(started_at);
-    let wall = jiff::Timestamp::now().duration_since(wall_started_at).as_millis();
+    let wall_elapsed_ms = jiff::Timestamp::now().duration_since(wall_started_at).as_millis();
     session.ask(Verb::Withdraw, session.store.withdraw(&candidacy)).await?;
-    let step = i64::try_from(wall - elapsed.as_millis() as i128).unwrap_or(i64::MAX);
+    let step = i64::try_from(wall_elapsed_ms - elapsed.as_millis() as i128).unwrap_or(i64::MAX);
     Ok(Measurements {
         samples: reads.len(),
         read: Percentiles::of(reads),

@@ -3,11 +3,13 @@
 use crate::{cli::Common, exit::Exit, say};
 use leasehold::store::Finding;
 
-pub(super) async fn old_snapshot(_: &str, _: &str) -> Option<Finding> {
+/// Finds nothing, because this check applies only to PostgreSQL.
+pub(super) async fn check_old_snapshots(_url: &str, _affected_work: &str) -> Option<Finding> {
     None
 }
 
-pub(super) fn print(_: Common, _: Option<&str>, _: Option<&str>) -> Result<Exit, Exit> {
+/// Reports `--print-sql` as a usage error.
+pub(super) fn print_sql(_common: Common, _database: Option<&str>, _role: Option<&str>) -> Result<Exit, Exit> {
     say::note(
         "--print-sql is for postgres:// stores, and this program was built without the feature `postgres`",
     );

@@ -1,41 +1,58 @@
 //! Recommends how to fence writes, by kind of store. The advice mirrors the table in `docs/choosing.md`.
 
-/// One recommendation: the kind of write, and the tool that protects it. The lists have the strongest tool
-/// first.
-pub(super) type Tool = (&'static str, &'static str);
+/// One recommendation. The lists below have the strongest protection first.
+#[derive(Clone, Copy)]
+pub(super) struct Advice {
+    /// The kind of writes to protect.
+    pub(super) writes: &'static str,
+    /// How to keep a former lease holder from making those writes.
+    pub(super) tool: &'static str,
+}
 
-const POSTGRES: [Tool; 3] = [
-    (
-        "writes to this database, in one short transaction",
-        "exclusive: the lock and the write are one transaction",
-    ),
-    (
-        "writes to this database, of many jobs",
-        "row claims: claim, work, and finish in the transaction of the result",
-    ),
-    ("writes to this database, of longer work", "a lease, and fenced in each transaction"),
+const POSTGRES: [Advice; 3] = [
+    Advice {
+        writes: "writes to this database, in one short transaction",
+        tool: "exclusive: the lock and the write are one transaction",
+    },
+    Advice {
+        writes: "writes to this database, of many jobs",
+        tool: "row claims: claim, work, and finish in the transaction of the result",
+    },
+    Advice {
+        writes: "writes to this database, of longer work",
+        tool: "a lease, and fenced in each transaction",
+    },
 ];
-const REDIS: [Tool; 1] =
-    [("writes to this Redis", "a lease, and Fenced: the check and the write are one script")];
-const ETCD: [Tool; 1] = [("writes to this etcd", "a lease, and the token compared in your own transaction")];
-const ZOOKEEPER: [Tool; 1] =
-    [("writes to this ZooKeeper", "a lease, and the token checked in your own multi")];
-const CONSUL: [Tool; 1] =
-    [("writes to this Consul", "a lease, and the token compared in your own transaction")];
-const BUCKET: [Tool; 1] = [(
-    "writes to an object in S3 or a similar store",
-    "a lease, and an object behind the fence: leasehold_fence::object",
-)];
-const KUBERNETES: [Tool; 1] =
-    [("writes to objects of this cluster", "a lease, and the token compared in an annotation")];
-const ELSEWHERE: [Tool; 2] = [
-    ("files, a remote command", "a lease, and leasehold fence check … -- CMD"),
-    ("a service of yours", "a lease, and the token in each request"),
+const REDIS: [Advice; 1] = [Advice {
+    writes: "writes to this Redis",
+    tool: "a lease, and Fenced: the check and the write are one script",
+}];
+const ETCD: [Advice; 1] = [Advice {
+    writes: "writes to this etcd",
+    tool: "a lease, and the token compared in your own transaction",
+}];
+const ZOOKEEPER: [Advice; 1] =
+    [Advice { writes: "writes to this ZooKeeper", tool: "a lease, and the token checked in your own multi" }];
+const CONSUL: [Advice; 1] = [Advice {
+    writes: "writes to this Consul",
+    tool: "a lease, and the token compared in your own transaction",
+}];
+const BUCKET: [Advice; 1] = [Advice {
+    writes: "writes to an object in S3 or a similar store",
+    tool: "a lease, and an object behind the fence: leasehold_fence::object",
+}];
+const KUBERNETES: [Advice; 1] = [Advice {
+    writes: "writes to objects of this cluster",
+    tool: "a lease, and the token compared in an annotation",
+}];
+const ANY_STORE: [Advice; 2] = [
+    Advice { writes: "files, a remote command", tool: "a lease, and leasehold fence check … -- CMD" },
+    Advice { writes: "a service of yours", tool: "a lease, and the token in each request" },
 ];
 
-/// Returns the tools for a kind of store.
-pub(super) fn tools(kind: &str) -> impl Iterator<Item = Tool> {
-    let own: &[Tool] = match kind {
+/// Returns the advice that is specific to a kind of store, followed by the advice for all stores.
+pub(super) fn advice_for(kind: &str) -> impl Iterator<Item = Advice> {
+    let specific: &[Advice] = match kind {
         "postgres" => &POSTGRES,
         "redis" => &REDIS,
         "etcd" => &ETCD,
@@ -45,14 +62,14 @@ pub(super) fn tools(kind: &str) -> impl Iterator<Item = Tool> {
         "kubernetes" => &KUBERNETES,
         _ => &[],
     };
-    own.iter().chain(&ELSEWHERE).copied()
+    specific.iter().chain(&ANY_STORE).copied()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The page says no less than the program: each tool stands in a row for the same writes.
+    /// Each recommendation must have a matching row in the table of `docs/choosing.md`.
     #[test]
     fn the_page_that_helps_to_choose_agrees() {
         let page = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/choosing.md"));
@@ -80,7 +97,7 @@ mod tests {
         assert!(agrees("Kubernetes objects", "any", &["lease", "the token compared in an annotation"]));
         assert!(agrees("files, a remote command", "any", &["lease", "leasehold fence check … -- CMD"]));
         assert!(agrees("a service of yours", "any", &["lease", "the token in each request"]));
-        assert_eq!(tools("postgres").count(), 5);
-        assert_eq!(tools("sqlite").count(), 2);
+        assert_eq!(advice_for("postgres").count(), 5);
+        assert_eq!(advice_for("sqlite").count(), 2);
     }
 }

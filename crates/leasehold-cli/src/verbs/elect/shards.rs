@@ -1,4 +1,6 @@
 //! `elect --shards`: one command for each shard that this replica leads.
+//!
+//! A *group* is a set of elections, its *shards*, which the member replicas spread among themselves.
 
 use super::{REAP_TIMEOUT, StopReason, lead};
 use crate::{
@@ -16,14 +18,19 @@ use leasehold::shards::{Layout, ShardsError};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::mpsc;
 
+/// The least time that moving a shard to another replica may take, not counting `--drain`.
+const MIN_MOVE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Joins a group of `count` shards, and stays a member until a signal arrives or a fatal error occurs.
 pub(super) async fn elect(
     elect: Elect,
     count: u32,
     common: Common,
     observed: &Observed,
 ) -> Result<Exit, Exit> {
-    let Elect { holding, sharding, drain, command, .. } = elect;
+    let Elect { holding, sharding, drain: drain_timeout, command, .. } = elect;
     let timing = timing(&holding)?;
+    // Validate the name and the count before waiting for the store.
     Layout::new(&holding.name, count).map_err(shards_failed)?;
     crate::child::descriptors::raise_limit();
     let (reaper, mut signals) = reaper_and_signals()?;
@@ -31,11 +38,12 @@ pub(super) async fn elect(
 
     let node = session.node(observed).await?;
     let runner = command_runner(&holding, &timing, command, &session, &reaper, Passing::Notices, observed)?;
-    let runner = CommandRunner { reports_load: sharding.balance_by_load, ..runner.with_drain(drain) };
+    let runner = CommandRunner { reports_load: sharding.balance_by_load, ..runner.with_drain(drain_timeout) };
     // The time is doubled, because a handoff may use up to half of it to find a successor.
-    let stop_time = (runner.grace + REAP_TIMEOUT) * 2;
-    let move_within = stop_time.max(Duration::from_secs(30)) + drain.unwrap_or_default();
+    let stop_timeout = (runner.grace + REAP_TIMEOUT) * 2;
+    let move_within = stop_timeout.max(MIN_MOVE_TIMEOUT) + drain_timeout.unwrap_or_default();
     let drain = runner.drain.clone();
+    // Publish how long a drain may take, so that `leasehold handoff` waits long enough.
     let announcement = drain.as_ref().map(|drain| drain.announce(&session, &node, runner.grace));
 
     let (stop_tx, mut stop_rx) = mpsc::unbounded_channel();
@@ -52,14 +60,16 @@ pub(super) async fn elect(
         .replacing_lease(sharding.replacing_lease)
         .move_within(move_within)
         .lead(move |shard, term| {
-            lead(runner.clone().for_shard(shard, count), term, Arc::default(), stop_tx.clone())
+            // Nothing reads this flag: with shards, signals are handled alike whether or not a command runs.
+            let is_running = Arc::default();
+            lead(runner.clone().for_shard(shard, count), term, is_running, stop_tx.clone())
         });
 
     // Kept until the node has shut down, because dropping it would give the commands less time.
-    let mut shards = None;
+    let mut joined_group = None;
     let membership = async {
         let shards = match join_group.await {
-            Ok(group) => shards.insert(group),
+            Ok(group) => joined_group.insert(group),
             Err(error) => return shards_failed(error),
         };
         systemd::ready(format!("member of group {}", holding.name));
@@ -76,15 +86,16 @@ pub(super) async fn elect(
     };
 
     if let Some(drain) = drain {
-        drain.run(&node, stop_time, &mut signals).await;
+        drain.run(&node, stop_timeout, &mut signals).await;
     }
     drop(announcement);
-    session.shut_down(&node, stop_time).await;
+    session.shut_down(&node, stop_timeout).await;
     reaper.settle().await;
     session.finish();
     Ok(exit)
 }
 
+/// Prints the error, and returns the exit status for it.
 fn shards_failed(error: ShardsError) -> Exit {
     let exit = match &error {
         ShardsError::Store(error) => return store_failed(error),

@@ -1,6 +1,9 @@
 //! `entity versions` and `entity keep-history`, which go through all keys of a kind.
+//!
+//! A *kind* is all entities of one type. An entity's *history* has an entry for each run of its handler,
+//! which expires after a retention time.
 
-use super::{EntityCommands, print, report};
+use super::{EntityCommands, print, print_change};
 use crate::{exit::Exit, say, verbs::status::table};
 use leasehold_entity::extension::admin::{Retention, RetentionPreview, Shortening};
 use serde_json::json;
@@ -11,6 +14,7 @@ use tokio::time::Instant;
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
 impl EntityCommands {
+    /// Prints how many stored states there are of each version.
     pub(super) async fn versions(&self, kind: &str) -> Result<(), Exit> {
         let counts = self.admin.versions(kind).await?.into_iter();
         if self.json {
@@ -21,10 +25,11 @@ impl EntityCommands {
         print(&table::render(["VERSION", "STATES"], rows))
     }
 
+    /// Applies the retention time `keep_for` to the existing history entries, and prints how many changed.
     pub(super) async fn keep_history(
         &self,
         kind: &str,
-        time: Duration,
+        keep_for: Duration,
         shortening: Shortening,
     ) -> Result<(), Exit> {
         let mut reported_at = Instant::now();
@@ -34,28 +39,30 @@ impl EntityCommands {
                 reported_at = Instant::now();
             }
         };
-        let retention = self.admin.keep_history(kind, time, shortening, report_progress).await?;
-        let text = summary(retention) + &note_on_longer(retention.kept_longer);
-        report(&self.line(&json!(retention), &text))
+        let retention = self.admin.keep_history(kind, keep_for, shortening, report_progress).await?;
+        let text = summary(retention) + &shorten_hint(retention.kept_longer);
+        print_change(&self.line(&json!(retention), &text))
     }
 
+    /// Prints what [`keep_history`](Self::keep_history) would change, for `--dry-run`.
     pub(super) async fn preview_retention(
         &self,
         kind: &str,
-        time: Duration,
+        keep_for: Duration,
         shortening: Shortening,
     ) -> Result<(), Exit> {
-        let preview = self.admin.preview_retention(kind, time, shortening).await?;
+        let preview = self.admin.preview_retention(kind, keep_for, shortening).await?;
         let RetentionPreview { would_extend, would_shorten, would_delete, kept_longer } = preview;
         let text = format!(
             "would extend {would_extend} entries, and shorten {would_shorten}, which deletes {would_delete}{}",
-            note_on_longer(kept_longer)
+            shorten_hint(kept_longer)
         );
         print(&self.line(&json!(preview), &text))
     }
 }
 
-fn note_on_longer(kept_longer: u64) -> String {
+/// Returns a suffix for the summary if some entries outlive the new retention time, or else an empty string.
+fn shorten_hint(kept_longer: u64) -> String {
     if kept_longer == 0 {
         return String::new();
     }

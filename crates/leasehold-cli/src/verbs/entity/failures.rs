@@ -1,4 +1,6 @@
 //! `entity failures` and `entity dead-letters`, which list the work that has failed.
+//!
+//! A *dead letter* is work that is kept but no longer attempted, usually because it has failed too often.
 
 use super::{EntityCommands, ROWS_PER_PAGE, print, render, selection::to_admin_filter};
 use crate::{
@@ -11,11 +13,12 @@ use leasehold_entity::extension::admin::{Action, Entity, Filter, Group, MOST_COU
 use serde_json::json;
 
 impl EntityCommands {
+    /// Prints the failures grouped by cause, for the `limit` largest groups.
     pub(super) async fn failures(&self, kind: &str, filter: &cli::Filter, limit: usize) -> Result<(), Exit> {
-        self.admin.layout(kind).await?;
+        self.require_kind(kind).await?;
         let failures =
             self.admin.failures(kind, filter.key.as_deref(), &to_admin_filter(filter), MOST_COUNTED).await?;
-        let (groups, others) = failures.groups.split_at(limit.min(failures.groups.len()));
+        let (groups, omitted) = failures.groups.split_at(limit.min(failures.groups.len()));
         if self.json {
             print(&groups.iter().map(|group| format!("{}\n", json!(group))).collect::<String>())?;
         } else {
@@ -23,24 +26,29 @@ impl EntityCommands {
                 ["GROUP", "TRIGGER", "VARIANT", "FAILING", "DEAD LETTERS", "SINCE", "OLDEST KEY", "ERROR"];
             print(&table::render(headings, groups.iter().map(cells)))?;
         }
-        if !others.is_empty() {
-            let count: u64 = others.iter().map(Group::count).sum();
+        if !omitted.is_empty() {
+            let count: u64 = omitted.iter().map(Group::count).sum();
             say::note(format!(
                 "smaller groups are not shown: {}, with {count} failures; raise --limit",
-                others.len()
+                omitted.len()
             ));
         }
         if failures.is_partial {
             say::note(
-                "the search has stopped after 100,000 rows of one sort, so there may be more: narrow it with --prefix",
+                "the search has stopped after 100,000 rows of one sort, so there may be more: narrow it with \
+                 --prefix",
             );
         }
         Ok(())
     }
 
-    /// Returns the failures of an entity, if one of its lists is truncated. Its only error may be in the part
-    /// that is left out.
-    pub(super) async fn causes_if_cut(&self, entity: &Entity, limit: usize) -> Result<Vec<Group>, Exit> {
+    /// Returns an entity's failures grouped by cause if one of its lists has more than `limit` rows, and
+    /// otherwise nothing. Without this summary, `entity show` could cut off the only row that has an error.
+    pub(super) async fn causes_if_truncated(
+        &self,
+        entity: &Entity,
+        limit: usize,
+    ) -> Result<Vec<Group>, Exit> {
         if entity.rows.iter().all(|rows| rows.len() <= limit) {
             return Ok(Vec::new());
         }
@@ -50,24 +58,26 @@ impl EntityCommands {
         Ok(failures.groups)
     }
 
+    /// Prints the matching dead letters page by page, up to `limit`.
     pub(super) async fn dead_letters(
         &self,
         kind: &str,
         filter: &cli::Filter,
         limit: Option<usize>,
     ) -> Result<(), Exit> {
-        self.admin.layout(kind).await?;
+        self.require_kind(kind).await?;
         let selection = Selection { kind, key: filter.key.as_deref(), id: None };
         let options = Options { filter: to_admin_filter(filter), ..Options::default() };
         let mut pages = self.admin.pages_with(&selection, Action::List, options, ROWS_PER_PAGE);
         let mut remaining = limit.unwrap_or(usize::MAX);
         while let Some(page) = pages.next().await? {
-            let (rows, others) = page.rows.split_at(remaining.min(page.rows.len()));
+            let (rows, omitted) = page.rows.split_at(remaining.min(page.rows.len()));
             print(&self.message_lines(rows))?;
             remaining -= rows.len();
-            if !others.is_empty() {
+            if !omitted.is_empty() {
                 say::note(
-                    "there are more dead letters: raise --limit, or see all causes with `leasehold entity failures`",
+                    "there are more dead letters: raise --limit, or see all causes with `leasehold entity \
+                     failures`",
                 );
                 break;
             }
@@ -76,6 +86,7 @@ impl EntityCommands {
     }
 }
 
+/// Returns the table row for one group of failures.
 fn cells(group: &Group) -> [String; 8] {
     [
         group.id.clone(),

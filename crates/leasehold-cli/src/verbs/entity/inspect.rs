@@ -1,4 +1,6 @@
 //! `entity backlog`, `entity stuck` and `entity history`, which show waiting work and past turns.
+//!
+//! A *turn* is one run of an entity's handler, and a *kind* is all entities of one type.
 
 use super::{EntityCommands, KEYS_PER_PAGE, print, render};
 use crate::{
@@ -12,8 +14,9 @@ use leasehold_entity::extension::admin::{Backlog, Cursor, MOST_COUNTED, Order, S
 use serde_json::json;
 
 impl EntityCommands {
+    /// Prints how much work is waiting. A `+` marks a count that stopped at its limit.
     pub(super) async fn backlog(&self, kind: &str) -> Result<(), Exit> {
-        self.admin.layout(kind).await?;
+        self.require_kind(kind).await?;
         let backlog = self.admin.backlog(kind).await?;
         if self.json {
             return print(&format!("{}\n", json!(backlog)));
@@ -28,20 +31,22 @@ impl EntityCommands {
         ))
     }
 
+    /// Prints the `limit` keys whose waiting work ranks worst by the criterion `by`.
     pub(super) async fn stuck(&self, kind: &str, by: StuckBy, limit: usize) -> Result<(), Exit> {
         let order = match by {
             StuckBy::Failures => Order::Failures,
             StuckBy::Age => Order::Oldest,
             StuckBy::Count => Order::Most,
         };
-        self.admin.layout(kind).await?;
+        self.require_kind(kind).await?;
         let StuckKeys { keys, is_partial, has_more } = self.admin.stuck(kind, order, limit).await?;
         if is_partial {
             say::note("the search has stopped after 1,000,000 rows, so other keys may be worse");
         }
         if has_more {
             say::note(
-                "these are only the first keys: raise --limit, or see all causes with `leasehold entity failures`",
+                "these are only the first keys: raise --limit, or see all causes with `leasehold entity \
+                 failures`",
             );
         }
         if self.json {
@@ -57,6 +62,8 @@ impl EntityCommands {
         ))
     }
 
+    /// Prints the turns of one entity: forwards from the sequence number `after` if that is given, and
+    /// otherwise backwards from `before` or from the latest turn.
     pub(super) async fn history(
         &self,
         kind: &str,
@@ -65,14 +72,16 @@ impl EntityCommands {
         after: Option<u64>,
         limit: Option<usize>,
     ) -> Result<(), Exit> {
-        self.admin.layout(kind).await?;
-        let render = if self.json { render::entry_json } else { render::entry_text };
+        self.require_kind(kind).await?;
+        let render_entry = if self.json { render::entry_json } else { render::entry_text };
         let cursor = if after.is_some() { Cursor::After } else { Cursor::Before };
-        let mut last = after.or(before).and_then(|number| number.try_into().ok()).unwrap_or(i64::MAX);
+        let start = after.or(before);
+        // `i64::MAX` is beyond every stored sequence number.
+        let mut last = start.and_then(|number| number.try_into().ok()).unwrap_or(i64::MAX);
         let mut remaining = limit.unwrap_or(usize::MAX);
         while remaining > 0 {
             let page = self.admin.history(kind, key, cursor(last), remaining.min(KEYS_PER_PAGE)).await?;
-            print(&page.iter().map(|entry| render(entry) + "\n").collect::<String>())?;
+            print(&page.iter().map(|entry| render_entry(entry) + "\n").collect::<String>())?;
             let Some(entry) = page.last() else { return Ok(()) };
             last = entry.sequence;
             remaining -= page.len();

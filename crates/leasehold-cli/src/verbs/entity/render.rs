@@ -10,9 +10,10 @@ use serde_json::{Value, json};
 const ROW_LISTS: [(&str, &str); 4] =
     [("timers", "timer"), ("tasks", "task"), ("messages", "message"), ("dead_letters", "dead letter")];
 
-/// Returns an object with `fields`, and with further ones whose values are JSON already.
+/// Serializes `fields`, which must be a non-empty object, and appends `more`, whose values are raw JSON.
 pub(super) fn object<'a>(fields: &Value, more: impl IntoIterator<Item = (&'a str, String)>) -> String {
     let mut text = fields.to_string();
+    // Remove the closing brace, to append the other fields.
     text.pop();
     text.extend(more.into_iter().map(|(name, json)| format!(",\"{name}\":{json}")));
     text + "}"
@@ -36,35 +37,46 @@ pub(super) fn message_json(message: &Message) -> String {
     object(&json!(message), [stored("body", &message.body)])
 }
 
+/// Formats a message, timer, task or alarm as one line.
 pub(super) fn message_text(message: &Message) -> String {
-    let Message { id, key, name, task, sender_kind, sender_key, due_at_ms, failures, error, body, .. } =
-        message;
-    let sender =
-        sender_kind.as_ref().zip(sender_key.as_ref()).map(|(kind, key)| format!(" from {kind} {key}"));
-    let subject = match name {
-        Some(name) if name.is_empty() => format!("{id}, the alarm of {key}"),
-        Some(name) => format!("{name}{}", task.as_ref().map(|task| format!(" ({task})")).unwrap_or_default()),
-        None => format!("{id} to {key}{}, sent {}", sender.unwrap_or_default(), time(message.sent_at_ms)),
-    };
-    let due = if due_at_ms.is_some() && (name.is_some() || *failures > 0) {
-        format!(", due {}", time(*due_at_ms))
-    } else {
-        String::new()
-    };
-    let failure = match error {
-        Some(error) if *failures > 0 => format!("; failure {failures}: {error}"),
-        _ => String::new(),
-    };
-    let id = match name {
-        Some(name) if !name.is_empty() => format!(", id {id} of {key}"),
-        _ => String::new(),
-    };
-    let run = match &message.run {
-        Some(run) => format!(", runs on {} since {}", run.replica, time(Some(run.began_at_ms))),
-        None if task.is_some() && due_at_ms.is_some() => ", waits".to_owned(),
-        None => String::new(),
-    };
-    escape::line(&format!("{subject}{due}{id}{run}: {body}{failure}"))
+    let Message { id, key, name, task, due_at_ms, failures, error, body, .. } = message;
+    let has_failed = *failures > 0;
+
+    let mut text = message_subject(message);
+    if due_at_ms.is_some() && (name.is_some() || has_failed) {
+        text += &format!(", due {}", time(*due_at_ms));
+    }
+    // The subject of a timer or task is its name, so its id has not been shown yet.
+    if name.as_ref().is_some_and(|name| !name.is_empty()) {
+        text += &format!(", id {id} of {key}");
+    }
+    if let Some(run) = &message.run {
+        text += &format!(", runs on {} since {}", run.replica, time(Some(run.began_at_ms)));
+    } else if task.is_some() && due_at_ms.is_some() {
+        text += ", waits";
+    }
+    text += &format!(": {body}");
+    if has_failed && let Some(error) = error {
+        text += &format!("; failure {failures}: {error}");
+    }
+    escape::line(&text)
+}
+
+/// Identifies a row. Timers and tasks have a name, an alarm has the empty name, and a plain message has none.
+fn message_subject(message: &Message) -> String {
+    let Message { id, key, name, task, .. } = message;
+    match (name, task) {
+        (Some(name), _) if name.is_empty() => format!("{id}, the alarm of {key}"),
+        (Some(name), Some(task)) => format!("{name} ({task})"),
+        (Some(name), None) => name.clone(),
+        (None, _) => {
+            let sender = match (&message.sender_kind, &message.sender_key) {
+                (Some(sender_kind), Some(sender_key)) => format!(" from {sender_kind} {sender_key}"),
+                _ => String::new(),
+            };
+            format!("{id} to {key}{sender}, sent {}", time(message.sent_at_ms))
+        }
+    }
 }
 
 pub(super) fn entry_json(entry: &HistoryRow) -> String {
@@ -76,6 +88,7 @@ pub(super) fn entry_json(entry: &HistoryRow) -> String {
     object(&fields, [stored("recorded", values.as_deref().unwrap_or("[]"))])
 }
 
+/// Formats an entry of an entity's history as one line.
 pub(super) fn entry_text(entry: &HistoryRow) -> String {
     let HistoryRow { sequence, at_ms, trigger, variant, sender_kind, sender_key, trace_id, values } = entry;
     let sender = if trigger == "message" { sender_kind.as_ref().zip(sender_key.as_ref()) } else { None };
@@ -92,6 +105,7 @@ pub(super) fn entry_text(entry: &HistoryRow) -> String {
     ))
 }
 
+/// Like [`entity_text`], as one JSON object.
 pub(super) fn entity_json(entity: &Entity, causes: &[Group], owner: Option<&str>, limit: usize) -> String {
     let Entity { kind, key, shard, lease, fence, state, alarm, rows } = entity;
     let mut fields = json!({
@@ -107,14 +121,10 @@ pub(super) fn entity_json(entity: &Entity, causes: &[Group], owner: Option<&str>
     object(&fields, lists.chain([stored("state", state.as_ref().map_or("null", |state| &state.json))])) + "\n"
 }
 
+/// Formats an entity with at most `limit` rows of each list. `causes` are its failures grouped by cause, and
+/// `owner` is the replica that runs it.
 pub(super) fn entity_text(entity: &Entity, causes: &[Group], owner: Option<&str>, limit: usize) -> String {
     let Entity { kind, key, shard, lease, fence, state, alarm, rows } = entity;
-    let alarm = alarm.as_ref().map(|Alarm { due_at_ms, failures, error, failing_since_at_ms, .. }| {
-        let since = failing_since_at_ms.map(|at| format!(" since {}", time(Some(at)))).unwrap_or_default();
-        let error = error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
-        format!("due {}, failures {failures}{since}{error}", time(*due_at_ms))
-    });
-
     let mut lines = vec![
         ("entity", format!("{kind} {}", self::key(key))),
         (
@@ -124,7 +134,7 @@ pub(super) fn entity_text(entity: &Entity, causes: &[Group], owner: Option<&str>
         ("owner", owner.map_or_else(none, str::to_owned)),
         ("version", state.as_ref().map_or_else(none, |state| state.version.to_string())),
         ("state", state.as_ref().map_or_else(none, |state| state.json.clone())),
-        ("alarm", alarm.unwrap_or_else(none)),
+        ("alarm", alarm.as_ref().map_or_else(none, alarm_text)),
     ];
 
     for ((_, label), rows) in ROW_LISTS.iter().zip(rows) {
@@ -146,6 +156,14 @@ pub(super) fn entity_text(entity: &Entity, causes: &[Group], owner: Option<&str>
     lines.iter().map(|(label, text)| format!("{label:<11}  {}\n", escape::line(text))).collect()
 }
 
+fn alarm_text(alarm: &Alarm) -> String {
+    let Alarm { due_at_ms, failures, error, failing_since_at_ms, .. } = alarm;
+    let since = failing_since_at_ms.map(|at| format!(" since {}", time(Some(at)))).unwrap_or_default();
+    let error = error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+    format!("due {}, failures {failures}{since}{error}", time(*due_at_ms))
+}
+
+/// Formats a Unix time in milliseconds as RFC 3339, or as a plain number if it is out of range.
 pub(super) fn time(ms: Option<i64>) -> String {
     let show = |ms| {
         jiff::Timestamp::from_millisecond(ms).map_or_else(|_| format!("{ms} ms"), |at| format!("{at:.0}"))

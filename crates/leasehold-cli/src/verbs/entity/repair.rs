@@ -1,6 +1,9 @@
-//! The commands that change the selected messages, timers, tasks and alarms.
+//! The commands that repair the messages, timers, tasks and alarms of entities.
+//!
+//! A *dead letter* is work that is kept but no longer attempted. `set-aside` turns work into dead letters,
+//! and `revive` turns them back. `retry` ends the pause after a failure, and `drop` deletes work.
 
-use super::{EntityCommands, ROWS_PER_PAGE, print, render, report, selection::to_admin_filter, usage};
+use super::{EntityCommands, ROWS_PER_PAGE, print, print_change, render, selection::to_admin_filter, usage};
 use crate::{
     cli::{OrderedRepair, Repair},
     exit::Exit,
@@ -15,8 +18,7 @@ use tokio::time::Instant;
 
 const NOTHING_CHANGED: &str = "nothing was changed, because this command applies to none of the selected work; `leasehold entity failures` lists what has failed, and `show` the work of a key";
 
-/// A repair that examines so many rows is long. Shorter ones take under a second, and stay silent for
-/// scripts.
+/// A repair reports its progress once it has examined this many rows. Smaller ones take under a second.
 const LONG_REPAIR_ROWS: u64 = 1000;
 /// How often a long repair reports its progress.
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
@@ -35,14 +37,16 @@ const fn expected_target(action: Action) -> &'static str {
 impl EntityCommands {
     /// Runs `retry` or `revive`.
     pub(super) async fn repair_in_order(&self, action: Action, args: &OrderedRepair) -> Result<(), Exit> {
-        // Without a filter, the command takes all that it selects, as it did in earlier releases.
+        // A filter can select a message without an earlier dead letter of the same key. Such a message is
+        // held back to keep the order, unless `--overtake` is given. Without a filter, nothing is held back.
         let keeps_order = !args.overtake && !to_admin_filter(&args.repair.filter).is_empty();
         self.repair(action, &args.repair, Options { keeps_order, ..Options::default() }).await
     }
 
-    pub(super) async fn set_aside(&self, repair: &Repair, takes_waiting: bool) -> Result<(), Exit> {
+    /// Runs `set-aside`. With `includes_waiting`, it also applies to work that has not failed.
+    pub(super) async fn set_aside(&self, repair: &Repair, includes_waiting: bool) -> Result<(), Exit> {
         let has_only_key = repair.filter.key.is_some() && to_admin_filter(&repair.filter).is_empty();
-        let scope = if takes_waiting {
+        let scope = if includes_waiting {
             Scope::Waiting
         } else if has_only_key {
             Scope::Mailbox
@@ -52,9 +56,10 @@ impl EntityCommands {
         self.repair(Action::SetAside, repair, Options { scope, ..Options::default() }).await
     }
 
+    /// Applies `action` to the work that `repair` selects by ids or by a filter, and reports the result.
     pub(super) async fn repair(&self, action: Action, repair: &Repair, options: Options) -> Result<(), Exit> {
         let kind = &*repair.kind;
-        self.admin.layout(kind).await?;
+        self.require_kind(kind).await?;
         let options =
             Options { filter: to_admin_filter(&repair.filter), is_dry_run: repair.dry_run, ..options };
         if !repair.ids.is_empty() {
@@ -70,9 +75,11 @@ impl EntityCommands {
             && self.lacks_group(kind, group).await?
         {
             say::note(format_args!(
-                "nothing was changed, because the kind `{kind}` has no group {group}, or no longer; `leasehold entity failures` lists its groups"
+                "nothing was changed, because the kind `{kind}` has no group {group}, or no longer; \
+                 `leasehold entity failures` lists its groups"
             ));
-            // The manual's repair is `revive` and then `retry`, and the first can leave nothing of the group.
+            // The documented procedure is `revive` followed by `retry`. The group may be gone after `revive`,
+            // so `retry` must not fail for that reason.
             return if action == Action::Retry { Ok(()) } else { Err(Exit::Usage) };
         }
 
@@ -87,7 +94,7 @@ impl EntityCommands {
         Ok(())
     }
 
-    /// Returns whether it is certain that no work of the kind is in this group.
+    /// Returns whether the group of failures is certainly empty. An incomplete search yields `false`.
     async fn lacks_group(&self, kind: &str, group: &str) -> Result<bool, Exit> {
         let filter = Filter { group: Some(group.to_owned()), ..Filter::default() };
         let failures = self.admin.failures(kind, None, &filter, MOST_COUNTED).await?;
@@ -97,13 +104,13 @@ impl EntityCommands {
     /// Repairs each id. An unknown id makes the command fail, but the other ids are still repaired.
     async fn repair_by_ids(&self, action: Action, repair: &Repair, options: &Options) -> Result<(), Exit> {
         let kind = &*repair.kind;
-        let mut sum = Progress::default();
+        let mut totals = Progress::default();
         let mut result = Ok(());
         for &id in &repair.ids {
             let selection = Selection { kind, key: None, id: Some(id) };
             let progress = self.apply_to_all(&selection, action, options).await?;
-            sum.changed += progress.changed;
-            sum.overtaking += progress.overtaking;
+            totals.changed += progress.changed;
+            totals.overtaking += progress.overtaking;
             if progress.changed > 0 {
                 continue;
             }
@@ -112,7 +119,7 @@ impl EntityCommands {
             let hint = if is_dead { "; it is a dead letter, so use `leasehold entity revive`" } else { "" };
             result = Err(usage(&format!("the kind `{kind}` has no {} {id}{hint}", expected_target(action))));
         }
-        self.report_totals(&sum, options)?;
+        self.report_totals(&totals, options)?;
         result
     }
 
@@ -130,7 +137,7 @@ impl EntityCommands {
             let progress = pages.progress();
             let Progress { examined, changed, .. } = progress;
             match page {
-                Ok(Some(page)) => report(&self.page_lines(&page))?,
+                Ok(Some(page)) => print_change(&self.page_lines(&page))?,
                 Ok(None) => return Ok(progress),
                 Err(error) => {
                     if changed > 0 && !options.is_dry_run {
@@ -159,12 +166,14 @@ impl EntityCommands {
         }
         if held_back > 0 {
             say::note(format!(
-                "messages that are left out, because they would overtake a dead letter of their key: {held_back}; revive or drop those dead letters and repeat this, or add --overtake"
+                "messages that are left out, because they would overtake a dead letter of their key: \
+                 {held_back}; revive or drop those dead letters and repeat this, or add --overtake"
             ));
         }
         if overtaking > 0 {
             say::note(format!(
-                "messages that overtake a dead letter of their key: {overtaking}; to keep the order, run `leasehold entity revive` first"
+                "messages that overtake a dead letter of their key: {overtaking}; to keep the order, run \
+                 `leasehold entity revive` first"
             ));
         }
         if is_partial {
@@ -175,6 +184,7 @@ impl EntityCommands {
         Ok(())
     }
 
+    /// Prints the totals of a long repair, and how many failures the kind still has.
     async fn report_remaining(&self, kind: &str, progress: &Progress) {
         let Progress { examined, changed, .. } = progress;
         let summary = format!("done: {examined} examined and {changed} changed");
@@ -183,7 +193,8 @@ impl EntityCommands {
         let [failing, dead] = [backlog.failing, backlog.dead_letters]
             .map(|count| if count >= MOST_COUNTED { format!("at least {count}") } else { count.to_string() });
         say::note(format!(
-            "{summary}; the kind has {dead} dead letters, and {failing} whose latest attempt has failed: see `leasehold entity failures`"
+            "{summary}; the kind has {dead} dead letters, and {failing} whose latest attempt has failed: see \
+             `leasehold entity failures`"
         ));
     }
 

@@ -1,4 +1,4 @@
-//! Turns the options that select work into those of [`Admin`](leasehold_entity::extension::admin::Admin).
+//! Converts the command-line options that select messages, timers and tasks into a database [`Filter`].
 
 use crate::cli;
 use leasehold_entity::extension::admin::Filter;

@@ -1,4 +1,4 @@
-//! How a requested handoff ended.
+//! The result of `leasehold handoff`, which asks the leader of a lease to pass it to a successor.
 
 use crate::exit::Exit;
 use leasehold::{
@@ -13,6 +13,7 @@ use serde::Serialize;
 /// The last line of `--json`.
 #[derive(Serialize)]
 pub(super) struct Report {
+    /// The leader's final step, or an equivalent that was built locally if the leader sent none.
     #[serde(flatten)]
     pub(super) news: News,
     pub(super) outcome: Verdict,
@@ -22,14 +23,15 @@ pub(super) struct Report {
 }
 
 impl Report {
+    /// Returns whether the lease was taken over by a replica other than the requested `successor`. Returns
+    /// `false` if no particular successor was requested, or if the new leader is unknown.
     pub(super) fn has_other_leader_than(&self, successor: Option<&leasehold::ReplicaId>) -> bool {
-        let is_other = self
-            .news
-            .to
-            .as_ref()
-            .zip(successor)
-            .is_some_and(|(leader, successor)| leader != successor.as_str());
-        self.outcome == Verdict::TakenOver && is_other
+        match (&self.news.to, successor) {
+            (Some(leader), Some(successor)) => {
+                self.outcome == Verdict::TakenOver && leader != successor.as_str()
+            }
+            _ => false,
+        }
     }
 }
 
@@ -55,18 +57,22 @@ impl Verdict {
     /// Returns what the lease record shows about a request that was sent to the holder of `old_claim`.
     pub(super) fn of(record: &LeaseRecord, old_claim: &Claim, to: &To) -> Self {
         let Some(claim) = record.claim() else { return Self::Vacated };
-        let is_wanted = match to {
+        if claim == old_claim {
+            return Self::Kept;
+        }
+        let is_requested_successor = match to {
             To::Replica(successor) => claim.replica == *successor,
             To::Anyone => claim.replica != old_claim.replica,
         };
         match &record.predecessor {
-            _ if claim == old_claim => Self::Kept,
-            Predecessor::HandedOff(ended) if ended.fence == old_claim.fence && is_wanted => Self::HandedOver,
+            Predecessor::HandedOff(ended) if ended.fence == old_claim.fence && is_requested_successor => {
+                Self::HandedOver
+            }
             _ => Self::TakenOver,
         }
     }
 
-    /// Returns the step that a leader would have ended with.
+    /// Returns the name of the final step with which a leader reports this outcome.
     pub(super) const fn step(self) -> &'static str {
         match self {
             Self::HandedOver | Self::Unconfirmed => "done",

@@ -1,4 +1,6 @@
 //! Formats the steps of a handoff as text, for `handoff` and `watch`.
+//!
+//! A *handoff* is a planned change of leader. The old leader reports each step in a [`News`] message.
 
 use crate::escape;
 use leasehold::{
@@ -6,7 +8,7 @@ use leasehold::{
     store::{handoff::request::News, name::masked},
 };
 
-/// Masks passwords. A leader of an earlier release may name a replica whose id has a password.
+/// Masks passwords in the successor's id and in the reason, which older leaders may send unmasked.
 pub(in crate::verbs) fn without_passwords(mut news: News) -> News {
     for text in [&mut news.to, &mut news.why].into_iter().flatten() {
         *text = masked(text).into();
@@ -41,7 +43,7 @@ pub(in crate::verbs) fn describe_step(news: &News, lease: &LeaseName, leader: &R
         "aborted" => format!("{leader} still leads{because}"),
         "refused" => format!("{leader} refused the handoff{because}"),
         "vacated" => format!("{leader} no longer leads{because}"),
-        // A step of a newer version.
+        // A newer leader may report steps that this version does not know. Show them as they are.
         step => format!("{step}{because}"),
     })
 }

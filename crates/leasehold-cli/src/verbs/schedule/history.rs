@@ -1,4 +1,7 @@
 //! `schedule history`: open slots and the latest runs, each with its failed attempts.
+//!
+//! A *slot* is one time at which the schedule is due. It is *open* while it runs or waits for a retry. The
+//! data comes from the schedule's *ledger*, its record in the store.
 
 use crate::{
     cli::{Common, History},
@@ -42,6 +45,7 @@ pub(crate) struct Row {
     failed_attempts: Vec<Attempt>,
 }
 
+/// A failed attempt as `--json` shows it.
 #[derive(Serialize)]
 struct Attempt {
     attempt: u32,
@@ -57,7 +61,7 @@ pub(super) async fn history(args: History, common: Common) -> Result<Exit, Exit>
     let session = Session::open_to_read(common).await?;
     let name = session.existing(&args.named.name).await?;
     let ledger = ledger_of(&session, &name).await?.ledger;
-    let mut rows = rows(&name, &ledger, &session.handle).await;
+    let mut rows = read_rows(&name, &ledger, &session.handle).await;
     let mut has_stderr = false;
     for attempt in rows.iter_mut().flat_map(|row| &mut row.failed_attempts) {
         has_stderr |= attempt.stderr.is_some();
@@ -75,7 +79,7 @@ pub(super) async fn history(args: History, common: Common) -> Result<Exit, Exit>
 }
 
 /// Returns the open slots, and then the finished ones. The latest is first.
-pub(crate) async fn rows(name: &LeaseName, ledger: &Ledger, store: &StoreHandle) -> Vec<Row> {
+pub(crate) async fn read_rows(name: &LeaseName, ledger: &Ledger, store: &StoreHandle) -> Vec<Row> {
     let mut rows = Vec::new();
     for run in ledger.runs.iter().rev() {
         rows.push(Row::from_open_run(run, ledger).with_holder(run, name, store).await);
@@ -110,15 +114,21 @@ impl Row {
     }
 
     fn from_open_run(run: &OpenRun, ledger: &Ledger) -> Self {
-        let last = ledger.past.iter().find(|past| past.slot == run.slot && !past.is_manual());
-        let row = match last.map(|last| (last.fence, Self::from_past_run(last, ledger))) {
-            Some((fence, row)) if fence == run.fence => row,
-            earlier => Self {
-                failed_attempts: earlier.map(|(_, row)| row.failed_attempts).unwrap_or_default(),
-                ..Self::from_outcome(run.slot, &SlotOutcome::Done, run.attempts)
-            },
+        let last_attempt = ledger.past.iter().find(|past| past.slot == run.slot && !past.is_manual());
+        let row = match last_attempt {
+            // The same fencing token means that no attempt has begun since, so show how this one ended.
+            Some(past) if past.fence == run.fence => Self::from_past_run(past, ledger),
+            _ => {
+                // `Done` is a placeholder without a failure reason. The outcome is replaced below.
+                let mut row = Self::from_outcome(run.slot, &SlotOutcome::Done, run.attempts);
+                if let Some(past) = last_attempt {
+                    row.failed_attempts = Self::from_past_run(past, ledger).failed_attempts;
+                }
+                row
+            }
         };
-        Self { outcome: run.retry_at.map_or("running", |_| "waiting"), retry_at: run.retry_at, ..row }
+        let outcome = if run.retry_at.is_some() { "waiting" } else { "running" };
+        Self { outcome, retry_at: run.retry_at, ..row }
     }
 
     /// Adds the replica of an attempt in progress, which only its lease knows.
@@ -146,7 +156,7 @@ impl Row {
         self
     }
 
-    fn cells(&self) -> [String; 6] {
+    fn cells(&self) -> [String; HEADINGS.len()] {
         let outcome = match self.retry_at {
             Some(at) => format!("{} until {at}", self.outcome),
             None if self.manual => format!("{} (manual)", self.outcome),
@@ -160,8 +170,9 @@ impl Row {
 
     /// Returns whether the run's own line already shows this attempt.
     fn shows(&self, attempt: &Attempt) -> bool {
-        (self.attempts, self.ended, self.why.as_ref())
-            == (attempt.attempt, Some(attempt.ended), Some(&attempt.why))
+        self.attempts == attempt.attempt
+            && self.ended == Some(attempt.ended)
+            && self.why.as_ref() == Some(&attempt.why)
     }
 }
 
@@ -177,7 +188,7 @@ impl Attempt {
         }
     }
 
-    fn cells(&self) -> [String; 6] {
+    fn cells(&self) -> [String; HEADINGS.len()] {
         let Self { attempt, outcome, replica, ended, why, .. } = self;
         [
             format!("  attempt {attempt}"),
@@ -190,31 +201,41 @@ impl Attempt {
     }
 }
 
-/// Returns a line for each run, and one below it for each earlier attempt. Each has the standard error of its
-/// attempt.
-pub(crate) fn lines(rows: &[Row]) -> Vec<([String; HEADINGS.len()], Option<&str>)> {
+/// One line of the table.
+pub(crate) struct Line<'a> {
+    pub(crate) cells: [String; HEADINGS.len()],
+    /// The end of the attempt's standard error, if it was kept.
+    pub(crate) stderr: Option<&'a str>,
+}
+
+/// Returns a line for each run, followed by one for each of its earlier attempts.
+pub(crate) fn lines(rows: &[Row]) -> Vec<Line<'_>> {
     let mut lines = Vec::new();
     for row in rows {
         let (last_stderr, earlier) = match row.failed_attempts.split_first() {
             Some((last, earlier)) if row.shows(last) => (last.stderr.as_deref(), earlier),
             _ => (None, &row.failed_attempts[..]),
         };
-        lines.push((row.cells(), last_stderr));
-        lines.extend(earlier.iter().map(|attempt| (attempt.cells(), attempt.stderr.as_deref())));
+        lines.push(Line { cells: row.cells(), stderr: last_stderr });
+        lines.extend(
+            earlier.iter().map(|attempt| Line { cells: attempt.cells(), stderr: attempt.stderr.as_deref() }),
+        );
     }
     lines
 }
 
+/// Renders the table, with each attempt's standard error below its line.
 fn render_text(rows: &[Row]) -> String {
     let lines = lines(rows);
-    let table = table::render(HEADINGS, lines.iter().map(|(cells, _)| cells.clone()));
-    let stderr = [None].into_iter().chain(lines.iter().map(|(_, stderr)| *stderr));
-    let mut text = String::new();
-    for (line, stderr) in table.split_inclusive('\n').zip(stderr) {
-        text.push_str(line);
-        text.extend(
-            stderr.unwrap_or_default().lines().map(|line| format!("    | {}\n", escape::lines(line))),
-        );
+    let table = table::render(HEADINGS, lines.iter().map(|line| line.cells.clone()));
+    let mut table_lines = table.split_inclusive('\n');
+    let headings = table_lines.next().unwrap_or_default();
+    let mut text = headings.to_owned();
+    for (table_line, line) in table_lines.zip(&lines) {
+        text.push_str(table_line);
+        for stderr_line in line.stderr.unwrap_or_default().lines() {
+            text += &format!("    | {}\n", escape::lines(stderr_line));
+        }
     }
     text
 }

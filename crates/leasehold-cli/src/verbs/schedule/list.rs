@@ -1,4 +1,7 @@
 //! `schedule list`: one line for each schedule, and an exit status for monitoring.
+//!
+//! The state of a schedule is derived from its *ledger*, the store's record of which *slots* (due times) were
+//! run or skipped.
 
 use crate::{
     cli::{Common, ListSchedules},
@@ -25,10 +28,14 @@ use std::{
 use unicode_width::UnicodeWidthStr;
 
 const HEADINGS: [&str; 5] = ["SCHEDULE", "STATE", "DUE", "NEXT", "SUCCEEDED"];
-/// The most columns of a line on a terminal.
+const NAME_COLUMN: usize = 0;
+const DUE_COLUMN: usize = 2;
+/// The maximum width of a line on a terminal.
 const MAX_WIDTH: usize = 100;
 /// Timetables are shortened before names are, down to this many columns.
 const MIN_DUE_WIDTH: usize = 16;
+/// How many bytes a shortened name shows before the point where it differs from similar names.
+const CONTEXT_BYTES: usize = 4;
 
 /// A schedule as `--json` shows it: as in `status`, with two more fields.
 #[derive(Serialize)]
@@ -53,11 +60,14 @@ pub(super) async fn list(args: ListSchedules, common: Common) -> Result<Exit, Ex
 
     let now = now();
     let mut read_failure = None;
-    let readable = ledgers.into_iter().filter_map(|(name, ledger)| {
-        Some((name, ledger.inspect_err(|error| read_failure = Some(store_failed(error))).ok()?))
-    });
-    let selection: Vec<_> =
-        readable.filter(|(_, ledger)| !args.failed || needs_attention(ledger, now)).collect();
+    let mut selection = Vec::new();
+    for (name, result) in ledgers {
+        match result {
+            Ok(ledger) if !args.failed || needs_attention(&ledger, now) => selection.push((name, ledger)),
+            Ok(_) => {}
+            Err(error) => read_failure = Some(store_failed(&error)),
+        }
+    }
     let is_failing = args.check && selection.iter().any(|(_, ledger)| needs_attention(ledger, now));
 
     let row = |(name, ledger): &(LeaseName, Ledger)| Row {
@@ -76,6 +86,8 @@ pub(super) async fn list(args: ListSchedules, common: Common) -> Result<Exit, Ex
     Ok(say::answer(&text, read_failure.unwrap_or(if is_failing { Exit::Failing } else { Exit::Done })))
 }
 
+/// Returns whether a schedule that is still in use has failed, has missed a slot, is overdue, or is ahead of
+/// this host's clock.
 pub(crate) fn needs_attention(ledger: &Ledger, now: Slot) -> bool {
     ledger.retired_at().is_none()
         && (has_failed(ledger)
@@ -86,19 +98,23 @@ pub(crate) fn needs_attention(ledger: &Ledger, now: Slot) -> bool {
 
 /// Returns whether the last slot was given up, and no manual run of that slot has succeeded since.
 fn has_failed(ledger: &Ledger) -> bool {
+    if ledger.failures == 0 {
+        return false;
+    }
     let is_given_up = |run: &&PastRun| {
         !run.is_manual() && matches!(run.outcome, SlotOutcome::Failed(_) | SlotOutcome::Crashed)
     };
-    // A long backfill pushes the failure out of the history.
-    let last_slot = || ledger.definition.timetable.latest(Slot::from_unix(i64::MIN), ledger.through);
-    let was_rerun = |slot| {
-        let mut since = ledger.finished().take_while(|run| !is_given_up(run));
-        since.any(|run| run.slot == slot && run.outcome == SlotOutcome::Done)
+    let failed_slot = match ledger.finished().find(is_given_up) {
+        Some(run) => Some(run.slot),
+        // Many manual runs can push the failure out of the history. Assume the latest decided slot then.
+        None => ledger.definition.timetable.latest(Slot::from_unix(i64::MIN), ledger.through),
     };
-    ledger.failures > 0
-        && !ledger.finished().find(is_given_up).map(|run| run.slot).or_else(last_slot).is_some_and(was_rerun)
+    let mut later_runs = ledger.finished().take_while(|run| !is_given_up(run));
+    let was_rerun = later_runs.any(|run| Some(run.slot) == failed_slot && run.outcome == SlotOutcome::Done);
+    !was_rerun
 }
 
+/// Returns the word for the STATE column. If several states apply, the first in the list wins.
 fn state(ledger: &Ledger, now: Slot) -> &'static str {
     let states = [
         (ledger.retired_at().is_some(), "retired"),
@@ -138,15 +154,20 @@ fn format_interval(from: Slot, to: Slot) -> String {
 
 /// Returns the table, with timetables and names shortened as far as [`MAX_WIDTH`] requires.
 fn fit_table(mut lines: Vec<[String; HEADINGS.len()]>) -> String {
-    let [name, state, due, next, succeeded] = std::array::from_fn(|column| {
-        lines.iter().map(|line| line[column].width()).fold(HEADINGS[column].len(), usize::max)
-    });
-    let available_width = MAX_WIDTH - 2 * (HEADINGS.len() - 1) - state - next - succeeded;
-    let due = due.min(available_width.saturating_sub(name).max(MIN_DUE_WIDTH));
-    let names = shorten_names(&Vec::from_iter(lines.iter().map(|line| &*line[0])), available_width - due);
+    let [name_width, state_width, full_due_width, next_width, succeeded_width] =
+        std::array::from_fn(|column| {
+            lines.iter().map(|line| line[column].width()).fold(HEADINGS[column].len(), usize::max)
+        });
+    let available_width =
+        MAX_WIDTH - table::COLUMN_GAP * (HEADINGS.len() - 1) - state_width - next_width - succeeded_width;
+    let due_width = full_due_width.min(available_width.saturating_sub(name_width).max(MIN_DUE_WIDTH));
+    let names = shorten_names(
+        &Vec::from_iter(lines.iter().map(|line| &*line[NAME_COLUMN])),
+        available_width - due_width,
+    );
     for (line, name) in lines.iter_mut().zip(names) {
-        line[0] = name;
-        line[2] = shorten(&line[2], due, 0);
+        line[NAME_COLUMN] = name;
+        line[DUE_COLUMN] = shorten(&line[DUE_COLUMN], due_width, 0);
     }
     table::render(HEADINGS, lines.into_iter())
 }
@@ -154,18 +175,18 @@ fn fit_table(mut lines: Vec<[String; HEADINGS.len()]>) -> String {
 /// Shortens names to `width` columns. Those that would look alike show where they begin to differ, or else
 /// stay whole.
 fn shorten_names(names: &[&str], width: usize) -> Vec<String> {
-    // The end of a generated name tells it from its neighbours.
+    // Cut out the middle first, because generated names differ at their ends.
     let mut short: Vec<_> = names.iter().map(|name| shorten(name, width, width / 2)).collect();
     for group in duplicate_positions(&short) {
         let first = names[group[0]];
         let shared = |at: &usize| first.bytes().zip(names[*at].bytes()).take_while(|(a, b)| a == b).count();
-        let common = group.iter().map(shared).min().unwrap_or(0);
-        let head = width / 3;
-        let rest = width - width / 3;
-        // A few bytes before the difference make it readable.
-        let from = first.floor_char_boundary(common.saturating_sub(4));
+        let common_prefix_len = group.iter().map(shared).min().unwrap_or(0);
+        let head_width = width / 3;
+        let rest_width = width - head_width;
+        let from = first.floor_char_boundary(common_prefix_len.saturating_sub(CONTEXT_BYTES));
         for at in group {
-            short[at] = shorten(names[at], head, 0) + &shorten(&names[at][from..], rest, rest / 3);
+            short[at] =
+                shorten(names[at], head_width, 0) + &shorten(&names[at][from..], rest_width, rest_width / 3);
         }
     }
     for at in duplicate_positions(&short).into_iter().flatten() {
@@ -183,13 +204,13 @@ fn duplicate_positions(texts: &[String]) -> Vec<Vec<usize>> {
     positions.into_values().filter(|group| group.len() > 1).collect()
 }
 
-/// Shortens a text to `width` columns, of which up to `tail` are from its end.
-fn shorten(text: &str, width: usize, tail: usize) -> String {
+/// Shortens a text to `width` columns, of which up to `tail_width` are from its end.
+fn shorten(text: &str, width: usize, tail_width: usize) -> String {
     if text.width() <= width {
         return text.to_owned();
     }
     let cuts = || text.char_indices().map(|(at, _)| at);
-    let head = cuts().map(|at| &text[..at]).take_while(|head| head.width() < width - tail).last();
-    let tail = cuts().rev().map(|at| &text[at..]).take_while(|end| end.width() <= tail).last();
+    let head = cuts().map(|at| &text[..at]).take_while(|head| head.width() < width - tail_width).last();
+    let tail = cuts().rev().map(|at| &text[at..]).take_while(|end| end.width() <= tail_width).last();
     format!("{}…{}", head.unwrap_or_default(), tail.unwrap_or_default())
 }

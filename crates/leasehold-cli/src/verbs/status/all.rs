@@ -1,4 +1,9 @@
 //! `status` without names: the whole store, page by page.
+//!
+//! The store lists only leases. A group of shards or a semaphore consists of several leases, which are
+//! recognised by their names. Plain leases are printed as they arrive, and groups and semaphores are
+//! collected until the end. A *roster* is the store's list of the waiters for a lease, or of the members of a
+//! group.
 
 use super::{
     Report, Row,
@@ -23,20 +28,27 @@ struct Listing<'a> {
     report: &'a mut Report,
     rosters: Rosters,
     /// Leases that get a line of their own, and are not printed yet.
-    lines: Vec<LeaseRecord>,
-    groups: BTreeMap<String, (Group, Vec<LeaseRecord>)>,
+    unprinted: Vec<LeaseRecord>,
+    groups: BTreeMap<String, GroupLeases>,
     /// Leases that are named like parts of a group. They are kept until the end, because the lease that marks
     /// the group may be on any page.
     parts: Vec<LeaseRecord>,
     semaphores: BTreeMap<String, Vec<LeaseRecord>>,
 }
 
+/// A group, and the leases of its shards.
+struct GroupLeases {
+    group: Group,
+    shards: Vec<LeaseRecord>,
+}
+
+/// Adds all leases and schedules of the store to `report`.
 pub(super) async fn read(session: &Session, report: &mut Report) -> Result<(), Exit> {
     let mut listing = Listing {
         session,
         report,
         rosters: Rosters::default(),
-        lines: Vec::new(),
+        unprinted: Vec::new(),
         groups: BTreeMap::new(),
         parts: Vec::new(),
         semaphores: BTreeMap::new(),
@@ -53,7 +65,7 @@ pub(super) async fn read(session: &Session, report: &mut Report) -> Result<(), E
                 listing.add(record);
             }
         }
-        if listing.lines.len() >= PAGE {
+        if listing.unprinted.len() >= PAGE {
             listing.print().await?;
         }
     }
@@ -69,9 +81,9 @@ pub(super) async fn read(session: &Session, report: &mut Report) -> Result<(), E
 impl Listing<'_> {
     fn add(&mut self, record: LeaseRecord) {
         if !record.name.as_str().contains('/') {
-            self.lines.push(record);
+            self.unprinted.push(record);
         } else if let Some(group) = Group::from_marker(&record) {
-            self.groups.insert(group.name.clone(), (group, Vec::new()));
+            self.groups.insert(group.name.clone(), GroupLeases { group, shards: Vec::new() });
         } else if Group::possible_owners(&record.name).next().is_some() {
             self.parts.push(record);
         } else {
@@ -82,13 +94,17 @@ impl Listing<'_> {
     /// Adds a lease that is in no group. With `--json`, a semaphore's place also gets its own line, for
     /// programs that look at every lease.
     fn add_ungrouped(&mut self, record: LeaseRecord) {
-        let Some((name, _)) = place(&record) else { return self.lines.push(record) };
+        let Some((name, _)) = place(&record) else {
+            self.unprinted.push(record);
+            return;
+        };
         if self.report.is_json {
-            self.lines.push(record.clone());
+            self.unprinted.push(record.clone());
         }
         self.semaphores.entry(name.to_owned()).or_default().push(record);
     }
 
+    /// Loads the rosters of `names`, unless an earlier read has returned all rosters of the store.
     async fn read_rosters(&mut self, names: Vec<LeaseName>) -> Result<(), Exit> {
         if !self.rosters.is_complete && !names.is_empty() {
             self.rosters = self.session.store.rosters(&names).await.map_err(|error| store_failed(&error))?;
@@ -96,10 +112,11 @@ impl Listing<'_> {
         Ok(())
     }
 
+    /// Prints the pending leases in the order of their names, with their waiters and sharers.
     async fn print(&mut self) -> Result<(), Exit> {
-        let mut lines = std::mem::take(&mut self.lines);
-        lines.sort_by(|a, b| a.name.cmp(&b.name));
-        for page in lines.chunks(PAGE) {
+        let mut unprinted = std::mem::take(&mut self.unprinted);
+        unprinted.sort_by(|a, b| a.name.cmp(&b.name));
+        for page in unprinted.chunks(PAGE) {
             self.read_rosters(page.iter().map(|record| record.name.clone()).collect()).await?;
             let mut rows: Vec<_> =
                 page.iter().map(|record| Row::of(record, self.rosters.of(&record.name))).collect();
@@ -109,31 +126,38 @@ impl Listing<'_> {
         Ok(())
     }
 
-    async fn finish(mut self) -> Result<(), Exit> {
+    /// Moves each lease of `parts` to its group, or treats it as ungrouped if there is no such group.
+    fn assign_parts(&mut self) {
         for record in std::mem::take(&mut self.parts) {
             let owns = |name: &&str| {
-                self.groups
-                    .get(*name)
-                    .is_some_and(|(group, _)| group.has(&record) || group.is_layout_lease(&record))
+                self.groups.get(*name).is_some_and(|GroupLeases { group, .. }| {
+                    group.has(&record) || group.is_layout_lease(&record)
+                })
             };
             let owner = Group::possible_owners(&record.name).find(owns);
             match owner.and_then(|name| self.groups.get_mut(name)) {
-                Some((group, shards)) if group.has(&record) => {
+                Some(GroupLeases { group, shards }) if group.has(&record) => {
                     if self.report.is_json {
-                        self.lines.push(record.clone());
+                        self.unprinted.push(record.clone());
                     }
                     shards.push(record);
                 }
+                // The group's internal layout lease is not shown.
                 Some(_) => {}
                 None => self.add_ungrouped(record),
             }
         }
+    }
+
+    /// Prints the remaining leases, and adds the groups and semaphores to the report.
+    async fn finish(mut self) -> Result<(), Exit> {
+        self.assign_parts();
         self.print().await?;
 
-        let members = self.groups.values().map(|(group, _)| group.roster.clone());
+        let members = self.groups.values().map(|GroupLeases { group, .. }| group.roster.clone());
         let waiters = self.semaphores.keys().filter_map(|name| semaphores::roster(name));
         self.read_rosters(members.chain(waiters).collect()).await?;
-        for (group, shards) in self.groups.values() {
+        for GroupLeases { group, shards } in self.groups.values() {
             let roster = self.rosters.of(&group.roster);
             self.report.groups.push(group.read_row(shards, roster, &self.session.handle).await);
         }

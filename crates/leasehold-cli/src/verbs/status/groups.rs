@@ -1,10 +1,15 @@
 //! Groups of shards: what each replica leads, and what is vacant.
+//!
+//! A *group* is a set of leases, its shards, which the member replicas spread among themselves. The store has
+//! no record of a group as such, so it is reconstructed from three things: a *marker* lease `GROUP/layout/…`,
+//! whose name gives the number of shards; the leases of the shards; and the *roster*, the list of members. A
+//! member that keeps failing is in *quarantine*, and gets almost no shards.
 
 use super::table::{self, none};
 use crate::escape;
 use futures_util::future::join_all;
 use leasehold::{
-    LeaseName, StoreHandle, WorkEnd,
+    LeaseName, ReplicaId, StoreHandle, WorkEnd,
     extension::{PublishedLoads, Suspects},
     presence::{QuarantineCause, Share},
     shards::Layout,
@@ -129,18 +134,18 @@ impl fmt::Display for Shard {
 impl Group {
     /// Returns the group whose layout `record` marks, if it is a lease `GROUP/layout/…`.
     pub(crate) fn from_marker(record: &LeaseRecord) -> Option<Self> {
-        // A group has revoked this marker.
+        // A group revokes a marker by releasing it as failed.
         if record.predecessor.work() == WorkEnd::Failed {
             return None;
         }
         let (name, layout) = record.name.as_str().rsplit_once("/layout/")?;
-        let (count, kind) = match layout {
-            "named" => (None, "partition"),
-            _ => (
-                Some(Layout::new(name, layout.strip_suffix("-sha256")?.parse().ok()?).ok()?.count()),
-                "shard",
-            ),
+        let count = if layout == "named" {
+            None
+        } else {
+            let count = layout.strip_suffix("-sha256")?.parse().ok()?;
+            Some(Layout::new(name, count).ok()?.count())
         };
+        let kind = if count.is_some() { "shard" } else { "partition" };
         let roster = LeaseName::from_stored(format!("{name}/members")).ok()?;
         Some(Self { name: name.to_owned(), count, roster, prefix: format!("{name}/{kind}/") })
     }
@@ -159,10 +164,12 @@ impl Group {
         record.name.as_str().strip_suffix("/layout") == Some(&self.name)
     }
 
+    /// Returns whether `record` is the lease of one of this group's shards.
     pub(crate) fn has(&self, record: &LeaseRecord) -> bool {
         self.shard(record).is_some()
     }
 
+    /// Returns the shard whose lease `record` is, if it belongs to this group.
     pub(crate) fn shard(&self, record: &LeaseRecord) -> Option<Shard> {
         let key = record.name.as_str().strip_prefix(&self.prefix)?;
         match self.count {
@@ -171,23 +178,9 @@ impl Group {
         }
     }
 
+    /// Builds the row from the leases of the shards and the roster, without reading from the store.
     pub(crate) fn row(&self, records: &[LeaseRecord], members: &[Candidacy]) -> Row {
-        let mut replicas = BTreeMap::new();
-        for entry in members {
-            // The roster also has entries that are not members.
-            let (state, weight) = match Share::of(entry) {
-                Some(Share::Active(weight)) => ("active", weight),
-                Some(Share::Draining) => ("draining", 0),
-                Some(Share::Quarantined(weight)) => ("quarantined", weight),
-                None => continue,
-            };
-            replicas.entry(entry.replica.clone()).or_insert_with(|| Member {
-                entry: Some(entry.id),
-                state,
-                weight: Some(weight),
-                ..Member::default()
-            });
-        }
+        let mut replicas = members_by_replica(members);
 
         let mut holders: BTreeMap<_, _> =
             (0..self.count.unwrap_or(0)).map(|at| (Shard::Index(at), None)).collect();
@@ -241,15 +234,7 @@ impl Group {
             && let Ok(name) = LeaseName::from_stored(self.name.as_str())
             && let Ok(suspects) = Suspects::read(store, &name).await
         {
-            row.paused.extend(records.iter().filter_map(|record| {
-                let pause = suspects.pause_of(record)?;
-                Some(PausedShard {
-                    shard: self.shard(record)?,
-                    crashes: pause.crashes,
-                    pause_ms: pause.length.as_secs() * 1000,
-                })
-            }));
-            row.paused.sort_by(|a, b| (b.crashes, &a.shard).cmp(&(a.crashes, &b.shard)));
+            row.paused = self.paused_shards(records, &suspects);
         }
 
         if !members.is_empty()
@@ -257,18 +242,62 @@ impl Group {
             && let Ok(published) = PublishedLoads::read(store, &name).await
             && members.iter().any(|entry| published.has_setting(entry.id))
         {
-            let load = |record: &LeaseRecord| {
-                Some((self.shard(record)?, Load::new(published.load_of(&record.name)?)))
-            };
-            let loads = records.iter().filter_map(load).collect();
-            for member in &mut row.replicas {
-                member.balance_by_load = member.entry.map(|entry| published.has_setting(entry));
-                member.load = total_load(&loads, &member.shards);
-            }
-            row.loads = Some(loads);
+            self.add_loads(&mut row, records, &published);
         }
         row
     }
+
+    /// Returns the shards that are paused after crashes. Those with the most crashes come first.
+    fn paused_shards(&self, records: &[LeaseRecord], suspects: &Suspects) -> Vec<PausedShard> {
+        let mut paused = Vec::new();
+        for record in records {
+            if let Some(pause) = suspects.pause_of(record)
+                && let Some(shard) = self.shard(record)
+            {
+                paused.push(PausedShard {
+                    shard,
+                    crashes: pause.crashes,
+                    pause_ms: pause.length.as_secs() * 1000,
+                });
+            }
+        }
+        paused.sort_by(|a, b| b.crashes.cmp(&a.crashes).then_with(|| a.shard.cmp(&b.shard)));
+        paused
+    }
+
+    /// Fills in the load of each shard and of each member.
+    fn add_loads(&self, row: &mut Row, records: &[LeaseRecord], published: &PublishedLoads) {
+        let load =
+            |record: &LeaseRecord| Some((self.shard(record)?, Load::new(published.load_of(&record.name)?)));
+        let loads = records.iter().filter_map(load).collect();
+        for member in &mut row.replicas {
+            member.balance_by_load = member.entry.map(|entry| published.has_setting(entry));
+            member.load = total_load(&loads, &member.shards);
+        }
+        row.loads = Some(loads);
+    }
+}
+
+/// Returns the members in a roster, without their shards.
+fn members_by_replica(members: &[Candidacy]) -> BTreeMap<ReplicaId, Member> {
+    let mut replicas = BTreeMap::new();
+    for entry in members {
+        // The roster also has entries that are not members.
+        let (state, weight) = match Share::of(entry) {
+            Some(Share::Active(weight)) => ("active", weight),
+            Some(Share::Draining) => ("draining", 0),
+            Some(Share::Quarantined(weight)) => ("quarantined", weight),
+            None => continue,
+        };
+        replicas.entry(entry.replica.clone()).or_insert_with(|| Member {
+            entry: Some(entry.id),
+            state,
+            weight: Some(weight),
+            ..Member::default()
+        });
+    }
+
+    replicas
 }
 
 /// Returns the sum of the shards' loads, or `None` if none has a load.
@@ -277,6 +306,7 @@ fn total_load(loads: &BTreeMap<Shard, Load>, shards: &[Shard]) -> Option<Load> {
 }
 
 impl Row {
+    /// Reads why members are in quarantine, for all of them concurrently.
     async fn read_causes(&mut self, store: &StoreHandle) {
         let members =
             self.replicas.iter_mut().filter(|member| matches!(member.state, "active" | "quarantined"));
@@ -285,7 +315,7 @@ impl Row {
             let Some(entry) = member.entry else { continue };
             reads.push(async move {
                 if let Ok(cause) = QuarantineCause::read(store, entry).await {
-                    // Every other quarantine announces its cause.
+                    // A joining member is the only kind that is in quarantine without publishing a cause.
                     member.joining = member.state == "quarantined" && cause.is_none();
                     member.cause = cause.map(|cause| masked(&cause).into());
                 }
@@ -298,6 +328,7 @@ impl Row {
         self.loads.as_ref()?.get(shard).copied()
     }
 
+    /// Returns the table line of `member`, or that of the vacant shards for `None`.
     fn cells(&self, member: Option<&Member>) -> [String; 7] {
         let shards = member.map_or(&self.vacant, |member| &member.shards);
         let load = self.loads.as_ref().and_then(|loads| total_load(loads, shards));
@@ -339,38 +370,42 @@ pub(super) fn text(rows: &[Row]) -> String {
         table::render(without_load(headings), lines.into_iter().map(without_load))
     };
 
-    for Row { group, replicas, paused, .. } in rows {
-        let mut pauses: Vec<_> = paused
-            .iter()
-            .take(MAX_NAMED_SHARDS)
-            .map(|pause| {
-                format!(
-                    "shard {} of {group} is paused {}; see `leasehold resume`",
-                    pause.shard,
-                    pause.explanation()
-                )
-            })
-            .collect();
-        if paused.len() > MAX_NAMED_SHARDS {
-            pauses.push(format!(
-                "{} more shards of {group} are paused; --json lists all",
-                paused.len() - MAX_NAMED_SHARDS
-            ));
-        }
-        text.extend(pauses.iter().map(|line| escape::line(line) + "\n"));
-        for Member { replica, state, cause, balance_by_load, .. } in replicas {
-            let line =
-                |trouble: &str| escape::line(&format!("replica {replica} of {group} {trouble}")) + "\n";
-            let verdict = if *state == "active" { "is active, but" } else { "is quarantined:" };
-            text.extend(cause.as_ref().map(|cause| line(&format!("{verdict} {cause}"))));
-            if *balance_by_load == Some(false) {
-                text += &line(LACKS_SETTING);
-            }
-        }
+    for problem in rows.iter().flat_map(problems) {
+        text += &escape::line(&problem);
+        text.push('\n');
     }
     text
 }
 
+/// Returns a sentence for each paused shard, and for each problem of a member.
+fn problems(row: &Row) -> Vec<String> {
+    let Row { group, replicas, paused, .. } = row;
+    let mut lines = Vec::new();
+    for pause in paused.iter().take(MAX_NAMED_SHARDS) {
+        lines.push(format!(
+            "shard {} of {group} is paused {}; see `leasehold resume`",
+            pause.shard,
+            pause.explanation()
+        ));
+    }
+    if paused.len() > MAX_NAMED_SHARDS {
+        let omitted = paused.len() - MAX_NAMED_SHARDS;
+        lines.push(format!("{omitted} more shards of {group} are paused; --json lists all"));
+    }
+
+    for Member { replica, state, cause, balance_by_load, .. } in replicas {
+        if let Some(cause) = cause {
+            let verdict = if *state == "active" { "is active, but" } else { "is quarantined:" };
+            lines.push(format!("replica {replica} of {group} {verdict} {cause}"));
+        }
+        if *balance_by_load == Some(false) {
+            lines.push(format!("replica {replica} of {group} {LACKS_SETTING}"));
+        }
+    }
+    lines
+}
+
+/// Removes the LOAD column.
 fn without_load<T>([group, replica, state, weight, count, _, shards]: [T; 7]) -> [T; 6] {
     [group, replica, state, weight, count, shards]
 }

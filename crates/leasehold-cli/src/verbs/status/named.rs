@@ -1,5 +1,8 @@
-//! `status NAME…`. It reads leases by their names, because on several stores a listing by prefix goes through
-//! all names.
+//! `status NAME…`: finds out what each name refers to, and reads it.
+//!
+//! A name can be a lease, a schedule, a group of shards (`NAME/shard/N`), or a semaphore, whose leases are
+//! called *places* (`NAME/place/N`). This module probes for those leases by name where it can, because
+//! several stores implement a listing by prefix as a scan of all names.
 
 use super::{Report, Row, groups::Group, schedules, seats, semaphores};
 use crate::{
@@ -10,7 +13,7 @@ use crate::{
 use leasehold::{
     LeaseName, Semaphore, SharedStore,
     shards::MAX_SHARDS,
-    store::{LeaseRecord, StoreError, StoreErrorKind, Verb, name::masked},
+    store::{LeaseRecord, StoreError, StoreErrorKind, Verb, name::masked, schedule::Ledger},
 };
 use std::fmt::{self, Display};
 
@@ -18,9 +21,13 @@ use std::fmt::{self, Display};
 const GROUP_LEASES: [&str; 3] = ["layout/named", "shard/0", "layout"];
 /// Callers take the lowest free places, so a semaphore in use has one of the first few.
 const FIRST_PLACES: u32 = 4;
+/// The size of the first batch in which shards are probed. Later batches grow with the number found.
+const MIN_SHARD_BATCH: usize = 16;
+const MAX_SHARD_BATCH: usize = 512;
 
 type Records = Vec<Result<LeaseRecord, StoreError>>;
 
+/// Adds everything that has one of these names to `report`.
 pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Report) -> Result<(), Exit> {
     let store = &session.store;
     let mut rows = Vec::new();
@@ -29,7 +36,7 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
             store.inspect(name),
             store.candidates(name),
             store.ledger(name),
-            group(name.as_str(), store),
+            read_group(name.as_str(), store),
             read_places(name, store),
         );
         let candidates = candidates.map_err(|error| store_failed(&error))?;
@@ -48,23 +55,17 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
             let waiters = session.ask(Verb::Candidates, store.candidates(&roster)).await?;
             report.semaphores.push(semaphores::Row::of(name.as_str(), &places, &waiters));
         }
-        if let Some(record) =
-            report.skip_damaged(record).filter(|record| !is_composite || record.counter.is_some())
+        // For a group or a semaphore, show the plain lease of the same name only if it was ever held.
+        if let Some(record) = report.skip_damaged(record)
+            && (!is_composite || record.counter.is_some())
         {
             warn_of_unknown_shard(&record, session).await;
             rows.push(Row::of(&record, &candidates));
         }
 
         let ledger = match ledger {
-            // Rights for single leases may allow the listing, and not the read.
-            Err(error) if is_inaccessible(&error) => {
-                let ledgers = store.ledgers(name.as_str()).await.unwrap_or_default();
-                ledgers
-                    .into_iter()
-                    .find(|(schedule, _)| schedule == name)
-                    .map(|(_, ledger)| ledger)
-                    .transpose()
-            }
+            // Access rules for single leases may deny this read, but still allow a listing.
+            Err(error) if is_inaccessible(&error) => ledger_from_listing(name, store).await,
             read => read.map(|stored| stored.map(|stored| (*stored.ledger).clone())),
         };
         let row = report.skip_damaged(ledger).flatten().map(|ledger| schedules::Row::of(name, &ledger));
@@ -75,7 +76,13 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
     report.print(rows).await
 }
 
-/// A name that stands for several leases. It is shown as a hint at their names.
+/// Finds the record of the schedule `name` by a listing. A failed listing counts as empty.
+async fn ledger_from_listing(name: &LeaseName, store: &SharedStore) -> Result<Option<Ledger>, StoreError> {
+    let ledgers = store.ledgers(name.as_str()).await.unwrap_or_default();
+    ledgers.into_iter().find(|(schedule, _)| schedule == name).map(|(_, ledger)| ledger).transpose()
+}
+
+/// A name that stands for several leases. Its `Display` text tells the user what those leases are called.
 pub(crate) enum Composite {
     Group(LeaseName),
     /// A semaphore, with the places that are held.
@@ -86,7 +93,7 @@ impl Composite {
     /// Finds the group or semaphore of this name. Returns `None` if there is none, or if the store fails.
     pub(crate) async fn find(name: &LeaseName, session: &Session) -> Option<Self> {
         let read = Box::pin(async {
-            Ok(tokio::join!(group(name.as_str(), &session.store), read_places(name, &session.store)))
+            Ok(tokio::join!(read_group(name.as_str(), &session.store), read_places(name, &session.store)))
         });
         let (group, places) = session.handle.ask(Verb::List, || read).await.ok()?;
         if matches!(group, Ok(Some(_))) {
@@ -95,6 +102,11 @@ impl Composite {
         let held = places.iter().flatten().filter(|place| place.claim().is_some());
         let held = held.map(|place| place.name.clone()).collect();
         places.iter().any(Result::is_ok).then(|| Self::Semaphore(name.clone(), held))
+    }
+
+    /// Returns whether this is a semaphore of which no place is held.
+    pub(crate) fn is_idle_semaphore(&self) -> bool {
+        matches!(self, Self::Semaphore(_, held) if held.is_empty())
     }
 
     /// Returns whether a lease is a shard, a partition or a place of this name.
@@ -123,9 +135,12 @@ impl Display for Composite {
     }
 }
 
+/// Warns if a lease that was never held is named like a shard, but is outside its group's range.
 async fn warn_of_unknown_shard(record: &LeaseRecord, session: &Session) {
-    if let (None, Some((name, _))) = (record.counter, record.name.as_str().rsplit_once("/shard/"))
-        && let Ok(Some((group @ Group { count: Some(count), .. }, _))) = group(name, &session.store).await
+    if record.counter.is_none()
+        && let Some((name, _)) = record.name.as_str().rsplit_once("/shard/")
+        && let Ok(Some((group, _))) = read_group(name, &session.store).await
+        && let Some(count) = group.count
         && !group.has(record)
     {
         say::note(format_args!(
@@ -147,13 +162,16 @@ async fn read_children(name: &str, parts: impl IntoIterator<Item: Display>, stor
     let names: Vec<_> =
         parts.into_iter().flat_map(|part| LeaseName::from_stored(format!("{name}/{part}"))).collect();
     let mut records = store.inspect_all(&names).await;
-    records.retain(|record| {
-        record.as_ref().map_or_else(|error| !is_inaccessible(error), |record| record.counter.is_some())
+    records.retain(|result| match result {
+        Ok(record) => record.counter.is_some(),
+        Err(error) => !is_inaccessible(error),
     });
+    // An outage fails every read in the same way, so keep only one of consecutive errors of a kind.
     records.dedup_by(|a, b| matches!((a, b), (Err(a), Err(b)) if a.kind() == b.kind()));
     records
 }
 
+/// Reads the places of the semaphore `name` that were ever held. Empty if there is no such semaphore.
 async fn read_places(name: &LeaseName, store: &SharedStore) -> Records {
     let name = format!("{}/place", name.as_str());
     let mut places = read_children(&name, 0..FIRST_PLACES, store).await;
@@ -164,25 +182,25 @@ async fn read_places(name: &LeaseName, store: &SharedStore) -> Records {
 }
 
 /// Reads the group `name` and the leases of its shards. Returns `None` if there is no such group.
-pub(crate) async fn group(name: &str, store: &SharedStore) -> Result<Option<(Group, Records)>, StoreError> {
+pub(crate) async fn read_group(
+    name: &str,
+    store: &SharedStore,
+) -> Result<Option<(Group, Records)>, StoreError> {
     let find_group = |records: &Records| {
         records.iter().flatten().filter_map(Group::from_marker).find(|group| group.name == name)
     };
     let mut markers = read_children(name, GROUP_LEASES, store).await;
     if markers.iter().all(Result::is_err) {
-        return markers.pop().transpose().map(|_| None);
+        return match markers.pop() {
+            Some(Err(error)) => Err(error),
+            _ => Ok(None),
+        };
     }
 
     if find_group(&markers).is_none() {
         // The marker's name contains the shard count. To avoid a listing, guess the count from the number of
         // shard leases, which is right once every shard has had a leader.
-        let mut shards = Vec::new();
-        let mut next_index = 0;
-        while shards.len() == next_index && next_index < MAX_SHARDS as usize {
-            let batch = next_index..next_index + next_index.clamp(16, 512);
-            next_index = batch.end;
-            shards.extend(read_children(&format!("{name}/shard"), batch, store).await);
-        }
+        let shards = probe_shards(name, store).await;
         if let Some(group) =
             find_group(&read_children(name, [format!("layout/{}-sha256", shards.len())], store).await)
         {
@@ -194,4 +212,16 @@ pub(crate) async fn group(name: &str, store: &SharedStore) -> Result<Option<(Gro
     let Some(group) = find_group(&markers) else { return Ok(None) };
     let shards = store.list(&group.prefix).await?;
     Ok(Some((group, shards)))
+}
+
+/// Reads the leases `NAME/shard/0`, `NAME/shard/1` and so on in batches, until a batch lacks one of them.
+async fn probe_shards(name: &str, store: &SharedStore) -> Records {
+    let mut shards = Vec::new();
+    let mut next_index = 0;
+    while shards.len() == next_index && next_index < MAX_SHARDS as usize {
+        let batch = next_index..next_index + next_index.clamp(MIN_SHARD_BATCH, MAX_SHARD_BATCH);
+        next_index = batch.end;
+        shards.extend(read_children(&format!("{name}/shard"), batch, store).await);
+    }
+    shards
 }

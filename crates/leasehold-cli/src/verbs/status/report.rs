@@ -10,6 +10,7 @@ use leasehold::store::StoreError;
 use std::io::IsTerminal;
 use tokio::task::{JoinHandle, spawn_blocking};
 
+/// Prints leases page by page, and collects the other rows for [`finish`](Self::finish).
 pub(super) struct Report {
     pub(super) is_json: bool,
     pub(super) groups: Vec<groups::Row>,
@@ -18,6 +19,7 @@ pub(super) struct Report {
     table: table::Leases,
     /// The task that is writing a page. It owns the table until it ends.
     print_task: Option<JoinHandle<(table::Leases, Result<(), Unwritten>)>>,
+    /// The exit status so far. It becomes a failure when a record cannot be read.
     exit: Exit,
 }
 
@@ -34,9 +36,16 @@ impl Report {
         }
     }
 
-    /// Reports a damaged record and goes on. The exit status shows that the list is incomplete.
+    /// Returns the value of a successful read. Otherwise prints the error and sets the exit status, so that
+    /// the caller can continue with the next record.
     pub(super) fn skip_damaged<T>(&mut self, read: Result<T, StoreError>) -> Option<T> {
-        read.inspect_err(|error| self.exit = store_failed(error)).ok()
+        match read {
+            Ok(value) => Some(value),
+            Err(error) => {
+                self.exit = store_failed(&error);
+                None
+            }
+        }
     }
 
     /// Writes on another thread, so that the next page is read meanwhile, and a slow reader does not stall
@@ -64,14 +73,21 @@ impl Report {
         )
     }
 
+    /// Prints the groups, semaphores and schedules, and returns the exit status. Call [`flush`](Self::flush)
+    /// first.
     pub(super) fn finish(self) -> Exit {
         let Self { is_json, groups, semaphores, schedules, table, exit, .. } = self;
         if is_json {
             return say::answer(&(json(&schedules) + &json(&groups) + &json(&semaphores)), exit);
         }
-        let mut tables = Vec::from_iter(table.has_begun().then(String::new));
+        let mut tables = Vec::new();
+        if table.has_begun() {
+            // This stands for the leases, which are already printed, so that `join` puts a blank line after
+            // them.
+            tables.push(String::new());
+        }
         let others = [groups::text(&groups), semaphores::text(&semaphores), schedules::text(&schedules)];
-        tables.extend(others.into_iter().filter(|table| !table.is_empty()));
+        tables.extend(others.into_iter().filter(|text| !text.is_empty()));
         say::answer(&tables.join("\n"), exit)
     }
 }

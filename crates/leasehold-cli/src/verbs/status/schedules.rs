@@ -1,4 +1,6 @@
 //! Schedules in the output of `status`: when each is due next, what runs now, and how the last run ended.
+//!
+//! A *slot* is one time at which a schedule is due. The *ledger* is the store's record of its slots.
 
 use super::table::{self, none};
 use crate::verbs::timetable::now;
@@ -14,6 +16,7 @@ pub(crate) struct Row {
     schedule: String,
     /// The timetable, as `30 2 * * * in Europe/Berlin`, `every 5m` or `external`.
     due: String,
+    /// How often each slot is guaranteed to run, such as at most once.
     promise: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<Slot>,
@@ -25,6 +28,7 @@ pub(crate) struct Row {
     failures: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     paused: Option<PauseInfo>,
+    /// The revision of the schedule's definition, as set by `--revision`.
     revision: u32,
     /// When the last successful run ended.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -105,28 +109,33 @@ impl Row {
             None => open.slot.to_string(),
         });
         let open: Vec<_> = open.collect();
-        let next = match &self.paused {
-            Some(paused) => format!("paused by {}: {}", paused.by, paused.reason),
-            None => self.next.map_or_else(none, |next| next.to_string()),
-        };
-        let next = match (self.overdue, self.retired) {
-            (Some(slot), _) => format!("overdue since {slot}"),
-            (_, Some(at)) => format!("retired since {at}"),
-            _ if self.ahead => format!("{next} (the ledger is ahead of this clock)"),
-            _ => next,
-        };
         [
             self.schedule.clone(),
             match self.revision {
                 0 => self.due.clone(),
                 revision => format!("{}, revision {revision}", self.due),
             },
-            next,
+            self.next_cell(),
             if open.is_empty() { none() } else { open.join(", ") },
             self.last.as_ref().map_or_else(none, |last| format!("{} {}", last.slot, last.outcome)),
             self.last.as_ref().map_or_else(none, |last| last.replica.clone()),
             self.last_success.map_or_else(none, |at| at.to_string()),
         ]
+    }
+
+    /// Returns the NEXT column: the next slot, or the reason why none is expected.
+    fn next_cell(&self) -> String {
+        if let Some(slot) = self.overdue {
+            return format!("overdue since {slot}");
+        }
+        if let Some(at) = self.retired {
+            return format!("retired since {at}");
+        }
+        let next = match &self.paused {
+            Some(paused) => format!("paused by {}: {}", paused.by, paused.reason),
+            None => self.next.map_or_else(none, |next| next.to_string()),
+        };
+        if self.ahead { format!("{next} (the ledger is ahead of this clock)") } else { next }
     }
 }
 

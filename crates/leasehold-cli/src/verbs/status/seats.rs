@@ -1,4 +1,7 @@
-//! The sharers of a term. The record of a lease does not show them, so each shared lease is read once more.
+//! Lists the *sharers* of a lease: the replicas that hold it together, like readers of a read-write lock.
+//!
+//! The store has an entry, called a *seat*, for each sharer. A `LeaseRecord` does not include the seats, so
+//! each shared lease needs a second read.
 
 use super::Row;
 use futures_util::future::try_join_all;
@@ -10,9 +13,10 @@ use serde::Serialize;
 
 const MAX_CONCURRENT_READS: usize = 32;
 
-/// Who has joined a shared term. They need not be alive.
+/// The replicas that have joined a shared term. Some of them may have crashed since.
 #[derive(Debug, Serialize)]
 pub(crate) struct SharerList {
+    /// Identifies the lease and the term.
     #[serde(skip)]
     claim: Claim,
     #[serde(rename = "seats")]
@@ -50,8 +54,9 @@ impl SharerList {
         Some(if self.more || self.replicas.len() > limit { names + ", and more" } else { names })
     }
 
+    /// Reads the sharers from the store.
     async fn fill(&mut self, store: &SharedStore) -> Result<(), StoreError> {
-        // The term may have ended since its record was read.
+        // Leave the list empty if the term has ended since its record was read.
         if let Some(sharers) = store.sharers(&self.claim.name).await?
             && sharers.fence == self.claim.fence
         {
@@ -67,7 +72,7 @@ impl SharerList {
 pub(crate) async fn read(rows: &mut [Row], store: &SharedStore) -> Result<(), StoreError> {
     let mut shared = Vec::from_iter(rows.iter_mut().filter_map(|row| row.shared.as_mut()));
     for batch in shared.chunks_mut(MAX_CONCURRENT_READS) {
-        let reads = Vec::from_iter(batch.iter_mut().map(|seats| seats.fill(store)));
+        let reads = Vec::from_iter(batch.iter_mut().map(|list| list.fill(store)));
         try_join_all(reads).await?;
     }
     Ok(())

@@ -1,4 +1,6 @@
 //! Semaphores: who holds a place, and who waits for one.
+//!
+//! A semaphore consists of the leases `NAME/place/N`, its *places*, each of which admits one holder.
 
 use super::{
     Waiter,
@@ -28,25 +30,34 @@ struct Holder {
     held_for_ms: Option<u64>,
 }
 
-/// Returns the semaphore and the place that a lease stands for.
+/// Returns the semaphore's name and the place's number, if `record` is the lease of a place.
 pub(crate) fn place(record: &LeaseRecord) -> Option<(&str, u16)> {
     let (name, place) = record.name.as_str().rsplit_once("/place/")?;
     Some((name, place.parse().ok()?))
 }
 
+/// Returns the name under which the store queues the semaphore's waiters, or `None` if that name is invalid.
 pub(super) fn roster(name: &str) -> Option<LeaseName> {
     LeaseName::from_stored(format!("{name}/waiters")).ok()
 }
 
 impl Row {
     pub(super) fn of(name: &str, records: &[LeaseRecord], waiters: &[Candidacy]) -> Self {
-        let holder = |record| {
-            let (_, place) = place(record).filter(|(of, _)| *of == name)?;
-            let claim = record.claim()?;
-            let held_for_ms = super::Row::of(record, &[]).held_for_ms;
-            Some(Holder { place, replica: claim.replica.to_string(), fence: claim.fence.get(), held_for_ms })
-        };
-        let mut holders: Vec<_> = records.iter().filter_map(holder).collect();
+        let mut holders = Vec::new();
+        for record in records {
+            if let Some((semaphore, index)) = place(record)
+                && semaphore == name
+                && let Some(claim) = record.claim()
+            {
+                let held_for_ms = super::Row::of(record, &[]).held_for_ms;
+                holders.push(Holder {
+                    place: index,
+                    replica: claim.replica.to_string(),
+                    fence: claim.fence.get(),
+                    held_for_ms,
+                });
+            }
+        }
         holders.sort_by_key(|holder| holder.place);
         Self { semaphore: masked(name).into(), holders, waiters: waiters.iter().map(Waiter::of).collect() }
     }
@@ -67,12 +78,12 @@ pub(super) fn text(rows: &[Row]) -> String {
                 held_for,
             ]
         }));
-        let placeless =
+        let line_without_place =
             |state: &str, replica| [semaphore.clone(), state.to_owned(), replica, none(), none(), none()];
         if holders.is_empty() {
-            lines.push(placeless("vacant", none()));
+            lines.push(line_without_place("vacant", none()));
         }
-        lines.extend(waiters.iter().map(|waiter| placeless("waiting", waiter.replica.clone())));
+        lines.extend(waiters.iter().map(|waiter| line_without_place("waiting", waiter.replica.clone())));
     }
     table::render(["SEMAPHORE", "STATE", "REPLICA", "PLACE", "FENCE", "HELD FOR"], lines.into_iter())
 }

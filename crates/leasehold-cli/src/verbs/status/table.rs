@@ -1,9 +1,12 @@
-//! The text output of `status`: a table with a line for each lease.
+//! Plain-text tables with aligned columns, and the table of leases that `status` prints.
 
 use super::{Row, Waiter};
 use crate::escape;
 use std::time::Duration;
 use unicode_width::UnicodeWidthStr;
+
+/// The number of spaces between two columns.
+pub(crate) const COLUMN_GAP: usize = 2;
 
 const HEADINGS: [&str; 8] =
     ["LEASE", "STATE", "FENCE", "REPLICA", "REMAINING", "HELD FOR", "BEFORE", "CANDIDATES"];
@@ -12,15 +15,22 @@ const HEADINGS: [&str; 8] =
 #[derive(Default)]
 pub(super) struct Leases {
     widths: [usize; HEADINGS.len()],
+    has_headings: bool,
 }
 
 impl Leases {
+    /// Returns whether anything has been rendered yet.
     pub(super) const fn has_begun(&self) -> bool {
-        self.widths[0] > 0
+        self.has_headings
     }
 
+    /// Renders the next part. The first part that is not empty includes the headings.
     pub(super) fn render_rows(&mut self, rows: &[Row]) -> String {
-        let headings = (!self.has_begun() && !rows.is_empty()).then_some(HEADINGS);
+        let mut headings = None;
+        if !self.has_headings && !rows.is_empty() {
+            headings = Some(HEADINGS);
+            self.has_headings = true;
+        }
         align_columns(headings, rows.iter().map(cells), &mut self.widths)
     }
 }
@@ -33,6 +43,7 @@ pub(crate) fn render<const N: usize>(
     align_columns((lines.len() > 0).then_some(headings), lines, &mut [0; N])
 }
 
+/// Escapes the cells, grows `widths` to fit them, and pads each cell to the width of its column.
 fn align_columns<const N: usize>(
     headings: Option<[&str; N]>,
     lines: impl Iterator<Item = [String; N]>,
@@ -42,7 +53,8 @@ fn align_columns<const N: usize>(
         headings.map(|headings| headings.map(str::to_owned)).into_iter().chain(lines).collect();
     for line in &mut lines {
         for (cell, width) in line.iter_mut().zip(&mut *widths) {
-            if !cell.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+            let is_printable_ascii = cell.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+            if !is_printable_ascii {
                 *cell = escape::line(cell);
             }
             *width = cell.width().max(*width);
@@ -50,10 +62,10 @@ fn align_columns<const N: usize>(
     }
 
     let mut text = String::new();
-    let blanks = " ".repeat(widths.iter().sum::<usize>() + 2);
+    let blanks = " ".repeat(widths.iter().sum::<usize>() + COLUMN_GAP);
     for line in &lines {
         for (cell, width) in line.iter().zip(*widths) {
-            text.extend([cell, &blanks[..width + 2 - cell.width()]]);
+            text.extend([cell, &blanks[..width + COLUMN_GAP - cell.width()]]);
         }
         text.truncate(text.trim_end_matches(' ').len());
         text.push('\n');

@@ -5,9 +5,11 @@ use crate::escape;
 use maud::{Markup, html};
 use std::fmt::Write;
 
-/// Makes the commands for the store, or for the database.
+/// Renders commands that act on either the store of leases or the database of entities.
 pub(super) struct Commands {
+    /// The name of the option that takes the address: `store` or `database`.
     option: &'static str,
+    /// The address, if it is an SQLite file. A server's address is left out, because it may need a secret.
     file: Option<String>,
 }
 
@@ -31,7 +33,7 @@ impl Commands {
         }
     }
 
-    /// Says where the commands get their address from, unless they name it.
+    /// Renders a note on which environment variable must hold the address. Empty if the commands include it.
     pub(super) fn hint(&self) -> Markup {
         html! {
             @if self.file.is_none() {
@@ -40,6 +42,7 @@ impl Commands {
         }
     }
 
+    /// Builds the command line. If an operand looks like an option, the operands go last, after `--`.
     fn line(&self, verb: &str, operands: &[&str], options: &str) -> String {
         let address = self.file.as_ref().map(|file| format!("--{} {}", self.option, quote(file)));
         let options = [options, address.as_deref().unwrap_or_default()].join(" ");
@@ -54,8 +57,11 @@ impl Commands {
     }
 }
 
+/// Quotes a word for a shell.
+///
+/// A pasted control character acts on the terminal even between quotes, so a word that has one is written as
+/// `$'…'` with octal escapes.
 pub(super) fn quote(word: &str) -> String {
-    // A control character acts on the terminal when it is pasted, even between quotes.
     if escape::line(word) == word
         && let Ok(quoted) = shlex::try_quote(word)
     {
@@ -63,11 +69,12 @@ pub(super) fn quote(word: &str) -> String {
     }
     let mut quoted = String::from("$'");
     for byte in word.bytes() {
-        _ = if byte.is_ascii_alphanumeric() {
-            quoted.write_char(byte.into())
+        if byte.is_ascii_alphanumeric() {
+            quoted.push(byte.into());
         } else {
-            write!(quoted, "\\{byte:03o}")
-        };
+            // Writing to a `String` cannot fail.
+            let _ = write!(quoted, "\\{byte:03o}");
+        }
     }
     quoted + "'"
 }

@@ -1,5 +1,7 @@
-//! Finds the groups of a store that is too large to be read for each page. Only their names are kept, so
-//! nothing stale is shown.
+//! Finds the groups of shards in a store that is too large to be listed for each request.
+//!
+//! A background task lists the whole store, at most once every few minutes. Only the names of the groups are
+//! cached. Pages read the state of each group themselves, so they never show stale holders.
 
 use super::Console;
 use crate::verbs::status::groups::Group;
@@ -17,6 +19,7 @@ const REPEAT_AFTER: Duration = Duration::from_mins(5);
 /// How long after a failed search a page may start the next one.
 const RETRY_AFTER: Duration = Duration::from_secs(15);
 
+/// The outcome of the latest search.
 #[derive(Clone, Default)]
 pub(super) enum Progress {
     /// The first search has not ended.
@@ -27,26 +30,31 @@ pub(super) enum Progress {
 }
 
 #[derive(Default)]
-pub(super) struct GroupSearch(Mutex<State>);
+pub(super) struct GroupSearch {
+    state: Mutex<State>,
+}
 
 #[derive(Default)]
 struct State {
+    /// The result of the last successful search.
     names: BTreeSet<String>,
     progress: Progress,
     is_running: bool,
-    next: Option<Instant>,
+    /// The earliest time for another search, or `None` until the first one has ended.
+    next_search_at: Option<Instant>,
 }
 
 impl GroupSearch {
-    /// Returns the names that are known so far. Starts a search in the background if one is due.
+    /// Returns the known names that begin with `prefix`, and the outcome of the latest search. Starts a
+    /// search in the background if one is due.
     pub(super) fn find(
         &self,
         console: &Arc<Console>,
         store: &SharedStore,
         prefix: &str,
     ) -> (Vec<String>, Progress) {
-        let mut state = lock(&self.0);
-        if !state.is_running && state.next.is_none_or(|next| next <= Instant::now()) {
+        let mut state = lock(&self.state);
+        if !state.is_running && state.next_search_at.is_none_or(|next| next <= Instant::now()) {
             state.is_running = true;
             let console = console.clone();
             let store = store.clone();
@@ -55,16 +63,14 @@ impl GroupSearch {
                 console.group_search.on_end(result);
             });
         }
-        (
-            state.names.iter().filter(|name| name.starts_with(prefix)).cloned().collect(),
-            state.progress.clone(),
-        )
+        let names = state.names.iter().filter(|name| name.starts_with(prefix)).cloned().collect();
+        (names, state.progress.clone())
     }
 
     fn on_end(&self, result: Result<BTreeSet<String>, String>) {
-        let mut state = lock(&self.0);
+        let mut state = lock(&self.state);
         state.is_running = false;
-        state.next = Some(Instant::now() + if result.is_ok() { REPEAT_AFTER } else { RETRY_AFTER });
+        state.next_search_at = Some(Instant::now() + if result.is_ok() { REPEAT_AFTER } else { RETRY_AFTER });
         match result {
             Ok(names) => {
                 state.names = names;
@@ -75,6 +81,7 @@ impl GroupSearch {
     }
 }
 
+/// Lists all leases, and returns the names of the groups among them.
 async fn search(store: &SharedStore, page_timeout: Duration) -> Result<BTreeSet<String>, String> {
     let mut pages = store.list_pages("");
     let mut names = BTreeSet::new();

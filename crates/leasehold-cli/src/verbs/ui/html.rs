@@ -8,10 +8,11 @@ use leasehold::store::name::masked;
 use maud::{DOCTYPE, Markup, html};
 
 /// The most bytes that a table shows of an error or a value.
-const MAX_CELL: usize = 1_000;
-/// The most errors of records that are listed.
+const MAX_CELL_BYTES: usize = 1_000;
+/// How many unreadable records are listed individually.
 const MAX_DAMAGED: usize = 5;
 
+/// A page under construction. Its parts are read independently, so one can fail while the others are shown.
 pub(super) struct Page {
     /// What is shown, such as `Lease`.
     category: &'static str,
@@ -34,7 +35,8 @@ impl Page {
     }
 
     pub(super) fn with_problem(mut self, problem: &Problem) -> Self {
-        self.add_problem(problem);
+        let part = self.record_problem(problem);
+        self.add(part);
         self
     }
 
@@ -46,12 +48,10 @@ impl Page {
         self.parts.push(part);
     }
 
-    /// Adds what was read, or why it was not.
+    /// Adds the value as rendered by `show`, or the problem that prevented reading it.
     pub(super) fn add_read<T>(&mut self, read: &Result<T, Problem>, show: impl FnOnce(&T) -> Markup) {
-        match read {
-            Ok(value) => self.add(show(value)),
-            Err(problem) => self.add_problem(problem),
-        }
+        let part = self.render_read(read, show);
+        self.add(part);
     }
 
     /// Like [`add_read`](Self::add_read), under a heading.
@@ -61,12 +61,19 @@ impl Page {
         read: &Result<T, Problem>,
         show: impl FnOnce(&T) -> Markup,
     ) {
-        self.add_read(read, show);
-        let content = self.parts.pop().unwrap_or_default();
+        let content = self.render_read(read, show);
         self.add(section(heading, &content));
     }
 
-    fn add_problem(&mut self, problem: &Problem) {
+    fn render_read<T>(&mut self, read: &Result<T, Problem>, show: impl FnOnce(&T) -> Markup) -> Markup {
+        match read {
+            Ok(value) => show(value),
+            Err(problem) => self.record_problem(problem),
+        }
+    }
+
+    /// Raises the page's HTTP status to that of the problem, and returns the message to show.
+    fn record_problem(&mut self, problem: &Problem) -> Markup {
         let (status, part) = match problem {
             Problem::NotConfigured(how) => (StatusCode::OK, note(how)),
             Problem::BadRequest(why) => (StatusCode::BAD_REQUEST, html! { p.problem { (error(why)) } }),
@@ -77,7 +84,7 @@ impl Page {
             ),
         };
         self.status = self.status.max(status);
-        self.add(part);
+        part
     }
 
     pub(super) fn render(&self, sources: &Sources) -> Markup {
@@ -153,7 +160,7 @@ pub(super) fn badge(word: &str) -> Markup {
 }
 
 /// Renders a count, highlighted unless it is zero.
-pub(super) fn trouble(count: u64) -> Markup {
+pub(super) fn failure_count(count: u64) -> Markup {
     html! { span class=[(count > 0).then_some("badge bad")] { (count) } }
 }
 
@@ -170,19 +177,21 @@ pub(super) fn tone(word: &str) -> &'static str {
 
 /// Escapes stored text to one line, and clips it.
 pub(super) fn text(stored: &str) -> String {
-    escape::line(&clip(stored, MAX_CELL))
+    escape::line(&clip(stored, MAX_CELL_BYTES))
 }
 
 /// Masks passwords in an error, and clips it. Its line breaks are kept.
 pub(super) fn error(why: &str) -> String {
-    escape::lines(&clip(&masked(why), MAX_CELL))
+    escape::lines(&clip(&masked(why), MAX_CELL_BYTES))
 }
 
+/// Truncates `text` to at most `bytes` bytes, and says how many are left out.
 pub(super) fn clip(text: &str, bytes: usize) -> String {
     let (head, rest) = text.split_at(text.floor_char_boundary(bytes));
     if rest.is_empty() { head.to_owned() } else { format!("{head}… ({} more bytes)", rest.len()) }
 }
 
+/// Formats a value like [`text`], or returns a dash for `None`.
 pub(super) fn or_none(value: Option<impl ToString>) -> String {
     value.map_or_else(table::none, |value| text(&value.to_string()))
 }

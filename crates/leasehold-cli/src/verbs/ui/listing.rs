@@ -1,4 +1,8 @@
 //! Reads a bounded number of leases and groups, as the rows of `status --json`.
+//!
+//! The overview must load quickly for a store of any size, so only the first pages of the store are read. A
+//! *group* is a set of leases, its shards, and is shown as a *grid* with a cell for each. If the store has
+//! more pages, the names of further groups come from a search in the background.
 
 use super::{Console, group_search::Progress, html, sources::Problem};
 use crate::verbs::status::{
@@ -47,7 +51,7 @@ pub(super) struct Listing {
 pub(super) struct Grid {
     pub(super) row: groups::Row,
     pub(super) shards: Vec<Shard>,
-    /// How many partitions are left out beyond [`MAX_SHARDS`]. Those that have a holder go first.
+    /// How many shards beyond [`MAX_SHARDS`] are not shown. Held shards are left out before vacant ones.
     pub(super) left_out: usize,
     pub(super) damaged: Vec<String>,
 }
@@ -87,16 +91,17 @@ impl Listing {
         store: SharedStore,
         prefix: &str,
     ) -> Result<Self, Problem> {
-        let (results, is_complete) = first_leases(&store, prefix).await?;
-        let groups_by_name = results.iter().flatten().filter_map(Group::from_marker);
-        let groups_by_name: BTreeMap<_, _> =
-            groups_by_name.map(|group| (group.name.clone(), group)).collect();
+        let FirstLeases { results, is_complete } = first_leases(&store, prefix).await?;
+        let groups = results.iter().flatten().filter_map(Group::from_marker);
+        let groups_by_name: BTreeMap<_, _> = groups.map(|group| (group.name.clone(), group)).collect();
         let mut names = BTreeSet::from_iter(groups_by_name.keys().cloned());
-        let search = (!is_complete).then(|| {
+        let search = if is_complete {
+            None
+        } else {
             let (more_names, progress) = console.group_search.find(console, &store, prefix);
             names.extend(more_names);
-            progress
-        });
+            Some(progress)
+        };
 
         let with_vacancy = groups_with_vacancy(&groups_by_name, &results);
         let mut names = Vec::from_iter(names);
@@ -104,38 +109,31 @@ impl Listing {
 
         let mut grids = Vec::new();
         let mut other_groups = Vec::new();
-        let mut shards = 0;
+        let mut shard_count = 0;
         for name in names {
-            if grids.len() >= MAX_GRIDS || shards >= MAX_SHARDS as usize {
+            if grids.len() >= MAX_GRIDS || shard_count >= MAX_SHARDS as usize {
                 other_groups.push(name);
                 continue;
             }
-            let grid = match groups_by_name
-                .get(&name)
-                .filter(|group| is_complete && group.prefix.starts_with(prefix))
-            {
-                Some(group) => Some(Grid::of(&store, group, &results).await?),
-                None => Grid::read(&store, &name).await?,
+            let grid = match groups_by_name.get(&name) {
+                // The listing has all shards of this group, so they need not be read again.
+                Some(group) if is_complete && group.prefix.starts_with(prefix) => {
+                    Some(Grid::of(&store, group, &results).await?)
+                }
+                _ => Grid::read(&store, &name).await?,
             };
-            shards += grid.as_ref().map_or(0, |grid| grid.shards.len());
+            shard_count += grid.as_ref().map_or(0, |grid| grid.shards.len());
             grids.extend(grid);
         }
-        // A grid keeps its place while its shards move.
+        // Sort by name, so that a grid does not jump around on the page as its vacancies come and go.
         grids.sort_by(|a, b| a.row.group.cmp(&b.row.group));
 
-        let is_in_group = |record: &LeaseRecord| {
-            let mut owners = Group::possible_owners(&record.name).filter_map(|name| groups_by_name.get(name));
-            Group::from_marker(record).is_some()
-                || owners.any(|group| {
-                    group.is_layout_lease(record) || group.has(record) && group.name.starts_with(prefix)
-                })
-        };
-        let mut records = Vec::from_iter(results.iter().flatten().filter(|record| !is_in_group(record)));
-        records.sort_by_key(|&record| (Urgency::of(record), &record.name));
+        let mut records = ungrouped_by_urgency(&results, &groups_by_name, prefix);
         let count = records.len();
         records.truncate(MAX_LEASES);
-        let names = Vec::from_iter(records.iter().map(|record| record.name.clone()));
-        let rosters = if names.is_empty() { Default::default() } else { store.rosters(&names).await? };
+        let lease_names = Vec::from_iter(records.iter().map(|record| record.name.clone()));
+        let rosters =
+            if lease_names.is_empty() { Default::default() } else { store.rosters(&lease_names).await? };
         let mut leases: Vec<_> =
             records.iter().map(|record| Row::of(record, rosters.of(&record.name))).collect();
         seats::read(&mut leases, &store).await?;
@@ -143,6 +141,27 @@ impl Listing {
             results.iter().filter_map(|result| result.as_ref().err()).map(ToString::to_string).collect();
         Ok(Self { leases, count, is_complete, grids, other_groups, search, damaged })
     }
+}
+
+/// Returns the leases that are not shown as part of a group, the most urgent first.
+fn ungrouped_by_urgency<'a>(
+    results: &'a [RecordResult],
+    groups: &BTreeMap<String, Group>,
+    prefix: &str,
+) -> Vec<&'a LeaseRecord> {
+    let mut records =
+        Vec::from_iter(results.iter().flatten().filter(|record| !is_in_group(record, groups, prefix)));
+    records.sort_by_key(|&record| (Urgency::of(record), &record.name));
+    records
+}
+
+/// Returns whether `record` is an internal lease of a group, or a shard of a group that matches `prefix`.
+fn is_in_group(record: &LeaseRecord, groups: &BTreeMap<String, Group>, prefix: &str) -> bool {
+    if Group::from_marker(record).is_some() {
+        return true;
+    }
+    let mut owners = Group::possible_owners(&record.name).filter_map(|name| groups.get(name));
+    owners.any(|group| group.is_layout_lease(record) || (group.has(record) && group.name.starts_with(prefix)))
 }
 
 /// Returns the groups that have a vacant shard. A shard that is not in `results` counts as vacant.
@@ -163,24 +182,33 @@ fn groups_with_vacancy<'a>(
     groups.values().filter(has_vacancy).map(|group| group.name.as_str()).collect()
 }
 
-/// Returns the first pages of the store, and whether they are all.
-async fn first_leases(store: &SharedStore, prefix: &str) -> Result<(Vec<RecordResult>, bool), StoreError> {
+/// The beginning of the store's listing.
+struct FirstLeases {
+    results: Vec<RecordResult>,
+    /// Whether the listing has reached its end.
+    is_complete: bool,
+}
+
+/// Reads pages until it has a page's worth of leases outside of groups, or [`MAX_READ`] leases in all.
+async fn first_leases(store: &SharedStore, prefix: &str) -> Result<FirstLeases, StoreError> {
     let mut pages = store.list_pages(prefix);
     let mut results = Vec::new();
     let mut ungrouped = 0;
     while results.len() < MAX_READ && ungrouped < PAGE {
-        let Some(page) = pages.next().await.transpose()? else { return Ok((results, true)) };
+        let Some(page) = pages.next().await.transpose()? else {
+            return Ok(FirstLeases { results, is_complete: true });
+        };
         let is_ungrouped = |record: &&LeaseRecord| Group::possible_owners(&record.name).next().is_none();
         ungrouped += page.iter().flatten().filter(is_ungrouped).count();
         results.extend(page);
     }
-    Ok((results, false))
+    Ok(FirstLeases { results, is_complete: false })
 }
 
 impl Grid {
     /// Reads the grid of the group `name`. Returns `None` if there is no such group.
     pub(super) async fn read(store: &SharedStore, name: &str) -> Result<Option<Self>, Problem> {
-        match named::group(name, store).await? {
+        match named::read_group(name, store).await? {
             Some((group, results)) => Ok(Some(Self::of(store, &group, &results).await?)),
             None => Ok(None),
         }
@@ -191,7 +219,8 @@ impl Grid {
         let mut damaged = Vec::new();
         let mut unreadable = BTreeSet::new();
         for error in results.iter().filter_map(|result| result.as_ref().err()) {
-            // Shards that were not read must not look vacant.
+            // A damaged record is shown as such. Any other error fails the whole grid, because shards that
+            // were not read would look vacant.
             if !matches!(error.kind(), StoreErrorKind::Corrupt { .. } | StoreErrorKind::NewerFormat { .. }) {
                 return Err(error.clone().into());
             }

@@ -1,4 +1,4 @@
-//! The pages, and the parameters of a request.
+//! The pages of the web console, and the query string that they read their parameters from.
 
 pub(super) mod causes;
 pub(super) mod entity;
@@ -17,12 +17,14 @@ use std::collections::HashMap;
 /// The longest parameter, in bytes. No name or key is this long.
 const MAX_PARAMETER: usize = 1_000;
 
+/// The decoded parameters of a request. An empty parameter counts as missing.
 pub(super) struct Query(HashMap<String, String>);
 
 impl Query {
     pub(super) fn parse(query: &str) -> Result<Self, Problem> {
         let parameters: HashMap<_, _> = url::form_urlencoded::parse(query.as_bytes()).into_owned().collect();
-        // A server would refuse these, which would look like an outage.
+        // Reject these here. The store or the database would refuse them with an error that looks like an
+        // outage.
         if parameters.values().any(|value| value.len() > MAX_PARAMETER || value.contains('\0')) {
             return Err(Problem::BadRequest("A name or a key is too long, or has a NUL.".into()));
         }
@@ -41,12 +43,19 @@ impl Query {
         }
     }
 
+    /// Parses the required parameter `name`.
     fn lease_name(&self) -> Result<LeaseName, Problem> {
         LeaseName::from_stored(self.required("name")?).map_err(|error| Problem::BadRequest(error.to_string()))
     }
 
+    /// Parses an optional integer.
     fn number(&self, name: &str) -> Result<Option<i64>, Problem> {
-        let number = Some(self.text(name)).filter(|text| !text.is_empty()).map(str::parse).transpose();
-        number.map_err(|_| Problem::BadRequest(format!("The parameter `{name}` must be a whole number.")))
+        let text = self.text(name);
+        if text.is_empty() {
+            return Ok(None);
+        }
+        text.parse()
+            .map(Some)
+            .map_err(|_| Problem::BadRequest(format!("The parameter `{name}` must be a whole number.")))
     }
 }

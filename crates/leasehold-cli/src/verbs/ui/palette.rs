@@ -10,36 +10,53 @@ use std::{
 /// The number of colour classes in the style sheet: `c0`, `c1` and so on.
 const COLOURS: usize = 10;
 
-/// Each replica with its colour, the one that was shown longest ago first.
+/// Assigns colours to replicas, and reuses the least recently shown colour when none is free.
 #[derive(Default)]
-pub(super) struct Palette(Mutex<Vec<(String, usize)>>);
+pub(super) struct Palette {
+    /// At most one entry for each colour, the least recently shown first.
+    assignments: Mutex<Vec<Assignment>>,
+}
+
+struct Assignment {
+    replica: String,
+    colour: usize,
+}
 
 impl Palette {
-    /// Returns the colours for one page. They differ, unless there are too many replicas.
+    /// Returns the colours for one page. They are distinct, unless there are more replicas than colours.
     pub(super) fn assign<'a>(&self, replicas: &BTreeSet<&'a str>) -> BTreeMap<&'a str, usize> {
-        let mut assignments = lock(&self.0);
-        let (mut on_page, mut others): (Vec<_>, Vec<_>) =
-            assignments.drain(..).partition(|(replica, _)| replicas.contains(&**replica));
+        let mut assignments = lock(&self.assignments);
+        let (mut on_page, mut off_page): (Vec<_>, Vec<_>) =
+            assignments.drain(..).partition(|entry| replicas.contains(entry.replica.as_str()));
+
         let mut colours = BTreeMap::new();
-        for (at, &replica) in replicas.iter().enumerate() {
-            let previous_colour = on_page.iter().find(|(name, _)| name == replica).map(|(_, colour)| *colour);
-            let colour = previous_colour.or_else(|| {
-                let used = on_page.len() + others.len();
-                let free = if used < COLOURS {
-                    used
-                } else if others.is_empty() {
-                    return None;
-                } else {
-                    // Take the colour of the replica that was shown longest ago.
-                    others.remove(0).1
-                };
-                on_page.push((replica.to_owned(), free));
-                Some(free)
-            });
-            colours.insert(replica, colour.unwrap_or(at % COLOURS));
+        for (index, &replica) in replicas.iter().enumerate() {
+            let colour = if let Some(entry) = on_page.iter().find(|entry| entry.replica == replica) {
+                entry.colour
+            } else if let Some(colour) = take_colour(&on_page, &mut off_page) {
+                on_page.push(Assignment { replica: replica.to_owned(), colour });
+                colour
+            } else {
+                // All colours are on this page, so repeat one without recording it.
+                index % COLOURS
+            };
+            colours.insert(replica, colour);
         }
-        assignments.extend(others.into_iter().chain(on_page));
+        assignments.extend(off_page.into_iter().chain(on_page));
         colours
+    }
+}
+
+/// Returns an unused colour, or else evicts the oldest entry of `off_page` and returns its colour.
+fn take_colour(on_page: &[Assignment], off_page: &mut Vec<Assignment>) -> Option<usize> {
+    // Colours are handed out in ascending order, so the number of entries is the first unused one.
+    let first_unused = on_page.len() + off_page.len();
+    if first_unused < COLOURS {
+        Some(first_unused)
+    } else if off_page.is_empty() {
+        None
+    } else {
+        Some(off_page.remove(0).colour)
     }
 }
 

@@ -14,7 +14,8 @@ use axum::{
 };
 use std::{net::IpAddr, sync::Arc};
 
-const HEADERS: [(&str, &str); 5] = [
+/// The headers of every response.
+const SECURITY_HEADERS: [(&str, &str); 5] = [
     (
         "content-security-policy",
         "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; form-action 'self'; \
@@ -22,16 +23,17 @@ const HEADERS: [(&str, &str); 5] = [
     ),
     ("cache-control", "no-store"),
     ("cross-origin-resource-policy", "same-origin"),
-    // Keys are in the addresses of pages, and the viewer of traces need not learn them.
+    // Page URLs contain the keys of entities, which must not leak to a linked trace viewer.
     ("referrer-policy", "no-referrer"),
     ("x-content-type-options", "nosniff"),
 ];
 
 pub(super) fn router(console: Arc<Console>) -> Router {
-    Router::new().fallback(answer).with_state(console)
+    Router::new().fallback(handle_request).with_state(console)
 }
 
-async fn answer(State(console): State<Arc<Console>>, request: Request) -> Response {
+/// Handles every request, so that no route can miss the checks or the security headers.
+async fn handle_request(State(console): State<Arc<Console>>, request: Request) -> Response {
     let (request, _) = request.into_parts();
     let host = host_of(&request.headers);
     let mut response = if host.is_none() {
@@ -45,14 +47,16 @@ async fn answer(State(console): State<Arc<Console>>, request: Request) -> Respon
     } else {
         Box::pin(route(&console, &request.uri)).await
     };
-    for (name, value) in HEADERS {
+    for (name, value) in SECURITY_HEADERS {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
     response
 }
 
+/// Returns the static asset or the page at `uri`.
 async fn route(console: &Arc<Console>, uri: &Uri) -> Response {
-    let asset = |kind, text: &'static str| ([(header::CONTENT_TYPE, kind)], text).into_response();
+    let asset =
+        |content_type, text: &'static str| ([(header::CONTENT_TYPE, content_type)], text).into_response();
     let query = Query::parse(uri.query().unwrap_or_default());
     let page = match (uri.path(), &query) {
         ("/console.css", _) => return asset("text/css; charset=utf-8", include_str!("console.css")),

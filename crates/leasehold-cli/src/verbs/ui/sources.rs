@@ -1,4 +1,5 @@
-//! The store and the database. Each is opened when a page needs it, and each read has a time limit.
+//! The console's connections to the *store*, which keeps leases, and to the *database*, which keeps entities.
+//! Each is opened when a page needs it, and each read has a time limit.
 
 use crate::{config, session};
 use leasehold::{
@@ -24,7 +25,10 @@ const MAX_CONNECTIONS: usize = 8;
 const DEFAULT_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection to the database, and when it was opened.
-type Connection = (Arc<Admin>, Instant);
+struct Connection {
+    admin: Arc<Admin>,
+    opened_at: Instant,
+}
 
 /// Why a part of a page cannot be shown.
 #[derive(Debug, Clone)]
@@ -107,9 +111,10 @@ pub(super) struct Sources {
     pub(super) store: Option<Source>,
     pub(super) database: Option<Source>,
     pub(super) time_limit: Duration,
-    open_store: Mutex<Option<SharedStore>>,
+    cached_store: Mutex<Option<SharedStore>>,
     /// The idle connections. Each read has a connection to itself, so that a slow one holds up no other page.
     idle: std::sync::Mutex<Vec<Connection>>,
+    /// Limits the number of concurrent reads of the database.
     connections: Semaphore,
 }
 
@@ -120,13 +125,14 @@ impl Sources {
             store: store.map(|url| Source::new(&url, time_limit)),
             database: database.map(|url| Source::new(&url, time_limit)),
             time_limit,
-            open_store: Mutex::default(),
+            cached_store: Mutex::default(),
             idle: std::sync::Mutex::default(),
             connections: Semaphore::new(MAX_CONNECTIONS),
         }
     }
 
-    /// Fails for an address that can never work. A server that is down is a matter for the pages.
+    /// Fails if an address is invalid. A server that is merely down is accepted, because the pages report
+    /// that.
     pub(super) async fn check_addresses(&self) -> Result<(), String> {
         let both = async {
             tokio::join!(self.read_store(|_| async { Ok(()) }), self.read_database(|_| async { Ok(()) }))
@@ -137,31 +143,33 @@ impl Sources {
         }
     }
 
+    /// Calls `read` with the store. The time limit includes opening it.
     pub(super) async fn read_store<T, F>(&self, read: impl FnOnce(SharedStore) -> F) -> Result<T, Problem>
     where
         F: Future<Output = Result<T, Problem>>,
     {
-        let how = "To see leases, groups and schedules, start the console with --store URL, or set LEASEHOLD_STORE.";
-        let source = self.store.as_ref().ok_or(Problem::NotConfigured(how))?;
-        let read = Box::pin(async { read(open_store(source, &self.open_store).await?).await });
-        timeout(self.time_limit, read).await.unwrap_or_else(|_| Err(self.timed_out(source)))
+        let hint = "To see leases, groups and schedules, start the console with --store URL, or set LEASEHOLD_STORE.";
+        let source = self.store.as_ref().ok_or(Problem::NotConfigured(hint))?;
+        let request = Box::pin(async { read(open_store(source, &self.cached_store).await?).await });
+        timeout(self.time_limit, request).await.unwrap_or_else(|_| Err(self.timed_out(source)))
     }
 
+    /// Calls `read` with a pooled connection. The time limit includes waiting for one and opening it.
     pub(super) async fn read_database<T, F>(&self, read: impl FnOnce(Arc<Admin>) -> F) -> Result<T, Problem>
     where
         F: Future<Output = Result<T, Problem>>,
     {
-        let how = "To see entities, start the console with --database URL, or set LEASEHOLD_DATABASE.";
-        let source = self.database.as_ref().ok_or(Problem::NotConfigured(how))?;
-        let read = Box::pin(async {
+        let hint = "To see entities, start the console with --database URL, or set LEASEHOLD_DATABASE.";
+        let source = self.database.as_ref().ok_or(Problem::NotConfigured(hint))?;
+        let request = Box::pin(async {
             let _permit = self.connections.acquire().await;
             let idle = lock(&self.idle).pop();
             let connection = open_database(source, idle).await?;
-            let result = read(connection.0.clone()).await;
+            let result = read(connection.admin.clone()).await;
             lock(&self.idle).push(connection);
             result
         });
-        let result = timeout(self.time_limit, read).await.unwrap_or_else(|_| Err(self.timed_out(source)));
+        let result = timeout(self.time_limit, request).await.unwrap_or_else(|_| Err(self.timed_out(source)));
         // After an outage, the idle connections may be broken too.
         if matches!(result, Err(Problem::Outage(_))) {
             lock(&self.idle).clear();
@@ -178,9 +186,11 @@ impl Sources {
     }
 }
 
+/// Returns the cached store, or connects to it.
 async fn open_store(source: &Source, cache: &Mutex<Option<SharedStore>>) -> Result<SharedStore, Problem> {
     let mut cache = cache.lock().await;
-    // The driver would create the file, also after it was removed.
+    // The SQLite driver would create a missing file, which a read-only console must not do. Check on every
+    // read, because the file may have been removed since it was opened.
     if let Some(path) = session::sqlite_path(&source.url)
         && (matches!(path.try_exists(), Ok(false)) || path.metadata().is_ok_and(|file| file.len() == 0))
     {
@@ -193,15 +203,18 @@ async fn open_store(source: &Source, cache: &Mutex<Option<SharedStore>>) -> Resu
     }
 }
 
+/// Returns the `idle` connection if it can be reused, or else opens a new one.
 async fn open_database(source: &Source, idle: Option<Connection>) -> Result<Connection, Problem> {
-    // SQLite would go on reading a file that was removed or replaced.
+    // Never reuse an SQLite connection: it would go on reading a file that was removed or replaced.
+    let is_sqlite = source.url.starts_with("sqlite:");
     if let Some(connection) =
-        idle.filter(|(_, since)| since.elapsed() < REOPEN_AFTER && !source.url.starts_with("sqlite:"))
+        idle.filter(|connection| connection.opened_at.elapsed() < REOPEN_AFTER && !is_sqlite)
     {
         return Ok(connection);
     }
-    match Admin::open(&source.url, false).await {
-        Ok(admin) => Ok((Arc::new(admin), Instant::now())),
+    let installs_tables = false;
+    match Admin::open(&source.url, installs_tables).await {
+        Ok(admin) => Ok(Connection { admin: Arc::new(admin), opened_at: Instant::now() }),
         Err(admin::Error::Usage(why)) => Err(Problem::Config(why)),
         Err(error) => Err(error.into()),
     }

@@ -23,26 +23,29 @@ impl TableRow {
         Self { id: None, cells }
     }
 
+    /// Appends the cells of `other`.
     pub(super) fn followed_by(mut self, other: Self) -> Self {
         self.cells.extend(other.cells);
         self
     }
 
-    /// Sets the row's id. The script replaces a row whose id differs, so an open command never turns into
-    /// that of a neighbour.
+    /// Sets the row's HTML id. When the browser's script refreshes the page, it replaces a row whose id has
+    /// changed instead of updating it in place. A command that the user has expanded thus never changes into
+    /// the command for another row.
     pub(super) fn with_id(self, id: String) -> Self {
         Self { id: Some(id), ..self }
     }
 
     fn render(&self, headings: &[&str]) -> Markup {
         let last = self.cells.len() - 1;
-        let span_of_last = Some(headings.len() - last).filter(|span| *span > 1);
+        let remaining_columns = headings.len() - last;
+        let span_of_last = if remaining_columns > 1 { Some(remaining_columns) } else { None };
         html! {
             tr id=[&self.id] {
-                @for (at, (cell, heading)) in self.cells.iter().zip(headings).enumerate() {
-                    @if at == 0 {
+                @for (index, (cell, heading)) in self.cells.iter().zip(headings).enumerate() {
+                    @if index == 0 {
                         th scope="row" data-label=(heading) { (cell) }
-                    } @else if at == last {
+                    } @else if index == last {
                         td data-label=(heading) colspan=[span_of_last] { (cell) }
                     } @else {
                         td data-label=(heading) { (cell) }

@@ -1,4 +1,7 @@
-//! The steps of handoffs, from the leaders' messages. The record shows only the release and the next term.
+//! Follows the steps of handoffs (planned changes of leader) for `watch`.
+//!
+//! A lease's record shows only the release and the next term. To see the steps in between, the watch asks
+//! each leader to send them as messages to an inbox in the store.
 
 use crate::{config, say, session::Session};
 use leasehold::{
@@ -21,11 +24,33 @@ const MAX_FOLLOWED: usize = 100;
 pub(super) struct Steps {
     store: StoreHandle,
     reply_to: ReplicaId,
+    /// `None` if the inbox could not be opened, or has been closed.
     inbox: Option<Inbox>,
-    /// The last two leaders, because the last step of a handoff arrives after the next term was seen.
-    leaders: BTreeMap<LeaseName, [Option<(ReplicaId, Fence)>; 2]>,
+    leaders: BTreeMap<LeaseName, RecentLeaders>,
     /// Whether the user was told that further leases are not followed.
     has_reported_limit: bool,
+}
+
+/// The leaders of a lease whose messages are accepted.
+#[derive(Default)]
+struct RecentLeaders {
+    current: Option<Leader>,
+    /// Kept because the last step of a handoff arrives after the next term has begun.
+    previous: Option<Leader>,
+}
+
+/// The holder of one term.
+#[derive(PartialEq)]
+struct Leader {
+    replica: ReplicaId,
+    fence: Fence,
+}
+
+impl RecentLeaders {
+    /// Returns the latest of these terms that `replica` has held.
+    fn find(&self, replica: &ReplicaId) -> Option<&Leader> {
+        self.current.iter().chain(&self.previous).find(|leader| leader.replica == *replica)
+    }
 }
 
 /// One step, with its term.
@@ -62,34 +87,34 @@ impl Steps {
             return;
         }
         let Some(claim) = record.claim() else { return };
-        let term = (claim.replica.clone(), claim.fence);
+        let leader = Leader { replica: claim.replica.clone(), fence: claim.fence };
         if !self.leaders.contains_key(&record.name) && self.leaders.len() >= MAX_FOLLOWED {
             if !self.has_reported_limit {
                 self.has_reported_limit = true;
                 say::note(format_args!(
-                    "the steps of handoffs are shown only for the first {MAX_FOLLOWED} held leases; name a lease to see its steps"
+                    "the steps of handoffs are shown only for the first {MAX_FOLLOWED} held leases; name a \
+                     lease to see its steps"
                 ));
             }
             return;
         }
 
         let leaders = self.leaders.entry(record.name.clone()).or_default();
-        if leaders[0].as_ref() == Some(&term) {
+        if leaders.current.as_ref() == Some(&leader) {
             return;
         }
-        leaders.rotate_right(1);
-        leaders[0] = Some(term);
+        leaders.previous = leaders.current.replace(leader);
 
         let store = self.store.clone();
         let to = claim.replica.clone();
         let message = follow::encode(&record.name, &self.reply_to);
-        // If this is lost, only the steps of this term are missing.
+        // Ignore a failed send: it only means that the steps of this term are not shown.
         tokio::spawn(async move {
             drop(store.send(&to, &message).await);
         });
     }
 
-    /// Waits for the next step of any watched lease.
+    /// Waits for the next step of any watched lease. Never returns if there is no inbox.
     pub(super) async fn next(&mut self) -> HandoffEvent {
         while let Some(inbox) = &mut self.inbox {
             let Some(message) = inbox.next().await else {
@@ -101,11 +126,15 @@ impl Steps {
                 continue;
             };
             // Ignore senders that were not asked.
-            let leaders = self.leaders.get(&message.lease).into_iter().flatten().flatten();
-            if let Some((leader, fence)) = leaders.into_iter().find(|(leader, _)| *leader == message.from) {
-                let leader = leader.clone();
-                let fence = *fence;
-                return HandoffEvent { lease: message.lease.clone(), leader, fence, news };
+            if let Some(leaders) = self.leaders.get(&message.lease)
+                && let Some(sender) = leaders.find(&message.from)
+            {
+                return HandoffEvent {
+                    lease: message.lease.clone(),
+                    leader: sender.replica.clone(),
+                    fence: sender.fence,
+                    news,
+                };
             }
         }
         std::future::pending().await

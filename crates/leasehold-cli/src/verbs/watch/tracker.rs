@@ -1,7 +1,7 @@
 //! Derives the events of a lease from its successive states.
 //!
-//! A watch delivers states, and may skip some. Two states still show each term that was seen, how the one
-//! before it ended, and whether the lease is held now.
+//! A watch delivers states rather than events, and may skip some. Each state also says how the previous term
+//! ended, so comparing it with the last one yields up to two events: the end of a term, and the new state.
 
 use crate::events::{self, Event, Past};
 use jiff::Timestamp;
@@ -14,7 +14,8 @@ use leasehold::{
 #[derive(Debug, Default)]
 pub(super) struct Tracker {
     /// The last term whose end was reported.
-    ended: Option<Fence>,
+    last_ended_term: Option<Fence>,
+    /// `None` until the first state has been seen.
     state: Option<State>,
 }
 
@@ -25,6 +26,7 @@ enum State {
     Vacant,
 }
 
+/// An event, with the holder and the fencing token of the term that it concerns.
 struct Change<'a> {
     event: Event,
     replica: Option<&'a ReplicaId>,
@@ -50,13 +52,13 @@ impl Tracker {
 
     fn changes<'a>(&mut self, record: &'a LeaseRecord) -> Vec<Change<'a>> {
         let mut changes = Vec::new();
-        let before = &record.predecessor;
-        if before.fence() > self.ended {
+        let predecessor = &record.predecessor;
+        if predecessor.fence() > self.last_ended_term {
             // A term that ended before the watch began is only mentioned as the predecessor.
             if self.state.is_some() {
-                changes.extend(end_of_term(before));
+                changes.extend(end_of_term(predecessor));
             }
-            self.ended = before.fence();
+            self.last_ended_term = predecessor.fence();
         }
 
         let state = match &record.state {
@@ -65,41 +67,45 @@ impl Tracker {
             LeaseState::Vacant => State::Vacant,
         };
         if self.state.as_ref() != Some(&state) {
-            changes.extend(match &record.state {
-                LeaseState::Held { claim, .. } => Some(Change {
-                    event: Event::Acquired { predecessor: before.into(), waited_ms: None, trusted_ms: None },
-                    replica: Some(&claim.replica),
-                    fence: Some(claim.fence),
-                }),
-                // Reported as a release in favour of the successor.
-                LeaseState::Reserved { successor, .. } => Some(Change {
-                    event: Event::Released { successor: Some(successor.to_string()) },
-                    replica: before.ended().map(|ended| &ended.replica),
-                    fence: before.fence(),
-                }),
-                LeaseState::Vacant => Some(Change {
-                    event: Event::Vacant { predecessor: before.into() },
-                    replica: None,
-                    fence: None,
-                }),
-            });
+            changes.push(change_to_state(record));
             self.state = Some(state);
         }
         changes
     }
 }
 
+/// Returns the event that announces the current state of a lease.
+fn change_to_state(record: &LeaseRecord) -> Change<'_> {
+    let predecessor = &record.predecessor;
+    match &record.state {
+        LeaseState::Held { claim, .. } => Change {
+            event: Event::Acquired { predecessor: predecessor.into(), waited_ms: None, trusted_ms: None },
+            replica: Some(&claim.replica),
+            fence: Some(claim.fence),
+        },
+        // A reservation is reported as a release in favour of the successor.
+        LeaseState::Reserved { successor, .. } => Change {
+            event: Event::Released { successor: Some(successor.to_string()) },
+            replica: predecessor.ended().map(|ended| &ended.replica),
+            fence: predecessor.fence(),
+        },
+        LeaseState::Vacant => {
+            Change { event: Event::Vacant { predecessor: predecessor.into() }, replica: None, fence: None }
+        }
+    }
+}
+
 /// Returns the event for the end of a term. A handoff has none, because the reservation reports it.
-fn end_of_term(before: &Predecessor) -> Option<Change<'_>> {
-    let ended = before.ended()?;
-    let event = match before {
+fn end_of_term(predecessor: &Predecessor) -> Option<Change<'_>> {
+    let ended = predecessor.ended()?;
+    let event = match predecessor {
         Predecessor::Released(_) => Event::Released { successor: None },
         Predecessor::Forced { by, reason, .. } => {
             Event::Forced { by: by.to_string(), reason: reason.to_string() }
         }
-        _ => match before.end_reason() {
-            fate @ (EndReason::Expired | EndReason::Crashed) => {
-                Event::Lost { cause: fate.as_str().to_owned() }
+        _ => match predecessor.end_reason() {
+            reason @ (EndReason::Expired | EndReason::Crashed) => {
+                Event::Lost { cause: reason.as_str().to_owned() }
             }
             _ => return None,
         },

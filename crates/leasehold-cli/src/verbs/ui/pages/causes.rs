@@ -2,6 +2,8 @@
 //! keys.
 //!
 //! The command line calls the failures of one cause a group. These pages use that word only for shards.
+//!
+//! A *kind* is a type of entity. A *dead letter* is failed work that is kept, but no longer attempted.
 
 use super::Query;
 use crate::verbs::ui::{
@@ -11,7 +13,7 @@ use crate::verbs::ui::{
     sources::{Problem, Sources},
     table::{row, table, wide},
 };
-use leasehold_entity::extension::admin::{Failures, Filter, Group};
+use leasehold_entity::extension::admin::{Failures, Filter, Group as Cause};
 use maud::{Markup, html};
 
 /// The most causes in a table. This many fill a screen, and each may have an error of 1,000 bytes.
@@ -34,6 +36,7 @@ pub(super) fn options(cause: Option<&str>, prefix: &str) -> String {
     options.join(" ")
 }
 
+/// Reads the failures of a kind, or of one `key`, grouped by cause. An unknown kind is an error.
 pub(super) async fn read(
     sources: &Sources,
     kind: &str,
@@ -48,7 +51,7 @@ pub(super) async fn read(
 }
 
 /// Returns the title of a cause, such as `message Pay`.
-fn title(cause: &Group) -> String {
+fn title(cause: &Cause) -> String {
     match &cause.variant {
         Some(variant) => format!("{} {variant}", cause.trigger),
         None => cause.trigger.clone(),
@@ -64,8 +67,8 @@ pub(super) fn summary(kind: &str, prefix: &str, failures: &Failures) -> Markup {
         let cells = row![
             link,
             wide(&error),
-            html::trouble(cause.failing),
-            html::trouble(cause.dead_letters),
+            html::failure_count(cause.failing),
+            html::failure_count(cause.dead_letters),
             html::time(cause.since_at_ms),
         ];
         cells.with_id(format!("cause-{}", cause.id))
@@ -81,6 +84,7 @@ pub(super) fn summary(kind: &str, prefix: &str, failures: &Failures) -> Markup {
     }
 }
 
+/// Renders a warning if the search has stopped at [`MAX_EXAMINED`] rows.
 fn partial_note(failures: &Failures) -> Markup {
     html! {
         @if failures.is_partial {
@@ -101,7 +105,7 @@ pub(super) fn of_kind(kind: &str, prefix: &str, failures: &Failures, commands: &
         @if !failures.groups.is_empty() {
             details #repair-all {
                 summary { "Repair all causes" }
-                (resume(kind, all, commands))
+                (revive_and_retry(kind, all, commands))
                 (html::note("The first command also revives what was set aside on purpose."))
                 (commands.hint())
             }
@@ -111,7 +115,7 @@ pub(super) fn of_kind(kind: &str, prefix: &str, failures: &Failures, commands: &
 
 /// Renders the commands `revive` and `retry`. Both are always shown, because failing work can become a dead
 /// letter before they are run.
-pub(super) fn resume(kind: &str, selection: &str, commands: &Commands) -> Markup {
+pub(super) fn revive_and_retry(kind: &str, selection: &str, commands: &Commands) -> Markup {
     html! {
         p {
             "Revive just before your fix takes effect, and retry after that. Otherwise, later messages of a key overtake its dead letters. "
@@ -124,6 +128,7 @@ pub(super) fn resume(kind: &str, selection: &str, commands: &Commands) -> Markup
     }
 }
 
+/// Builds the page of one cause.
 pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
     let kind = query.required("kind")?;
     let id = query.required("id")?;
@@ -150,20 +155,21 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
     Ok(page)
 }
 
-fn render_details(kind: &str, cause: &Group) -> Markup {
+fn render_details(kind: &str, cause: &Cause) -> Markup {
     html::facts(&[
         ("Kind", html::link("/kind", kind)),
         ("Work", html! { (html::text(&title(cause))) }),
         ("Error", html! { span.error { (html::error(&cause.error)) } }),
-        ("Failing", html::trouble(cause.failing)),
-        ("Dead letters", html::trouble(cause.dead_letters)),
+        ("Failing", html::failure_count(cause.failing)),
+        ("Dead letters", html::failure_count(cause.dead_letters)),
         ("Since (UTC)", html::time(cause.since_at_ms)),
     ])
 }
 
-fn render_repairs(kind: &str, cause: &Group, selection: &str, commands: &Commands) -> Markup {
+/// Renders the commands that repair or discard the work that the options in `selection` select.
+fn render_repairs(kind: &str, cause: &Cause, selection: &str, commands: &Commands) -> Markup {
     html! {
-        (resume(kind, selection, commands))
+        (revive_and_retry(kind, selection, commands))
         details #give-up {
             summary { "If this work cannot succeed" }
             @if cause.trigger != "alarm" {
@@ -176,7 +182,8 @@ fn render_repairs(kind: &str, cause: &Group, selection: &str, commands: &Command
     }
 }
 
-fn render_examples(kind: &str, cause: &Group) -> Markup {
+/// Renders the oldest failures of a cause.
+fn render_examples(kind: &str, cause: &Cause) -> Markup {
     let rows = cause.examples.iter().map(|work| {
         let error = html! { span.error { (html::error(work.error.as_deref().unwrap_or("-"))) } };
         row![

@@ -1,4 +1,6 @@
 //! The page of one entity: its state, its waiting work and its history.
+//!
+//! An *entity* is a virtual actor whose state is a database row. A *turn* is one run of its handler.
 
 use super::{Query, causes, messages};
 use crate::{
@@ -49,27 +51,41 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
 
     let commands = Commands::of_database(sources);
     page.add(render_details(&entity, owner.as_ref().ok()));
+    // The details already show the owner, so this only adds the error if the store could not be read.
     page.add_read(&owner, |_| Markup::default());
-    // The lists below are truncated, and may leave out a failing timer or task.
-    if !failures.as_ref().is_ok_and(|failures| failures.groups.is_empty()) {
+    // Summarize the failures, because the truncated lists below may leave out a failing timer or task.
+    let is_healthy = failures.as_ref().is_ok_and(|failures| failures.groups.is_empty());
+    if !is_healthy {
         let key_option = format!("--key={}", command::quote(key));
         page.add_section("Failures by cause", &failures, |failures| {
             html! {
                 (causes::summary(kind, "", failures))
-                details #repair-all { summary { "Repair this key" } (causes::resume(kind, &key_option, &commands)) }
+                details #repair-all {
+                    summary { "Repair this key" }
+                    (causes::revive_and_retry(kind, &key_option, &commands))
+                }
             }
         });
     }
-    page.add(html::section("State", &state(&entity, &commands)));
+    page.add(html::section("State", &render_state(&entity, &commands)));
 
+    add_waiting_work(&mut page, kind, key, &entity, &commands);
+    page.add_section("History", &history, |history| {
+        render_history(&entity, &history.turns, history.next_before, console.trace_url.as_ref())
+    });
+    Ok(page)
+}
+
+/// Adds a section for each list of messages, tasks, timers or dead letters that is not empty.
+fn add_waiting_work(page: &mut Page, kind: &str, key: &str, entity: &Entity, commands: &Commands) {
     let [timers, tasks, waiting, dead] = &entity.rows;
     for (heading, rows) in [("Messages", waiting), ("Tasks", tasks), ("Timers", timers)] {
         if !rows.is_empty() {
-            page.add(html::section(heading, &messages::waiting(kind, rows, &commands)));
+            page.add(html::section(heading, &messages::waiting(kind, rows, commands)));
         }
     }
     if !dead.is_empty() {
-        page.add(html::section("Dead letters", &messages::dead_letters(kind, dead, &commands)));
+        page.add(html::section("Dead letters", &messages::dead_letters(kind, dead, commands)));
     }
     if entity.rows.iter().any(|rows| rows.len() > messages::MAX_ROWS) {
         page.add(commands.show("List more", "entity show", &[kind, key], "--limit=1000"));
@@ -80,25 +96,29 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
     } else {
         page.add(commands.hint());
     }
-
-    page.add_section("History", &history, |(rows, next)| {
-        render_history(&entity, rows, *next, console.trace_url.as_ref())
-    });
-    Ok(page)
 }
 
-/// Returns a page of turns, and the number before which the next one begins.
+/// Some consecutive turns, the latest first.
+struct HistoryPage {
+    turns: Vec<HistoryRow>,
+    /// The parameter `before` of the next page, or `None` if there are no earlier turns.
+    next_before: Option<i64>,
+}
+
+/// Reads the turns before the sequence number `before`, or the latest ones.
 async fn read_history(
     admin: Arc<Admin>,
     kind: &str,
     key: &str,
     before: Option<i64>,
-) -> Result<(Vec<HistoryRow>, Option<i64>), Problem> {
+) -> Result<HistoryPage, Problem> {
     let turns = admin.history(kind, key, Cursor::Before(before.unwrap_or(i64::MAX)), MAX_HISTORY).await?;
     // Large values end a page early, so its length does not tell whether it is the last.
-    let Some(last) = turns.last().map(|turn| turn.sequence) else { return Ok((turns, None)) };
+    let Some(last) = turns.last().map(|turn| turn.sequence) else {
+        return Ok(HistoryPage { turns, next_before: None });
+    };
     let has_more = !admin.history(kind, key, Cursor::Before(last), 1).await?.is_empty();
-    Ok((turns, has_more.then_some(last)))
+    Ok(HistoryPage { turns, next_before: has_more.then_some(last) })
 }
 
 fn render_details(entity: &Entity, lease: Option<&Row>) -> Markup {
@@ -130,7 +150,7 @@ fn render_details(entity: &Entity, lease: Option<&Row>) -> Markup {
     ])
 }
 
-fn state(entity: &Entity, commands: &Commands) -> Markup {
+fn render_state(entity: &Entity, commands: &Commands) -> Markup {
     let Some(state) = &entity.state else { return html::note("This key has no stored state.") };
     let indented = indent(&state.json);
     html! {
@@ -158,13 +178,19 @@ fn indent(json: &str) -> String {
         } else if !c.is_whitespace() {
             let has_opened = matches!(last, '{' | '[');
             let closes = matches!(c, '}' | ']');
-            if (has_opened != closes || last == ',') && depth <= MAX_INDENT_DEPTH {
+            // Break after an opening bracket and before a closing one, but keep `[]` and `{}` together.
+            let starts_line = has_opened != closes || last == ',';
+            if starts_line && depth <= MAX_INDENT_DEPTH {
                 text.push('\n');
                 text.push_str(&"  ".repeat(depth - usize::from(closes)));
             } else if last == ':' {
                 text.push(' ');
             }
-            depth = depth + usize::from(matches!(c, '{' | '[')) - usize::from(closes);
+            if matches!(c, '{' | '[') {
+                depth += 1;
+            } else if closes {
+                depth -= 1;
+            }
             last = c;
             is_in_string = c == '"';
             text.push(c);

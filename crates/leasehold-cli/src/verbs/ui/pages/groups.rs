@@ -1,4 +1,7 @@
 //! Groups: a grid of shards for each, and the page of one.
+//!
+//! A *group* is a set of leases, its shards, which replicas spread among themselves. Each cell of the grid is
+//! a shard, in the colour of the replica that holds it.
 
 use super::{Query, leases};
 use crate::verbs::{
@@ -31,8 +34,17 @@ const MAX_PAUSES: usize = 16;
 /// How many characters of a replica's name fit into a cell. Generated names differ at their ends.
 const NAME_IN_CELL: usize = 5;
 
+/// The number of each replica's CSS colour class.
 type Colours<'a> = BTreeMap<&'a str, usize>;
 
+/// A shard that has got a new holder within [`RECENT_MS`].
+struct Move<'a> {
+    age_ms: u64,
+    shard: &'a Shard,
+    lease: &'a Row,
+}
+
+/// Renders the groups on the overview page.
 pub(super) fn summary(listing: &Listing, palette: &Palette, if_empty: &str) -> Markup {
     let colours = assign_colours(&listing.grids, palette);
     html! {
@@ -64,16 +76,20 @@ fn assign_colours<'a>(grids: &'a [Grid], palette: &Palette) -> Colours<'a> {
 /// Renders the grid, its legend and the latest moves.
 fn render_grid(grid: &Grid, colours: &Colours<'_>) -> Markup {
     let is_labelled = grid.shards.len() <= MAX_LABELLED;
-    let leases = grid.shards.iter().filter_map(|shard| Some((shard, shard.lease.as_ref()?)));
-    let mut moves =
-        Vec::from_iter(leases.filter_map(|(shard, lease)| Some((age_of_move(lease)?, shard, lease))));
-    // Both lists are truncated, so problems come first.
-    moves.sort_by_key(|(age, _, lease)| (html::tone(lease.predecessor.past.fate) != "bad", *age));
-    let mut members = Vec::from_iter(&grid.row.replicas);
-    members.sort_by_key(|member| member.state == "active" && member.balance_by_load != Some(false));
     html! {
         div.grid.dense[!is_labelled] { @for shard in &grid.shards { (render_cell(shard, colours, is_labelled)) } }
         @if grid.left_out > 0 { p.note { (grid.left_out) " further partitions are left out. " code { "leasehold status --json" } " lists all." } }
+        (render_legend(grid, colours))
+        (render_pauses_and_moves(grid))
+        (html::damaged(&grid.damaged))
+    }
+}
+
+/// Renders the replicas with their colours. The list is truncated, so those with problems come first.
+fn render_legend(grid: &Grid, colours: &Colours<'_>) -> Markup {
+    let mut members = Vec::from_iter(&grid.row.replicas);
+    members.sort_by_key(|member| member.state == "active" && member.balance_by_load != Some(false));
+    html! {
         ul.legend {
             @for member in members.iter().take(MAX_REPLICAS) {
                 li {
@@ -89,21 +105,43 @@ fn render_grid(grid: &Grid, colours: &Colours<'_>) -> Markup {
             @if grid.row.replicas.len() > MAX_REPLICAS { li { "and " (grid.row.replicas.len() - MAX_REPLICAS) " more" } }
             @if !grid.row.vacant.is_empty() { li { span.swatch.vacant {} (grid.row.vacant.len()) " vacant" } }
         }
+    }
+}
+
+/// Returns the recent moves: first those whose previous term ended badly, and within that order the newest.
+fn recent_moves(grid: &Grid) -> Vec<Move<'_>> {
+    let mut moves = Vec::new();
+    for shard in &grid.shards {
+        if let Some(lease) = &shard.lease
+            && let Some(age_ms) = age_of_move(lease)
+        {
+            moves.push(Move { age_ms, shard, lease });
+        }
+    }
+    moves.sort_by_key(|Move { age_ms, lease, .. }| {
+        (html::tone(lease.predecessor.past.fate) != "bad", *age_ms)
+    });
+    moves
+}
+
+fn render_pauses_and_moves(grid: &Grid) -> Markup {
+    let moves = recent_moves(grid);
+    html! {
         ul.moves {
             @for pause in grid.row.paused.iter().take(MAX_PAUSES) {
                 li { "Shard " (html::text(&pause.shard.to_string())) " is " (badge("paused")) " " (pause.explanation()) }
             }
             @if grid.row.paused.len() > MAX_PAUSES { li.note { (grid.row.paused.len() - MAX_PAUSES) " more are paused" } }
-            @for (age, shard, lease) in moves.iter().take(MAX_MOVES) {
+            @for recent in moves.iter().take(MAX_MOVES) {
+                @let lease = recent.lease;
                 li {
-                    "Shard " (html::text(&shard.label)) ": " (html::or_none(lease.predecessor.replica.as_ref())) " "
+                    "Shard " (html::text(&recent.shard.label)) ": " (html::or_none(lease.predecessor.replica.as_ref())) " "
                     (badge(lease.predecessor.past.fate)) " → " (html::or_none(lease.replica.as_ref())) " "
-                    span.note { (duration(*age)) " ago" }
+                    span.note { (duration(recent.age_ms)) " ago" }
                 }
             }
             @if moves.len() > MAX_MOVES { li.note { "and " (moves.len() - MAX_MOVES) " more in the last " (RECENT_MS / 1000) " s" } }
         }
-        (html::damaged(&grid.damaged))
     }
 }
 
@@ -118,11 +156,14 @@ fn render_cell(shard: &Shard, colours: &Colours<'_>, is_labelled: bool) -> Marku
     let lease = shard.lease.as_ref();
     let state = if shard.is_damaged { "damaged" } else { lease.map_or("vacant", |lease| lease.state) };
     let replica = lease.and_then(|lease| lease.replica.as_deref());
-    let fill = if state == "held" { replica.and_then(|replica| colours.get(replica)) } else { None };
-    let fill = fill.map_or_else(|| state.to_owned(), |colour| format!("c{colour}"));
+    let colour = if state == "held" { replica.and_then(|replica| colours.get(replica)) } else { None };
+    let fill = colour.map_or_else(|| state.to_owned(), |colour| format!("c{colour}"));
 
-    let fate = lease.filter(|lease| state != "held" || age_of_move(lease).is_some());
-    let fate = fate.map(|lease| lease.predecessor.past.fate);
+    // Show how the previous term ended, unless the shard has had its current holder for a while.
+    let fate = match lease {
+        Some(lease) if state != "held" || age_of_move(lease).is_some() => Some(lease.predecessor.past.fate),
+        _ => None,
+    };
     let highlight = match fate {
         Some(fate) if html::tone(fate) == "bad" => " lost",
         Some(_) if state != "vacant" => " moved",
@@ -130,9 +171,15 @@ fn render_cell(shard: &Shard, colours: &Colours<'_>, is_labelled: bool) -> Marku
     };
 
     let mut title = format!("shard {}: {state}", shard.label);
-    title.extend(replica.map(|replica| format!(" {} {replica}", if state == "held" { "by" } else { "for" })));
-    title.extend(shard.load.map(|load| format!("; load {load}")));
-    title.extend(fate.map(|fate| format!("; last term: {fate}")));
+    if let Some(replica) = replica {
+        title += &format!(" {} {replica}", if state == "held" { "by" } else { "for" });
+    }
+    if let Some(load) = shard.load {
+        title += &format!("; load {load}");
+    }
+    if let Some(fate) = fate {
+        title += &format!("; last term: {fate}");
+    }
     let name_suffix =
         |name: &str| name.chars().skip(name.chars().count().saturating_sub(NAME_IN_CELL)).collect::<String>();
     html! {
@@ -165,6 +212,7 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
     Ok(page)
 }
 
+/// Renders one page of the table of shards, beginning at the position `from`.
 fn render_shard_table(grid: &Grid, from: usize) -> Markup {
     let has_loads = grid.row.loads.is_some();
     let rows = grid.shards.iter().skip(from).take(MAX_LEASES).map(|shard| {

@@ -1,4 +1,4 @@
-//! Finds a key in all kinds, for the overview.
+//! Searches the keys of all kinds (types) of entities by prefix, for the overview page.
 
 use super::{causes, kinds};
 use crate::verbs::ui::{
@@ -12,28 +12,37 @@ use std::{collections::BTreeSet, sync::Arc};
 
 /// The most keys that are shown for a kind, which fit into a line or two. The kind's page has the others.
 const KEYS_PER_KIND: usize = 10;
-/// How many failures of a kind are examined. A few fill its line, and every kind is searched.
+/// How many failures of a kind are examined. This is low because every kind is searched, and few keys are
+/// shown.
 const MAX_EXAMINED: u64 = 20;
+
+/// Some matching keys of one kind, in sorted order. There are more than [`KEYS_PER_KIND`] if not all fit.
+pub(super) struct KindMatches {
+    kind: String,
+    keys: Vec<String>,
+}
 
 /// Returns each kind that has keys beginning with `prefix`, with some of those keys. A key that equals
 /// `prefix` comes first.
-pub(super) async fn find(admin: Arc<Admin>, prefix: &str) -> Result<Vec<(String, Vec<String>)>, Problem> {
+pub(super) async fn find(admin: Arc<Admin>, prefix: &str) -> Result<Vec<KindMatches>, Problem> {
     let mut keys_by_kind = Vec::new();
     for admin::Kind { kind, .. } in admin.kinds().await? {
         let mut keys = BTreeSet::from_iter(admin.keys(&kind, prefix, "", KEYS_PER_KIND + 1).await?);
-        // A key has no state while its first message waits or fails.
+        // `Admin::keys` lists only keys with a stored state, which a key lacks while its first message waits
+        // or fails. So also search the failures, and look up the exact key.
         let failures = admin.failures(&kind, None, &causes::filter(prefix), MAX_EXAMINED).await?;
         keys.extend(failures.groups.into_iter().flat_map(|cause| cause.examples).map(|work| work.key));
         if !keys.contains(prefix) && has_work(&admin, &kind, prefix).await? {
             keys.insert(prefix.to_owned());
         }
         if !keys.is_empty() {
-            keys_by_kind.push((kind, Vec::from_iter(keys)));
+            keys_by_kind.push(KindMatches { kind, keys: Vec::from_iter(keys) });
         }
     }
     Ok(keys_by_kind)
 }
 
+/// Returns whether the key has an alarm, or any message, timer, task or dead letter.
 async fn has_work(admin: &Admin, kind: &str, key: &str) -> Result<bool, Problem> {
     match admin.entity(kind, key, 1).await {
         Ok(entity) => Ok(entity.alarm.is_some() || entity.rows.iter().any(|rows| !rows.is_empty())),
@@ -43,8 +52,9 @@ async fn has_work(admin: &Admin, kind: &str, key: &str) -> Result<bool, Problem>
     }
 }
 
-pub(super) fn summary(keys_by_kind: &[(String, Vec<String>)], prefix: &str) -> Markup {
-    let rows = keys_by_kind.iter().map(|(kind, keys)| {
+/// Renders a table row with links for each kind.
+pub(super) fn summary(keys_by_kind: &[KindMatches], prefix: &str) -> Markup {
+    let rows = keys_by_kind.iter().map(|KindMatches { kind, keys }| {
         let links = html! {
             ul.keys {
                 @for key in keys.iter().take(KEYS_PER_KIND) { li { (html::entity_link(kind, key)) } }

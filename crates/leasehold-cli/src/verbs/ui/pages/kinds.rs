@@ -1,5 +1,8 @@
 //! Kinds of entities: their backlogs, and the page of one with its failures, stuck keys, dead letters and
 //! keys.
+//!
+//! A *kind* is all entities of one type, and its *backlog* is their waiting work. A *dead letter* is failed
+//! work that is kept, but no longer attempted.
 
 use super::{Query, causes, messages};
 use crate::verbs::ui::{
@@ -14,24 +17,28 @@ use maud::{Markup, html};
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
-/// The most kinds of one page, and the most keys of each list.
+/// How many kinds the overview shows.
 const MAX_KINDS: usize = 50;
+/// How many stuck keys the page of a kind shows.
 const MAX_STUCK: usize = 20;
+/// How many keys the page of a kind lists at a time.
 const MAX_KEYS: usize = 100;
 
 /// Each order of stuck keys: its parameter, and its label.
 const ORDERS: [(&str, &str); 3] =
     [("failures", "Most failures"), ("age", "Longest wait"), ("count", "Most work")];
 
+/// The kinds to show, with their backlogs.
 pub(super) struct Kinds {
     backlogs: Vec<(Kind, Backlog)>,
-    /// How many kinds there are, and how many of their backlogs were counted.
+    /// How many kinds match the filter.
     total: usize,
+    /// How many backlogs were read in the available time.
     counted: usize,
 }
 
-/// Reads the backlog of each kind. Beyond [`MAX_KINDS`], it looks for kinds that fail until half of the
-/// `time_limit` is over.
+/// Reads the backlogs of the kinds that begin with `prefix`, and keeps [`MAX_KINDS`] of them, failing ones
+/// first. Once it has that many, it continues only until half of `time_limit` has passed.
 pub(super) async fn read_all(
     admin: Arc<Admin>,
     prefix: &str,
@@ -63,8 +70,8 @@ pub(super) fn summary(kinds: &Kinds, if_empty: &str) -> Markup {
             backlog.messages,
             backlog.timers,
             backlog.tasks,
-            html::trouble(backlog.failing),
-            html::trouble(backlog.dead_letters),
+            html::failure_count(backlog.failing),
+            html::failure_count(backlog.dead_letters),
             html::time(backlog.oldest_due_at_ms),
         ]
     });
@@ -114,7 +121,8 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
         Err(problem) => return Ok(page.with_problem(&problem)),
     };
 
-    // In a large backlog these take longest, and their time limits must not hide the rest.
+    // These queries are the slowest in a large backlog. Run them separately, so that the rest of the page is
+    // still shown if they time out.
     let (failures, stuck) = tokio::join!(
         causes::read(sources, name, None, filter),
         sources.read_database(|admin| async move {
@@ -143,15 +151,16 @@ fn dead_letters(kind: &str, prefix: &str, dead: &[Message], commands: &Commands)
     }
 }
 
+/// Renders the keys that rank worst in `order`, with links to the other orders.
 fn stuck_keys(kind: &str, prefix: &str, order: &str, stuck: &StuckKeys) -> Markup {
-    let rows = stuck.keys.iter().map(|stuck| {
+    let rows = stuck.keys.iter().map(|entry| {
         let error =
-            html! { span.error { (stuck.error.as_deref().map_or_else(|| "-".to_owned(), html::error)) } };
+            html! { span.error { (entry.error.as_deref().map_or_else(|| "-".to_owned(), html::error)) } };
         row![
-            html::entity_link(kind, &stuck.key),
-            stuck.waiting,
-            stuck.failures,
-            html::time(stuck.since_ms),
+            html::entity_link(kind, &entry.key),
+            entry.waiting,
+            entry.failures,
+            html::time(entry.since_ms),
             wide(&error)
         ]
     });
@@ -174,6 +183,7 @@ fn stuck_keys(kind: &str, prefix: &str, order: &str, stuck: &StuckKeys) -> Marku
     }
 }
 
+/// Renders one page of keys. `keys` has one more than [`MAX_KEYS`] if another page follows.
 fn key_list(kind: &str, prefix: &str, keys: &[String]) -> Markup {
     html! {
         form action="/entity" {

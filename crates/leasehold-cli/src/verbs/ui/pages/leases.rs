@@ -1,4 +1,4 @@
-//! Leases: their table, and the page of one.
+//! The table of leases on the overview, and the page of a single lease.
 
 use super::Query;
 use crate::verbs::{
@@ -15,27 +15,28 @@ use crate::verbs::{
 use leasehold::{LeaseName, SharedStore, store::name::masked};
 use maud::{Markup, html};
 
-/// The most candidates that are named in a table, and on the page of their lease.
-const FEW_CANDIDATES: usize = 3;
+/// How many of the replicas that wait for a lease are named in a table.
+const MAX_CANDIDATES_IN_TABLE: usize = 3;
+/// How many of them are named on the page of the lease.
 const MAX_CANDIDATES: usize = 100;
-/// The most sharers that are named in a table.
-const FEW_SHARERS: usize = 3;
+/// How many holders of a shared lease are named in a table.
+const MAX_SHARERS_IN_TABLE: usize = 3;
 
 pub(super) fn summary(listing: &Listing, if_empty: &str) -> Markup {
     let headings = ["Lease", "State", "Holder", "Token", "Held for", "Remaining", "Last term", "Candidates"];
     let rows = listing.leases.iter().map(|lease| {
         let name = row![html::link("/lease", &lease.lease)];
-        name.followed_by(cells(lease)).followed_by(row![candidates(lease, FEW_CANDIDATES)])
+        name.followed_by(cells(lease)).followed_by(row![candidates(lease, MAX_CANDIDATES_IN_TABLE)])
     });
     let if_empty = if listing.is_complete { if_empty } else { "The first leases are all shards." };
-    let is_cut = listing.count > listing.leases.len();
+    let is_truncated = listing.count > listing.leases.len();
     html! {
         (html::damaged(&listing.damaged))
         (table(&headings, rows, if_empty))
-        @if is_cut || !listing.is_complete {
+        @if is_truncated || !listing.is_complete {
             p.note {
                 @if !listing.is_complete { "The console has read only the first leases of the store. " }
-                @if is_cut { "These are " (listing.leases.len()) " of " (listing.count) " leases, with the abandoned and the held ones first. " }
+                @if is_truncated { "These are " (listing.leases.len()) " of " (listing.count) " leases, with the abandoned and the held ones first. " }
                 "Filter by the beginning of a name to see others."
             }
         }
@@ -46,7 +47,7 @@ pub(super) fn summary(listing: &Listing, if_empty: &str) -> Markup {
 pub(super) fn cells(lease: &Row) -> TableRow {
     row![
         badge(lease.shown_state()),
-        or_none(lease.holders(FEW_SHARERS)),
+        or_none(lease.holders(MAX_SHARERS_IN_TABLE)),
         or_none(lease.fence),
         short(&or_none(lease.held_for_ms.map(duration))),
         short(&or_none(lease.remaining_ms.map(duration))),
@@ -54,6 +55,7 @@ pub(super) fn cells(lease: &Row) -> TableRow {
     ]
 }
 
+/// Renders how the previous term ended, and who held it.
 fn last_term(row: &Row) -> Markup {
     let predecessor = &row.predecessor;
     html! {
@@ -73,6 +75,13 @@ fn candidates(row: &Row, limit: usize) -> String {
     if names.is_empty() { "-".to_owned() } else { names.join(", ") }
 }
 
+/// What the page of a lease shows.
+struct LeaseDetails {
+    row: Row,
+    /// Whether the lease belongs to a semaphore or a schedule, whose holders refuse a handoff.
+    runs_once: bool,
+}
+
 pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
     let name = &query.lease_name()?;
     let mut page = Page::new("Lease", &masked(name.as_str()));
@@ -84,11 +93,16 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
         let runs_once = semaphores::place(&record).is_some() || belongs_to_schedule(name, &store).await;
         let mut row = Row::of(&record, &candidates);
         seats::read(std::slice::from_mut(&mut row), &store).await?;
-        Ok((row, runs_once))
+        Ok(LeaseDetails { row, runs_once })
     });
     let commands = Commands::of_store(&console.sources);
-    page.add_read(&read.await, |(row, runs_once)| {
-        html! { (render_details(row)) @if row.state == "held" { (html::section("Commands", &render_repairs(row, *runs_once, &commands))) } }
+    page.add_read(&read.await, |LeaseDetails { row, runs_once }| {
+        html! {
+            (render_details(row))
+            @if row.state == "held" {
+                (html::section("Commands", &render_repairs(row, *runs_once, &commands)))
+            }
+        }
     });
     Ok(page)
 }
@@ -101,8 +115,8 @@ async fn belongs_to_schedule(lease: &LeaseName, store: &SharedStore) -> bool {
     matches!(store.ledger(schedule.as_ref().unwrap_or(lease)).await, Ok(Some(_)))
 }
 
-/// Renders the commands that end the term. Work that `runs_once` refuses a handoff. The store does not tell a
-/// lease of `run` from that of an election.
+/// Renders the commands that end the term. A handoff is offered unless it is known to be refused. It comes
+/// with a caveat, because the store cannot distinguish an election from `leasehold run`.
 fn render_repairs(row: &Row, runs_once: bool, commands: &Commands) -> Markup {
     html! {
         @if !runs_once && row.shared.is_none() {

@@ -1,4 +1,6 @@
 //! Tables of messages, timers, tasks and dead letters, with the commands that repair each.
+//!
+//! A *dead letter* is failed work that is kept, but no longer attempted.
 
 use crate::verbs::ui::{
     command::Commands,
@@ -11,38 +13,52 @@ use maud::{Markup, html};
 /// The most rows of one table. Each may have 256 KiB.
 pub(super) const MAX_ROWS: usize = 20;
 
-/// The purpose and the verb of each repair.
-const WAITING_REPAIRS: [(&str, &str); 3] = [
-    ("Retry now", "entity retry"),
-    ("Make it a dead letter", "entity set-aside"),
-    ("Delete it", "entity drop"),
-];
-const DEAD_LETTER_REPAIRS: [(&str, &str); 2] = [("Revive it", "entity revive"), ("Delete it", "entity drop")];
+/// A command that is offered for a row.
+struct Repair {
+    purpose: &'static str,
+    verb: &'static str,
+}
 
+const RETRY: Repair = Repair { purpose: "Retry now", verb: "entity retry" };
+const SET_ASIDE: Repair = Repair { purpose: "Make it a dead letter", verb: "entity set-aside" };
+const REVIVE: Repair = Repair { purpose: "Revive it", verb: "entity revive" };
+const DELETE: Repair = Repair { purpose: "Delete it", verb: "entity drop" };
+
+/// Renders a table of messages, timers or tasks that are still to be handled.
 pub(super) fn waiting(kind: &str, messages: &[Message], commands: &Commands) -> Markup {
     let rows = messages.iter().take(MAX_ROWS).map(|message| {
         let due = html! {
             @if let Some(run) = &message.run {
-                (badge("running")) " on " (html::text(&run.replica)) " since " (html::time(Some(run.began_at_ms)))
+                (badge("running")) " on " (html::text(&run.replica))
+                " since " (html::time(Some(run.began_at_ms)))
             } @else {
                 (html::time(message.due_at_ms))
             }
         };
-        // Only a failure has a pause that a retry can end.
-        let repairs = if message.failures == 0 { &WAITING_REPAIRS[1..] } else { &WAITING_REPAIRS[..] };
+        // `retry` ends the backoff after a failure, so it is offered only for work that has failed.
+        let repairs: &[Repair] =
+            if message.failures == 0 { &[SET_ASIDE, DELETE] } else { &[RETRY, SET_ASIDE, DELETE] };
         message_row(kind, message, &due, repairs, commands)
     });
-    table("Due (UTC)", rows, messages.len(), "Nothing waits.")
+    message_table("Due (UTC)", rows, messages.len(), "Nothing waits.")
 }
 
+/// Renders a table of dead letters, with links to their entities.
 pub(super) fn dead_letters(kind: &str, messages: &[Message], commands: &Commands) -> Markup {
-    let row = |message: &Message| {
-        message_row(kind, message, &html::entity_link(kind, &message.key), &DEAD_LETTER_REPAIRS, commands)
-    };
-    table("Key", messages.iter().take(MAX_ROWS).map(row), messages.len(), "There are no dead letters.")
+    let rows = messages.iter().take(MAX_ROWS).map(|message| {
+        message_row(kind, message, &html::entity_link(kind, &message.key), &[REVIVE, DELETE], commands)
+    });
+    message_table("Key", rows, messages.len(), "There are no dead letters.")
 }
 
-fn table(second_heading: &str, rows: impl Iterator<Item = TableRow>, count: usize, if_empty: &str) -> Markup {
+/// Renders either kind of table. They differ only in the second column. `count` is the number of rows before
+/// truncation.
+fn message_table(
+    second_heading: &str,
+    rows: impl Iterator<Item = TableRow>,
+    count: usize,
+    if_empty: &str,
+) -> Markup {
     html! {
         (table::table(&["Id", second_heading, "Sent (UTC)", "Failures", "Content"], rows, if_empty))
         @if count > MAX_ROWS { p.note { "These are only the first " (MAX_ROWS) "." } }
@@ -53,7 +69,7 @@ fn message_row(
     kind: &str,
     message: &Message,
     second_cell: &Markup,
-    repairs: &[(&str, &str)],
+    repairs: &[Repair],
     commands: &Commands,
 ) -> TableRow {
     let id = message.id.to_string();
@@ -61,8 +77,9 @@ fn message_row(
         (html::time(message.sent_at_ms))
         @if let (Some(kind), Some(key)) = (&message.sender_kind, &message.sender_key) { div { "from " (sender(kind, key)) } }
     };
-    // A revived dead letter keeps its old error, which is not shown.
-    let has_failed = message.failures > 0 || message.due_at_ms.is_none();
+    let is_dead_letter = message.due_at_ms.is_none();
+    // A revived dead letter still has its old error. Hide that error unless it has failed again.
+    let has_failed = message.failures > 0 || is_dead_letter;
     let error = if has_failed { message.error.as_ref() } else { None };
     let content = html! {
         @if let Some(name) = &message.name { b { (html::text(name)) } " " }
@@ -74,7 +91,7 @@ fn message_row(
         }
         details {
             summary { "Repair" }
-            @for (purpose, verb) in repairs { (commands.show(purpose, verb, &[kind, &id], "")) }
+            @for repair in repairs { (commands.show(repair.purpose, repair.verb, &[kind, &id], "")) }
         }
     };
     row![id, second_cell, sent, message.failures, wide(&content)].with_id(format!("message-{id}"))

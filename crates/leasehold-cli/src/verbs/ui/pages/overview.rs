@@ -1,10 +1,13 @@
-//! The first page: groups, kinds, schedules and leases, and the keys that match its filter.
+//! The console's front page: groups of shards, kinds of entities, schedules and leases.
 
 use super::{Query, groups, keys, kinds, leases, schedules};
 use crate::verbs::ui::{Console, html::Page, listing::Listing};
 use maud::html;
 use std::sync::Arc;
 
+/// Builds the page. The parameter `prefix` filters all names, and adds a search of the entities' keys.
+///
+/// The reads run concurrently. If one fails, only its sections show the error.
 pub(in crate::verbs::ui) async fn page(console: &Arc<Console>, query: &Query) -> Page {
     let mut page = Page::new("Overview", "");
     let sources = &console.sources;
@@ -39,6 +42,7 @@ pub(in crate::verbs::ui) async fn page(console: &Arc<Console>, query: &Query) ->
         groups::summary(listing, &console.palette, if_empty("There are no groups."))
     });
     page.add_section("Kinds", &backlogs, |kinds| kinds::summary(kinds, if_empty("There are no kinds.")));
+    // Without a store, the section on groups already says how to configure one, so leave these out.
     if sources.store.is_some() {
         page.add_section("Schedules", &ledgers, |ledgers| {
             schedules::summary(ledgers, if_empty("There are no schedules."))

@@ -1,4 +1,6 @@
-//! Schedules: their table, and the page of one with its runs.
+//! The table of schedules on the overview, and the page of a single schedule with its runs.
+//!
+//! Both show the schedule's *ledger*, the store's record of which *slots* (due times) were run or skipped.
 
 use super::Query;
 use crate::{
@@ -29,10 +31,14 @@ const LAST_RUNS: usize = 10;
 /// Renders the table of schedules. Those that need attention come first.
 pub(super) fn summary(ledgers: &[(LeaseName, Result<Ledger, StoreError>)], if_empty: &str) -> Markup {
     let now = now();
-    let damaged =
-        Vec::from_iter(ledgers.iter().filter_map(|(_, read)| Some(read.as_ref().err()?.to_string())));
-    let mut readable =
-        Vec::from_iter(ledgers.iter().filter_map(|(name, read)| Some((name, read.as_ref().ok()?))));
+    let mut damaged = Vec::new();
+    let mut readable = Vec::new();
+    for (name, result) in ledgers {
+        match result {
+            Ok(ledger) => readable.push((name, ledger)),
+            Err(error) => damaged.push(error.to_string()),
+        }
+    }
     readable.sort_by_cached_key(|(_, ledger)| !list::needs_attention(ledger, now));
     let rows = readable.iter().take(MAX_SCHEDULES).map(|(name, ledger)| {
         let [_, state, due, next, succeeded] = list::cells(name, ledger, now);
@@ -49,6 +55,7 @@ pub(super) fn summary(ledgers: &[(LeaseName, Result<Ledger, StoreError>)], if_em
     }
 }
 
+/// Renders a symbol for the outcome of each recent run.
 fn last_runs(ledger: &Ledger) -> Markup {
     html! {
         span.short { @for run in ledger.finished().take(LAST_RUNS) {
@@ -71,7 +78,7 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
         let stored = store.ledger(name).await?;
         let ledger =
             stored.ok_or_else(|| Problem::NotFound("The store knows no such schedule.".into()))?.ledger;
-        Ok((history::rows(name, &ledger, &StoreHandle::new(store)).await, ledger))
+        Ok((history::read_rows(name, &ledger, &StoreHandle::new(store)).await, ledger))
     });
     let commands = Commands::of_store(&console.sources);
     page.add_read(&read.await, |(runs, ledger)| {
@@ -84,7 +91,11 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
             }
             (commands.hint())
         };
-        html! { (details(name, ledger)) (html::section("Runs", &run_table(runs))) (html::section("Commands", &repairs)) }
+        html! {
+            (details(name, ledger))
+            (html::section("Runs", &run_table(runs)))
+            (html::section("Commands", &repairs))
+        }
     });
     Ok(page)
 }
@@ -109,8 +120,12 @@ fn details(name: &LeaseName, ledger: &Ledger) -> Markup {
 }
 
 fn run_table(runs: &[history::Row]) -> Markup {
-    let rows = history::lines(runs).into_iter().map(|([slot, outcome, attempts, replica, ended, why], stderr)| {
-        let why = html! { (html::error(&why)) @if let Some(stderr) = stderr { pre { (escape::lines(stderr)) } } };
+    let rows = history::lines(runs).into_iter().map(|history::Line { cells, stderr }| {
+        let [slot, outcome, attempts, replica, ended, reason] = cells;
+        let why = html! {
+            (html::error(&reason))
+            @if let Some(stderr) = stderr { pre { (escape::lines(stderr)) } }
+        };
         row![short(&slot), badge(&outcome), attempts, html::text(&replica), short(&ended), why]
     });
     html! {
