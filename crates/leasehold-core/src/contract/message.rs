@@ -41,7 +41,7 @@ pub struct Inbox {
     /// Tells the store that the inbox was dropped. Declared last, so that the channel is already closed when
     /// the store looks at it.
     #[allow(dead_code, reason = "held for its drop")]
-    left: Option<NotifyOnDrop>,
+    drop_notifier: Option<NotifyOnDrop>,
 }
 
 impl Inbox {
@@ -49,12 +49,12 @@ impl Inbox {
     #[must_use]
     pub fn open() -> (mpsc::Sender<Message>, Self) {
         let (message_tx, messages) = mpsc::channel(MAX_MESSAGES);
-        (message_tx, Self { messages, left: None })
+        (message_tx, Self { messages, drop_notifier: None })
     }
 
     /// Notifies `on_drop` when the inbox is dropped.
     pub(crate) fn notify_on_drop(self, on_drop: Arc<Notify>) -> Self {
-        Self { left: Some(NotifyOnDrop(on_drop)), ..self }
+        Self { drop_notifier: Some(NotifyOnDrop(on_drop)), ..self }
     }
 
     /// Receives the next message, or `None` once the store is closed. Cancel safe.

@@ -62,10 +62,16 @@ pub struct Watch {
     channel: Arc<Channel>,
     /// Notifies the store when the watch is dropped.
     #[allow(dead_code, reason = "held for its drop, which comes after that of the watch itself")]
-    left: Option<NotifyOnDrop>,
-    /// A list and this watch's id. The id is added to the list on drop, so that the store need not search its
-    /// watches.
-    dropped: Option<(Arc<Mutex<Vec<u64>>>, u64)>,
+    drop_notifier: Option<NotifyOnDrop>,
+    registration: Option<Registration>,
+}
+
+/// Lets a watch tell its store which watch was dropped, so that the store need not search all of them.
+#[derive(Debug)]
+struct Registration {
+    /// The store's list, to which `id` is added when the watch is dropped.
+    dropped_ids: Arc<Mutex<Vec<u64>>>,
+    id: u64,
 }
 
 /// The sending side of a watch, for stores. It never blocks, because it keeps at most one state per lease,
@@ -75,7 +81,7 @@ pub struct WatchFeed {
     channel: Arc<Channel>,
     // Shared by all clones of the feed. The watch ends when the last one is dropped.
     #[allow(dead_code, reason = "held for its drop")]
-    alive: Arc<FeedAlive>,
+    close_on_drop: Arc<CloseOnDrop>,
 }
 
 /// The state that a watch shares with its feeds.
@@ -84,7 +90,7 @@ struct Channel {
     // A std mutex: it is never held across an await, and is also locked by threads of stores.
     buffer: Mutex<Buffer>,
     /// Wakes the reader after each change of the buffer.
-    news: Notify,
+    changed: Notify,
 }
 
 /// The events that the reader has not received yet.
@@ -95,12 +101,12 @@ struct Buffer {
     /// The unread state of each name in `order`.
     latest: HashMap<LeaseName, LeaseRecord>,
     /// The last delivered state of each lease, to suppress duplicates.
-    shown: HashMap<LeaseName, LeaseRecord>,
-    /// Whether `shown` stays empty. Set for a live scope, whose former names would otherwise accumulate
-    /// there.
-    forgets: bool,
+    delivered: HashMap<LeaseName, LeaseRecord>,
+    /// If set, `delivered` stays empty. A live scope needs this, because the names that have left its set
+    /// would otherwise accumulate there.
+    allows_duplicates: bool,
     /// The latest unread error.
-    trouble: Option<StoreError>,
+    error: Option<StoreError>,
     /// Whether the watch was dropped.
     reader_gone: bool,
     /// Whether the last feed was dropped.
@@ -110,13 +116,13 @@ struct Buffer {
 impl Buffer {
     /// Removes the next unread event. An error comes before all states.
     fn pop_event(&mut self) -> Option<WatchEvent> {
-        if let Some(error) = self.trouble.take() {
+        if let Some(error) = self.error.take() {
             return Some(WatchEvent::Trouble(error));
         }
         let name = self.order.pop_front()?;
         let record = self.latest.remove(&name)?;
-        if !self.forgets {
-            self.shown.insert(name, record.clone());
+        if !self.allows_duplicates {
+            self.delivered.insert(name, record.clone());
         }
         Some(WatchEvent::State(record))
     }
@@ -124,12 +130,12 @@ impl Buffer {
 
 /// Closes the channel when it is dropped.
 #[derive(Debug)]
-struct FeedAlive(Arc<Channel>);
+struct CloseOnDrop(Arc<Channel>);
 
-impl Drop for FeedAlive {
+impl Drop for CloseOnDrop {
     fn drop(&mut self) {
         lock(&self.0.buffer).closed = true;
-        self.0.news.notify_one();
+        self.0.changed.notify_one();
     }
 }
 
@@ -144,13 +150,14 @@ impl Watch {
     /// states too.
     #[must_use]
     pub fn of(scope: &Scope) -> (WatchFeed, Self) {
-        Self::with_buffer(Buffer { forgets: scope.is_live(), ..Buffer::default() })
+        Self::with_buffer(Buffer { allows_duplicates: scope.is_live(), ..Buffer::default() })
     }
 
     fn with_buffer(buffer: Buffer) -> (WatchFeed, Self) {
-        let channel = Arc::new(Channel { buffer: Mutex::new(buffer), news: Notify::new() });
-        let feed = WatchFeed { channel: channel.clone(), alive: Arc::new(FeedAlive(channel.clone())) };
-        (feed, Self { channel, left: None, dropped: None })
+        let channel = Arc::new(Channel { buffer: Mutex::new(buffer), changed: Notify::new() });
+        let feed =
+            WatchFeed { channel: channel.clone(), close_on_drop: Arc::new(CloseOnDrop(channel.clone())) };
+        (feed, Self { channel, drop_notifier: None, registration: None })
     }
 
     /// Adds `id` to `dropped_ids`, and notifies `on_drop`, when the watch is dropped.
@@ -160,8 +167,8 @@ impl Watch {
         dropped_ids: Arc<Mutex<Vec<u64>>>,
         id: u64,
     ) -> Self {
-        self.left = Some(NotifyOnDrop(on_drop));
-        self.dropped = Some((dropped_ids, id));
+        self.drop_notifier = Some(NotifyOnDrop(on_drop));
+        self.registration = Some(Registration { dropped_ids, id });
         self
     }
 
@@ -177,7 +184,7 @@ impl Watch {
                     return None;
                 }
             }
-            self.channel.news.notified().await;
+            self.channel.changed.notified().await;
         }
     }
 }
@@ -185,8 +192,8 @@ impl Watch {
 impl Drop for Watch {
     fn drop(&mut self) {
         lock(&self.channel.buffer).reader_gone = true;
-        if let Some((dropped, id)) = &self.dropped {
-            lock(dropped).push(*id);
+        if let Some(Registration { dropped_ids, id }) = &self.registration {
+            lock(dropped_ids).push(*id);
         }
     }
 }
@@ -198,7 +205,7 @@ impl WatchFeed {
         let mut buffer = lock(&self.channel.buffer);
         let name = record.name.clone();
 
-        let previous = buffer.latest.get(&name).or_else(|| buffer.shown.get(&name));
+        let previous = buffer.latest.get(&name).or_else(|| buffer.delivered.get(&name));
         if previous.is_some_and(|previous| previous.same_standing(&record)) {
             return;
         }
@@ -207,16 +214,16 @@ impl WatchFeed {
             buffer.order.push_back(name);
         }
         drop(buffer);
-        self.channel.news.notify_one();
+        self.channel.changed.notify_one();
     }
 
     /// Reports that the subscription failed. The next states are delivered even if they are unchanged.
     pub fn trouble(&self, error: StoreError) {
         let mut buffer = lock(&self.channel.buffer);
-        buffer.trouble = Some(error);
-        buffer.shown.clear();
+        buffer.error = Some(error);
+        buffer.delivered.clear();
         drop(buffer);
-        self.channel.news.notify_one();
+        self.channel.changed.notify_one();
     }
 
     /// Returns whether the watch was dropped, so that the store should end the subscription.

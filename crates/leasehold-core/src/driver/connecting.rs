@@ -51,6 +51,7 @@ const ADVICE: &[Advice] = &[
                address without it",
     },
     Advice {
+        // "roken pipe" matches both "Broken pipe" and "broken pipe".
         patterns: &["reset by peer", "roken pipe", "connection closed", "bytes remaining on stream"],
         text: "the server closed the connection; it is restarting, accepts only encrypted connections, wants \
                a client certificate, or is not the kind of server that the address says",

@@ -68,6 +68,41 @@ impl DocumentEntry {
     }
 }
 
+/// What a swap remembers between its attempts to write.
+struct Attempts {
+    /// The version that a [`Write::Put`] gives the entry. It is the same in every attempt.
+    new_version: Version,
+    /// Whether a write has been attempted.
+    was_tried: bool,
+    /// The error of a write that may have taken effect. Only one such write is retried.
+    unknown_error: Option<DriverError>,
+    /// The content that was sent last.
+    last_content: Option<Content>,
+}
+
+impl Attempts {
+    fn new() -> Self {
+        let new_version = Version::from(AttemptId::random().to_hex());
+        Self { new_version, was_tried: false, unknown_error: None, last_content: None }
+    }
+
+    /// Returns whether `current` shows that an earlier attempt has succeeded, whatever its answer was.
+    fn have_written(&self, current: &DocumentEntry) -> bool {
+        let has_new_version = self.was_tried && current.entry.version == self.new_version;
+        // An extension keeps the version, so it is recognized by its content.
+        has_new_version || self.last_content.as_ref().is_some_and(|sent| current.has_content(sent))
+    }
+
+    /// Converts the failure of a read into the failure of the swap.
+    ///
+    /// Once a write was tried, the outcome is unknown even if that write was refused, because the store's
+    /// client may have sent it twice. But if the document is damaged, nothing of that write is left.
+    fn read_error(&self, error: DriverError) -> DriverError {
+        let is_damaged = matches!(error.kind(), StoreErrorKind::Corrupt { .. });
+        error.with_unknown(self.was_tried && !is_damaged)
+    }
+}
+
 /// The expected state of a document that has not been read.
 enum Guess {
     /// There is no basis for a guess, so the document must be read.
@@ -138,12 +173,7 @@ impl<D: Documents> Shared<D> {
     /// in between.
     async fn swap(&self, swap: &Swap) -> Result<Swapped, DriverError> {
         let key = &swap.key;
-        let new_version = Version::from(AttemptId::random().to_hex());
-        let mut was_tried = false;
-        // The error of a write that may have taken effect. Only one such write is retried.
-        let mut unknown_error = None;
-        // The content of the last try.
-        let mut last_content: Option<Content> = None;
+        let mut attempts = Attempts::new();
         let mut guess = self.guess_document(swap);
 
         for _ in 0..MAX_ATTEMPTS {
@@ -152,7 +182,7 @@ impl<D: Documents> Shared<D> {
             let read = match std::mem::replace(&mut guess, Guess::Unknown) {
                 Guess::Present(cached) => Some(cached),
                 Guess::Absent => None,
-                Guess::Unknown => self.read(key).await.map_err(|error| swap_read_error(error, was_tried))?,
+                Guess::Unknown => self.read(key).await.map_err(|error| attempts.read_error(error))?,
             };
             let entry = read.as_ref().and_then(|observed| observed.visible_entry(key));
             // A guess may be outdated, so read the document before reporting a conflict.
@@ -160,30 +190,28 @@ impl<D: Documents> Shared<D> {
                 continue;
             }
 
-            if let Some(current) = &read {
-                // If the document shows an earlier try, that try has succeeded, whatever its answer was. An
-                // extension keeps the version, and is recognized by its content.
-                let has_new_version = was_tried && current.entry.version == new_version;
-                if has_new_version || last_content.as_ref().is_some_and(|sent| current.has_content(sent)) {
-                    self.observations.cache_document(key, current.document.clone());
-                    return Ok(Swapped::Done(current.entry.version.clone()));
-                }
+            if let Some(current) = &read
+                && attempts.have_written(current)
+            {
+                self.observations.cache_document(key, current.document.clone());
+                return Ok(Swapped::Done(current.entry.version.clone()));
             }
-            if let Some(result) = swap.settle(&new_version, entry, unknown_error.as_ref()) {
+            if let Some(result) = swap.settle(&attempts.new_version, entry, attempts.unknown_error.as_ref()) {
                 return result;
             }
-            // A new message has a unique name, so only a repetition of its own write can have been refused.
-            if was_tried && swap.sends_message() && swap.condition == Condition::Absent {
+            // A new message has a unique name, so its write can only have conflicted with a duplicate of
+            // itself. Writing it again could deliver it twice.
+            if attempts.was_tried && swap.sends_message() && swap.condition == Condition::Absent {
                 return Ok(Swapped::Conflict(None));
             }
 
             let previous = if entry.is_some() { read.as_ref() } else { None };
             let sent_at = Instant::now();
-            match self.try_write(swap, read.as_ref(), previous, &new_version, &mut last_content).await {
+            match self.try_write(swap, read.as_ref(), previous, &mut attempts).await {
                 Ok(true) => {
                     let version = match previous {
                         Some(previous) if swap.write == Write::Extend => previous.entry.version.clone(),
-                        _ => new_version,
+                        _ => attempts.new_version,
                     };
                     return Ok(Swapped::Done(version));
                 }
@@ -191,12 +219,15 @@ impl<D: Documents> Shared<D> {
                     return Err(DriverError::unknown(StoreErrorKind::TimedOut(sent_at.elapsed())));
                 }
                 Ok(false) => {}
-                Err(error) if error.is_unknown() && unknown_error.is_none() => unknown_error = Some(error),
-                Err(error) => return Err(error.with_unknown(unknown_error.is_some())),
+                Err(error) if error.is_unknown() && attempts.unknown_error.is_none() => {
+                    attempts.unknown_error = Some(error);
+                }
+                Err(error) => return Err(error.with_unknown(attempts.unknown_error.is_some())),
             }
-            was_tried = true;
+            attempts.was_tried = true;
         }
-        Err(DriverError::from(StoreErrorKind::Locked(Duration::ZERO)).with_unknown(unknown_error.is_some()))
+        let error = DriverError::from(StoreErrorKind::Locked(Duration::ZERO));
+        Err(error.with_unknown(attempts.unknown_error.is_some()))
     }
 
     /// Returns whether a slow renewal has lost against another write of this process, such as the holder's
@@ -230,14 +261,13 @@ impl<D: Documents> Shared<D> {
     /// Makes a change, unless the document was written since it was read. `previous` is the previous entry,
     /// or `None` if it counts as absent. Returns whether the change was made.
     ///
-    /// The content that is sent is left in `last_content`, so that a later read can be compared with it.
+    /// The content that is sent is recorded in `attempts`, so that a later read can be compared with it.
     async fn try_write(
         &self,
         swap: &Swap,
         read: Option<&DocumentEntry>,
         previous: Option<&DocumentEntry>,
-        version: &Version,
-        last_content: &mut Option<Content>,
+        attempts: &mut Attempts,
     ) -> Result<bool, DriverError> {
         let key = &swap.key;
         let before = previous.map(|previous| &previous.document.content);
@@ -254,7 +284,7 @@ impl<D: Documents> Shared<D> {
             (Write::Extend, Some(before)) => {
                 (before.value.clone(), before.version.clone(), before.writes + 1)
             }
-            (Write::Put(value), _) => (value.clone(), version.clone(), 0),
+            (Write::Put(value), _) => (value.clone(), attempts.new_version.clone(), 0),
         };
 
         let attachment = match &swap.attachment {
@@ -269,21 +299,12 @@ impl<D: Documents> Shared<D> {
 
         let written = self.documents.time();
         let content = Content { value, version, ttl: swap.ttl, writes, written, place, attachment };
-        *last_content = Some(content.clone());
+        attempts.last_content = Some(content.clone());
         let revision = read.map(|read| &read.document.revision);
         let Some(revision) = self.documents.write(key, &content, revision).await? else { return Ok(false) };
         self.observations.on_written(key, Document { revision, content });
         Ok(true)
     }
-}
-
-/// Converts the failure of a read within a swap into the failure of that swap.
-///
-/// Once a write `was_tried`, the outcome is unknown even if that write was refused, because the store's
-/// client may have sent it twice. But if the document is damaged, nothing of that write is left.
-fn swap_read_error(error: DriverError, was_tried: bool) -> DriverError {
-    let is_damaged = matches!(error.kind(), StoreErrorKind::Corrupt { .. });
-    error.with_unknown(was_tried && !is_damaged)
 }
 
 impl<D: Documents> ObservedDriver<D> {

@@ -17,15 +17,16 @@ const UNKNOWN_OFFSET: i64 = i64::MIN;
 ///
 /// The estimate is never behind the server's own clock; otherwise a server that lost its latest fencing
 /// tokens could issue them again. It is ahead by at most the round trip of the request, and a millisecond.
+/// [`learn_seconds`](Self::learn_seconds) weakens both bounds by up to a second.
 #[derive(Debug)]
 pub struct ServerClock {
     /// Nanoseconds by which the server's time since 1970 is ahead of [`BootClock`], or [`UNKNOWN_OFFSET`].
-    ahead: AtomicI64,
+    offset_nanos: AtomicI64,
 }
 
 impl Default for ServerClock {
     fn default() -> Self {
-        Self { ahead: AtomicI64::new(UNKNOWN_OFFSET) }
+        Self { offset_nanos: AtomicI64::new(UNKNOWN_OFFSET) }
     }
 }
 
@@ -36,15 +37,15 @@ impl ServerClock {
         // The server read its clock after `sent_at`, and may have cut off a fraction of a millisecond. So its
         // time at `sent_at` was at most one millisecond more than it reported.
         let upper_bound = i64::try_from(time.saturating_add(MILLISECOND).as_nanos()).unwrap_or(i64::MAX);
-        self.ahead.store(upper_bound.saturating_sub_unsigned(sent_at.as_nanos()), Ordering::Relaxed);
+        self.offset_nanos.store(upper_bound.saturating_sub_unsigned(sent_at.as_nanos()), Ordering::Relaxed);
     }
 
     /// Like [`Self::learn`], for a server that reports whole seconds, as in the `Date` header. The known time
     /// is kept while it agrees with the report, so it becomes more exact than one second after a few answers.
     ///
-    /// The fraction of the first second comes from this host's clock, if that agrees with the report.
-    /// Otherwise all processes that start within one second would take the same time for now, and issue the
-    /// same fencing tokens. So this time can be behind the server's by as much as the host's clock is, but by
+    /// The first estimate is this host's wall clock, if that is within the reported second. Without this,
+    /// all processes that start within one second would have the same estimate, and issue the same fencing
+    /// tokens. As a result, the estimate can be behind the server by as much as the host's clock is, but by
     /// less than a second.
     pub fn learn_seconds(&self, time: Duration, sent_at: Moment) {
         let received_at = BootClock.now();
@@ -75,11 +76,11 @@ impl ServerClock {
     }
 
     fn time_at(&self, now: Moment) -> Option<u64> {
-        let ahead = self.ahead.load(Ordering::Relaxed);
-        if ahead == UNKNOWN_OFFSET {
+        let offset_nanos = self.offset_nanos.load(Ordering::Relaxed);
+        if offset_nanos == UNKNOWN_OFFSET {
             return None;
         }
-        Some(now.as_nanos().saturating_add_signed(ahead) / NANOS_PER_MILLI)
+        Some(now.as_nanos().saturating_add_signed(offset_nanos) / NANOS_PER_MILLI)
     }
 }
 

@@ -23,8 +23,8 @@ const WITHDRAWAL_WAIT: Duration = Duration::from_millis(50);
 pub(super) struct Contention<'a> {
     store: &'a Shared,
     name: &'a LeaseName,
-    /// When the change, or else its last lull, began.
-    since: Instant,
+    /// When the lull was last announced, or, before the first lull, when the change began.
+    phase_started_at: Instant,
     conflicts: u32,
     /// The lull that this change has asked for, if any.
     lull: Option<Box<Candidacy>>,
@@ -32,7 +32,7 @@ pub(super) struct Contention<'a> {
 
 impl<'a> Contention<'a> {
     pub(super) fn new(store: &'a Shared, name: &'a LeaseName) -> Self {
-        Self { store, name, since: Instant::now(), conflicts: 0, lull: None }
+        Self { store, name, phase_started_at: Instant::now(), conflicts: 0, lull: None }
     }
 
     /// Counts a lost swap. After every [`CONFLICTS_IN_A_ROUND`] of them, pauses for up to `max_pause`, or
@@ -47,11 +47,12 @@ impl<'a> Contention<'a> {
             return false;
         }
 
-        let elapsed = self.since.elapsed();
+        let elapsed = self.phase_started_at.elapsed();
         let next_lull_after = if self.lull.is_some() { LULL_TTL } else { LULL_AFTER };
         if elapsed >= next_lull_after {
             self.ask_for_lull().await;
         } else if !max_pause.is_zero() {
+            // Pause for a random time, whose upper bound grows the longer the change has been failing.
             let pause_cap = max_pause.min(elapsed * 2).min(LULL_TTL);
             sleep(backoff(pause_cap, pause_cap).jitter(pause_cap)).await;
         }
@@ -60,12 +61,12 @@ impl<'a> Contention<'a> {
 
     /// Adds the lull to the roster, or refreshes it.
     async fn ask_for_lull(&mut self) {
-        self.since = Instant::now();
+        self.phase_started_at = Instant::now();
         let lull = self.lull.get_or_insert_with(|| Box::new(Candidacy::lull(self.name)));
-        let announce =
-            candidates::announce_swap(lull, LULL_TTL.max(self.store.driver.capabilities().min_ttl));
+        let ttl = LULL_TTL.max(self.store.driver.capabilities().min_ttl);
+        let announce = candidates::announce_swap(lull, ttl);
         // Ignore a failure, because the change may succeed without the lull.
-        let _ = timeout_at(self.since + LULL_TTL, self.store.swap(announce)).await;
+        let _ = timeout_at(self.phase_started_at + LULL_TTL, self.store.swap(announce)).await;
     }
 
     /// Withdraws the lull, if there is one. Waits only briefly, because the change is already decided, and
@@ -73,7 +74,7 @@ impl<'a> Contention<'a> {
     pub(super) async fn finish(self) {
         let Some(lull) = self.lull else { return };
         let driver = self.store.driver.clone();
-        let expiry = self.since + LULL_TTL;
+        let expiry = self.phase_started_at + LULL_TTL;
         let withdrawal = spawn(async move {
             let _ = timeout_at(expiry, driver.compare_and_swap(&[candidates::withdraw_swap(&lull)])).await;
         });

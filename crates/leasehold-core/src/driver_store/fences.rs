@@ -143,14 +143,17 @@ impl Shared {
         let to_outcome = |error| self.failure_outcome::<Admit>(error, Verb::CheckFence, request.lease);
         let key = request.mark_key();
         // Raise the mark before waiting, so that sharers with a lower token cannot keep the gate closed.
-        if mode == Mode::Shared && self.accepted_fence(mark, &key).map_err(to_outcome)? < Some(request.fence)
-        {
-            self.require_admission(request).await?;
+        if mode == Mode::Shared {
+            let accepted = self.accepted_fence(mark, &key).map_err(to_outcome)?;
+            if accepted.is_none_or(|accepted| accepted < request.fence) {
+                self.require_admission(request).await?;
+            }
         }
 
         let close_result = gate::close(self.clone(), key, request.fence, mode, if_held).await;
         let guard = close_result.map_err(|error| match error {
             CloseError::Stale(stale) => Admit::Stale(stale.logged(request.resource)),
+            // This happens only with `IfHeld::GiveUp`, and `try_gate` turns it into `Ok(None)`.
             CloseError::Held => Admit::Accepted,
             CloseError::Driver(error) => to_outcome(error),
         })?;
@@ -180,6 +183,7 @@ impl Shared {
         mode: Mode,
     ) -> Result<Option<GateGuard>, Admit> {
         match self.enter_gate(&request, mode, IfHeld::GiveUp).await {
+            // The token is valid, but the gate is held.
             Err(Admit::Accepted) => Ok(None),
             result => result.map(Some),
         }

@@ -36,14 +36,16 @@ const TRUST_MARGIN: Duration = Duration::from_secs(2);
 const EXTEND_EVERY: Duration = Duration::from_secs(2);
 /// The shortest pause between two attempts to close a gate.
 const POLL_EVERY: Duration = Duration::from_millis(20);
-/// On stores that report changes late, requests are expensive. There, a gate is polled this often per
-/// `wake_up`.
+/// How often a gate is polled within the store's [`wake_up`](crate::Capabilities::wake_up) time. This slows
+/// the polling on stores that report changes late, where requests are expensive.
 const POLLS_PER_WAKE_UP: u32 = 20;
-/// A caller that waits for a gate gets an error after this many failures in a row.
+/// A caller that waits for a gate retries this many failures in a row. So does one that leaves it.
 const MAX_FAILURES: usize = 3;
-/// How many new versions by other holders count as this holder's extension. The second was written after the
-/// extension began, so the third was also sent after that, with the whole ttl. This lets a holder with high
+/// After this many new versions by other holders, an extension counts as done. This lets a holder with high
 /// latency keep the gate although it loses every swap.
+///
+/// The first version may be older than the extension. The second was written after the extension began, but
+/// may have been sent before. The third is based on the second, so it was also sent later, with a whole ttl.
 const VERSIONS_AS_EXTENSION: usize = 3;
 /// How many holder ids fit into the value of an entry.
 const MAX_HOLDERS: usize = 100;
@@ -253,13 +255,14 @@ impl Holder {
         }
     }
 
-    /// Returns the ttl that suits the latency of a write that was sent at `sent`, and has just been answered.
+    /// Returns the ttl that suits the latency of a write that was sent at `sent_at`, and was just answered.
     /// A shared gate has a fixed ttl, because all its holders must use the same one.
-    fn needed_ttl(&self, sent: Moment) -> Duration {
+    fn needed_ttl(&self, sent_at: Moment) -> Duration {
+        // A driver without time limits has no server that could be slow.
         if self.mode == Mode::Shared || self.shared.driver.limits().is_none() {
             return GATE_TTL;
         }
-        (BootClock.now().since(sent) * TTL_IN_WRITES).clamp(GATE_TTL, MAX_GATE_TTL)
+        (BootClock.now().since(sent_at) * TTL_IN_WRITES).clamp(GATE_TTL, MAX_GATE_TTL)
     }
 
     fn holds(&self, gate: &Gate) -> bool {
@@ -270,6 +273,19 @@ impl Holder {
         self.mode == Mode::Shared
             && gate.shared_fence() == Some(self.fence)
             && gate.holders().count() < MAX_HOLDERS
+    }
+
+    /// Fails if the caller should not wait for the present holders of `gate` to leave.
+    fn check_may_wait(&self, gate: &Gate) -> CloseResult<()> {
+        if let Some(highest) = gate.shared_fence()
+            && highest > self.fence
+        {
+            return Err(CloseError::Stale(Stale { presented: self.fence, highest }));
+        }
+        match self.if_held {
+            IfHeld::Wait => Ok(()),
+            IfHeld::GiveUp => Err(CloseError::Held),
+        }
     }
 
     /// Returns the value that makes `self` a holder of `gate`, or of a new gate.
@@ -308,13 +324,10 @@ impl Holder {
                         current_gate = Some(gate);
                         continue;
                     }
-                    Some(gate) => match gate.shared_fence().filter(|highest| *highest > self.fence) {
-                        Some(highest) => {
-                            return Err(CloseError::Stale(Stale { presented: self.fence, highest }));
-                        }
-                        None if self.if_held == IfHeld::GiveUp => return Err(CloseError::Held),
-                        None => failures = 0,
-                    },
+                    Some(gate) => {
+                        self.check_may_wait(&gate)?;
+                        failures = 0;
+                    }
                     // The gate's last holder has just left.
                     None => continue,
                 },
@@ -391,7 +404,7 @@ impl Holder {
                     sleep(POLL_EVERY).await;
                 }
                 Ok(Swapped::Conflict(_)) => break,
-                _ => return true,
+                Ok(Swapped::Done(_) | Swapped::Unconfirmed(..)) | Err(_) => return true,
             }
         }
         // This holder is not listed. After a failed attempt that proves no loss, because the attempt itself

@@ -5,6 +5,9 @@
 //!
 //! A *term* is the time for which one fencing token holds the lease, and a *note* is the bytes that it leaves
 //! for the next term. Terms with several holders, the *sharers*, are changed in the `sharing` module.
+//!
+//! A *floor* is a number that the next fencing token must exceed. A *mark* is the highest token that a
+//! resource has accepted. A *crash witness* is a session through which the store sees that a holder has died.
 
 use super::{ErasedStore, Outcome, Shared, cache::Snapshot, contention::Contention, prune};
 use crate::{
@@ -81,6 +84,7 @@ impl Shared {
             let (swap, next, answer) = match decide(&snapshot.lease, snapshot.liveness) {
                 Decision::Answer(answer) if is_fresh => return Ok(answer),
                 Decision::Refuse(kind) if is_fresh => return Err(kind.into()),
+                // No swap will validate the cached state, so read the lease, and decide again.
                 Decision::Answer(_) | Decision::Refuse(_) => {
                     snapshot = self.fetch_lease(name, &key).await?;
                     is_fresh = true;
@@ -88,6 +92,7 @@ impl Shared {
                 }
                 Decision::Extend(ttl, answer) => match &snapshot.version {
                     Some(version) => (Swap::extend(key.clone(), version.clone(), ttl), None, answer),
+                    // This cannot happen: only a held lease is extended, and that has an entry.
                     None => return Err(StoreErrorKind::Other.into()),
                 },
                 Decision::Write(next, answer) => {
@@ -344,20 +349,23 @@ impl Shared {
         let key = Key::lease(&claim.name);
         let mut snapshot = self.cache.recall(&claim.name);
         if snapshot.lease.fence != Some(claim.fence) {
-            // An outdated state was remembered in the meantime.
+            // A concurrent operation has replaced the cached state since the grant.
             snapshot = self.fetch_lease(&claim.name, &key).await?;
         }
 
-        let Some(from) = snapshot.lease.holder().and_then(|holder| holder.inherited) else { return Ok(None) };
+        let Some(author_fence) = snapshot.lease.holder().and_then(|holder| holder.inherited) else {
+            return Ok(None);
+        };
         let corrupt = |problem: String| DriverError::corrupt(self.driver.name(&key), problem);
         let bytes = self.driver.attachment(&key).await?;
-        let bytes = bytes.ok_or_else(|| corrupt(format!("the note of fence {from} is missing")))?;
-        Note::new(from, bytes).map(Some).map_err(|error| corrupt(error.to_string()))
+        let bytes = bytes.ok_or_else(|| corrupt(format!("the note of fence {author_fence} is missing")))?;
+        Note::new(author_fence, bytes).map(Some).map_err(|error| corrupt(error.to_string()))
     }
 
     /// Renews claims. Exclusive claims go in one batch. The sharers of each lease need a write of their own,
     /// which is sent concurrently.
     async fn renew(&self, renewals: &[Renewal]) -> Vec<Renew> {
+        // A sharer with an invalid ttl goes to `renew_exclusive`, which refuses it.
         let is_shared =
             |renewal: &Renewal| renewal.claim.attempt.is_shared() && self.check_ttl(renewal.ttl).is_ok();
         let mut exclusive = Vec::with_capacity(renewals.len());
@@ -423,8 +431,8 @@ impl Shared {
             }
         }
 
-        // Usually none remain. Each of these futures takes a kilobyte, so none is created for an answered
-        // renewal.
+        // Renew the rest one by one. Usually there are none, and each of these futures takes a kilobyte, so
+        // they are created only for the renewals without an answer.
         let unanswered: Vec<usize> = (0..answers.len()).filter(|index| answers[*index].is_none()).collect();
         let changes = unanswered.iter().map(|index| {
             let Renewal { claim, ttl } = &renewals[*index];

@@ -37,8 +37,9 @@ struct Pruning<'a> {
     with_candidates: Option<HashSet<Arc<str>>>,
     /// The names with a schedule, once they were read.
     scheduled: Option<HashSet<Arc<str>>>,
-    /// Set in a dry run: the leases that would be gone by now.
-    dry_run: Option<HashSet<Arc<str>>>,
+    is_dry_run: bool,
+    /// The leases that a dry run would have removed by now.
+    would_remove: HashSet<Arc<str>>,
     /// An error that interrupted a step. It is returned after that step's partial result.
     failure: Option<DriverError>,
 }
@@ -67,7 +68,8 @@ pub(super) fn pages<'a>(
         ),
         with_candidates: None,
         scheduled: None,
-        dry_run: options.dry_run.then(HashSet::new),
+        is_dry_run: options.dry_run,
+        would_remove: HashSet::new(),
         failure: cutoff.err().map(|why| StoreErrorKind::Config(why.into()).into()),
     };
     stream::try_unfold(pruning, Pruning::step).boxed()
@@ -101,7 +103,7 @@ impl Pruning<'_> {
         } else if let Some(page) = self.marks.try_next().await? {
             report.examined = page.len();
             self.failure = Box::pin(self.remove_marks(page, &mut report)).await.err();
-        } else if self.dry_run.is_some() {
+        } else if self.is_dry_run {
             return Ok(None);
         } else {
             return Box::pin(self.sweep()).await.map(|()| None);
@@ -180,12 +182,13 @@ impl Pruning<'_> {
 
         let mut removals = Vec::new();
         for (mark, lease_and_gate) in marks.iter().zip(entries.chunks(2)) {
-            let would_be_gone = self.dry_run.as_ref().is_some_and(|leases| leases.contains(&mark.key.group));
+            let would_be_gone = self.would_remove.contains(&mark.key.group);
             match lease_and_gate {
                 [Ok(lease), Ok(None)] if lease.is_none() || would_be_gone => {
                     removals.extend([Swap::delete(gate_key(mark), Condition::Always), mark.clone()]);
                 }
                 [Err(error), _] | [_, Err(error)] if !error.is_unreadable() => return Err(error.clone()),
+                // Keep the mark if its lease exists, its gate is held, or either is unreadable.
                 _ => {}
             }
         }
@@ -239,14 +242,8 @@ impl Pruning<'_> {
     /// Sends the removals, and adds those that succeed to `report`, even if others fail. A dry run only
     /// reports them.
     async fn remove(&mut self, removals: Vec<Swap>, report: &mut Pruned) -> Result<(), DriverError> {
-        if let Some(gone) = &mut self.dry_run {
-            for Swap { key, .. } in removals {
-                report.marks += usize::from(key.collection == Collection::FenceMark);
-                if key.collection == Collection::Lease {
-                    gone.insert(key.group.clone());
-                    report.leases.extend(LeaseName::from_stored(key.group));
-                }
-            }
+        if self.is_dry_run {
+            self.simulate_removal(removals, report);
             return Ok(());
         }
 
@@ -265,6 +262,20 @@ impl Pruning<'_> {
             }
         }
         result
+    }
+
+    /// Adds the removals to `report` as if all had succeeded.
+    fn simulate_removal(&mut self, removals: Vec<Swap>, report: &mut Pruned) {
+        for Swap { key, .. } in removals {
+            match key.collection {
+                Collection::Lease => {
+                    self.would_remove.insert(key.group.clone());
+                    report.leases.extend(LeaseName::from_stored(key.group));
+                }
+                Collection::FenceMark => report.marks += 1,
+                _ => {}
+            }
+        }
     }
 
     /// Records an unreadable entry in `report` for an operator to check, and returns `None` for it. Any other
@@ -295,7 +306,8 @@ impl Pruning<'_> {
 }
 
 /// Returns the name under which the members of a shard group, or the waiters of a semaphore, are listed, if
-/// `lease` is a part of one.
+/// `lease` is a part of one. For example, `jobs/shard/3` gives `jobs/members`, and `pool/place/0` gives
+/// `pool/waiters`.
 ///
 /// A group's `layout` leases are included: without them, a running group would admit replicas with another
 /// number of shards. Named partitions are excluded, because single ones are retired while their group runs.

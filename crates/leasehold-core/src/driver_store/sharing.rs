@@ -180,6 +180,7 @@ impl Shared {
                 }
                 Decision::Answer(answer) => return Ok(answer),
                 Decision::Refuse(kind) => return Err(kind.into()),
+                // This cannot happen: a sharer always writes the whole entry.
                 Decision::Extend(..) => return Err(StoreErrorKind::Other.into()),
             };
 

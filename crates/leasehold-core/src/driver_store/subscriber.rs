@@ -318,13 +318,12 @@ impl Subscriber {
         self.retry.lost(is_urgent);
     }
 
-    /// Reports the failure to all watches.
     fn report_failure(&self, error: DriverError) {
         self.watches.report_failure(&self.shared.error(error, Verb::Watch, None));
     }
 
+    /// Handles `event` and all further events that are ready, so that they share one read.
     async fn on_events(&mut self, event: Result<Event, DriverError>) {
-        // Handles all events that are ready, so that everything that must be read is read together.
         let mut pending_event = Some(event);
         let mut messages: BTreeMap<ReplicaId, Vec<(Key, Entry)>> = BTreeMap::new();
         while let Some(event) = pending_event {
@@ -405,12 +404,13 @@ impl Subscriber {
         if self.watches.needs_listing() {
             match self.shared.list_all(Collection::Lease, "").await {
                 Ok(entries) => {
-                    self.watches.on_listed([]);
+                    self.watches.on_listed();
                     for (key, entry) in entries {
-                        if let Ok(name) = LeaseName::from_stored(key.group.clone()) {
-                            self.on_read(&name, &key, entry.map(Some), &mut result);
-                            listed_names.insert(name);
+                        let Ok(name) = LeaseName::from_stored(key.group.clone()) else { continue };
+                        if let Err(error) = self.on_read(&name, &key, entry.map(Some)) {
+                            result = Err(error);
                         }
+                        listed_names.insert(name);
                     }
                 }
                 // Leases that are watched by name are still read.
@@ -419,27 +419,29 @@ impl Subscriber {
         }
 
         let unread_names: Vec<_> =
-            self.watches.take_unread().into_iter().filter(|n| !listed_names.contains(n)).collect();
+            self.watches.take_unread().into_iter().filter(|name| !listed_names.contains(name)).collect();
         if unread_names.is_empty() {
             return result;
         }
         let keys: Vec<Key> = unread_names.iter().map(Key::lease).collect();
         let entries = self.shared.driver.get(&keys).await;
         for ((name, key), entry) in unread_names.iter().zip(&keys).zip(entries) {
-            self.on_read(name, key, entry, &mut result);
+            if let Err(error) = self.on_read(name, key, entry) {
+                result = Err(error);
+            }
         }
         result
     }
 
     /// Handles the result of reading a lease. This state is newer than any that was reported before.
-    /// An error that is worth a retry is stored in `batch_result`.
+    ///
+    /// Returns an error only if the read is worth a retry. The lease is then marked as unread again.
     fn on_read(
         &mut self,
         name: &LeaseName,
         key: &Key,
         lookup: Result<Option<Entry>, DriverError>,
-        batch_result: &mut Result<(), DriverError>,
-    ) {
+    ) -> Result<(), DriverError> {
         match lookup.and_then(|entry| Ok((self.shared.parse_lease(key, entry.as_ref())?, entry))) {
             Ok((snapshot, entry)) => self.publish(name, snapshot, entry.and_then(|entry| entry.session)),
             Err(error) if error.is_unreadable() => {
@@ -447,9 +449,10 @@ impl Subscriber {
             }
             Err(error) => {
                 self.watches.reread(name.clone());
-                *batch_result = Err(error);
+                return Err(error);
             }
         }
+        Ok(())
     }
 
     /// Caches the state of a lease, reports it to its watches, and schedules its next read.

@@ -41,9 +41,9 @@ pub struct Batcher<R, A> {
     /// How many [`Caller`]s exist.
     callers: AtomicUsize,
     /// The sender of the latest batch, which may be full or already closed.
-    open: Mutex<Option<mpsc::Sender<Request<R, A>>>>,
-    /// Like `open`, for renewals.
-    open_renewals: Mutex<Option<mpsc::Sender<Request<R, A>>>>,
+    batch_tx: Mutex<Option<mpsc::Sender<Request<R, A>>>>,
+    /// Like `batch_tx`, for renewals.
+    renewal_batch_tx: Mutex<Option<mpsc::Sender<Request<R, A>>>>,
     /// One permit for each batch that the server can process at once; `None` if there is no limit.
     capacity: Option<Arc<Semaphore>>,
 }
@@ -52,17 +52,18 @@ impl<R, A> Default for Batcher<R, A> {
     fn default() -> Self {
         Self {
             callers: AtomicUsize::new(0),
-            open: Mutex::default(),
-            open_renewals: Mutex::default(),
+            batch_tx: Mutex::default(),
+            renewal_batch_tx: Mutex::default(),
             capacity: None,
         }
     }
 }
 
 impl<R, A> Batcher<R, A> {
-    /// Creates a batcher for a server that `batches` concurrent batches saturate, because each costs a
-    /// commit. A further batch would only queue there, so it keeps collecting until one is answered, but for
-    /// at most a timer tick.
+    /// Creates a batcher for a server that can commit only `batches` batches at once.
+    ///
+    /// A further batch would only queue at the server. So it keeps collecting requests until an earlier batch
+    /// is answered, but for at most a timer tick.
     #[must_use]
     pub fn busy_with(batches: usize) -> Self {
         Self { capacity: Some(Arc::new(Semaphore::new(batches))), ..Self::default() }
@@ -72,7 +73,7 @@ impl<R, A> Batcher<R, A> {
     /// alone.
     pub fn enter(&self) -> Caller<'_, R, A> {
         let other_callers = self.callers.fetch_add(1, Relaxed);
-        Caller { batcher: self, has_company: other_callers >= MAX_UNBATCHED }
+        Caller { batcher: self, should_batch: other_callers >= MAX_UNBATCHED }
     }
 
     /// Makes every caller use batches until the result is dropped. Call this before an operation that makes
@@ -86,7 +87,7 @@ impl<R, A> Batcher<R, A> {
 #[derive(Debug)]
 pub struct Caller<'a, R, A> {
     batcher: &'a Batcher<R, A>,
-    has_company: bool,
+    should_batch: bool,
 }
 
 impl<R, A> Caller<'_, R, A> {
@@ -94,7 +95,7 @@ impl<R, A> Caller<'_, R, A> {
     /// its request directly.
     #[must_use]
     pub const fn has_company(&self) -> bool {
-        self.has_company
+        self.should_batch
     }
 
     /// Adds a request to the open batch. If there is none, `spawn` gets a new one, and must send it from a
@@ -113,8 +114,9 @@ impl<R, A> Caller<'_, R, A> {
 
     /// Adds a request to the open batch, or else starts a batch and returns its receiver.
     fn add(&self, request: Request<R, A>) -> Option<mpsc::Receiver<Request<R, A>>> {
-        let mut open = lock(if is_renewal() { &self.batcher.open_renewals } else { &self.batcher.open });
-        let request = match &*open {
+        let slot = if is_renewal() { &self.batcher.renewal_batch_tx } else { &self.batcher.batch_tx };
+        let mut open_batch = lock(slot);
+        let request = match &*open_batch {
             Some(batch_tx) => match batch_tx.try_send(request) {
                 Ok(()) => return None,
                 // The batch is full, or has been sent.
@@ -125,7 +127,7 @@ impl<R, A> Caller<'_, R, A> {
 
         let (batch_tx, batch_rx) = mpsc::channel(MAX_BATCH);
         // This cannot fail, because the new channel is open and empty.
-        open.insert(batch_tx).try_send(request).ok();
+        open_batch.insert(batch_tx).try_send(request).ok();
         Some(batch_rx)
     }
 }
@@ -146,10 +148,12 @@ pub struct Batch<R, A> {
 }
 
 impl<R, A> Batch<R, A> {
-    /// Lets the tasks that are ready add their requests. Returns how many there are so far.
+    /// Yields, so that the tasks that are ready can add their requests, and waits briefly if the server is
+    /// [saturated](Batcher::busy_with). Returns the number of requests so far.
     pub async fn gather(&mut self) -> usize {
         yield_now().await;
         if let Some(capacity) = self.capacity.take() {
+            // After the timeout, the batch is sent without a permit.
             self.permit = timeout(MAX_BATCH_DELAY, capacity.acquire_owned()).await.ok().and_then(Result::ok);
         }
         self.requests.len()

@@ -34,8 +34,8 @@ type Loading<T, E> = Shared<BoxFuture<'static, Result<Arc<T>, E>>>;
 struct State<T, E> {
     /// The latest credentials, unless the server has refused them. They may have expired.
     current: Option<Arc<T>>,
-    /// The result of the last load, even if the server has refused it since.
-    last: Option<Arc<T>>,
+    /// The credentials of the last load, even if the server has refused them since. `None` if it failed.
+    last_loaded: Option<Arc<T>>,
     /// When the last successful load finished.
     loaded_at: Instant,
     /// How long the credentials are valid, counted from `loaded_at`.
@@ -44,42 +44,46 @@ struct State<T, E> {
     loading: Option<Loading<T, E>>,
     /// The earliest time for the next load.
     next_load_at: Instant,
-    pauses: Backoff,
+    backoff: Backoff,
 }
 
 impl<T, E> State<T, E> {
+    /// Returns the age at which the credentials are refreshed.
+    fn refresh_after(&self) -> Duration {
+        self.lifetime / 2
+    }
+
     /// Stores the result of a load, and sets the earliest time for the next one.
     fn finish_load(&mut self, result: &Result<(Arc<T>, Duration), E>) {
         let now = Instant::now();
         match result {
             Ok((credentials, lifetime)) => {
                 if now - self.loaded_at >= STABLE_AFTER {
-                    self.pauses.reset();
+                    self.backoff.reset();
                 }
                 self.current = Some(credentials.clone());
                 self.loaded_at = now;
                 self.lifetime = *lifetime;
-                self.last = Some(credentials.clone());
+                self.last_loaded = Some(credentials.clone());
             }
-            Err(_) => self.last = None,
+            Err(_) => self.last_loaded = None,
         }
         self.loading = None;
-        self.next_load_at = now + self.pauses.next_delay();
+        self.next_load_at = now + self.backoff.next_delay();
     }
 }
 
 impl<T, E> Default for Credentials<T, E> {
     fn default() -> Self {
         let now = Instant::now();
-        let pauses = backoff(BACKOFF_BASE, BACKOFF_CAP);
         let state = State {
             current: None,
-            last: None,
+            last_loaded: None,
             loaded_at: now,
             lifetime: Duration::ZERO,
             loading: None,
             next_load_at: now,
-            pauses,
+            backoff: backoff(BACKOFF_BASE, BACKOFF_CAP),
         };
         Self(Arc::new(state.into()))
     }
@@ -102,18 +106,20 @@ impl<T: Send + Sync + 'static, E: Clone + Send + Sync + 'static> Credentials<T, 
             let age = state.loaded_at.elapsed();
             let valid = if age < state.lifetime { state.current.clone() } else { None };
             if let Some(valid) = &valid
-                && age < state.lifetime / 2
+                && age < state.refresh_after()
             {
                 return Ok(valid.clone());
             }
 
+            // Start a load if none is running, but wait for it only if there is nothing to use meanwhile.
             let next_load_at = state.next_load_at;
             let loading = state.loading.get_or_insert_with(|| self.spawn_load(next_load_at, load())).clone();
             let is_backoff_long = next_load_at > Instant::now() + MAX_BACKOFF_WAIT;
             if let Some(valid) = valid {
                 return Ok(valid);
             }
-            if is_backoff_long && let Some(last) = &state.last {
+            // Reuse the old credentials, so that the caller sees the server's refusal instead of a timeout.
+            if is_backoff_long && let Some(last) = &state.last_loaded {
                 return Ok(last.clone());
             }
             loading
@@ -159,8 +165,9 @@ impl<T: Send + Sync + 'static, E: Clone + Send + Sync + 'static> Credentials<T, 
     /// later.
     pub fn accepted(&self) {
         let mut state = lock(&self.0);
-        if state.loaded_at.elapsed() < state.lifetime / 2 {
-            state.pauses.reset();
+        // Once a refresh is due, keep the back-off, because it also spaces the retries of that refresh.
+        if state.loaded_at.elapsed() < state.refresh_after() {
+            state.backoff.reset();
         }
     }
 }

@@ -80,11 +80,9 @@ pub async fn first_ok<T, E>(
         let hedge_delay = if attempts.len() == 0 { Duration::MAX } else { head_start };
         match timeout(hedge_delay, running.next()).await {
             Ok(Some(Ok(answer))) => return Some(Ok(answer)),
-            Ok(Some(Err(error))) => {
-                if !failure.as_ref().is_some_and(is_refusal) {
-                    failure = Some(error);
-                }
-            }
+            // Keep the first refusal.
+            Ok(Some(Err(_))) if failure.as_ref().is_some_and(is_refusal) => {}
+            Ok(Some(Err(error))) => failure = Some(error),
             // Every attempt has failed.
             Ok(None) => return failure.map(Err),
             // The head start is over, so the next iteration adds an attempt.

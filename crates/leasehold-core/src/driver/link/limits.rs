@@ -36,13 +36,13 @@ pub struct Limits {
     /// The timeout for a response, if the store's address sets one.
     pub response_timeout: Option<Duration>,
     /// The lower bound for the limit of one round trip.
-    least: Duration,
+    round_trip_floor: Duration,
     /// The longest ttl requested so far, from which the time limits are derived.
-    longest_ttl: Millis,
+    longest_ttl: AtomicMillis,
     /// The shortest ttl requested so far, from which the hedge delay of renewals is derived.
-    shortest_ttl: Millis,
+    shortest_ttl: AtomicMillis,
     /// An estimate of recent latency. A slow response raises it at once; a fast one at most halves it.
-    latency: Millis,
+    latency: AtomicMillis,
 }
 
 impl Limits {
@@ -69,10 +69,10 @@ impl Limits {
     /// however short the ttl is.
     #[must_use]
     pub const fn at_least(self, least: Duration) -> Self {
-        Self { least, ..self }
+        Self { round_trip_floor: least, ..self }
     }
 
-    /// Records the ttl of a requested lease.
+    /// Records the ttl of a requested lease, so that the default limits adapt to it.
     pub fn follow(&self, ttl: Duration) {
         self.longest_ttl.raise_to(ttl);
         self.shortest_ttl.lower_to(ttl);
@@ -82,7 +82,7 @@ impl Limits {
     fn round_trip_limit(&self) -> Duration {
         (self.longest_ttl.get().unwrap_or(ASSUMED_TTL) / ROUND_TRIPS_PER_TTL)
             .clamp(MIN_ROUND_TRIP_LIMIT, MAX_ROUND_TRIP_LIMIT)
-            .max(self.least)
+            .max(self.round_trip_floor)
     }
 
     /// Returns the limit for one answer on an open connection.
@@ -97,8 +97,10 @@ impl Limits {
         self.response_timeout.unwrap_or_else(|| self.round_trip_limit() * 2)
     }
 
-    /// Returns the limit for the caller's answer: `usual`, or about a ttl for a [renewal](super::as_renewal),
-    /// unless the address sets one.
+    /// Returns the limit for a request of the current task, which is normally `usual`.
+    ///
+    /// A [renewal](super::as_renewal) can still use a late answer, so it gets the longer limit of an
+    /// [operation](Self::operation), unless `response_timeout` is set.
     #[must_use]
     pub fn for_caller(&self, usual: Duration) -> Duration {
         if is_renewal() && self.response_timeout.is_none() { self.operation() } else { usual }
@@ -192,9 +194,9 @@ fn millis(duration: Duration) -> u64 {
 
 /// An atomic duration in milliseconds. Zero means unknown.
 #[derive(Debug, Default)]
-struct Millis(AtomicU64);
+struct AtomicMillis(AtomicU64);
 
-impl Millis {
+impl AtomicMillis {
     fn get(&self) -> Option<Duration> {
         match self.0.load(Relaxed) {
             0 => None,
@@ -222,7 +224,7 @@ impl Millis {
     }
 }
 
-impl Clone for Millis {
+impl Clone for AtomicMillis {
     fn clone(&self) -> Self {
         Self(self.0.load(Relaxed).into())
     }

@@ -9,6 +9,7 @@ use std::{
 };
 use tokio::time::{Instant, sleep};
 
+// HTTP status codes.
 const REQUEST_TIMEOUT: u16 = 408;
 const TOO_MANY_REQUESTS: u16 = 429;
 const CLIENT_CLOSED_REQUEST: u16 = 499;
@@ -93,14 +94,35 @@ impl<C> Pool<C> {
     fn on_answer(&self, client: Arc<C>, is_slow: bool) {
         match &mut *lock(&self.0) {
             Some(latest) if Arc::ptr_eq(&latest.client, &client) => latest.has_answered = true,
+            // `client` is retired, and its replacement works.
             Some(Latest { has_answered: true, .. }) => {}
+            // `client` is retired, but it was only slow, so it is reinstated.
             latest if is_slow => *latest = Some(Latest { client, has_answered: true }),
             _ => {}
         }
     }
 
+    /// Sends one request through `client`, and retires the client if the answer takes over `hedge_delay`.
+    async fn send_once<T: Reply, E, F: Future<Output = Result<T, E>>>(
+        &self,
+        client: Arc<C>,
+        hedge_delay: Duration,
+        request: &impl Fn(Arc<C>) -> F,
+    ) -> Result<T, E> {
+        let sent_at = Instant::now();
+        let retire_client = || self.doubt(&client);
+        let reply = or_doubt(Some(hedge_delay), request(client.clone()), retire_client).await?;
+        // A 5xx does not count as an answer, because a gateway may send it for a dead server.
+        if reply.status() < FIRST_SERVER_ERROR {
+            self.on_answer(client, sent_at.elapsed() >= hedge_delay);
+        }
+        Ok(reply)
+    }
+
     /// Like [`Limits::send`], but retires a client that has not answered after `hedge_delay`. While the
     /// server throttles, the request is repeated after pauses, which end within the same limit.
+    ///
+    /// `make` creates a client, and `request` sends the request through one. Returns `None` after a timeout.
     pub async fn send<T: Reply, E, F: Future<Output = Result<T, E>>>(
         &self,
         limits: &Limits,
@@ -110,7 +132,7 @@ impl<C> Pool<C> {
         request: impl Fn(Arc<C>) -> F,
     ) -> Option<Result<T, E>> {
         let deadline = Instant::now() + limits.request();
-        let mut pauses = None;
+        let mut retry_backoff = None;
         let request = &request;
 
         loop {
@@ -122,17 +144,7 @@ impl<C> Pool<C> {
                 }
                 let client = self.get(&make);
                 last_client = client.as_ref().ok().cloned();
-                async move {
-                    let client = client?;
-                    let sent_at = Instant::now();
-                    let reply =
-                        or_doubt(Some(hedge_delay), request(client.clone()), || self.doubt(&client)).await?;
-                    // A 5xx does not count as an answer, because a gateway may send it for a dead server.
-                    if reply.status() < FIRST_SERVER_ERROR {
-                        self.on_answer(client, sent_at.elapsed() >= hedge_delay);
-                    }
-                    Ok(reply)
-                }
+                async move { self.send_once(client?, hedge_delay, request).await }
             };
 
             let reply = match limits.send(is_repeatable, attempt).await {
@@ -152,8 +164,9 @@ impl<C> Pool<C> {
             }
 
             // The server is throttling. Back off, unless the pause would outlast the deadline.
-            let pauses = pauses.get_or_insert_with(|| backoff(BACKOFF_BASE, BACKOFF_CAP));
-            let pause = Duration::from_secs(reply.retry_after().unwrap_or(0).into()) + pauses.next_delay();
+            let retry_backoff = retry_backoff.get_or_insert_with(|| backoff(BACKOFF_BASE, BACKOFF_CAP));
+            let retry_after = Duration::from_secs(reply.retry_after().unwrap_or(0).into());
+            let pause = retry_after + retry_backoff.next_delay();
             if Instant::now() + pause >= deadline {
                 return Some(Ok(reply));
             }

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 /// The topics of the current subscription.
 #[derive(Debug, Default)]
 pub(super) struct Topics {
-    /// The subscribed topics, except single leases and sessions.
+    /// The subscribed topics of the kinds [`Topic::Leases`] and [`Topic::Messages`].
     others: BTreeSet<Topic>,
     /// The subscribed topics of single leases.
     leases: BTreeSet<Topic>,
@@ -22,11 +22,12 @@ pub(super) struct Topics {
     sessions: BTreeSet<Topic>,
     /// The leases whose topics may have to be added or removed; `None` if that may be all.
     changed: Option<BTreeSet<LeaseName>>,
-    /// Refused topics count as present, so that they are not asked for with each change of the others.
+    /// The topics that the store has refused. They stay in the sets above as if they were subscribed, so
+    /// that each update does not ask for them again.
     pub(super) refusals: Refusals,
     /// Whether the last update succeeded, and the needed topics have not changed since.
     is_up_to_date: bool,
-    /// Whether a watched lease has been without a topic.
+    /// Whether a watched lease may have been without a topic since the last successful update.
     has_gap: bool,
 }
 

@@ -1,4 +1,7 @@
 //! The subscriber task's bookkeeping for all watches of one process on one store. It does no I/O.
+//!
+//! A lease is *unread* if its watches may not know its present state, so that the task must read it from the
+//! store. A *session* shows the store that a holder's process is alive, and a lease may end with it.
 
 mod index;
 #[cfg(test)]
@@ -143,7 +146,7 @@ impl Watches {
         self.index.is_watched(name)
     }
 
-    /// Returns whether a watch of this lease needs more than the store's events, such as its expiry.
+    /// Returns whether a watch of this lease must be told of its expiry, which no event reports.
     pub(super) fn needs_expiry(&self, name: &LeaseName) -> bool {
         self.index.needs_expiry(name)
     }
@@ -205,10 +208,9 @@ impl Watches {
         }
     }
 
-    /// Records that all leases were listed, and marks `names` as unread.
-    pub(super) fn on_listed(&mut self, names: impl IntoIterator<Item = LeaseName>) {
+    /// Records that all leases were listed. The caller publishes the listed states.
+    pub(super) const fn on_listed(&mut self) {
         self.needs_listing = false;
-        self.unread.extend(names);
     }
 
     /// Takes the leases to read and then to [publish](Self::publish). After a failure, call

@@ -83,7 +83,10 @@ fn a_lease_is_known_until_the_last_watch_of_it_ends() {
     let mut watches = Watches::default();
     let (everything, one) = (watches.add(Scope::All), watches.add(Scope::Names(vec![name("one")])));
     assert!(watches.needs_listing());
-    watches.on_listed([name("one"), name("two"), name("three")]);
+    watches.on_listed();
+    for lease in ["one", "two", "three"] {
+        watches.reread(name(lease));
+    }
     assert!(!watches.needs_listing());
     watches.publish(held_record("one", 1), None);
     watches.publish(held_record("two", 1), None);
