@@ -222,7 +222,7 @@ impl Writer for Permit {
     }
 
     fn is_shared(&self) -> bool {
-        self.is_of_sharer()
+        self.is_shared_hold()
     }
 }
 

@@ -56,7 +56,7 @@ pub(crate) fn newer(key: &str, problem: &str) -> Option<StoreErrorKind> {
     Some(StoreErrorKind::NewerFormat { key: key.into(), found, known: FORMAT })
 }
 
-/// Returns the error for a store with data of layout 1.
+/// Returns the error for a store whose data still has layout version 1, and must be migrated first.
 #[must_use]
 pub fn not_migrated(what: impl std::fmt::Display) -> StoreErrorKind {
     let problem = format!(
@@ -79,11 +79,11 @@ pub fn still_held(what: impl std::fmt::Display) -> StoreErrorKind {
 /// The format version of a record, stored as its field `v`. It also carries the unknown fields of the record
 /// and its nested objects, because their public types have no place for them.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Format(Option<Arc<Read>>);
+pub(crate) struct Format(Option<Arc<RoundTrip>>);
 
 /// A record as it was stored, and as this version would write it. The difference is the unknown fields.
 #[derive(Debug)]
-struct Read {
+struct RoundTrip {
     stored: Value,
     understood: Value,
 }
@@ -109,7 +109,7 @@ impl Format {
         if stored == understood {
             return Ok((record, Self::NEW));
         }
-        Ok((record, Self(Some(Arc::new(Read { stored, understood })))))
+        Ok((record, Self(Some(Arc::new(RoundTrip { stored, understood })))))
     }
 
     /// Parses a record that is not written back, so its unknown fields need not be found.
@@ -120,13 +120,13 @@ impl Format {
     /// Serializes a record, with the unknown fields of those parts that it still has.
     pub(crate) fn write(&self, record: &impl Serialize) -> String {
         // Serializing numbers and strings cannot fail.
-        let Some(read) = &self.0 else {
+        let Some(round_trip) = &self.0 else {
             let mut json = Vec::with_capacity(USUAL_RECORD_BYTES);
             let _ = serde_json::to_writer(&mut json, record);
             return String::from_utf8(json).unwrap_or_default();
         };
         let mut next = serde_json::to_value(record).unwrap_or_default();
-        restore_unknown_fields(&mut next, &read.understood, &read.stored);
+        restore_unknown_fields(&mut next, &round_trip.understood, &round_trip.stored);
         next.to_string()
     }
 }

@@ -67,7 +67,8 @@ impl Lease {
             ShareMode::UnlessBarred(barrier) => barrier != Barrier::new(fence, term.renewals()),
             ShareMode::BeginOnly => false,
         };
-        if !is_repeated && (!may_join || is_outranked) {
+        let is_admitted = is_repeated || (may_join && !is_outranked);
+        if !is_admitted {
             return held_answer(&ReplicaId::shared(), fence, liveness);
         }
 
@@ -77,7 +78,7 @@ impl Lease {
         if !is_repeated && next.lease.is_overfull() {
             // The entry is full, so the sharer joins without a seat. The term can then end only by expiry.
             term.seats.remove(&request.attempt);
-            term.more = true;
+            term.has_unseated = true;
             next = self.keep_shared(term);
         }
         Decision::Write(next, grant_answer(request, fence, &self.predecessor))
@@ -190,7 +191,7 @@ impl Lease {
             return Decision::Answer(Release::Released);
         }
 
-        if term.more || !term.seats.is_empty() {
+        if term.has_unseated || !term.seats.is_empty() {
             return Decision::Write(self.keep_shared(term), Release::Released);
         }
         // Sharers do not clean up after the previous term, so pass its outcome and its note on to the next
@@ -214,7 +215,7 @@ impl Lease {
             seats,
             attempts: term.seats.keys().copied().collect(),
             overdue_seats: term.overdue_seats(now.stamp),
-            has_more: term.more,
+            has_more: term.has_unseated,
             ttl: term.ttl(),
             overdue,
         })
@@ -233,7 +234,7 @@ impl Lease {
     /// Returns whether `claim` belongs to the live shared term. Once a sharer has joined without a seat, a
     /// matching fencing token is enough.
     fn is_shared_by(&self, liveness: Liveness, claim: &Claim) -> bool {
-        let has_joined = |term: &SharedTerm| term.more || term.seats.contains_key(&claim.attempt);
+        let has_joined = |term: &SharedTerm| term.has_unseated || term.seats.contains_key(&claim.attempt);
         self.fence == Some(claim.fence) && self.shared_term(liveness).is_some_and(has_joined)
     }
 

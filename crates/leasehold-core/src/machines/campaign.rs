@@ -41,9 +41,9 @@ pub struct Campaign {
     me: ReplicaId,
     timing: Timing,
     /// Whether the campaign ends if another replica holds the lease.
-    once: bool,
+    is_single_try: bool,
     /// When the campaign times out, if it has a time limit.
-    end: Option<Moment>,
+    deadline: Option<Moment>,
     phase: Phase,
     /// How many candidates are ahead of this one; 0 if unknown.
     rank: usize,
@@ -51,19 +51,18 @@ pub struct Campaign {
     stride: Duration,
     /// The highest fencing token seen so far. The store must issue a higher one.
     floor: Option<Fence>,
-    /// The counter of a vacancy that was observed since the request in flight was sent.
-    vacated: Option<Fence>,
+    /// If the lease was seen to be vacant since the request in flight was sent: its last fencing token.
+    vacated_fence: Option<Fence>,
     /// Whether that vacancy is reserved for us.
-    successor: bool,
+    is_successor: bool,
     /// Whether [`Action::Enlist`] was emitted, which adds this candidate to the roster.
-    enlisted: bool,
+    is_enlisted: bool,
     /// The most recent obstacle, which is reported if the campaign times out.
-    last: Option<Obstacle>,
+    last_obstacle: Option<Obstacle>,
     /// The back-off after failures of the store.
-    backoff: Backoff,
+    store_backoff: Backoff,
     /// When the store last returned an error that needs an operator. A grant to another replica does not
-    /// clear
-    /// it: the store may revoke that grant for the same reason.
+    /// clear it: the store may revoke that grant for the same reason.
     repair_needed_at: Option<Moment>,
     /// The back-off after the store repeatedly answered "held" with almost no time left.
     expiry_backoff: Backoff,
@@ -75,10 +74,10 @@ enum Phase {
     Acquiring {
         repeated: bool,
     },
-    /// Wait until `until`, then ask; `unsettled` if the outcome of the last attempt is unknown.
+    /// The campaign backs off, and asks again at `until`.
     Pausing {
         until: Moment,
-        unsettled: bool,
+        last_attempt: LastAttempt,
     },
     /// Another replica holds the lease until about `expiry`.
     Waiting {
@@ -86,8 +85,8 @@ enum Phase {
     },
     /// The record is being read, to learn whether the lease was renewed or is vacant.
     Reading,
-    /// We let the candidates before us go first; `seen` if the vacancy was observed, not only expected by
-    /// now.
+    /// This candidate lets those ahead of it go first, until `at`. If the vacancy was `seen`, it then asks
+    /// for the lease. If the vacancy is only expected, it reads the record first.
     InTurn {
         at: Moment,
         seen: bool,
@@ -113,7 +112,7 @@ const EXPIRY_BACKOFF_BASE: Duration = Duration::from_millis(1);
 const EXPIRY_BACKOFF_CAP: Duration = Duration::from_secs(1);
 
 /// Whether the outcome of the last attempt is known.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LastAttempt {
     /// The attempt holds no claim, so the next request starts a new attempt.
     Settled,
@@ -130,17 +129,17 @@ impl Campaign {
         let campaign = Self {
             me,
             timing,
-            once: patience == Patience::Try,
-            end: if let Patience::Until(end) = patience { Some(end) } else { None },
+            is_single_try: patience == Patience::Try,
+            deadline: if let Patience::Until(end) = patience { Some(end) } else { None },
             phase: Phase::Acquiring { repeated: false },
             rank: 0,
             stride,
             floor,
-            vacated: None,
-            successor: false,
-            enlisted: false,
-            last: None,
-            backoff: Backoff::new(base, STORE_BACKOFF_CAP, seed),
+            vacated_fence: None,
+            is_successor: false,
+            is_enlisted: false,
+            last_obstacle: None,
+            store_backoff: Backoff::new(base, STORE_BACKOFF_CAP, seed),
             repair_needed_at: None,
             expiry_backoff: Backoff::new(EXPIRY_BACKOFF_BASE, EXPIRY_BACKOFF_CAP, !seed),
         };
@@ -159,21 +158,24 @@ impl Campaign {
     /// Returns the last obstacle, if there was one.
     #[must_use]
     pub const fn obstacle(&self) -> Option<&Obstacle> {
-        self.last.as_ref()
+        self.last_obstacle.as_ref()
     }
 
     /// Returns whether the outcome of the last attempt is unknown. A caller that abandons the campaign now
     /// must undo that attempt.
     #[must_use]
     pub const fn is_unsettled(&self) -> bool {
-        matches!(self.phase, Phase::Acquiring { .. } | Phase::Pausing { unsettled: true, .. })
+        matches!(
+            self.phase,
+            Phase::Acquiring { .. } | Phase::Pausing { last_attempt: LastAttempt::Unsettled, .. }
+        )
     }
 
     /// Returns the defeat of a campaign whose time is over now.
     #[doc(hidden)]
     #[must_use]
     pub fn timed_out(&self) -> Defeat {
-        let last = self.last.clone();
+        let last = self.last_obstacle.clone();
         Defeat::TimedOut { last: if self.is_unsettled() { last.map(Obstacle::unsettled) } else { last } }
     }
 
@@ -181,9 +183,9 @@ impl Campaign {
     /// [`Event::Wake`].
     #[doc(hidden)]
     pub fn reset_backoff(&mut self, now: Moment) {
-        self.backoff.reset();
+        self.store_backoff.reset();
         if let Phase::Pausing { until, .. } = &mut self.phase {
-            *until = (*until).min(now.after(self.backoff.next_delay()));
+            *until = (*until).min(now.after(self.store_backoff.next_delay()));
         }
     }
 
@@ -238,36 +240,36 @@ impl Campaign {
         // The answer took so long that the claim can no longer be trusted, so release it again.
         actions.push(Action::Undo);
         let last = Some(Obstacle::Late { took: now.since(sent) });
-        if self.once {
+        if self.is_single_try {
             self.give_up(Defeat::TimedOut { last }, actions);
             return;
         }
-        self.last = last;
-        let until = now.after(self.backoff.next_delay());
-        self.phase = Phase::Pausing { until, unsettled: false };
+        self.last_obstacle = last;
+        let until = now.after(self.store_backoff.next_delay());
+        self.phase = Phase::Pausing { until, last_attempt: LastAttempt::Settled };
     }
 
     fn on_held(&mut self, now: Moment, held: Held, actions: &mut Vec<Action>) {
         let is_store_healthy = self.repair_needed_at.is_none_or(|at| now.since(at) > REPAIRED_AFTER);
         if is_store_healthy {
-            self.backoff.reset();
+            self.store_backoff.reset();
         }
         self.raise_floor(held.fence);
         let expiry = self.expiry(now, held.remaining);
-        self.last = Some(Obstacle::Held(held.clone()));
-        if self.once {
+        self.last_obstacle = Some(Obstacle::Held(held.clone()));
+        if self.is_single_try {
             self.give_up(Defeat::Busy(held), actions);
             return;
         }
 
         self.phase = Phase::Waiting { expiry };
-        if self.vacated >= Some(held.fence) {
+        if self.vacated_fence >= Some(held.fence) {
             // The term in this answer ended while the request was in flight, so do not wait for its expiry.
-            let delay = if self.successor { Duration::ZERO } else { self.rank_delay() };
+            let delay = if self.is_successor { Duration::ZERO } else { self.rank_delay() };
             self.phase = Phase::InTurn { at: self.expiry(now, delay), seen: true };
         }
-        if !self.enlisted {
-            self.enlisted = true;
+        if !self.is_enlisted {
+            self.is_enlisted = true;
             actions.push(Action::Enlist);
         }
     }
@@ -276,19 +278,19 @@ impl Campaign {
         &mut self,
         now: Moment,
         error: StoreError,
-        attempt: LastAttempt,
+        last_attempt: LastAttempt,
         actions: &mut Vec<Action>,
     ) {
-        let unsettled = attempt == LastAttempt::Unsettled;
+        let unsettled = last_attempt == LastAttempt::Unsettled;
         // The error stands for the whole attempt, so a refused repetition must not hide that an answer was
         // lost.
         let error = if unsettled { error.with_unknown(true) } else { error };
-        self.last = Some(Obstacle::Store(error.clone()));
+        self.last_obstacle = Some(Obstacle::Store(error.clone()));
         if error.retry() == Retry::AfterRepair {
             self.repair_needed_at = Some(now);
         }
 
-        if error.retry() == Retry::Never || (self.once && !unsettled) {
+        if error.retry() == Retry::Never || (self.is_single_try && !unsettled) {
             if unsettled {
                 actions.push(Action::Undo);
             }
@@ -297,10 +299,10 @@ impl Campaign {
         }
 
         // A single try still settles its outcome: it repeats the request for a short time.
-        if self.once && self.end.is_none() {
-            self.end = Some(now.after(self.timing.ttl().min(SETTLE_WITHIN)));
+        if self.is_single_try && self.deadline.is_none() {
+            self.deadline = Some(now.after(self.timing.ttl().min(SETTLE_WITHIN)));
         }
-        self.phase = Phase::Pausing { until: now.after(self.backoff.next_delay()), unsettled };
+        self.phase = Phase::Pausing { until: now.after(self.store_backoff.next_delay()), last_attempt };
     }
 
     fn on_read_failed(&mut self, now: Moment, error: StoreError, actions: &mut Vec<Action>) {
@@ -311,8 +313,8 @@ impl Campaign {
             self.give_up(Defeat::Store(error), actions);
             return;
         }
-        self.last = Some(Obstacle::Store(error));
-        self.phase = Phase::Waiting { expiry: now.after(self.backoff.next_delay()) };
+        self.last_obstacle = Some(Obstacle::Store(error));
+        self.phase = Phase::Waiting { expiry: now.after(self.store_backoff.next_delay()) };
     }
 
     fn on_record(&mut self, now: Moment, record: &LeaseRecord) {
@@ -328,8 +330,8 @@ impl Campaign {
 
         // Remember a vacancy that is observed during a request, because the answer may be older than it.
         if is_available && matches!(self.phase, Phase::Acquiring { .. }) {
-            self.vacated = record.counter;
-            self.successor |= matches!(record.state, LeaseState::Reserved { .. });
+            self.vacated_fence = record.counter;
+            self.is_successor |= matches!(record.state, LeaseState::Reserved { .. });
         }
 
         if !matches!(self.phase, Phase::Waiting { .. } | Phase::Reading | Phase::InTurn { .. }) {
@@ -359,7 +361,7 @@ impl Campaign {
         let remaining = record.remaining();
         if let Some(fence) = fence {
             let reserved = matches!(record.state, LeaseState::Reserved { .. });
-            self.last = Some(Obstacle::Held(Held { by: owner.clone(), fence, remaining, reserved }));
+            self.last_obstacle = Some(Obstacle::Held(Held { by: owner.clone(), fence, remaining, reserved }));
         }
         self.phase = Phase::Waiting { expiry: self.expiry(now, remaining) };
     }
@@ -382,8 +384,8 @@ impl Campaign {
         match self.phase {
             // The request in flight may have been sent before the holder released the lease.
             Phase::Acquiring { .. } => {
-                self.vacated = self.vacated.max(self.floor);
-                self.successor = true;
+                self.vacated_fence = self.vacated_fence.max(self.floor);
+                self.is_successor = true;
             }
             Phase::Waiting { .. } | Phase::Reading | Phase::InTurn { .. } => {
                 self.phase = Phase::InTurn { at: now, seen: true };
@@ -411,7 +413,7 @@ impl Campaign {
         }
         let spread =
             if steps > MAX_STRIDES { self.stride.saturating_mul(MAX_STRIDES) } else { self.stride / 2 };
-        self.stride.saturating_mul(steps.min(MAX_STRIDES)).saturating_add(self.backoff.jitter(spread))
+        self.stride.saturating_mul(steps.min(MAX_STRIDES)).saturating_add(self.store_backoff.jitter(spread))
     }
 
     /// Handles the deadlines that have passed, and schedules the next wake-up.
@@ -419,7 +421,7 @@ impl Campaign {
         if self.phase == Phase::Over {
             return;
         }
-        if self.end.is_some_and(|end| now >= end) {
+        if self.deadline.is_some_and(|deadline| now >= deadline) {
             if self.is_unsettled() {
                 actions.push(Action::Undo);
             }
@@ -434,8 +436,7 @@ impl Campaign {
         }
 
         match self.phase {
-            Phase::Pausing { until, unsettled } if now >= until => {
-                let last_attempt = if unsettled { LastAttempt::Unsettled } else { LastAttempt::Settled };
+            Phase::Pausing { until, last_attempt } if now >= until => {
                 self.send_acquire(last_attempt, actions);
             }
             Phase::InTurn { at, seen: true } if now >= at => self.send_acquire(LastAttempt::Settled, actions),
@@ -452,8 +453,8 @@ impl Campaign {
     fn send_acquire(&mut self, last_attempt: LastAttempt, actions: &mut Vec<Action>) {
         let fresh = last_attempt == LastAttempt::Settled;
         self.phase = Phase::Acquiring { repeated: !fresh };
-        self.vacated = None;
-        self.successor = false;
+        self.vacated_fence = None;
+        self.is_successor = false;
         actions.push(Action::Acquire { fresh, floor: self.floor });
     }
 
@@ -464,7 +465,7 @@ impl Campaign {
             }
             Phase::Acquiring { .. } | Phase::Reading | Phase::Over => None,
         };
-        if let Some(at) = due.into_iter().chain(self.end).min() {
+        if let Some(at) = due.into_iter().chain(self.deadline).min() {
             actions.push(Action::WakeAt(at));
         }
     }

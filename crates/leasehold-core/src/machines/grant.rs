@@ -69,7 +69,7 @@ fn hash_name(name: &LeaseName) -> u64 {
 impl Permit {
     /// Returns whether the lease is held in shared mode, so that other holders may have the same fencing
     /// token.
-    pub(crate) const fn is_of_sharer(self) -> bool {
+    pub(crate) const fn is_shared_hold(self) -> bool {
         self.is_shared
     }
 
@@ -154,11 +154,11 @@ impl GrantWriter {
     /// stays ended.
     pub fn extend(&self, until: Moment) {
         let new_deadline = until.as_nanos();
+        let trusted_until = &self.grant().state.trusted_until;
         // An error only means that the deadline was left as it is.
-        let _ =
-            self.grant().state.trusted_until.fetch_update(Ordering::AcqRel, Ordering::Acquire, |deadline| {
-                if deadline != OVER && deadline < new_deadline { Some(new_deadline) } else { None }
-            });
+        let _ = trusted_until.fetch_update(Ordering::AcqRel, Ordering::Acquire, |deadline| {
+            if deadline != OVER && deadline < new_deadline { Some(new_deadline) } else { None }
+        });
     }
 
     /// Ends the grant. Every later check fails. If this is called again, the first cause stays.

@@ -106,15 +106,15 @@ pub struct Tenure {
     in_flight: Option<Attempt>,
     /// Whether a recheck is pending. A renewal that was sent earlier does not answer it, so another one
     /// follows at once.
-    recheck: bool,
+    needs_recheck: bool,
     /// Why the last renewal failed. `None` unless the lease is in jeopardy.
-    trouble: Option<JeopardyCause>,
+    jeopardy: Option<JeopardyCause>,
     last_call_made: bool,
     /// The lease is renewed only if the worker's last heartbeat is at most this old.
     max_silence: Option<Duration>,
     last_heartbeat: Moment,
-    retry: Backoff,
-    over: bool,
+    backoff: Backoff,
+    is_over: bool,
 }
 
 /// A renewal that awaits its answer.
@@ -153,19 +153,19 @@ impl Tenure {
         seed: u64,
     ) -> (Self, Vec<Action>) {
         let base = (timing.renew_every() / 8).min(MAX_BACKOFF_BASE);
-        let retry = Backoff::new(base, timing.renew_every().min(MAX_BACKOFF), seed);
+        let backoff = Backoff::new(base, timing.renew_every().min(MAX_BACKOFF), seed);
         let mut tenure = Self {
             timing,
             trusted_until: Moment::ORIGIN,
             next_attempt: sent.after(timing.renew_every()),
             in_flight: None,
-            recheck: false,
-            trouble: None,
+            needs_recheck: false,
+            jeopardy: None,
             last_call_made: false,
             max_silence: None,
             last_heartbeat: now,
-            retry,
-            over: false,
+            backoff,
+            is_over: false,
         };
 
         let mut actions = Vec::new();
@@ -201,21 +201,21 @@ impl Tenure {
     /// Returns whether the term is over.
     #[must_use]
     pub const fn is_over(&self) -> bool {
-        self.over
+        self.is_over
     }
 
     /// Returns the earliest moment at which the next renewal may be sent early, together with others. `None`
     /// while one is in flight and after a failure, because retries are spread on purpose.
     #[must_use]
     pub fn batched_from(&self) -> Option<Moment> {
-        let is_idle = self.in_flight.is_none() && self.trouble.is_none() && !self.over;
+        let is_idle = self.in_flight.is_none() && self.jeopardy.is_none() && !self.is_over;
         is_idle.then(|| self.next_attempt.before(self.timing.renew_every() / REQUESTS_PER_INTERVAL))
     }
 
     /// Handles one event and returns what to do next. An ended tenure ignores all events.
     pub fn step(&mut self, now: Moment, event: Event) -> Vec<Action> {
         let mut actions = Vec::new();
-        if self.over {
+        if self.is_over {
             return actions;
         }
         // Check the deadline before the event: once trust has ended, a late answer must not keep the worker
@@ -236,7 +236,7 @@ impl Tenure {
                 }
             }
             Event::Outranked(stale) => self.end(LostCause::Stale(stale), actions),
-            Event::Recheck => self.recheck = true,
+            Event::Recheck => self.needs_recheck = true,
             Event::Answered { sent, answer } => self.on_answer(now, sent, answer, actions),
         }
     }
@@ -254,8 +254,8 @@ impl Tenure {
                 let until = self.timing.trusted_until(sent, remaining);
                 if is_current || until > self.trusted_until {
                     self.next_attempt = self.next_attempt.max(sent.after(self.timing.renew_every()));
-                    self.retry.reset();
-                    self.trouble = None;
+                    self.backoff.reset();
+                    self.jeopardy = None;
                     self.on_renewed(until, remaining, actions);
                 }
             }
@@ -285,11 +285,11 @@ impl Tenure {
         // loop.
         let floor = (self.timing.renew_every() / 16).clamp(MIN_RETRY_FLOOR, MAX_RETRY_FLOOR);
         let remaining_trust = self.trusted_until.since(now);
-        let delay = self.retry.next_delay().min(remaining_trust / 3).max(floor);
+        let delay = self.backoff.next_delay().min(remaining_trust / 3).max(floor);
         self.next_attempt = now.after(delay);
 
-        let is_announced = self.trouble.as_ref().is_some_and(|trouble| same_kind(trouble, &cause));
-        self.trouble = Some(cause.clone());
+        let is_announced = self.jeopardy.as_ref().is_some_and(|previous| same_kind(previous, &cause));
+        self.jeopardy = Some(cause.clone());
         if !is_announced {
             actions.push(Action::Announce(Standing::Jeopardy { until: self.trusted_until, cause }));
         }
@@ -297,11 +297,11 @@ impl Tenure {
 
     /// Handles the deadlines that have passed, and schedules the next wake-up.
     fn handle_deadlines(&mut self, now: Moment, actions: &mut Vec<Action>) {
-        if self.over {
+        if self.is_over {
             return;
         }
         if now >= self.trusted_until {
-            let is_worker_stuck = self.trouble == Some(JeopardyCause::NoHeartbeat);
+            let is_worker_stuck = self.jeopardy == Some(JeopardyCause::NoHeartbeat);
             self.end(if is_worker_stuck { LostCause::NoHeartbeat } else { LostCause::Expired }, actions);
             return;
         }
@@ -330,11 +330,11 @@ impl Tenure {
     /// Sends a renewal if one is due or a recheck is pending, unless another is in flight.
     fn renew_if_due(&mut self, now: Moment, actions: &mut Vec<Action>) {
         let is_due = now >= self.next_attempt;
-        let needs_renewal = is_due || self.recheck;
+        let needs_renewal = is_due || self.needs_recheck;
         if self.in_flight.is_some() || !needs_renewal {
             return;
         }
-        self.recheck = false;
+        self.needs_recheck = false;
 
         let is_worker_stuck = self.max_silence.is_some_and(|max| now.since(self.last_heartbeat) > max);
         if is_worker_stuck {
@@ -367,7 +367,7 @@ impl Tenure {
     }
 
     fn end(&mut self, cause: LostCause, actions: &mut Vec<Action>) {
-        self.over = true;
+        self.is_over = true;
         actions.push(Action::Announce(Standing::Lost { cause: cause.clone() }));
         actions.push(Action::End(cause));
     }

@@ -16,8 +16,8 @@
 //! the lease is released. A handoff only adds the search for a successor before that, and the wait for its
 //! takeover after it.
 //!
-//! A lease is released only after its worker has ended (invariant I6): [`Action::Release`] never comes before
-//! [`Event::WorkerJoined`]. Renewals continue until then.
+//! A lease is released only after its worker has ended (I6 in `docs/invariants.md`): [`Action::Release`]
+//! never comes before [`Event::WorkerJoined`]. Renewals continue until then.
 //!
 //! This file has the steps of every end. `term_end/search.rs` and `term_end/handoff.rs` have those that a
 //! handoff adds.
@@ -36,7 +36,7 @@ use crate::{
     Fence, LeaseName, Moment, Release, ReplicaId,
     machines::handoff::{Ask, Ending, HandoffId, HandoffMessage, MessageKind, Plan, Step, Vacated},
 };
-use state::{Committing, Handoff, Start, State};
+use state::{Committing, Handoff, Renewer, Start, State};
 use std::{sync::Arc, time::Duration};
 
 /// The end of one term. See the [module](self).
@@ -65,18 +65,11 @@ impl Term {
                 None if search.is_looking_for(from) => Some(search.handoff.id),
                 None => None,
             },
-            state if state.successor() == Some(from) => state.handoff().map(|handoff| handoff.proposal),
+            state if state.successor() == Some(from) => state.handoff().map(|handoff| handoff.proposal_id),
             _ => None,
         };
         id == Some(message.handoff) && message.lease == self.lease && message.fence == self.fence
     }
-}
-
-/// Whether the renewer, the actor that renews the lease, still runs.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Renewer {
-    Running,
-    Ended,
 }
 
 /// What [`Transition::stop_working`] found.
@@ -125,10 +118,10 @@ impl TermEnd {
     /// Call it before the [`Event::Observed`] of a later term.
     pub fn observed_failure(&mut self, fence: Fence) {
         if let State::Assuming(assuming) = &mut self.state
-            && let Some(takeover) = &mut assuming.taken
+            && let Some(takeover) = &mut assuming.takeover
             && takeover.fence == fence
         {
-            takeover.start = Start::Doubtful;
+            takeover.start = Start::ProbablyFailed;
         }
     }
 
@@ -249,8 +242,8 @@ impl Transition<'_> {
                 State::Quiescing { handoff, .. } => self.kill(handoff),
                 State::Resuming { handoff, .. } => self.kill(Some(handoff)),
                 State::Reporting { handoff, .. } => self.stop_renewer_and_release(Renewer::Running, handoff),
-                State::Joining { since, renewing, handoff, .. } => {
-                    self.on_join_timeout(since, renewing, handoff)
+                State::Joining { since, renewer, handoff, .. } => {
+                    self.on_join_timeout(since, renewer, handoff)
                 }
                 State::Releasing(waiting) => self.on_release_timeout(waiting),
                 State::Committing(committing) => self.on_commit_deadline(committing),
@@ -332,8 +325,7 @@ impl Transition<'_> {
             Worker::WasRunning(handoff) => {
                 State::Reporting { until: self.now.after(self.term.plan.join), handoff }
             }
-            Worker::AlreadyStopped(State::Joining { renewing, handoff, .. }) => {
-                let renewer = if renewing { Renewer::Running } else { Renewer::Ended };
+            Worker::AlreadyStopped(State::Joining { renewer, handoff, .. }) => {
                 self.stop_renewer_and_release(renewer, handoff)
             }
             Worker::AlreadyStopped(state) => state,
@@ -342,23 +334,23 @@ impl Transition<'_> {
 
     /// Handles the loss of the claim. The worker must end, whether or not the renewer still runs.
     fn on_lost(&mut self, state: State, renewer: Renewer) -> State {
-        let renewer_runs = renewer == Renewer::Running;
         let join_deadline = self.now.after(self.term.plan.join_after_loss);
         match self.stop_working(state) {
             Worker::WasRunning(handoff) => {
                 self.fail_handoff(handoff);
                 self.actions.push(Action::KillWorker);
                 let until = Some(join_deadline);
-                State::Joining { since: self.now, until, renewing: renewer_runs, handoff: None }
+                State::Joining { since: self.now, until, renewer, handoff: None }
             }
-            Worker::AlreadyStopped(State::Joining { since, until, renewing, handoff }) => {
+            Worker::AlreadyStopped(State::Joining { since, until, renewer: last_known, handoff }) => {
                 self.fail_handoff(handoff);
                 let until = until.map(|until| until.min(join_deadline));
-                State::Joining { since, until, renewing: renewing && renewer_runs, handoff: None }
+                let renewer = if last_known == Renewer::Ended { Renewer::Ended } else { renewer };
+                State::Joining { since, until, renewer, handoff: None }
             }
             Worker::AlreadyStopped(State::Reporting { handoff, until }) => {
                 self.fail_handoff(handoff);
-                if renewer_runs {
+                if renewer == Renewer::Running {
                     State::Reporting { until, handoff: None }
                 } else {
                     self.stop_renewer_and_release(Renewer::Ended, None)
@@ -392,18 +384,18 @@ impl Transition<'_> {
     fn kill(&mut self, handoff: Option<Box<Handoff>>) -> State {
         self.actions.push(Action::KillWorker);
         let until = Some(self.now.after(self.term.plan.join));
-        State::Joining { since: self.now, until, renewing: true, handoff }
+        State::Joining { since: self.now, until, renewer: Renewer::Running, handoff }
     }
 
     /// Handles a killed worker that does not end, because it blocks its thread. The lease is not released
     /// before the worker has ended, however long that takes.
-    fn on_join_timeout(&mut self, since: Moment, renewing: bool, handoff: Option<Box<Handoff>>) -> State {
+    fn on_join_timeout(&mut self, since: Moment, renewer: Renewer, handoff: Option<Box<Handoff>>) -> State {
         if let Some(mut handoff) = handoff {
             self.dismiss_successor(&mut handoff);
             self.end_handoff(&handoff, Ending::Released(Vacated::Overrun));
         }
         self.actions.push(Action::Overrun { waited: self.now.since(since) });
-        State::Joining { since, until: None, renewing, handoff: None }
+        State::Joining { since, until: None, renewer, handoff: None }
     }
 
     /// Stops the renewer, and then releases. This is the only path to a release, and is reached only after
@@ -435,9 +427,9 @@ impl Transition<'_> {
                 successor,
                 until,
                 retry_at: None,
-                is_unknown: false,
+                may_have_succeeded: false,
                 is_declined: false,
-                taken: None,
+                takeover: None,
             };
             self.commit(committing)
         } else {
@@ -512,7 +504,7 @@ impl Transition<'_> {
     /// Tells the chosen candidate that it will not take over.
     fn dismiss_successor(&mut self, handoff: &mut Handoff) {
         if let Some(successor) = handoff.successor.take() {
-            self.send(handoff, handoff.proposal, &successor, Duration::ZERO, MessageKind::Abort);
+            self.send(handoff, handoff.proposal_id, &successor, Duration::ZERO, MessageKind::Abort);
         }
     }
 

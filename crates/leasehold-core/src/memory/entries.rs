@@ -199,8 +199,7 @@ impl Entries {
         entries.into_iter().filter_map(|(key, _)| Some((key.clone(), self.get(key)?))).collect()
     }
 
-    /// Marks the live ephemeral entries as orphaned for whose key and value `has_crashed` is true, and
-    /// returns their keys.
+    /// Marks each live ephemeral entry as orphaned if `has_crashed(key, value)` is true. Returns their keys.
     pub(super) fn orphan(&mut self, has_crashed: impl Fn(&Key, &str) -> bool) -> Vec<Key> {
         let mut orphaned_keys = Vec::new();
         for (key, stored) in &mut self.stored {

@@ -10,14 +10,14 @@ use tokio::sync::Notify;
 pub struct MemorySubscription {
     driver: MemoryDriver,
     /// Notified when a writer queues a change. Its address also identifies this subscription's [`Listener`].
-    news: Arc<Notify>,
+    waker: Arc<Notify>,
 }
 
 impl MemorySubscription {
     pub(super) fn new(driver: MemoryDriver) -> Self {
-        let news = Arc::new(Notify::new());
-        driver.entries().listeners.push(Listener::new(Arc::downgrade(&news)));
-        Self { driver, news }
+        let waker = Arc::new(Notify::new());
+        driver.entries().listeners.push(Listener::new(Arc::downgrade(&waker)));
+        Self { driver, waker }
     }
 
     /// Runs `act` under the store's lock on this subscription's [`Listener`], which has its topics and queued
@@ -25,7 +25,7 @@ impl MemorySubscription {
     fn with_listener<T>(&self, act: impl FnOnce(&mut Listener) -> T) -> Option<T> {
         let mut entries = self.driver.entries();
         let listener =
-            entries.listeners.iter_mut().find(|listener| listener.waker.as_ptr() == Arc::as_ptr(&self.news));
+            entries.listeners.iter_mut().find(|listener| listener.waker.as_ptr() == Arc::as_ptr(&self.waker));
         listener.map(act)
     }
 }
@@ -49,7 +49,7 @@ impl Subscription for MemorySubscription {
                     return Ok(Event::Changed(key, entry));
                 }
             }
-            self.news.notified().await;
+            self.waker.notified().await;
         }
     }
 }

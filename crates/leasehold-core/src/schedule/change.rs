@@ -243,6 +243,7 @@ impl Ledger {
         let slot = run.slot;
         let attempt = run.attempts;
         let next = self.definition.timetable.next(slot);
+        // If there is no next slot, the length of the run's window stands in for the period.
         let period = (next.unwrap_or(run.previous).unix() - slot.unix()).abs();
         let retry_at = match &outcome {
             // An interruption is not a failure, so the attempt does not count.
@@ -309,19 +310,21 @@ impl Ledger {
         let missed = reports.iter().filter(|report| report.outcome == SlotOutcome::MISSED);
         let Some(slot) = missed.map(|report| report.slot).max() else { return };
 
-        let replaces =
+        let makes_up_for_slot =
             |run: &PastRun| run.slot >= slot && (!run.is_manual() || run.outcome == SlotOutcome::Done);
-        let is_followed = self.runs.iter().any(|run| run.slot > slot) || self.due(now).run.is_some();
-        if !is_followed && !self.past.iter().any(replaces) {
-            if self.past.front().is_some_and(|run| run.outcome == SlotOutcome::MISSED) {
-                self.past.pop_front();
-            }
-            self.remember(PastRun::skipped(slot, Skipped::Missed, by, now));
+        let has_later_run = self.runs.iter().any(|run| run.slot > slot) || self.due(now).run.is_some();
+        if has_later_run || self.past.iter().any(makes_up_for_slot) {
+            return;
         }
+
+        if self.past.front().is_some_and(|run| run.outcome == SlotOutcome::MISSED) {
+            self.past.pop_front();
+        }
+        self.remember(PastRun::skipped(slot, Skipped::Missed, by, now));
     }
 
-    /// Returns the [overdue](Self::overdue) slot, once until the schedule has caught up. So only one replica
-    /// raises the alarm.
+    /// Returns the [overdue](Self::overdue) slot, and marks it as reported. Later calls return `None` until
+    /// the schedule has caught up, so that only one replica raises the alarm.
     #[doc(hidden)]
     pub fn report_overdue(&mut self, by: &ReplicaId, now: Slot) -> Option<Slot> {
         self.rearm_overdue(now);
@@ -427,11 +430,14 @@ impl Ledger {
     pub fn claim(&mut self, slot: Slot, author: &Author) -> (Claimed, Vec<SlotReport>) {
         let mut reports = Vec::new();
         let soon = author.now.plus(1);
-        if self.runs.iter().any(|run| run.lane == author.lane && run.fence > Some(author.fence)) {
+        let is_author_stale =
+            self.runs.iter().any(|run| run.lane == author.lane && run.fence > Some(author.fence));
+        if is_author_stale {
             return (Claimed::RetryAt(soon), reports);
         }
 
         if slot > self.through {
+            // The slot is new. A pending retry of an older slot goes first.
             if self.paused.is_none()
                 && let Some(at) = self.runs.first().and_then(|run| run.retry_at)
                 && author.now < at.plus(RETRY_WAIT_SECS)
@@ -449,6 +455,7 @@ impl Ledger {
                 reports.push(SlotReport::skipped(slot, Skipped::Paused));
                 return (Claimed::Paused, reports);
             }
+            // Open the run as due now, so that `begin` below starts its first attempt.
             let previous = self.last_run;
             let retry_at = Some(author.now);
             self.last_run = slot;
@@ -510,6 +517,7 @@ impl Ledger {
     /// that should run become open runs, up to [`LANES`] in all, and the others are reported as skipped.
     pub fn redefine(&mut self, definition: &Definition, now: Slot) -> Vec<SlotReport> {
         let mut reports = Vec::new();
+        // Keep the old timetable until its due slots are decided.
         self.definition = Definition { timetable: self.definition.timetable.clone(), ..definition.clone() };
         if self.definition.timetable == definition.timetable {
             return reports;
@@ -571,7 +579,9 @@ impl Ledger {
         }
 
         let timetable = &self.definition.timetable;
-        if self.runs.is_empty() && self.last_run < now && timetable.latest(self.through, now).is_none() {
+        let is_window_unclaimed =
+            self.runs.is_empty() && self.last_run < now && timetable.latest(self.through, now).is_none();
+        if is_window_unclaimed {
             let previous = std::mem::replace(&mut self.last_run, now);
             self.through = self.through.max(now);
             self.runs.push(OpenRun {

@@ -225,8 +225,8 @@ impl Ledger {
             || self.backfilled_ahead().is_some_and(|last| slot <= last)
     }
 
-    /// Returns the latest slot that was backfilled before the schedule has come to it. A ledger has no room
-    /// for all slots of a backfill, so this one stands for those before it.
+    /// Returns the latest slot that was backfilled but is still undecided or open. The history is too short
+    /// for all slots of a backfill, so any slot before this one may have been backfilled too.
     fn backfilled_ahead(&self) -> Option<Slot> {
         let manual_slots = self.past.iter().filter(|run| run.is_manual()).map(|run| run.slot);
         let is_undecided =
@@ -460,6 +460,10 @@ impl Ledger {
 fn drop_oldest(past: &mut VecDeque<PastRun>, backfilled: Option<Slot>) -> bool {
     let success = past.iter().position(|run| run.outcome == SlotOutcome::Done);
     let backfill = past.iter().position(|run| run.is_manual() && Some(run.slot) == backfilled);
-    let oldest = (0..past.len()).rfind(|index| ![success, backfill].contains(&Some(*index)));
-    past.remove(oldest.or(backfill).unwrap_or(0)).is_some()
+    let oldest_other = (0..past.len()).rfind(|&index| Some(index) != success && Some(index) != backfill);
+    match oldest_other.or(backfill) {
+        Some(index) => past.remove(index).is_some(),
+        // At most the last success is left.
+        None => past.pop_front().is_some(),
+    }
 }

@@ -181,7 +181,9 @@ impl Timetable {
         }
     }
 
-    /// Returns the first slot after `after`; `None` after the year 4999.
+    /// Returns the first slot after `after`, or `None` if there is none. The slots of a cron expression end
+    /// with the year 4999, and those of an interval in 9999. An [external](Self::external) timetable has no
+    /// slots.
     #[must_use]
     pub fn next(&self, after: Slot) -> Option<Slot> {
         let after = after.timestamp();
@@ -250,9 +252,8 @@ impl FromStr for Timetable {
             return Ok(Self::external());
         }
         if let Some(interval) = text.strip_prefix("every ") {
-            return Self::every(
-                interval::parse_duration(interval).ok_or_else(|| TimetableError::text(text))?,
-            );
+            let duration = interval::parse_duration(interval).ok_or_else(|| TimetableError::text(text))?;
+            return Self::every(duration);
         }
         let (expression, zone) = text.rsplit_once(" in ").ok_or_else(|| TimetableError::text(text))?;
         Self::from_standard(expression, "", zone)

@@ -8,10 +8,10 @@ use crate::{AttemptId, ReplicaId};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, time::Duration};
 
-/// The sharers of a term. The field names are part of the stored format.
+/// The sharers of a term. The serialized field names are part of the stored format.
 ///
-/// Version 0.1.8, which may use the same store, preserves `records`, `visits` and `crowded` but does not
-/// update them.
+/// Version 0.1.8, which may use the same store, preserves `records`, `membership_changes` and
+/// `has_dropped_records` but does not update them.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::lease) struct SharedTerm {
     /// At least the ttl of each sharer that has not left.
@@ -21,17 +21,17 @@ pub(in crate::lease) struct SharedTerm {
     /// The replica of each seat, by the id of the attempt with which it joined.
     pub(super) seats: BTreeMap<AttemptId, ReplicaId>,
     /// Whether a sharer has joined without a seat. The term then ends only by expiry.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) more: bool,
-    /// The ttl and the last write of each seat. A seat that release 0.1.8 added has no record.
+    #[serde(default, rename = "more", skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_unseated: bool,
+    /// The ttl and the last write of each seat. A seat that version 0.1.8 added has no record.
     #[serde(default, rename = "own", skip_serializing_if = "BTreeMap::is_empty")]
     records: BTreeMap<AttemptId, SeatRecord>,
-    /// Counts those writes that were joins or releases. Each write of release 0.1.8 counts as a renewal.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    visits: u64,
+    /// Counts those writes that were joins or releases. Each write of version 0.1.8 counts as a renewal.
+    #[serde(default, rename = "visits", skip_serializing_if = "is_zero")]
+    membership_changes: u64,
     /// Whether records were dropped to make room for seats.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    crowded: bool,
+    #[serde(default, rename = "crowded", skip_serializing_if = "std::ops::Not::not")]
+    has_dropped_records: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -60,7 +60,7 @@ impl SharedTerm {
 
     /// Returns how many writes of this term were renewals.
     pub(super) const fn renewals(&self) -> u64 {
-        self.writes.saturating_sub(self.visits)
+        self.writes.saturating_sub(self.membership_changes)
     }
 
     /// Returns whether no seat has written within its ttl. That is a guess: clocks differ, and a renewal need
@@ -69,7 +69,7 @@ impl SharedTerm {
         self.seats.keys().all(|seat| match self.records.get(seat) {
             Some(record) => record.is_overdue(now_ms),
             // A seat without a record counts as overdue only if the records were dropped.
-            None => self.crowded,
+            None => self.has_dropped_records,
         })
     }
 
@@ -83,7 +83,7 @@ impl SharedTerm {
 
     /// Adds a sharer's seat, or renews it if it exists. `now_ms` is the current time in milliseconds.
     pub(super) fn join(&mut self, attempt: AttemptId, replica: &ReplicaId, ttl: Duration, now_ms: u64) {
-        self.visits = self.visits.saturating_add(1);
+        self.membership_changes = self.membership_changes.saturating_add(1);
         if self.seats.insert(attempt, replica.clone()).is_none() {
             // Start at zero, so that `renew` records the sharer's ttl instead of the term's.
             self.records.insert(attempt, SeatRecord { ttl: 0, at: now_ms });
@@ -102,7 +102,7 @@ impl SharedTerm {
 
     /// Removes a sharer. Returns whether it had a seat.
     pub(super) fn leave(&mut self, attempt: AttemptId) -> bool {
-        self.visits = self.visits.saturating_add(1);
+        self.membership_changes = self.membership_changes.saturating_add(1);
         self.seats.remove(&attempt).is_some()
     }
 
@@ -111,7 +111,8 @@ impl SharedTerm {
     pub(super) fn prepare_write(&mut self) {
         self.writes = self.writes.saturating_add(1);
         self.records.retain(|seat, _| self.seats.contains_key(seat));
-        let knows_every_ttl = !self.more && !self.crowded && self.records.len() == self.seats.len();
+        let knows_every_ttl =
+            !self.has_unseated && !self.has_dropped_records && self.records.len() == self.seats.len();
         if knows_every_ttl {
             self.ttl_ms = self.records.values().map(|record| record.ttl).max().unwrap_or(self.ttl_ms);
         }
@@ -120,7 +121,7 @@ impl SharedTerm {
     /// Drops the seats' records to shrink the entry. From then on, the term's ttl is never lowered.
     pub(super) fn drop_records(&mut self) {
         self.records.clear();
-        self.crowded = true;
+        self.has_dropped_records = true;
     }
 }
 

@@ -16,8 +16,9 @@ pub struct Plan {
     /// How long a candidate may take to answer, or to report that it warms up, before the next is asked as
     /// well.
     pub answer: Duration,
-    /// The time that is reserved for the worker to finish its unit of work, but at most half of a request's
-    /// `within`. The worker also gets what the search for a successor leaves.
+    /// How long the worker may take to finish its unit of work in a handoff. This much of a request's
+    /// `within` is reserved for the worker, but at most half of it. The worker also gets the time that the
+    /// search for a successor leaves unused, up to `quiesce` in total.
     pub quiesce: Duration,
     /// How long to wait for a killed worker to end.
     pub join: Duration,

@@ -54,42 +54,42 @@ pub struct Preferring {
     /// The leader's priority.
     priority: i32,
     /// The earliest time for a handoff: the end of the current cool-down or stay.
-    from: Moment,
+    not_before: Moment,
     /// The candidates in the last roster, and since when each has been there without a break.
-    line: HashMap<AttemptId, Moment>,
+    first_seen: HashMap<AttemptId, Moment>,
 }
 
 impl Preferring {
     /// Creates the state for a new term of a leader of this priority.
     #[must_use]
     pub fn begin(preference: Preference, priority: i32, now: Moment) -> Self {
-        let from = now.after(preference.cool_down.min(MAX_DELAY));
-        Self { preference, priority, from, line: HashMap::new() }
+        let not_before = now.after(preference.cool_down.min(MAX_DELAY));
+        Self { preference, priority, not_before, first_seen: HashMap::new() }
     }
 
     /// Keeps this leader for `at_least` from now, because an operator has chosen it.
     pub fn stay(&mut self, now: Moment, at_least: Duration) {
-        self.from = self.from.max(now.after(at_least.min(MAX_DELAY)));
+        self.not_before = self.not_before.max(now.after(at_least.min(MAX_DELAY)));
     }
 
     /// Takes the latest roster, in its order. Returns the replica to hand over to now, if there is one. It is
     /// not returned again before a cool-down has passed, whatever came of the handoff.
     pub fn preferred(&mut self, now: Moment, roster: &[Candidacy]) -> Option<ReplicaId> {
-        let first_seen = std::mem::take(&mut self.line);
-        self.line = roster
+        let previous = std::mem::take(&mut self.first_seen);
+        self.first_seen = roster
             .iter()
-            .map(|candidate| (candidate.id, first_seen.get(&candidate.id).copied().unwrap_or(now)))
+            .map(|candidate| (candidate.id, previous.get(&candidate.id).copied().unwrap_or(now)))
             .collect();
-        if now < self.from {
+        if now < self.not_before {
             return None;
         }
 
         let is_settled =
-            |id| self.line.get(id).is_some_and(|since| now.since(*since) >= self.preference.settle);
+            |id| self.first_seen.get(id).is_some_and(|since| now.since(*since) >= self.preference.settle);
         let preferred = roster
             .iter()
             .find(|candidate| candidate.priority > self.priority && is_settled(&candidate.id))?;
-        self.from = now.after(self.preference.cool_down.min(MAX_DELAY));
+        self.not_before = now.after(self.preference.cool_down.min(MAX_DELAY));
         Some(preferred.replica.clone())
     }
 }

@@ -46,17 +46,17 @@ pub struct Successor {
     me: ReplicaId,
     lease: LeaseName,
     /// Whether this replica accepts proposals.
-    willing: bool,
+    is_willing: bool,
     /// The highest fencing token in any observed record. A handoff of a term below it is over.
-    highest: Option<Fence>,
+    highest_fence: Option<Fence>,
     /// The observed holder and its fencing token. A proposal for that term from any other replica is forged.
     holder: Option<(ReplicaId, Fence)>,
-    engaged: Option<Engagement>,
+    engagement: Option<Engagement>,
     /// The last handoff that ended here. Its late messages are ignored.
-    over: Option<HandoffId>,
-    /// The fencing token of the term whose reservation was last reported. There is one hint for each
-    /// reservation.
-    hinted: Option<Fence>,
+    last_ended: Option<HandoffId>,
+    /// The fencing token of the term whose reservation was last reported to the campaign, so that each
+    /// reservation is reported only once.
+    reported_reservation: Option<Fence>,
 }
 
 /// The handoff in which this replica takes part.
@@ -64,7 +64,7 @@ pub struct Successor {
 struct Engagement {
     handoff: HandoffId,
     /// The leader that proposed the handoff.
-    with: ReplicaId,
+    leader: ReplicaId,
     /// The fencing token of the leader's term.
     fence: Fence,
     trace: TraceContext,
@@ -75,8 +75,16 @@ struct Engagement {
     is_chosen: bool,
     /// How long this replica should keep the lease at least, once it has taken over.
     stay: Duration,
-    /// Set while the worker starts: the new fencing token, and when to report next.
-    starting: Option<(Fence, Moment)>,
+    /// Set while the worker starts, after the lease was acquired.
+    starting: Option<WorkerStart>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct WorkerStart {
+    /// The fencing token of the new term.
+    fence: Fence,
+    /// When to send the next `Starting` message.
+    report_at: Moment,
 }
 
 /// The progress of the warm-up, the user's code that prepares this replica to lead.
@@ -97,26 +105,26 @@ impl Successor {
         Self {
             me,
             lease,
-            willing: true,
-            highest: None,
+            is_willing: true,
+            highest_fence: None,
             holder: None,
-            engaged: None,
-            over: None,
-            hinted: None,
+            engagement: None,
+            last_ended: None,
+            reported_reservation: None,
         }
     }
 
     /// Returns the handoff that this replica takes part in.
     #[must_use]
     pub fn handoff(&self) -> Option<HandoffId> {
-        self.engaged.as_ref().map(|engagement| engagement.handoff)
+        self.engagement.as_ref().map(|engagement| engagement.handoff)
     }
 
     /// Returns how far this replica has come, or `None` if it takes part in no handoff.
     #[doc(hidden)]
     #[must_use]
     pub fn readiness(&self) -> Option<Readiness> {
-        let engagement = self.engaged.as_ref()?;
+        let engagement = self.engagement.as_ref()?;
         let is_ready = engagement.warm_up == WarmUp::Done || engagement.is_chosen;
         Some(if is_ready { Readiness::Ready } else { Readiness::WarmingUp })
     }
@@ -126,7 +134,8 @@ impl Successor {
     #[doc(hidden)]
     #[must_use]
     pub fn is_requested(&self) -> bool {
-        self.engaged.as_ref().is_some_and(|engagement| !engagement.stay.is_zero())
+        // Only an operator's handoff has a stay.
+        self.engagement.as_ref().is_some_and(|engagement| !engagement.stay.is_zero())
     }
 
     /// Reports that another candidate has won the term under `fence`. A record does not show that if both
@@ -149,11 +158,11 @@ impl Successor {
                 self.decline(now, why, &mut actions);
             }
             Event::Unfit { .. } => {}
-            Event::Willing => self.willing = true,
+            Event::Willing => self.is_willing = true,
             Event::Unwilling { why } => {
-                self.willing = false;
+                self.is_willing = false;
                 // Once the lease is acquired, it is too late to decline.
-                if self.engaged.as_ref().is_some_and(|engagement| engagement.starting.is_none()) {
+                if self.engagement.as_ref().is_some_and(|engagement| engagement.starting.is_none()) {
                     self.decline(now, why, &mut actions);
                 }
             }
@@ -170,10 +179,10 @@ impl Successor {
     /// starts at once.
     pub fn acquired(&mut self, now: Moment, fence: Fence) -> Vec<Action> {
         let mut actions = Vec::new();
-        if let Some(engagement) = &mut self.engaged
+        if let Some(engagement) = &mut self.engagement
             && fence > engagement.fence
         {
-            engagement.starting = Some((fence, now.after(SLOW_START)));
+            engagement.starting = Some(WorkerStart { fence, report_at: now.after(SLOW_START) });
             // Apply the stay now, because the worker's start may outlast the handoff.
             let at_least = std::mem::take(&mut engagement.stay);
             if !at_least.is_zero() {
@@ -187,7 +196,9 @@ impl Successor {
     /// Reports that the worker of the [acquired](Self::acquired) term has ended before it had started.
     pub fn not_started(&mut self, now: Moment, why: Arc<str>) -> Vec<Action> {
         let mut actions = Vec::new();
-        if let Some((fence, _)) = self.engaged.as_ref().and_then(|engagement| engagement.starting) {
+        if let Some(WorkerStart { fence, .. }) =
+            self.engagement.as_ref().and_then(|engagement| engagement.starting)
+        {
             self.reply(now, MessageKind::NotStarted { fence, why }, &mut actions);
             self.stand_down(&mut actions);
         }
@@ -196,18 +207,18 @@ impl Successor {
 
     /// Handles the deadlines that have passed, and schedules the next wake-up.
     fn handle_deadlines(&mut self, now: Moment, actions: &mut Vec<Action>) {
-        let Some(engagement) = &mut self.engaged else { return };
+        let Some(engagement) = &mut self.engagement else { return };
         match engagement.starting {
             // The leader no longer waits for the start, so stop reporting. The worker is kept.
             Some(_) if now >= engagement.until => {
-                self.over = self.engaged.take().map(|engagement| engagement.handoff);
+                self.last_ended = self.engagement.take().map(|engagement| engagement.handoff);
             }
-            Some((fence, report_at)) if now >= report_at => {
-                engagement.starting = Some((fence, now.after(REPORT_EVERY)));
+            Some(WorkerStart { fence, report_at }) if now >= report_at => {
+                engagement.starting = Some(WorkerStart { fence, report_at: now.after(REPORT_EVERY) });
                 self.reply(now, MessageKind::Starting { fence }, actions);
                 self.handle_deadlines(now, actions);
             }
-            Some((_, report_at)) => actions.push(Action::WakeAt(report_at)),
+            Some(WorkerStart { report_at, .. }) => actions.push(Action::WakeAt(report_at)),
             None if now < engagement.until => match engagement.warm_up {
                 WarmUp::ReportAt(at) if now >= at => {
                     engagement.warm_up = WarmUp::Reported;
@@ -224,10 +235,10 @@ impl Successor {
 
     fn should_ignore(&self, from: &ReplicaId, message: &HandoffMessage) -> bool {
         let is_misdirected = message.lease != self.lease || *from == self.me;
-        let is_stale = self.highest.is_some_and(|highest| message.fence < highest);
+        let is_stale = self.highest_fence.is_some_and(|highest| message.fence < highest);
         let is_forged =
             self.holder.as_ref().is_some_and(|(holder, fence)| *fence == message.fence && holder != from);
-        let has_ended = self.over == Some(message.handoff);
+        let has_ended = self.last_ended == Some(message.handoff);
         is_misdirected || is_stale || is_forged || has_ended
     }
 
@@ -242,11 +253,11 @@ impl Successor {
             return;
         }
 
-        let is_idle = self.engaged.is_none();
+        let is_idle = self.engagement.is_none();
         let current = self
-            .engaged
+            .engagement
             .as_mut()
-            .filter(|engagement| engagement.handoff == message.handoff && engagement.with == from);
+            .filter(|engagement| engagement.handoff == message.handoff && engagement.leader == from);
         match (&message.kind, current) {
             // The leader asks again, because the answer may have been lost, or because a stop has given the
             // handoff more time.
@@ -266,12 +277,12 @@ impl Successor {
             // Either we were asked before a restart, or our wait has ended. The record shows whether the
             // lease is reserved for us.
             (MessageKind::Yours, None) if is_idle => {
-                self.over = Some(message.handoff);
+                self.last_ended = Some(message.handoff);
                 actions.push(Action::Acquire);
             }
             (MessageKind::Abort, Some(_)) => self.stand_down(actions),
             // This message overtook its proposal, which must now be ignored.
-            (MessageKind::Abort, None) if is_idle => self.over = Some(message.handoff),
+            (MessageKind::Abort, None) if is_idle => self.last_ended = Some(message.handoff),
             _ => {}
         }
     }
@@ -285,16 +296,16 @@ impl Successor {
         actions: &mut Vec<Action>,
     ) {
         // Of two competing handoffs, the one of the later term counts; within one term, the later proposal.
-        if self.engaged.as_ref().is_some_and(|engagement| message.fence < engagement.fence) {
+        if self.engagement.as_ref().is_some_and(|engagement| message.fence < engagement.fence) {
             return;
         }
 
         self.stand_down(actions);
         let until = now.after(message.remaining);
         let within = message.remaining;
-        self.engaged = Some(Engagement {
+        self.engagement = Some(Engagement {
             handoff: message.handoff,
-            with: from,
+            leader: from,
             fence: message.fence,
             trace: message.trace.clone(),
             until,
@@ -304,7 +315,7 @@ impl Successor {
             starting: None,
         });
 
-        if self.willing {
+        if self.is_willing {
             actions.push(Action::WarmUp { handoff: message.handoff, within, trace: message.trace.clone() });
         } else {
             self.decline(now, "it does not want to lead now".into(), actions);
@@ -312,7 +323,7 @@ impl Successor {
     }
 
     fn on_warmed_up(&mut self, now: Moment, handoff: HandoffId, actions: &mut Vec<Action>) {
-        if let Some(engagement) = &mut self.engaged
+        if let Some(engagement) = &mut self.engagement
             && engagement.handoff == handoff
             && now < engagement.until
         {
@@ -325,7 +336,7 @@ impl Successor {
         if record.name != self.lease {
             return;
         }
-        self.highest = self.highest.max(record.counter);
+        self.highest_fence = self.highest_fence.max(record.counter);
         if let LeaseState::Held { claim, .. } = &record.state {
             self.holder = Some((claim.replica.clone(), claim.fence));
         }
@@ -343,12 +354,12 @@ impl Successor {
     }
 
     fn on_granted(&mut self, now: Moment, fence: Fence, actions: &mut Vec<Action>) {
-        self.highest = self.highest.max(Some(fence));
-        if self.engaged.as_ref().is_some_and(|engagement| fence > engagement.fence) {
+        self.highest_fence = self.highest_fence.max(Some(fence));
+        if self.engagement.as_ref().is_some_and(|engagement| fence > engagement.fence) {
             self.reply(now, MessageKind::Assumed { fence }, actions);
             // End the handoff without `StandDown`, because the warmed-up worker is now in use.
-            if let Some(engagement) = self.engaged.take() {
-                self.over = Some(engagement.handoff);
+            if let Some(engagement) = self.engagement.take() {
+                self.last_ended = Some(engagement.handoff);
                 if !engagement.stay.is_zero() {
                     actions.push(Action::Stay { at_least: engagement.stay });
                 }
@@ -358,16 +369,16 @@ impl Successor {
 
     /// Leaves the handoff in progress if `fence` belongs to a later term than the one being handed over.
     fn stand_down_if_superseded(&mut self, fence: Fence, actions: &mut Vec<Action>) {
-        if self.engaged.as_ref().is_some_and(|engagement| fence > engagement.fence) {
+        if self.engagement.as_ref().is_some_and(|engagement| fence > engagement.fence) {
             self.stand_down(actions);
         }
     }
 
     /// Tells the campaign, once for each reservation, that the lease is reserved for this replica.
     fn on_reservation(&mut self, fence: Fence, actions: &mut Vec<Action>) {
-        if self.hinted.is_none_or(|hinted| hinted < fence) {
-            self.hinted = Some(fence);
-            if let Some(engagement) = &mut self.engaged {
+        if self.reported_reservation.is_none_or(|reported| reported < fence) {
+            self.reported_reservation = Some(fence);
+            if let Some(engagement) = &mut self.engagement {
                 engagement.is_chosen |= fence >= engagement.fence;
             }
             actions.push(Action::Acquire);
@@ -381,7 +392,7 @@ impl Successor {
 
     /// Sends a message to the leader of the handoff in progress, if there is one.
     fn reply(&self, now: Moment, kind: MessageKind, actions: &mut Vec<Action>) {
-        let Some(engagement) = &self.engaged else { return };
+        let Some(engagement) = &self.engagement else { return };
         let message = HandoffMessage {
             handoff: engagement.handoff,
             lease: self.lease.clone(),
@@ -390,13 +401,13 @@ impl Successor {
             trace: engagement.trace.clone(),
             kind,
         };
-        actions.push(Action::Send { to: engagement.with.clone(), message });
+        actions.push(Action::Send { to: engagement.leader.clone(), message });
     }
 
     /// Leaves the handoff in progress without a takeover, so that the caller can discard the warm-up.
     fn stand_down(&mut self, actions: &mut Vec<Action>) {
-        if let Some(engagement) = self.engaged.take() {
-            self.over = Some(engagement.handoff);
+        if let Some(engagement) = self.engagement.take() {
+            self.last_ended = Some(engagement.handoff);
             actions.push(Action::StandDown { handoff: engagement.handoff });
         }
     }

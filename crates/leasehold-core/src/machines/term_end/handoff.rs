@@ -65,7 +65,7 @@ impl Transition<'_> {
 
     pub(super) fn record_ready(&mut self, handoff: &mut Handoff, from: &ReplicaId, answer: &MessageKind) {
         handoff.is_ready = true;
-        handoff.has_start = *answer == MessageKind::ReadyToStart;
+        handoff.reports_start = *answer == MessageKind::ReadyToStart;
         self.report(Step::Ready(from.clone()));
     }
 
@@ -86,13 +86,13 @@ impl Transition<'_> {
                 self.actions.push(Action::Resume);
                 State::Resuming { until, handoff }
             }
-            State::Assuming(assuming) if assuming.taken.is_none() => {
+            State::Assuming(assuming) if assuming.takeover.is_none() => {
                 self.end_handoff(&assuming.handoff, Ending::Released(Vacated::Withdrawn));
                 self.end_term()
             }
             // The successor declined before it acquired the lease, so it will not report a start.
             State::Assuming(assuming)
-                if assuming.taken.is_some_and(|taken| taken.start == Start::Unknown) =>
+                if assuming.takeover.is_some_and(|takeover| takeover.start == Start::Unknown) =>
             {
                 self.on_takeover_deadline(assuming)
             }
@@ -120,7 +120,7 @@ impl Transition<'_> {
     fn on_takeover(&mut self, state: State, fence: Fence, start: Start) -> State {
         match state {
             State::Assuming(mut assuming) => {
-                assuming.taken = Some(Takeover { fence, start });
+                assuming.takeover = Some(Takeover { fence, start });
                 if start == Start::Pending {
                     assuming.until = self.silent_at();
                 }
@@ -130,9 +130,9 @@ impl Transition<'_> {
                 // The successor was faster than the store's answer. Its message does not replace that answer,
                 // but is a reason to ask again at once.
                 let has_final_report =
-                    matches!(committing.taken, Some(Takeover { start: Start::Done | Start::Failed, .. }));
+                    matches!(committing.takeover, Some(Takeover { start: Start::Done | Start::Failed, .. }));
                 if !has_final_report {
-                    committing.taken = Some(Takeover { fence, start });
+                    committing.takeover = Some(Takeover { fence, start });
                 }
                 if committing.retry_at.is_some() {
                     committing.retry_at = Some(self.now);
@@ -156,10 +156,11 @@ impl Transition<'_> {
         }
     }
 
-    /// Waits for the successor's worker while the handoff has time.
+    /// Ends the handoff if the successor's worker has started or failed to. If it is still starting, limits
+    /// the wait to the deadline of the whole handoff.
     pub(super) fn await_start(&mut self, mut assuming: Box<Assuming>) -> State {
         let end = self.deadline_of(&assuming.handoff);
-        match &mut assuming.taken {
+        match &mut assuming.takeover {
             Some(Takeover { start: Start::Done | Start::Failed, .. }) => {
                 return self.on_takeover_deadline(assuming);
             }
@@ -195,11 +196,11 @@ impl Transition<'_> {
     pub(super) fn on_commit_answer(&mut self, mut committing: Box<Committing>, answer: &Release) -> State {
         let holder = match answer {
             Release::Refused(_) | Release::Unknown(_) => {
-                committing.is_unknown |= matches!(answer, Release::Unknown(_));
+                committing.may_have_succeeded |= matches!(answer, Release::Unknown(_));
                 committing.retry_at = Some(self.now.after(self.term.plan.retry));
                 return State::Committing(committing);
             }
-            Release::NotHolder(_) if !committing.is_unknown => {
+            Release::NotHolder(_) if !committing.may_have_succeeded => {
                 // The claim was lost before the release.
                 self.end_handoff(&committing.handoff, Ending::Released(Vacated::Lost));
                 return self.end_term();
@@ -216,22 +217,23 @@ impl Transition<'_> {
     /// Begins to wait for the takeover, and applies what was learned about the successor during the release.
     /// `holder` is the lease's new holder, if the store's answer named one.
     fn on_committed(&mut self, committing: Committing, holder: Option<(ReplicaId, Fence)>) -> State {
-        let Committing { handoff, successor, taken, is_declined, .. } = committing;
+        let Committing { handoff, successor, takeover, is_declined, .. } = committing;
         self.report(Step::Released(Some(successor.clone())));
         let until = self.now.after(self.term.plan.window);
-        let assuming = Assuming { handoff, successor, until, is_read: false, taken: None };
-        if let Some(Takeover { fence, start }) = taken
+        let assuming = Assuming { handoff, successor, until, is_record_requested: false, takeover: None };
+        if let Some(Takeover { fence, start }) = takeover
             && start != Start::Unknown
         {
             return self.on_takeover(State::Assuming(Box::new(assuming)), fence, start);
         }
 
-        let new_holder = holder.or_else(|| taken.map(|taken| (assuming.successor.clone(), taken.fence)));
+        let new_holder =
+            holder.or_else(|| takeover.map(|takeover| (assuming.successor.clone(), takeover.fence)));
         if new_holder.is_none() && !is_declined {
             let remaining = until.since(self.now);
             self.send(
                 &assuming.handoff,
-                assuming.handoff.proposal,
+                assuming.handoff.proposal_id,
                 &assuming.successor,
                 remaining,
                 MessageKind::Yours,
@@ -257,13 +259,15 @@ impl Transition<'_> {
             {
                 // The takeover was observed before the store answered the release. Keep waiting, because only
                 // that answer settles the release.
-                committing.taken.get_or_insert(Takeover { fence, start: Start::Unknown });
+                committing.takeover.get_or_insert(Takeover { fence, start: Start::Unknown });
                 State::Committing(committing)
             }
             (State::Assuming(assuming), Some((replica, fence))) => {
                 self.on_new_holder(assuming, &replica, fence)
             }
-            (State::Assuming(assuming), None) if assuming.is_read && assuming.taken.is_none() => {
+            (State::Assuming(assuming), None)
+                if assuming.is_record_requested && assuming.takeover.is_none() =>
+            {
                 self.end_handoff(&assuming.handoff, Ending::Released(Vacated::NotTaken));
                 self.end_term()
             }
@@ -273,10 +277,10 @@ impl Transition<'_> {
 
     /// Handles a record that shows a later term, while the takeover is awaited.
     fn on_new_holder(&mut self, mut assuming: Box<Assuming>, holder: &ReplicaId, fence: Fence) -> State {
-        match assuming.taken {
+        match assuming.takeover {
             None if *holder == assuming.successor => {
-                assuming.taken = Some(Takeover { fence, start: Start::Unknown });
-                assuming.until = if assuming.handoff.has_start {
+                assuming.takeover = Some(Takeover { fence, start: Start::Unknown });
+                assuming.until = if assuming.handoff.reports_start {
                     self.silent_at().min(self.deadline_of(&assuming.handoff))
                 } else {
                     assuming.until.min(self.now.after(self.term.plan.answer))
@@ -299,25 +303,25 @@ impl Transition<'_> {
     /// Ends the handoff with what is known about the takeover. If nothing is known, the record is read once
     /// first. Also called before the deadline, when no further report is expected.
     pub(super) fn on_takeover_deadline(&mut self, mut assuming: Box<Assuming>) -> State {
-        if let Some(Takeover { fence, start }) = assuming.taken {
+        if let Some(Takeover { fence, start }) = assuming.takeover {
             let ending = match start {
                 // The successor has acquired the lease, so assume success unless there is a sign of failure.
                 Start::Done | Start::Unknown | Start::Overdue => {
                     Ending::Done { to: assuming.successor.clone(), fence }
                 }
-                Start::Failed | Start::Doubtful => Ending::Released(Vacated::NotStarted),
+                Start::Failed | Start::ProbablyFailed => Ending::Released(Vacated::NotStarted),
                 Start::Pending => Ending::Released(Vacated::Silent),
             };
             self.end_handoff(&assuming.handoff, ending);
             return self.end_term();
         }
-        if assuming.is_read {
+        if assuming.is_record_requested {
             self.end_handoff(&assuming.handoff, Ending::Released(Vacated::NotTaken));
             return self.end_term();
         }
 
         // The successor's message and the watch event may both have been lost, so read the record.
-        assuming.is_read = true;
+        assuming.is_record_requested = true;
         assuming.until = self.now.after(self.term.plan.answer);
         self.actions.push(Action::ReadRecord);
         State::Assuming(assuming)

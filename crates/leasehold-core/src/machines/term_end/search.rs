@@ -9,7 +9,7 @@
 
 use super::{
     Action, Transition,
-    state::{Contact, Handoff, Proposal, Roster, Search, State},
+    state::{Handoff, Proposal, Response, RosterRead, Search, State},
 };
 use crate::{
     Moment, ReplicaId,
@@ -109,11 +109,11 @@ impl Transition<'_> {
         let handoff = Handoff {
             id,
             successor: None,
-            proposal: id,
+            proposal_id: id,
             is_ready: false,
             until,
-            has_start: false,
-            answer: limits.answer.max(self.term.plan.answer),
+            reports_start: false,
+            answer_timeout: limits.answer.max(self.term.plan.answer),
             asked: Vec::new(),
             search_until: self.now.after(limits.within),
             leave_by: until,
@@ -137,10 +137,10 @@ impl Transition<'_> {
         Box::new(Search {
             handoff,
             since: self.now,
-            roster: Roster::Reading,
+            roster_read: RosterRead::InFlight,
             reads_left: u32::try_from(reads).unwrap_or(0),
             read_until: self.now.after(enlist),
-            line: VecDeque::new(),
+            queue: VecDeque::new(),
             proposals: Vec::new(),
             failed_reads: 0,
             prefers_first: false,
@@ -170,12 +170,12 @@ impl Transition<'_> {
         }
 
         search.handoff.must_end_by(self.now.after(within));
-        search.line.clear();
+        search.queue.clear();
         self.read_candidates(search)
     }
 
     fn read_candidates(&mut self, mut search: Box<Search>) -> State {
-        search.roster = Roster::Reading;
+        search.roster_read = RosterRead::InFlight;
         self.actions.push(Action::ReadCandidates);
         State::Searching(search)
     }
@@ -183,17 +183,17 @@ impl Transition<'_> {
     /// Handles the result of reading the roster, which is `None` if the read failed.
     pub(super) fn on_candidates(&mut self, state: State, roster: Option<Vec<ReplicaId>>) -> State {
         let State::Searching(mut search) = state else { return state };
-        if search.roster != Roster::Reading || self.now >= search.handoff.search_until {
+        if search.roster_read != RosterRead::InFlight || self.now >= search.handoff.search_until {
             return State::Searching(search);
         }
 
-        search.roster = Roster::Read;
+        search.roster_read = RosterRead::Idle;
         let has_roster = roster.is_some();
         if !has_roster {
             search.failed_reads += 1;
         }
-        search.line = self.candidates_to_ask(&search, roster);
-        if !search.line.is_empty() {
+        search.queue = self.candidates_to_ask(&search, roster);
+        if !search.queue.is_empty() {
             return self.continue_search(search);
         }
 
@@ -202,12 +202,13 @@ impl Transition<'_> {
             !has_roster && search.handoff.is_departure && search.failed_reads < MAX_ATTEMPTS;
         let should_await_candidate = has_roster && search.reads_left > 0 && self.now < search.read_until;
         if !search.proposals.is_empty() {
-            search.roster = Roster::Due(self.now.after(search.handoff.answer / 4));
+            // An open proposal may still succeed. Keep looking for new candidates meanwhile.
+            search.roster_read = RosterRead::Due(self.now.after(search.handoff.answer_timeout / 4));
         } else if should_retry_read {
-            search.roster = Roster::Due(self.now.after(RETRY_AFTER));
+            search.roster_read = RosterRead::Due(self.now.after(RETRY_AFTER));
         } else if should_await_candidate {
             search.reads_left -= 1;
-            search.roster = Roster::Due(self.now.after(ROSTER_POLL_INTERVAL));
+            search.roster_read = RosterRead::Due(self.now.after(ROSTER_POLL_INTERVAL));
         } else if search.handoff.ask.to == To::Anyone {
             return self.give_up_search(*search, Kept::NoCandidates);
         } else {
@@ -228,9 +229,10 @@ impl Transition<'_> {
             roster.retain(|replica| Some(replica) == target);
         }
 
-        // Prefer the candidates that were asked least often, and among those the requested one.
+        // Proposals to replicas that have left the roster do not count towards the limit.
         let proposal_count = search.handoff.asked.iter().filter(|replica| roster.contains(replica)).count();
         roster.retain(|replica| *replica != self.term.me && search.proposal_to(replica).is_none());
+        // Prefer the candidates that were asked least often, and among those the requested one.
         roster.sort_by_key(|replica| (search.times_asked(replica), Some(replica) != target));
 
         let mut queue = VecDeque::new();
@@ -250,11 +252,11 @@ impl Transition<'_> {
         if search.turn_end().is_some() {
             return State::Searching(search);
         }
-        if let Some(next) = search.line.pop_front() {
+        if let Some(next) = search.queue.pop_front() {
             self.open_proposal(&mut search, next);
         } else if search.handoff.is_departure {
-            if search.roster != Roster::Reading {
-                search.roster = Roster::Due(self.now.after(RETRY_AFTER));
+            if search.roster_read != RosterRead::InFlight {
+                search.roster_read = RosterRead::Due(self.now.after(RETRY_AFTER));
             }
         } else if search.proposals.is_empty() {
             return self.give_up_search(*search, Kept::NobodyReady);
@@ -271,8 +273,8 @@ impl Transition<'_> {
             id: search.handoff.id.of_repetition(search.times_asked(&candidate)),
             to: candidate.clone(),
             turn_since: Some(self.now),
-            repeat_at: self.now.after(search.handoff.answer),
-            contact: Contact::Asked,
+            repeat_at: self.now.after(search.handoff.answer_timeout),
+            response: Response::Asked,
         };
 
         self.report(Step::Proposed(candidate.clone()));
@@ -296,7 +298,7 @@ impl Transition<'_> {
         if self.now >= search.handoff.search_until {
             return self.give_up_search(*search, Kept::NobodyReady);
         }
-        if matches!(search.roster, Roster::Due(at) if at <= self.now) {
+        if matches!(search.roster_read, RosterRead::Due(at) if at <= self.now) {
             return self.read_candidates(search);
         }
 
@@ -305,7 +307,7 @@ impl Transition<'_> {
         let has_turn_ended = had_turn && search.turn_end().is_none();
         if search.handoff.is_departure && has_turn_ended {
             // The ranking may have changed during the turn, so read the roster again.
-            search.line.clear();
+            search.queue.clear();
             return self.read_candidates(search);
         }
         self.continue_search(search)
@@ -316,17 +318,17 @@ impl Transition<'_> {
         let is_turn_over = search.turn_end().is_some_and(|end| end <= self.now);
         for proposal in &mut search.proposals {
             if proposal.repeat_at <= self.now {
-                proposal.repeat_at = self.now.after(search.handoff.answer);
-                let has_answered = proposal.contact == Contact::WarmingUp;
-                if has_answered || search.line.is_empty() {
+                proposal.repeat_at = self.now.after(search.handoff.answer_timeout);
+                let has_answered = proposal.response == Response::WarmingUp;
+                if has_answered || search.queue.is_empty() {
                     // Repeat the proposal in case a message was lost. A live candidate answers each time.
                     self.send_proposal(&search.handoff, proposal);
-                } else if proposal.contact != Contact::Silent {
+                } else if proposal.response != Response::Silent {
                     self.report(Step::Silent(proposal.to.clone()));
                 }
-                proposal.contact = if has_answered { Contact::AskedAgain } else { Contact::Silent };
+                proposal.response = if has_answered { Response::AskedAgain } else { Response::Silent };
             }
-            if is_turn_over || proposal.contact == Contact::Silent {
+            if is_turn_over || proposal.response == Response::Silent {
                 proposal.turn_since = None;
             }
         }
@@ -340,7 +342,7 @@ impl Transition<'_> {
         kind: &MessageKind,
     ) -> State {
         match (kind, search.proposal_to(from)) {
-            (MessageKind::WarmingUp, Some(index)) => search.proposals[index].contact = Contact::WarmingUp,
+            (MessageKind::WarmingUp, Some(index)) => search.proposals[index].response = Response::WarmingUp,
             (MessageKind::Ready | MessageKind::ReadyToStart, Some(index)) => {
                 search.choose(index);
                 self.record_ready(&mut search.handoff, from, kind);
@@ -448,7 +450,7 @@ impl Search {
 
     /// Returns the open proposals of the candidates that may be warming up, with their positions.
     pub(super) fn live_proposals(&self) -> impl Iterator<Item = (usize, &Proposal)> {
-        self.proposals.iter().enumerate().filter(|(_, proposal)| proposal.contact != Contact::Silent)
+        self.proposals.iter().enumerate().filter(|(_, proposal)| proposal.response != Response::Silent)
     }
 
     /// Returns the position of the proposal that wins if no candidate is ready in time.
@@ -469,7 +471,7 @@ impl Search {
     fn choose(&mut self, index: usize) {
         let proposal = self.proposals.remove(index);
         self.handoff.successor = Some(proposal.to);
-        self.handoff.proposal = proposal.id;
+        self.handoff.proposal_id = proposal.id;
     }
 
     /// Returns when the latest candidate's turn ends, unless it turns out to be silent earlier. A turn lasts
@@ -478,7 +480,7 @@ impl Search {
         let turn_start = self.proposals.last()?.turn_since?;
         let third_from = |start: Moment| self.handoff.search_until.since(start) / 3;
         // Without a minimum, all candidates would be asked in the last moments.
-        let shortest = third_from(self.since).min(self.handoff.answer);
+        let shortest = third_from(self.since).min(self.handoff.answer_timeout);
         let length = third_from(turn_start.max(self.since)).min(MAX_TURN).max(shortest);
         Some(turn_start.after(length))
     }
@@ -486,7 +488,7 @@ impl Search {
     /// Returns the time of the next repetition, read of the roster or end of a turn, or else the end of the
     /// search.
     pub(super) fn next_deadline(&self) -> Moment {
-        let read_at = if let Roster::Due(at) = self.roster { Some(at) } else { None };
+        let read_at = if let RosterRead::Due(at) = self.roster_read { Some(at) } else { None };
         let repetitions = self.proposals.iter().map(|proposal| proposal.repeat_at);
         repetitions.chain(read_at).chain(self.turn_end()).fold(self.handoff.search_until, Moment::min)
     }

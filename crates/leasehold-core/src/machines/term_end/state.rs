@@ -41,7 +41,7 @@ pub(super) enum State {
     Reporting { until: Moment, handoff: Option<Box<Handoff>> },
     /// The worker has ended or was killed, and is being joined. `until` is `None` after that has taken too
     /// long.
-    Joining { since: Moment, until: Option<Moment>, renewing: bool, handoff: Option<Box<Handoff>> },
+    Joining { since: Moment, until: Option<Moment>, renewer: Renewer, handoff: Option<Box<Handoff>> },
     /// The worker has been joined, and the renewer was asked to end.
     StoppingRenewer { handoff: Option<Box<Handoff>> },
     /// The store was asked to release the lease, without a successor. If a handoff is in progress, it waits
@@ -55,6 +55,13 @@ pub(super) enum State {
     Over,
 }
 
+/// Whether the renewer, the actor that renews the lease, still runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Renewer {
+    Running,
+    Ended,
+}
+
 /// The handoff in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Handoff {
@@ -64,15 +71,15 @@ pub(super) struct Handoff {
     /// The candidate that the lease is released to, once that is chosen.
     pub(super) successor: Option<ReplicaId>,
     /// The id of the proposal to the successor.
-    pub(super) proposal: HandoffId,
+    pub(super) proposal_id: HandoffId,
     /// Whether the successor has warmed up.
     pub(super) is_ready: bool,
     /// When the worker must have finished.
     pub(super) until: Moment,
     /// Whether the successor has announced that it will report on the start of its worker.
-    pub(super) has_start: bool,
+    pub(super) reports_start: bool,
     /// How long a candidate may take to give a sign of life.
-    pub(super) answer: Duration,
+    pub(super) answer_timeout: Duration,
     /// The candidate of each proposal so far.
     pub(super) asked: Vec<ReplicaId>,
     /// When a successor must have been found.
@@ -101,14 +108,14 @@ pub(super) struct Search {
     pub(super) handoff: Box<Handoff>,
     /// When the first candidate was asked.
     pub(super) since: Moment,
-    pub(super) roster: Roster,
-    /// How often a roster without a candidate is read again.
+    pub(super) roster_read: RosterRead,
+    /// How many more times a roster without a candidate is read again.
     pub(super) reads_left: u32,
     /// The deadline for reading a roster without candidates again. Slow reads would otherwise use up the time
     /// for the handoff.
     pub(super) read_until: Moment,
     /// The candidates that are asked next.
-    pub(super) line: VecDeque<ReplicaId>,
+    pub(super) queue: VecDeque<ReplicaId>,
     /// The open proposals, the oldest first.
     pub(super) proposals: Vec<Proposal>,
     /// How many reads of the roster have failed.
@@ -119,11 +126,11 @@ pub(super) struct Search {
 
 /// The progress of reading the roster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Roster {
+pub(super) enum RosterRead {
     /// A read is in flight.
-    Reading,
+    InFlight,
     /// The last read has finished, and no further one is scheduled.
-    Read,
+    Idle,
     /// The roster is read again at this time.
     Due(Moment),
 }
@@ -140,19 +147,19 @@ pub(super) struct Proposal {
     pub(super) turn_since: Option<Moment>,
     /// When the candidate's answer is overdue, and the proposal may be sent again.
     pub(super) repeat_at: Moment,
-    pub(super) contact: Contact,
+    pub(super) response: Response,
 }
 
 impl Proposal {
     /// Returns whether the candidate has answered, and has not gone silent since.
     pub(super) const fn is_alive(&self) -> bool {
-        matches!(self.contact, Contact::WarmingUp | Contact::AskedAgain)
+        matches!(self.response, Response::WarmingUp | Response::AskedAgain)
     }
 }
 
 /// How a candidate has responded to a proposal so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Contact {
+pub(super) enum Response {
     /// The proposal was sent, and its first answer is pending.
     Asked,
     /// The candidate has reported that it is warming up.
@@ -170,14 +177,14 @@ pub(super) struct Committing {
     pub(super) successor: ReplicaId,
     /// When to stop repeating the release.
     pub(super) until: Moment,
-    /// `None` while a request is in flight.
+    /// When to repeat the release. `None` while a request is in flight.
     pub(super) retry_at: Option<Moment>,
     /// Whether an earlier request may have succeeded.
-    pub(super) is_unknown: bool,
+    pub(super) may_have_succeeded: bool,
     /// Whether the successor has withdrawn since the release was sent.
     pub(super) is_declined: bool,
     /// Set if the successor's takeover was noticed before the store answered.
-    pub(super) taken: Option<Takeover>,
+    pub(super) takeover: Option<Takeover>,
 }
 
 /// The successor holds the lease.
@@ -198,7 +205,7 @@ pub(super) enum Start {
     Overdue,
     /// The record shows that the successor's term has failed. The message that its worker had started may
     /// still come.
-    Doubtful,
+    ProbablyFailed,
     /// The successor has reported that its worker has started.
     Done,
     /// The successor has reported that its worker did not start.
@@ -213,9 +220,9 @@ pub(super) struct Assuming {
     /// When to stop waiting for the successor's next step.
     pub(super) until: Moment,
     /// Whether a last read of the lease's record was requested, after the successor's reservation had ended.
-    pub(super) is_read: bool,
+    pub(super) is_record_requested: bool,
     /// Set once the successor is known to hold the lease. Only the start of its worker is still awaited.
-    pub(super) taken: Option<Takeover>,
+    pub(super) takeover: Option<Takeover>,
 }
 
 impl State {

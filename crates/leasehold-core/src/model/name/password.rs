@@ -30,6 +30,7 @@ const STORE_SCHEMES: [&str; 12] = [
 const SCHEMES_WITHOUT_USER: [&str; 4] = ["redis", "valkey", "unix", "consul"];
 /// These stores take no login in their address, and their paths may contain anything.
 const SCHEMES_WITHOUT_LOGIN: [&str; 2] = ["s3", "kubernetes"];
+/// The schemes of Redis addresses; `unix` is Redis over a Unix socket.
 const REDIS_SCHEMES: [&str; 3] = ["redis", "valkey", "unix"];
 /// In the address of a store, a parameter whose name ends with one of these is a secret.
 const SECRET_SUFFIXES: [&str; 4] = ["password", "pass", "secret", "token"];
@@ -230,6 +231,7 @@ fn ends_with_libpq_password_key(text: &str) -> bool {
     last_word.is_some_and(is_password_parameter)
 }
 
+/// Returns whether `text` ends like `host:6379,password`. Without a port, it is not taken for an address.
 fn ends_with_dotnet_password_key(text: &str) -> bool {
     let has_port =
         |server: &str| server.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());

@@ -192,6 +192,7 @@ pub(super) fn ambiguity(standard: &[&str], original_text: &str) -> Option<&'stat
         return Some("weekday 1 is Monday, while in Quartz it is Sunday; write weekdays by name");
     }
 
+    // Six fields such as `30 2 * * * *` may be meant as the five classic ones, followed by a year.
     let may_end_in_years =
         fields.len() == FIELDS.len() && hour == "*" && weekday == "*" && !minute.starts_with('*');
     if may_end_in_years && expression::parse(&standard[..CLASSIC_FIELD_COUNT].join(" ")).is_ok() {

@@ -18,7 +18,7 @@ const BACKOFF_CAP: Duration = Duration::from_millis(500);
 pub struct Retry {
     backoff: Backoff,
     /// Whether the last connection stayed up long enough to count as stable.
-    is_calm: bool,
+    is_stable: bool,
     /// When the next attempt is due, if one is scheduled.
     due: Option<Instant>,
 }
@@ -27,14 +27,14 @@ impl Retry {
     /// Creates the state with no retry pending.
     #[must_use]
     pub fn new() -> Self {
-        Self { backoff: backoff(BACKOFF_BASE, BACKOFF_CAP), is_calm: true, due: None }
+        Self { backoff: backoff(BACKOFF_BASE, BACKOFF_CAP), is_stable: true, due: None }
     }
 
     /// Records that the connection was lost. The retry is due at once if `is_urgent` is set and the
     /// connection had been stable. Otherwise it follows the back-off, and a retry that is already scheduled
     /// keeps its time.
     pub fn lost(&mut self, is_urgent: bool) {
-        let was_stable = std::mem::take(&mut self.is_calm);
+        let was_stable = std::mem::take(&mut self.is_stable);
         if was_stable && is_urgent {
             self.due = Some(now());
         } else if self.due.is_none() {
@@ -44,7 +44,7 @@ impl Retry {
 
     /// Records that an attempt failed, and schedules the next one.
     pub fn failed(&mut self) {
-        self.is_calm = false;
+        self.is_stable = false;
         self.due = Some(now() + self.backoff.next_delay());
     }
 
@@ -56,7 +56,7 @@ impl Retry {
 
     /// Records that the connection has proved stable, which resets the back-off.
     pub const fn lasted(&mut self) {
-        self.is_calm = true;
+        self.is_stable = true;
         self.backoff.reset();
     }
 

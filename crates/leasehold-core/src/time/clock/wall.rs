@@ -35,32 +35,32 @@ pub struct TestWallClock {
     start: SystemTime,
     since: Instant,
     /// The sum of all adjustments in milliseconds; negative if the clock was set back.
-    set_by: Arc<AtomicI64>,
+    offset_ms: Arc<AtomicI64>,
 }
 
 impl TestWallClock {
     /// Creates a clock that now shows `start`.
     #[must_use]
     pub fn starting_at(start: SystemTime) -> Self {
-        Self { start, since: Instant::now(), set_by: Arc::default() }
+        Self { start, since: Instant::now(), offset_ms: Arc::default() }
     }
 
     /// Returns a clock that shows the same time but is set separately, like that of another host.
     #[must_use]
     pub fn apart(&self) -> Self {
-        Self { set_by: Arc::new(AtomicI64::new(self.set_by.load(Ordering::SeqCst))), ..self.clone() }
+        Self { offset_ms: Arc::new(AtomicI64::new(self.offset_ms.load(Ordering::SeqCst))), ..self.clone() }
     }
 
     /// Sets the clock forward by this many milliseconds, or back if negative.
     pub fn set_by(&self, milliseconds: i64) {
-        self.set_by.fetch_add(milliseconds, Ordering::SeqCst);
+        self.offset_ms.fetch_add(milliseconds, Ordering::SeqCst);
     }
 }
 
 impl WallClock for TestWallClock {
     fn time(&self) -> SystemTime {
         let base_time = self.start + self.since.elapsed();
-        let offset_ms = self.set_by.load(Ordering::SeqCst);
+        let offset_ms = self.offset_ms.load(Ordering::SeqCst);
         let offset = Duration::from_millis(offset_ms.unsigned_abs());
         if offset_ms < 0 { base_time - offset } else { base_time + offset }
     }
