@@ -3,7 +3,7 @@
 
 mod hedging;
 
-pub(crate) use hedging::Hedging;
+pub(crate) use hedging::{BusyGuard, Hedging};
 
 use crate::{stop_plan::StopPlan, support::reply::Callback};
 use leasehold_core::{ReplicaId, TraceContext};
@@ -29,7 +29,7 @@ impl Departure {
 /// Who may take over.
 #[derive(Debug, Clone)]
 pub(crate) enum Successors {
-    /// Any candidate in the lease's roster.
+    /// Any candidate in the lease's roster, the store's list of the replicas that wait for it.
     Candidates,
     /// A later request will name the successors. Until then, no replica is asked.
     Undecided,
@@ -43,5 +43,6 @@ pub(crate) struct Inviter {
     pub(crate) invite: Callback<ReplicaId>,
     /// How long an invited replica may take to appear in the roster.
     pub(crate) timeout: Duration,
+    /// Limits the proposals to further members while an earlier one is still open.
     pub(crate) hedging: Hedging,
 }

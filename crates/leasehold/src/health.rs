@@ -23,7 +23,7 @@ use leasehold_core::{
 };
 use std::{fmt, sync::Arc, time::Duration};
 use tokio::{
-    sync::{Semaphore, mpsc, watch},
+    sync::{Semaphore, SemaphorePermit, mpsc, watch},
     time::{Instant, sleep, sleep_until, timeout},
 };
 
@@ -80,8 +80,8 @@ impl Default for Health {
 }
 
 impl Health {
-    /// Creates the health of a service. `reach` tries another replica's address, and must have its own
-    /// timeout.
+    /// Creates the health of a service. `own` reports why others cannot call this replica. `reach` tries
+    /// another replica's address, and must apply a timeout itself.
     pub fn new(
         own: watch::Receiver<Option<Unfit>>,
         reach: impl Fn(&ReplicaId) -> BoxFuture<'static, Result<(), Arc<str>>> + Send + Sync + 'static,
@@ -196,7 +196,7 @@ impl Health {
         }
     }
 
-    /// Calls `on_change` after each change of this replica's health.
+    /// Calls `on_change` at once, and after each change of this replica's health.
     pub(crate) async fn follow(self, on_change: impl Fn()) {
         let first_connection = async {
             if let Some(witnesses) = self.witnesses() {
@@ -256,20 +256,28 @@ impl Health {
             };
             hand_off(Box::new(request), requester);
 
-            // Wait until the handoff has ended or was refused.
-            let mut is_successor_chosen = false;
-            loop {
-                match timeout(STALLED_AFTER, progress_rx.recv()).await {
-                    Ok(Some(Progress::Step { step, .. })) => is_successor_chosen |= step == Step::Quiescing,
-                    Ok(_) => break,
-                    // A worker that is slow to end must not hold up the other leases.
-                    Err(_) if is_successor_chosen => drop(permit.take()),
-                    Err(_) => {}
-                }
-            }
-
+            wait_for_handoff(&mut progress_rx, &mut permit).await;
             drop(permit);
             sleep_until(next_attempt_at).await;
+        }
+    }
+}
+
+/// Waits until a handoff has ended or was refused.
+///
+/// Releases `permit` early if the handoff stalls after a successor was chosen, so that a worker that is slow
+/// to end does not hold up the other leases.
+async fn wait_for_handoff(
+    progress_rx: &mut mpsc::UnboundedReceiver<Progress>,
+    permit: &mut Option<SemaphorePermit<'_>>,
+) {
+    let mut is_successor_chosen = false;
+    loop {
+        match timeout(STALLED_AFTER, progress_rx.recv()).await {
+            Ok(Some(Progress::Step { step, .. })) => is_successor_chosen |= step == Step::Quiescing,
+            Ok(_) => break,
+            Err(_elapsed) if is_successor_chosen => drop(permit.take()),
+            Err(_elapsed) => {}
         }
     }
 }

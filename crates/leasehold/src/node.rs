@@ -157,8 +157,8 @@ impl Node {
     where
         A: Actor,
     {
-        let worker_runtime = &self.inner.ctx.worker_runtime;
-        self.spawn_under_root(worker_runtime, actor, args, |_, reservation| drop(reservation)).await
+        self.spawn_under_root(&self.inner.ctx.worker_runtime, actor, args, |_, reservation| drop(reservation))
+            .await
     }
 
     /// Starts an actor that a shutdown must stop and join. A shutdown that begins meanwhile waits for the
@@ -172,13 +172,12 @@ impl Node {
     where
         A: Actor,
     {
-        let internal_runtime = &self.inner.ctx.internal_runtime;
-        self.spawn_under_root(internal_runtime, actor, args, |actor: &ActorRef<A::Msg>, reservation| {
+        let register = |actor: &ActorRef<A::Msg>, reservation: Reservation| {
             let cell = actor.get_cell();
             let actor = actor.clone();
             reservation.fill(Child { cell, stop: Arc::new(move |plan| stop(&actor, plan)) });
-        })
-        .await
+        };
+        self.spawn_under_root(&self.inner.ctx.internal_runtime, actor, args, register).await
     }
 
     /// Spawns an actor as a child of the root on `runtime`, and calls `register` once it has started.
@@ -316,8 +315,7 @@ impl Node {
         let ctx = &self.inner.ctx;
         let parts = self.inner.begin_shutdown();
         ctx.is_draining.send_replace(parts.is_first && server.is_some());
-        let internal_runtime = &ctx.internal_runtime;
-        let shutdown_task = internal_runtime.spawn(stop::stop(parts, within));
+        let shutdown_task = ctx.internal_runtime.spawn(stop::stop(parts, within));
         if let Some(server) = server {
             let _drain = EndDrainOnDrop(ctx);
             server.await;
@@ -377,8 +375,7 @@ impl Inner {
             let parts = self.begin_shutdown();
             if parts.is_first {
                 self.ctx.set_shutdown_trigger(trigger);
-                let internal_runtime = &self.ctx.internal_runtime;
-                drop(internal_runtime.spawn(stop::stop(parts, DEFAULT_STOP_TIMEOUT)));
+                drop(self.ctx.internal_runtime.spawn(stop::stop(parts, DEFAULT_STOP_TIMEOUT)));
             }
         }
     }

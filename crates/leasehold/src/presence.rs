@@ -20,7 +20,7 @@
 //! | `leasehold/store-id` | `store`; the id of the entry is that under which databases of entities know this store | 0 |
 //! | `definition~HASH` | a replica with that definition of a schedule | 0; or -1 for the marker that outlives it |
 //! | `versions~HASH` | a replica of a schedule; the id of the entry has the hashes of its definition and its job | 0 |
-//! | `starts~HASH` | a member of a group, once for each process that has not left it in order | 0 |
+//! | `starts~HASH` | a member of a group, once for each process that has not left it cleanly | 0 |
 //!
 //! The messenger refreshes the real candidacies for leases separately. There may be thousands, and these
 //! entries must not wait for them.
@@ -219,6 +219,7 @@ impl Marker {
         (Candidacy { id, priority: Self::PRIORITY, ..entry.clone() }, Self::TTL)
     }
 
+    /// Returns whether the marker is the only entry, so that all replicas are gone.
     pub(crate) fn is_alone(roster: &[Candidacy]) -> bool {
         matches!(roster, [only] if only.priority == Self::PRIORITY)
     }
@@ -269,8 +270,7 @@ impl RosterEntry {
         let store = ctx.store.clone();
         let root = ctx.root.clone();
 
-        let runtime = &ctx.internal_runtime;
-        let task = spawn_on(runtime, async move {
+        let task = spawn_on(&ctx.internal_runtime, async move {
             loop {
                 tokio::select! {
                     biased;

@@ -39,14 +39,16 @@ const SELF_DIAL_GRACE: Duration = CHECK_INTERVAL.saturating_mul(2);
 /// The state of the reachability checks that the elections and the listener of one network share. Clones
 /// refer to the same state.
 #[derive(Debug, Clone, Default)]
-pub struct Witnesses(Arc<Shared>);
+pub struct Witnesses {
+    shared: Arc<Shared>,
+}
 
 #[derive(Debug, Default)]
 struct Shared {
     /// The replicas that follow this one in each ring, by the id of the ring.
     rings: watch::Sender<BTreeMap<u64, Vec<Peer>>>,
     /// When another process last opened a connection.
-    reached: watch::Sender<Option<Instant>>,
+    last_connection_at: watch::Sender<Option<Instant>>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -58,7 +60,10 @@ struct Peer {
 
 /// This replica's place in one ring, until it is dropped.
 #[derive(Debug)]
-pub struct Ring(Witnesses, u64);
+pub struct Ring {
+    witnesses: Witnesses,
+    id: u64,
+}
 
 impl Ring {
     /// Replaces the members of the ring.
@@ -81,22 +86,23 @@ impl Ring {
             .take(MAX_NEIGHBOURS)
             .map(|((_, id), entry)| Peer { replica: id.clone(), entry })
             .collect();
-        let Self(Witnesses(shared), ring_id) = self;
-        shared.rings.send_if_modified(|rings| rings.insert(*ring_id, successors.clone()) != Some(successors));
+        self.witnesses
+            .shared
+            .rings
+            .send_if_modified(|rings| rings.insert(self.id, successors.clone()) != Some(successors));
     }
 }
 
 impl Drop for Ring {
     fn drop(&mut self) {
-        let Self(Witnesses(shared), ring_id) = &*self;
-        shared.rings.send_modify(|rings| _ = rings.remove(ring_id));
+        self.witnesses.shared.rings.send_modify(|rings| _ = rings.remove(&self.id));
     }
 }
 
 impl Witnesses {
     /// Records that another process has opened a connection to this one.
     pub fn on_connection(&self) {
-        self.0.reached.send_replace(Some(Instant::now()));
+        self.shared.last_connection_at.send_replace(Some(Instant::now()));
     }
 
     /// Checks the neighbours, and tells `report` why this process is unreachable, or `None` if nothing shows
@@ -116,7 +122,7 @@ impl Witnesses {
     {
         let witness = Witness {
             ctx: node.context().clone(),
-            shared: self.0.clone(),
+            shared: self.shared.clone(),
             own_address: own,
             dial,
             answering: watch::Sender::default(),
@@ -134,19 +140,19 @@ impl Witnesses {
     /// Adds a ring, which has no members yet.
     #[must_use]
     pub fn ring(&self) -> Ring {
-        Ring(self.clone(), seed::fresh())
+        Ring { witnesses: self.clone(), id: seed::fresh() }
     }
 
     pub(crate) fn has_peers(&self) -> bool {
-        self.0.has_peers()
+        self.shared.has_peers()
     }
 
     pub(super) fn was_reached(&self) -> bool {
-        self.0.reached.borrow().is_some()
+        self.shared.last_connection_at.borrow().is_some()
     }
 
     pub(super) async fn until_reached(&self) {
-        let _ = self.0.reached.subscribe().wait_for(Option::is_some).await;
+        let _ = self.shared.last_connection_at.subscribe().wait_for(Option::is_some).await;
     }
 }
 
@@ -203,7 +209,7 @@ struct Neighbour {
     /// Whether the last check has connected.
     has_answered: bool,
     /// When the first check after the neighbour's last answer began.
-    since: Instant,
+    unanswered_since: Instant,
     /// When the next check begins.
     next_check_at: Instant,
 }
@@ -212,7 +218,14 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
     fn new_neighbour(&self, replica: ReplicaId) -> Neighbour {
         let entries = self.shared.entries_of(&replica);
         let now = Instant::now();
-        Neighbour { replica, entries, addresses: vec![], has_answered: false, since: now, next_check_at: now }
+        Neighbour {
+            replica,
+            entries,
+            addresses: vec![],
+            has_answered: false,
+            unanswered_since: now,
+            next_check_at: now,
+        }
     }
 
     /// Checks a neighbour when that is due, or at once if it restarts. A new process takes no shards until it
@@ -234,7 +247,7 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
         sleep_until(neighbour.next_check_at).await;
         neighbour.next_check_at = Instant::now() + CHECK_INTERVAL;
         if neighbour.has_answered {
-            neighbour.since = Instant::now();
+            neighbour.unanswered_since = Instant::now();
         } else if let Ok(addresses) = Address::read(&self.ctx.store, &neighbour.replica).await {
             neighbour.addresses = addresses;
         }
@@ -304,9 +317,10 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
         failing_neighbours: &BTreeMap<ReplicaId, Neighbour>,
     ) {
         let mut previous_complaints = std::mem::take(complaints);
-        for Neighbour { addresses, since, .. } in failing_neighbours.values() {
+        for Neighbour { addresses, unanswered_since, .. } in failing_neighbours.values() {
             // Only a successful check that began after the failures shows that this replica can still dial.
-            let reaches_others = self.answering.borrow().values().any(|started_at| started_at > since);
+            let reaches_others =
+                self.answering.borrow().values().any(|started_at| started_at > unanswered_since);
             let complaint = Complaint { by: self.ctx.replica.clone(), reaches_others };
             for Address { process, .. } in addresses {
                 complaints.insert(
@@ -359,7 +373,7 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
     /// Reports this process as reachable after each incoming connection. Without a recent one, reports what
     /// the complaints show.
     async fn report_reachability(&self, report: impl Fn(Option<String>)) {
-        let mut last_connection_rx = self.shared.reached.subscribe();
+        let mut last_connection_rx = self.shared.last_connection_at.subscribe();
         loop {
             let connected_at = *last_connection_rx.borrow_and_update();
             let follow_complaints = async {

@@ -516,7 +516,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
                 .await?;
             Ok(Shards {
                 names,
-                key: self.parse_key,
+                parse_key: self.parse_key,
                 actor,
                 report,
                 failures,

@@ -1,4 +1,7 @@
-//! The observations that the view passes to `member_health`, which judges members by them.
+//! The observations from which `member_health` decides whether a member of a group is faulty.
+//!
+//! They come from the leases of the shards, and from the *plan*, which says who should lead each shard. A
+//! faulty member goes into *quarantine*, where it gets no new shards.
 
 use leasehold_core::{LeaseName, ReplicaId};
 use std::time::Duration;

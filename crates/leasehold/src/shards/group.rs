@@ -156,7 +156,7 @@ pub(super) struct Group {
     moves: Moves,
     member_health: MemberHealth,
     /// The id of this replica's entry in the roster.
-    member: AttemptId,
+    entry_id: AttemptId,
     /// The published cause of this replica's quarantine.
     quarantine_cause: Option<QuarantineCause>,
     /// The crashes before this process; `None` once this replica leaves.
@@ -164,7 +164,7 @@ pub(super) struct Group {
     /// Notified when the store may have lost the layout.
     recheck_layout: Arc<Notify>,
     /// The share to announce. Dropping it leaves the roster, and ends the actor.
-    share: Option<watch::Sender<Share>>,
+    share_tx: Option<watch::Sender<Share>>,
     leaving: Option<Leaving>,
     invitations: Invitations,
     /// Notified so that the settings of new members are read.
@@ -213,7 +213,7 @@ impl Actor for GroupActor {
 
         // Start the background tasks, which report to this actor.
         let (share_tx, share_rx) = watch::channel(presence.share());
-        let member = presence.id();
+        let entry_id = presence.id();
         let mut sources = JoinSet::new();
         sources.spawn(presence.run(share_rx, me.clone()).boxed());
         let incidents = settings.node.store_handle().incidents();
@@ -260,12 +260,12 @@ impl Actor for GroupActor {
             local_shards: BTreeMap::new(),
             moves: Moves::default(),
             member_health,
-            member,
+            entry_id,
             quarantine_cause: None,
             paused: Vec::new(),
             crash_history: Some(crash_history),
             recheck_layout,
-            share: Some(share_tx),
+            share_tx: Some(share_tx),
             leaving: None,
             members_changed,
             group_hold,
@@ -306,17 +306,17 @@ impl Group {
                 return self.invitations.send(self.settings.node.context(), &self.settings.names.members);
             }
             GroupMsg::Roster(roster) => self.on_roster(&roster, now),
-            GroupMsg::Observed(record) => self.on_watch_event(&record, now),
+            GroupMsg::WatchEvent(record) => self.on_watch_event(&record, now),
             GroupMsg::Digests(digests) => {
                 if !self.view_sync.on_digests(&mut self.view, digests.as_deref(), now) {
                     return;
                 }
             }
-            GroupMsg::Read(answers) => self.on_leases_read(answers, now),
+            GroupMsg::LeasesRead(answers) => self.on_leases_read(answers, now),
             GroupMsg::Loads { loads, started_at } => self.view.on_loads(&loads, started_at),
             GroupMsg::Suspects { read, started_at } => self.view.on_suspects(read, started_at),
             GroupMsg::Invited(shards) => self.invitations.receive(shards, now),
-            GroupMsg::Leases(leases) => self.on_partitions_changed(leases, now),
+            GroupMsg::PartitionsChanged(leases) => self.on_partitions_changed(leases, now),
             GroupMsg::Shard(name, event) => self.on_shard_event(&name, *event, now),
             GroupMsg::WarmUp(name, progress @ (WarmUpProgress::Begun | WarmUpProgress::Succeeded)) => {
                 return self.on_warm_up(&name, progress, now);
@@ -327,7 +327,7 @@ impl Group {
                 self.moves.set_due([]);
             }
             GroupMsg::GroupHold(event) => self.on_group_hold_event(*event, now),
-            GroupMsg::Replaced(why) => {
+            GroupMsg::LayoutReplaced(why) => {
                 self.report_replaced_layout(why);
                 return self.leave(
                     "the group runs with another layout",
@@ -350,7 +350,7 @@ impl Group {
             leaving.is_announced |=
                 roster.iter().any(|entry| entry.replica == *me && Share::of(entry) == Some(Share::Draining));
         }
-        self.member_health.on_roster(roster, self.member, now);
+        self.member_health.on_roster(roster, self.entry_id, now);
         let has_changed = self.view.on_roster(roster, now);
         self.view_sync.on_roster(has_changed, now);
         if has_changed {
@@ -425,6 +425,7 @@ impl Group {
 
     /// Handles a lease record that the view has already applied. `change` is what was new in it, if anything.
     fn on_record(&mut self, record: &LeaseRecord, change: Option<Change>, now: Instant) {
+        // Remember the highest fencing token, so that tokens keep growing even if the store loses its data.
         self.settings.node.context().floors.raise(&record.name, record.counter);
         let Some(change) = change else { return };
         self.member_health.on_change(&change, now);
@@ -605,7 +606,7 @@ impl Group {
         }
     }
 
-    /// Warns of new pauses, and asks for the reads that the view waits for.
+    /// Warns of new pauses, and reads the crash records of the shards when the view needs them.
     fn follow_suspects(&mut self, now: Instant) {
         let Some(exchange) = &self.settings.suspects else { return };
         exchange.set_shard_count(self.view.shards.len());
@@ -639,16 +640,16 @@ impl Group {
             self.log_penalty(&penalty);
         }
         if cause.as_ref() != self.quarantine_cause.as_ref().map(|current| &current.text) {
-            self.quarantine_cause =
-                cause.map(|text| QuarantineCause::announce(self.settings.node.context(), self.member, text));
+            self.quarantine_cause = cause
+                .map(|text| QuarantineCause::announce(self.settings.node.context(), self.entry_id, text));
         }
-        if let Some(share_tx) = &self.share {
+        if let Some(share_tx) = &self.share_tx {
             share_tx.send_if_modified(|current| std::mem::replace(current, share) != share);
         }
         share
     }
 
-    /// Updates the group's gauges.
+    /// Reports the state of the group to the meters. `vacant` counts the shards that no living member holds.
     fn update_gauges(&self, vacant: usize, now: Instant) {
         let Settings { node, names, report, health, .. } = &self.settings;
         let led = report.borrow().leading.len();

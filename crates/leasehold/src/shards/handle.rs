@@ -44,7 +44,7 @@ use tokio::{sync::watch, time::Instant};
 pub struct Shards<K = u32> {
     pub(super) names: Names,
     /// Parses the last part of a shard's lease name.
-    pub(super) key: fn(&str) -> K,
+    pub(super) parse_key: fn(&str) -> K,
     pub(super) actor: ActorRef<GroupMsg>,
     pub(super) report: watch::Receiver<Report>,
     /// The node's list of failures. Dropping the handle removes this group's entry.
@@ -70,7 +70,7 @@ impl<K> Shards<K> {
     where
         K: Ord,
     {
-        let key = |lease| (self.key)(self.names.key(lease));
+        let key = |lease| (self.parse_key)(self.names.key(lease));
         let leases = self.report.borrow().leading.clone();
         let mut keys: Vec<_> = leases.iter().map(key).collect();
         keys.sort_unstable();

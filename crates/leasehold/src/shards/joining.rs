@@ -31,7 +31,7 @@ use crate::{
     term::Term,
     worker::BeforeWork,
 };
-use leasehold_core::{AttemptId, LeaseName, NameSet, Scope};
+use leasehold_core::{AttemptId, Candidacy, LeaseName, NameSet, Scope};
 use ractor::ActorCell;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{
@@ -162,6 +162,51 @@ impl ElectionFactory {
     }
 }
 
+/// The entries that make this replica a member, and the roster as it was read after storing them.
+struct Registration {
+    loads: Option<LoadExchange>,
+    presence: Presence,
+    roster: Vec<Candidacy>,
+}
+
+/// Makes one attempt to enter the roster.
+async fn register(
+    node: &Node,
+    names: &Names,
+    share: Share,
+    ttl: Duration,
+    start_period: Option<Duration>,
+    balances_by_load: bool,
+) -> Result<Registration, ShardsError> {
+    // Each attempt has its own id, because the entries of a failed one are withdrawn in the background.
+    let member = AttemptId::random();
+    let mut loads = None;
+    if balances_by_load {
+        loads = Some(LoadExchange::announce(node, &names.group, member, ttl).await?);
+    }
+    let (presence, roster) = Presence::enter(node, names, member, share, ttl, start_period).await?;
+    Ok(Registration { loads, presence, roster })
+}
+
+/// How long a new member waits before it claims shards, so that replicas that start together see each other.
+struct ClaimDelay {
+    initial: Duration,
+    /// The limit up to which further joins extend the wait.
+    max: Duration,
+}
+
+impl ClaimDelay {
+    const fn new(is_idle: bool, is_small: bool) -> Self {
+        if !is_idle {
+            Self { initial: Duration::ZERO, max: Duration::ZERO }
+        } else if is_small {
+            Self { initial: START_DELAY, max: START_DELAY }
+        } else {
+            Self { initial: NEXT_MEMBER_WITHIN, max: MAX_START_DELAY }
+        }
+    }
+}
+
 impl GroupOptions {
     /// Joins the group, and returns the arguments for its actor.
     pub(super) async fn join(self, lead: Box<LeadShard>) -> Result<GroupArgs, ShardsError> {
@@ -229,17 +274,8 @@ impl GroupOptions {
         let first_weight = if replaces_lease { 0 } else { weight };
         let starts_in_quarantine = is_quarantined || (!is_idle && health.is_unproven());
         let share = Share::new(first_weight, starts_in_quarantine);
-        let enter = || async {
-            // Each try has its own id, because the entries of a failed one are withdrawn in the background.
-            let member = AttemptId::random();
-            let mut loads = None;
-            if balances_by_load {
-                loads = Some(LoadExchange::announce(&node, &names.group, member, ttl).await?);
-            }
-            let (presence, roster) = Presence::enter(&node, &names, member, share, ttl, start_period).await?;
-            Ok::<_, ShardsError>((loads, presence, roster))
-        };
-        let (loads, presence, roster) = with_retries(enter).await?;
+        let Registration { loads, presence, roster } =
+            with_retries(|| register(&node, &names, share, ttl, start_period, balances_by_load)).await?;
         let mut published_loads = PublishedLoads::default();
         if balances_by_load {
             published_loads = with_retries(|| PublishedLoads::read(store, &names.group)).await?;
@@ -303,14 +339,7 @@ impl GroupOptions {
                 factory.start(lease, supervisor, parent)
             });
 
-        // In an idle group, wait for the replicas that start at the same time before claiming shards.
-        let (first_claims_at, first_claims_deadline) = if !is_idle {
-            (now, now)
-        } else if is_small {
-            (now + START_DELAY, now + START_DELAY)
-        } else {
-            (now + NEXT_MEMBER_WITHIN, now + MAX_START_DELAY)
-        };
+        let claim_delay = ClaimDelay::new(is_idle, is_small);
         let view_sync = ViewSync::new(&node, &names.group, presence.id(), ttl);
         let report = watch::Sender::new(Report::default());
         let settings = Settings {
@@ -324,8 +353,8 @@ impl GroupOptions {
             health,
             needs_connection_until,
             move_within,
-            first_claims_at,
-            first_claims_deadline,
+            first_claims_at: now + claim_delay.initial,
+            first_claims_deadline: now + claim_delay.max,
             group_hold,
             watched,
             suspects,

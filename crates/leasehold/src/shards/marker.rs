@@ -3,8 +3,8 @@
 //!
 //! A store without a marker has a new group, or has lost the marker of a running one. So whoever creates a
 //! group first holds the lock `GROUP/layout` for a moment. Members watch that lock, and put a missing marker
-//! back. If they come too late, they revoke the other marker by a failed term, and the members of that layout
-//! stop.
+//! back, which is how they *object*. If they come too late, they *revoke* the other marker: they acquire its
+//! lease and release it as failed. The members of that layout then stop.
 
 use super::{ShardsError, layout::Names, message::GroupMsg};
 use crate::{
@@ -33,6 +33,8 @@ const CHECK_EVERY: Duration = Duration::from_secs(60);
 const MIN_READ_INTERVAL: Duration = Duration::from_millis(50);
 /// The pause before a step is repeated.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How often a failed read of the marker is retried within a ttl.
+const READ_RETRIES_PER_TTL: u32 = 3;
 /// How often a joining replica looks for the marker while another holds the lock.
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The time to object, as a multiple of the time that the store needs to notify a watcher.
@@ -162,11 +164,11 @@ impl Marker {
             delay = match self.restore(&mut is_restoring).await {
                 Ok(()) => CHECK_EVERY,
                 Err(error @ ShardsError::Mismatch { .. }) => {
-                    let _ = group.cast(GroupMsg::Replaced(error.to_string()));
+                    let _ = group.cast(GroupMsg::LayoutReplaced(error.to_string()));
                     return;
                 }
                 Err(_) if is_restoring => RETRY_DELAY,
-                Err(_) => self.ttl / 3,
+                Err(_) => self.ttl / READ_RETRIES_PER_TTL,
             };
             sleep(MIN_READ_INTERVAL).await;
         }

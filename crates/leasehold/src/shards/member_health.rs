@@ -197,8 +197,10 @@ impl MemberHealth {
     ) -> Verdict {
         let Conditions { weight, unfit, is_unproven, peers } = conditions;
         self.avoided_until.retain(|_, until| now < *until);
+        // Both judgements consume their evidence, so both must run, although only one penalty is reported.
         let warm_up_penalty = self.judge_warm_ups(blocks_others, now);
-        let penalty = self.judge_terms(now).or(warm_up_penalty);
+        let fault_penalty = self.judge_terms(now);
+        let penalty = fault_penalty.or(warm_up_penalty);
         self.quarantine.on_peers(peers.unwrap_or_default(), now);
         // A replica that nobody has reached yet holds back, unless no other member is active.
         let awaits_connection = is_unproven && peers.is_none_or(|peers| peers.active > 0);
@@ -218,7 +220,9 @@ impl MemberHealth {
         for fault in faults {
             new_length = new_length.max(self.quarantine.add_fault(fault, now));
         }
-        Some(Penalty::Faults { length: new_length?, cause: self.cause(now)? })
+        let length = new_length?;
+        let cause = self.cause(now)?;
+        Some(Penalty::Faults { length, cause })
     }
 
     /// Turns a streak of failed warm-ups into a finding. Returns the quarantine that it begins, if any.

@@ -51,7 +51,7 @@ pub(super) struct Membership {
     changes: Option<ChangeSeries>,
     /// The time of the [small change](Self::record_small_change) that delays balancing.
     small_change_at: Option<Instant>,
-    /// Whether this replica had shards to give away at the last call of `is_settled`.
+    /// Whether this replica had shards to give away at the last call of `update_settled`.
     has_moves: bool,
     /// When each new member began to take shards. Each has its own settle time, so that later joins do not
     /// delay its share.
@@ -147,18 +147,19 @@ impl Membership {
         self.entries.iter().map(|(replica, entry)| (replica, entry.process))
     }
 
-    /// Returns the living members and their shares. `holds` tells whether a replica holds a shard, which
-    /// shows that it is alive.
+    /// Returns the living members and their shares. `holds_shard` tells whether a replica holds a shard,
+    /// which shows that it is alive.
     pub(super) fn living_members(
         &self,
         me: &ReplicaId,
-        holds: impl Fn(&ReplicaId) -> bool,
+        holds_shard: impl Fn(&ReplicaId) -> bool,
     ) -> BTreeMap<ReplicaId, Share> {
         // A store that reports this replica as crashed has lost its connections, and is wrong about the
         // others too.
         let are_crash_reports_reliable = !self.crashed_at.contains_key(me);
-        let is_dead =
-            |replica| are_crash_reports_reliable && self.crashed_at.contains_key(replica) && !holds(replica);
+        let is_dead = |replica| {
+            are_crash_reports_reliable && self.crashed_at.contains_key(replica) && !holds_shard(replica)
+        };
         let living = self.entries.iter().filter(|(replica, _)| !is_dead(*replica));
         living.map(|(replica, entry)| (replica.clone(), entry.share)).collect()
     }
@@ -201,16 +202,16 @@ impl Membership {
 
     /// Returns whether shards may move for balance, and forgets the changes that have settled. `is_balanced`
     /// says that this replica has no shard to move.
-    pub(super) fn is_settled(&mut self, now: Instant, is_balanced: bool) -> bool {
+    pub(super) fn update_settled(&mut self, now: Instant, is_balanced: bool) -> bool {
         self.has_moves = !is_balanced;
         let settle = if self.is_starting { self.settle.min(SETTLE_AT_START) } else { self.settle };
         self.small_change_at.take_if(|at| now >= *at + settle);
-        self.are_members_settled(settle, now, is_balanced) && self.small_change_at.is_none()
+        self.update_change_series(settle, now, is_balanced) && self.small_change_at.is_none()
     }
 
     /// Returns whether the last change is older than `settle`, or changes have delayed balancing for too
-    /// long.
-    fn are_members_settled(&mut self, settle: Duration, now: Instant, is_balanced: bool) -> bool {
+    /// long. Forgets the changes that no longer delay or explain a move.
+    fn update_change_series(&mut self, settle: Duration, now: Instant, is_balanced: bool) -> bool {
         let Some(ChangeSeries { first, last }) = self.changes else {
             if is_balanced {
                 self.newcomers.retain(|_, since| now < *since + self.settle);

@@ -17,11 +17,11 @@ pub(super) enum GroupMsg {
     /// The roster of the members was read.
     Roster(Vec<Candidacy>),
     /// The watch has reported the lease of a shard.
-    Observed(Box<LeaseRecord>),
+    WatchEvent(Box<LeaseRecord>),
     /// The checksums of the shards that each member holds; `None` if they could not be read.
     Digests(Option<Vec<Candidacy>>),
     /// The leases of these shards were read. A record is `None` if its read has failed.
-    Read(Vec<(LeaseName, Option<LeaseRecord>)>),
+    LeasesRead(Vec<(LeaseName, Option<LeaseRecord>)>),
     /// The published loads were read.
     Loads { loads: Arc<PublishedLoads>, started_at: Instant },
     /// The records of shards that may crash their holders were read. `read` is `None` if the request has
@@ -30,7 +30,7 @@ pub(super) enum GroupMsg {
     /// Another member is about to hand these shards to this one.
     Invited(Vec<LeaseName>),
     /// The partitions have changed, and now have these leases.
-    Leases(BTreeSet<LeaseName>),
+    PartitionsChanged(BTreeSet<LeaseName>),
     /// The election of this shard is about to propose a handoff to this member.
     Invite(LeaseName, ReplicaId),
     /// Send the invitations that have been queued.
@@ -42,7 +42,7 @@ pub(super) enum GroupMsg {
     /// The user has changed this replica's weight.
     Weight(u16),
     /// Another layout has replaced this replica's in the store. The text describes the mismatch.
-    Replaced(String),
+    LayoutReplaced(String),
     /// This replica's hold of the lease that the group replaces has changed.
     GroupHold(Box<GroupHoldEvent>),
     /// Update the plan, and act on it.

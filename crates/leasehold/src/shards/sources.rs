@@ -93,7 +93,7 @@ impl Presence {
         Share::of(&self.candidacy).expect("the entry of a member")
     }
 
-    /// Returns whether `entry` is that of another member with this replica's id.
+    /// Returns whether `entry` is that of another process with this replica's id.
     fn is_duplicate(&self, entry: &Candidacy) -> bool {
         entry.replica == self.candidacy.replica && entry.id != self.candidacy.id && Share::of(entry).is_some()
     }
@@ -105,12 +105,7 @@ impl Presence {
         let name = self.candidacy.name.clone();
         let id = seed::fresh();
         let roster_changed = Arc::new(Notify::new());
-        let reader_notify = roster_changed.clone();
-        let reader_group = group.clone();
-        let reader = Callback::new(move |message| match invitation::decode(&message) {
-            Some(shards) => drop(reader_group.cast(GroupMsg::Invited(shards))),
-            None => reader_notify.notify_one(),
-        });
+        let reader = message_handler(group.clone(), roster_changed.clone());
         let _ = messenger.cast(MessengerMsg::Subscribe { name: name.clone(), id, reader });
         let _subscription =
             OnDrop(|| drop(messenger.cast(MessengerMsg::Unsubscribe { name: name.clone(), id })));
@@ -201,6 +196,15 @@ impl Presence {
     }
 }
 
+/// Returns the handler for messages from other members. It passes invitations on to the group, and treats any
+/// other message as a sign that the roster has changed.
+fn message_handler(group: ActorRef<GroupMsg>, roster_changed: Arc<Notify>) -> Callback<Message> {
+    Callback::new(move |message: Message| match invitation::decode(&message) {
+        Some(shards) => drop(group.cast(GroupMsg::Invited(shards))),
+        None => roster_changed.notify_one(),
+    })
+}
+
 /// Returns the shortest time between two reads for a group of this size.
 fn min_read_interval(roster: &[Candidacy]) -> Duration {
     let members = roster.iter().filter_map(Share::of).count();
@@ -257,7 +261,7 @@ pub(super) async fn follow_leases(
 ) {
     loop {
         match watch.next().await {
-            WatchEvent::State(record) => drop(group.cast(GroupMsg::Observed(Box::new(record)))),
+            WatchEvent::State(record) => drop(group.cast(GroupMsg::WatchEvent(Box::new(record)))),
             WatchEvent::Trouble(error) => telemetry::watch_failed(&incidents, &scope, &error),
         }
     }
@@ -292,7 +296,7 @@ pub(super) async fn follow_partitions(
 ) {
     while partitions.changed().await.is_ok() {
         match leases_of(&names, &partitions.borrow_and_update()) {
-            Ok(leases) => drop(group.cast(GroupMsg::Leases(leases))),
+            Ok(leases) => drop(group.cast(GroupMsg::PartitionsChanged(leases))),
             Err(error) => error!(%error, "the previous partitions stay"),
         }
     }

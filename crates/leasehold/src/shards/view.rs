@@ -114,7 +114,7 @@ pub(super) struct Shard {
     is_suspect: bool,
     pause: Option<Pause>,
     /// When the lease was last seen to change.
-    since: Instant,
+    changed_at: Instant,
     /// Since when no living member holds the shard.
     vacant_since: Option<Instant>,
     /// The replicas on which the shard has failed since it last worked; at most two.
@@ -167,7 +167,7 @@ impl Shard {
             is_abandoned: false,
             is_suspect: false,
             pause: None,
-            since: now,
+            changed_at: now,
             vacant_since: Some(now),
             failed_on: Vec::new(),
             is_on_probation: false,
@@ -189,11 +189,11 @@ impl Shard {
         if self.is_taken { self.owner.as_ref() } else { None }
     }
 
-    /// Converts the shard to the planner's input. `index` finds a replica among the members of the plan.
-    fn for_plan(&self, index: impl Fn(&ReplicaId) -> Option<usize>) -> assignment::Shard {
+    /// Converts the shard to the planner's input. `index_of` finds a replica among the takers.
+    fn for_plan(&self, index_of: impl Fn(&ReplicaId) -> Option<usize>) -> assignment::Shard {
         assignment::Shard {
             hash: self.hash,
-            owner: self.owner.as_ref().and_then(index),
+            owner: self.owner.as_ref().and_then(index_of),
             stickiness: self.stickiness,
         }
     }
@@ -222,7 +222,7 @@ impl Shard {
         self.last_ended_fence = record.predecessor.fence();
         self.follows_loss = is_lost(&record.predecessor);
         self.stickiness = stickiness_after(&record.predecessor);
-        self.since = now;
+        self.changed_at = now;
         self.vacant_since = None;
         self.failed_moves = 0;
         self.tried_for = Duration::ZERO;
@@ -231,7 +231,8 @@ impl Shard {
 
     /// Updates `failed_on` for a term that has ended, and returns the evidence about its holder.
     fn record_end(&mut self, ended: &Ended, has_failed: bool, now: Instant) -> TermEnd {
-        let lasted = if self.holder() == Some(&ended.replica) { now - self.since } else { Duration::ZERO };
+        let lasted =
+            if self.holder() == Some(&ended.replica) { now - self.changed_at } else { Duration::ZERO };
         let has_failed_early = has_failed && lasted < PROBATION;
         if !has_failed_early {
             self.failed_on.clear();
@@ -441,7 +442,8 @@ impl View {
             }
             shard.was_led |= is_led;
             let was_on_probation = shard.is_on_probation;
-            shard.is_on_probation = shard.stickiness == Stickiness::Failed && now < shard.since + PROBATION;
+            shard.is_on_probation =
+                shard.stickiness == Stickiness::Failed && now < shard.changed_at + PROBATION;
             if self.is_by_load && shard.is_on_probation != was_on_probation {
                 self.are_targets_current = false;
             }
@@ -551,38 +553,32 @@ impl View {
     /// Computes the target of each shard, and its standby if `with_standbys` is set.
     fn assign(&mut self, with_standbys: bool) {
         let takers = &self.takers;
-        let index = |replica: &ReplicaId| takers.binary_search_by(|(taker, _)| taker.cmp(replica)).ok();
-        let id = |position: Option<usize>| {
+        let index_of = |replica: &ReplicaId| takers.binary_search_by(|(taker, _)| taker.cmp(replica)).ok();
+        let replica_at = |position: Option<usize>| {
             let (replica, _) = &takers[position?];
             Some(replica.clone())
         };
 
         // A member in quarantine keeps the shards that work there.
         let is_quarantined = |holder: &_| {
-            matches!(self.members.get(holder), Some(Share::Quarantined(_))) && index(holder).is_none()
+            matches!(self.members.get(holder), Some(Share::Quarantined(_))) && index_of(holder).is_none()
         };
         let (quarantined_shards, mut planned_shards): (Vec<_>, Vec<_>) =
             self.shards.values_mut().partition(|shard| shard.holder().is_some_and(is_quarantined));
         let members: Vec<_> = takers.iter().map(|(_, member)| *member).collect();
-        let warm_standby = |shard: &Shard| assignment::warm_standby(&members, &shard.for_plan(index));
+        let warm_standby = |shard: &Shard| assignment::warm_standby(&members, &shard.for_plan(index_of));
         for shard in quarantined_shards {
             let best = (0..takers.len()).max_by_key(|&at| score(shard.hash, members[at].hash));
             shard.target = shard.owner.clone();
-            shard.standby = id(if self.keeps_warm { warm_standby(shard) } else { best });
+            shard.standby = replica_at(if self.keeps_warm { warm_standby(shard) } else { best });
         }
 
-        let mut shards: Vec<_> = planned_shards.iter().map(|shard| shard.for_plan(index)).collect();
-        // A lost shard goes to its warm standby, whatever the quotas say. Balance follows by moves.
-        let mut lost_indices = Vec::new();
-        for (at, shard) in planned_shards.iter().enumerate() {
-            if self.keeps_warm
-                && shard.is_lost()
-                && let Some(standby) = warm_standby(shard)
-            {
-                shards[at].owner = Some(standby);
-                lost_indices.push(at);
-            }
-        }
+        let mut inputs: Vec<_> = planned_shards.iter().map(|shard| shard.for_plan(index_of)).collect();
+        let lost_indices = if self.keeps_warm {
+            promote_warm_standbys(&planned_shards, &mut inputs, &members)
+        } else {
+            Vec::new()
+        };
 
         let costs = match &self.loads {
             Some(loads) if self.is_by_load => {
@@ -594,29 +590,29 @@ impl View {
             // Keep the targets: unlike a plan by count, a plan by load may change when a part of it is
             // carried out.
             Some(_) if self.are_targets_current => {
-                planned_shards.iter().map(|shard| shard.target.as_ref().and_then(index)).collect()
+                planned_shards.iter().map(|shard| shard.target.as_ref().and_then(index_of)).collect()
             }
             Some(costs) => {
                 self.changed_at = None;
-                by_load::targets(&members, &shards, costs)
+                by_load::targets(&members, &inputs, costs)
             }
-            None => assignment::targets(&members, &shards),
+            None => assignment::targets(&members, &inputs),
         };
         for (shard, target) in planned_shards.iter_mut().zip(&targets) {
-            shard.target = id(*target);
+            shard.target = replica_at(*target);
         }
         for at in lost_indices {
-            planned_shards[at].target = id(shards[at].owner);
+            planned_shards[at].target = replica_at(inputs[at].owner);
         }
 
         if with_standbys {
             let standbys = match &costs {
                 _ if self.keeps_warm => planned_shards.iter().map(|shard| warm_standby(shard)).collect(),
-                Some(costs) => by_load::standbys(&members, &shards, costs, &targets),
-                None => assignment::standbys(&members, &shards, &targets),
+                Some(costs) => by_load::standbys(&members, &inputs, costs, &targets),
+                None => assignment::standbys(&members, &inputs, &targets),
             };
             for (shard, standby) in planned_shards.iter_mut().zip(standbys) {
-                shard.standby = id(standby);
+                shard.standby = replica_at(standby);
             }
         }
 
@@ -689,6 +685,7 @@ impl View {
         shard.holder() == Some(&self.me) || (has_failed && is_overdue)
     }
 
+    /// Counts the other members that are active or in quarantine.
     pub(super) fn peers(&self) -> Peers {
         let mut peers = Peers::default();
         for (_, share) in self.members.iter().filter(|(replica, _)| **replica != self.me) {
@@ -752,7 +749,7 @@ impl View {
     pub(super) fn may_move(&self, shard: &Shard, to: &ReplicaId, now: Instant) -> bool {
         // A shard that has just arrived stays until both members have read the same loads.
         let are_loads_known =
-            |loads: &LoadTable| !loads.is_stale(now) && now >= shard.since + self.member_ttl();
+            |loads: &LoadTable| !loads.is_stale(now) && now >= shard.changed_at + self.member_ttl();
         shard.holder() == Some(&self.me)
             && !shard.is_on_probation
             && (!self.is_by_load || self.loads.as_ref().is_some_and(are_loads_known))
@@ -769,6 +766,25 @@ impl View {
             shard.known_at = now;
         }
     }
+}
+
+/// Makes the warm standby of each lost shard its owner in the planner's `inputs`, and returns the indices of
+/// those shards. They go to their standbys whatever the quotas say, and later moves restore the balance.
+fn promote_warm_standbys(
+    shards: &[&mut Shard],
+    inputs: &mut [assignment::Shard],
+    members: &[Member],
+) -> Vec<usize> {
+    let mut lost_indices = Vec::new();
+    for (index, (shard, input)) in shards.iter().zip(inputs).enumerate() {
+        if shard.is_lost()
+            && let Some(standby) = assignment::warm_standby(members, input)
+        {
+            input.owner = Some(standby);
+            lost_indices.push(index);
+        }
+    }
+    lost_indices
 }
 
 /// Returns how strongly a shard stays with its owner after this previous term.

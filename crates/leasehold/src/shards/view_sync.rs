@@ -28,6 +28,12 @@ const PUBLISHED_WITHIN: Duration = Duration::from_millis(750);
 /// The pause after a read that failed.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
+/// The state of the reads of shards, which run one at a time with a pause between them.
+enum ShardRead {
+    Idle { not_before: Instant },
+    InFlight,
+}
+
 /// The schedule of the reads, and this replica's published digest.
 pub(super) struct ViewSync {
     node: Node,
@@ -43,8 +49,7 @@ pub(super) struct ViewSync {
     /// Whether the next read of the digests is repeated after [`PUBLISHED_WITHIN`]. This is set when the
     /// members change, because the new plan also depends on recent moves that are not published yet.
     needs_second_read: bool,
-    /// When the next read of shards may begin; `None` while one is in flight.
-    may_read_at: Option<Instant>,
+    shard_read: ShardRead,
     tasks: JoinSet<()>,
 }
 
@@ -61,7 +66,7 @@ impl ViewSync {
             is_reading_digests: false,
             next_digest_read_at: None,
             needs_second_read: false,
-            may_read_at: Some(Instant::now()),
+            shard_read: ShardRead::Idle { not_before: Instant::now() },
             tasks: JoinSet::new(),
         }
     }
@@ -145,18 +150,19 @@ impl ViewSync {
         group: &ActorRef<GroupMsg>,
         now: Instant,
     ) -> Option<Instant> {
-        let at = self.may_read_at?.max(view.next_read()?);
+        let ShardRead::Idle { not_before } = self.shard_read else { return None };
+        let at = not_before.max(view.next_read()?);
         if now < at {
             return Some(at);
         }
-        self.may_read_at = None;
+        self.shard_read = ShardRead::InFlight;
         let store = self.node.store_handle().clone();
         let names = view.take_reads(MAX_SHARDS_PER_READ, now);
         self.spawn(group, async move {
             let reading = store.ask(Verb::Inspect, || store.shared().inspect_all(&names).map(Ok));
             // The error is not logged here, because the reads of the roster report a failing store.
             let mut records = reading.await.unwrap_or_default().into_iter();
-            GroupMsg::Read(
+            GroupMsg::LeasesRead(
                 names.into_iter().map(|name| (name, records.next().and_then(Result::ok))).collect(),
             )
         });
@@ -167,7 +173,7 @@ impl ViewSync {
     pub(super) fn on_read(&mut self, answers: &[(LeaseName, Option<LeaseRecord>)], now: Instant) {
         let has_failed = answers.iter().all(|(_, record)| record.is_none());
         let pause = if has_failed { RETRY_DELAY } else { PAUSE_PER_SHARD * answers.len() as u32 };
-        self.may_read_at = Some(now + pause);
+        self.shard_read = ShardRead::Idle { not_before: now + pause };
     }
 
     /// Runs a request in the background, and sends its result to the group.

@@ -54,8 +54,10 @@ pub(in crate::shards) fn targets(members: &[Member], shards: &[Shard], costs: &[
     let largest_small = largest_small_cost(members, costs);
     let movable = (0..shards.len()).filter(|&index| costs[index] > 0);
     let (large, small): (Vec<_>, Vec<_>) = movable.partition(|&index| costs[index] as f64 > largest_small);
-    plan.balance(&large, plan.sums(large.iter().copied()), fair_level);
-    plan.balance(&small, plan.sums(0..shards.len()), 0.0);
+    // Only members that the large shards alone put above the fair level give one away. Any member may give
+    // away small shards.
+    plan.balance(&large, plan.costs_by_member(large.iter().copied()), fair_level);
+    plan.balance(&small, plan.costs_by_member(0..shards.len()), 0.0);
     plan.targets
 }
 
@@ -86,7 +88,7 @@ pub(in crate::shards) fn standbys(
     targets: &[Option<usize>],
 ) -> Vec<Option<usize>> {
     let plan = Plan { members, shards, costs, targets: targets.to_vec() };
-    let planned_costs = plan.sums(0..shards.len());
+    let planned_costs = plan.costs_by_member(0..shards.len());
     let mut standbys = vec![None; shards.len()];
     for (lost_member, orphans) in by_member(members, targets.iter().copied()).into_iter().enumerate() {
         let acceptable_level = plan.fair_level(Some(lost_member)) * STANDBY_SLACK;
@@ -151,20 +153,20 @@ impl Plan<'_> {
     }
 
     /// Returns the total cost of these shards on each member.
-    fn sums(&self, shards: impl Iterator<Item = usize>) -> Vec<u64> {
-        let mut sums = vec![0; self.members.len()];
+    fn costs_by_member(&self, shards: impl Iterator<Item = usize>) -> Vec<u64> {
+        let mut member_costs = vec![0; self.members.len()];
         for index in shards {
             if let Some(member) = self.targets[index] {
-                sums[member] += self.costs[index];
+                member_costs[member] += self.costs[index];
             }
         }
-        sums
+        member_costs
     }
 
     /// Assigns each shard that has no owner to the member whose level is then lowest.
     fn place_orphans(&mut self) {
         let orphans = (0..self.shards.len()).filter(|&index| self.targets[index].is_none()).collect();
-        for (index, member) in self.place(orphans, self.sums(0..self.shards.len()), None, 0.0) {
+        for (index, member) in self.place(orphans, self.costs_by_member(0..self.shards.len()), None, 0.0) {
             self.targets[index] = Some(member);
         }
     }
@@ -174,7 +176,7 @@ impl Plan<'_> {
     fn place(
         &self,
         mut orphans: Vec<usize>,
-        mut sums: Vec<u64>,
+        mut member_costs: Vec<u64>,
         lost_member: Option<usize>,
         acceptable_level: f64,
     ) -> Vec<(usize, usize)> {
@@ -182,11 +184,12 @@ impl Plan<'_> {
         let mut placements = Vec::new();
         for index in orphans {
             let best = self.members_without(lost_member).min_by_key(|&member| {
-                let level = self.level(member, sums[member] + self.costs[index]).max(acceptable_level);
+                let level =
+                    self.level(member, member_costs[member] + self.costs[index]).max(acceptable_level);
                 (sort_key(level), Reverse(score(self.shards[index].hash, self.members[member].hash)))
             });
             if let Some(best) = best {
-                sums[best] += self.costs[index];
+                member_costs[best] += self.costs[index];
                 placements.push((index, best));
             }
         }
@@ -196,7 +199,7 @@ impl Plan<'_> {
     /// Moves the `movable` shards until no allowed move is left. Levels are computed from `counted_costs`,
     /// which has one sum for each member. Only members above `min_giver_level` give shards away.
     fn balance(&mut self, movable: &[usize], mut counted_costs: Vec<u64>, min_giver_level: f64) {
-        let mut total_costs = self.sums(0..self.shards.len());
+        let mut total_costs = self.costs_by_member(0..self.shards.len());
         let mut held = self.movable_by_member(movable);
         let mut busiest_first: Vec<_> = (0..self.members.len()).collect();
         loop {
@@ -208,9 +211,9 @@ impl Plan<'_> {
             self.targets[shard.index] = Some(to);
             held[from].remove(&shard);
             held[to].insert(shard);
-            for sums in [&mut counted_costs, &mut total_costs] {
-                sums[from] -= shard.cost;
-                sums[to] += shard.cost;
+            for member_costs in [&mut counted_costs, &mut total_costs] {
+                member_costs[from] -= shard.cost;
+                member_costs[to] += shard.cost;
             }
         }
     }
@@ -220,18 +223,21 @@ impl Plan<'_> {
         &self,
         busiest_first: &[usize],
         held: &[BTreeSet<Movable>],
-        sums: &[u64],
+        member_costs: &[u64],
         min_giver_level: f64,
     ) -> Option<Move> {
         // Among members of equal weight, the idlest is the best receiver. It comes last, and so
         // overwrites the others in the map.
         let idlest_by_weight: BTreeMap<_, _> =
             busiest_first.iter().map(|&member| (self.members[member].weight, member)).collect();
-        let mut givers =
-            busiest_first.iter().copied().take_while(|&from| self.level(from, sums[from]) > min_giver_level);
+        let mut givers = busiest_first
+            .iter()
+            .copied()
+            .take_while(|&from| self.level(from, member_costs[from]) > min_giver_level);
         givers.find_map(|from| {
-            let moves =
-                idlest_by_weight.values().filter_map(|&to| self.best_move(&held[from], from, to, sums));
+            let moves = idlest_by_weight
+                .values()
+                .filter_map(|&to| self.best_move(&held[from], from, to, member_costs));
             moves.min_by_key(|step| sort_key(step.peak))
         })
     }
@@ -253,10 +259,17 @@ impl Plan<'_> {
     }
 
     /// Returns the allowed move between two members that minimises the higher of their levels.
-    fn best_move(&self, held: &BTreeSet<Movable>, from: usize, to: usize, sums: &[u64]) -> Option<Move> {
-        let capacity_up_to = |level: f64| ((level * self.weight(to)) as u64).saturating_sub(sums[to]);
-        let max_cost = capacity_up_to(self.level(from, sums[from]) * MAX_RECEIVER_RATIO);
-        let even_level = (sums[from] + sums[to]) as f64 / (self.weight(from) + self.weight(to));
+    fn best_move(
+        &self,
+        held: &BTreeSet<Movable>,
+        from: usize,
+        to: usize,
+        member_costs: &[u64],
+    ) -> Option<Move> {
+        let capacity_up_to = |level: f64| ((level * self.weight(to)) as u64).saturating_sub(member_costs[to]);
+        let max_cost = capacity_up_to(self.level(from, member_costs[from]) * MAX_RECEIVER_RATIO);
+        let even_level =
+            (member_costs[from] + member_costs[to]) as f64 / (self.weight(from) + self.weight(to));
         let above_ideal = Movable::first_with(capacity_up_to(even_level).min(max_cost) + 1);
 
         // The candidates are the shards whose costs are closest to the ideal, from below and from above.
@@ -265,7 +278,9 @@ impl Plan<'_> {
         let smaller = closest_below.and_then(|last| held.range(Movable::first_with(last.cost)..).next());
         let larger = held.range(above_ideal..).next().filter(|shard| shard.cost <= max_cost);
         let moves = smaller.into_iter().chain(larger).map(|&shard| {
-            let peak = self.level(to, sums[to] + shard.cost).max(self.level(from, sums[from] - shard.cost));
+            let peak = self
+                .level(to, member_costs[to] + shard.cost)
+                .max(self.level(from, member_costs[from] - shard.cost));
             Move { shard, from, to, peak }
         });
         moves.min_by_key(|step| sort_key(step.peak))

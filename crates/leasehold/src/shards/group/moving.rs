@@ -66,7 +66,9 @@ impl Group {
         }
 
         let is_balanced = due.is_empty();
-        if !self.view.membership.is_settled(now, is_balanced) && self.settings.weight > 0 {
+        let is_settled = self.view.membership.update_settled(now, is_balanced);
+        // Moves for balance wait until the membership is stable. A draining replica hands over at once.
+        if !is_settled && self.settings.weight > 0 {
             due.clear();
         }
         self.moves.set_due(due);
@@ -229,7 +231,7 @@ impl Group {
             }
             self.settings.report.send_modify(|report| report.stopped = Some(leaving.worst_result));
             // Dropping the sender withdraws this replica from the roster, and then stops the actor.
-            self.share = None;
+            self.share_tx = None;
             return;
         }
 

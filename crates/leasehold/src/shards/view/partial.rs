@@ -68,6 +68,7 @@ impl Shard {
         if self.outdated_since.is_some() || self.is_watched {
             return self.outdated_since;
         }
+        // Only vacant shards are polled. Pausing for as long as the vacancy has lasted doubles the interval.
         let vacant_for = self.known_at - self.vacant_since?;
         let pause =
             if self.was_led { vacant_for.max(FIRST_POLL).min(step_in_after / 2) } else { step_in_after };
@@ -81,7 +82,7 @@ impl View {
         self.shards.len() > MAX_SMALL_GROUP_SHARDS && self.members.len() > FEW_MEMBERS
     }
 
-    /// Chooses the shards to watch, and updates `watched`.
+    /// Chooses the shards to watch, and updates `watched`. Those that `is_needed` selects are always watched.
     pub(in crate::shards) fn choose_watched(
         &mut self,
         watched: &NameSet,
@@ -211,7 +212,7 @@ impl View {
                 shard.stickiness = shard.planned_stickiness(&self.members);
                 shard.owner = Some(target.clone());
                 shard.is_taken = true;
-                shard.since = now;
+                shard.changed_at = now;
                 shard.known_at = now;
                 shard.vacant_since = None;
                 self.are_targets_current = false;

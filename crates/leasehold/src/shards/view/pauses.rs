@@ -38,14 +38,14 @@ impl KnownSuspects {
 
     /// Returns the stored pause of a shard. While reads fail, the pause is assumed to end after its length.
     fn pause(&self, shard: &Shard, now: Instant) -> Option<Entry> {
-        let is_known = |length| self.tried_at == self.read_at || now < self.read_at + length;
-        self.latest_entries(shard).find(|entry| entry.pause().is_some_and(is_known))
+        let may_still_apply = |length| self.tried_at == self.read_at || now < self.read_at + length;
+        self.latest_entries(shard).find(|entry| entry.pause().is_some_and(may_still_apply))
     }
 
     /// Returns when to read the roster, if the shard may have a pause that no read has shown yet.
     fn read_due(&self, shard: &Shard) -> Option<Instant> {
         // A new holder needs time to store its entries.
-        let at = if shard.is_taken { shard.since + STORED_WITHIN } else { shard.since };
+        let at = if shard.is_taken { shard.changed_at + STORED_WITHIN } else { shard.changed_at };
         let needs_read = self.tried_at < at && (shard.follows_loss || self.has_entries(shard));
         if needs_read { Some(at) } else { None }
     }
@@ -89,7 +89,7 @@ impl View {
     /// that wrote it is gone.
     pub(super) fn update_pauses(&mut self, now: Instant) {
         let Some(snapshot) = &self.suspects else { return };
-        let is_gone = |entry: &Entry| {
+        let is_writer_gone = |entry: &Entry| {
             !self
                 .membership
                 .processes()
@@ -98,7 +98,7 @@ impl View {
         for shard in self.shards.values_mut() {
             let pause = snapshot
                 .pause(shard, now)
-                .filter(is_gone)
+                .filter(is_writer_gone)
                 .and_then(|entry| snapshot.suspects.describe(&entry));
             if shard.pause.is_some() && pause.is_none() {
                 // Count the vacancy from the end of the pause. Otherwise all members would step in at once.
@@ -106,7 +106,7 @@ impl View {
             }
 
             let is_abandoned =
-                snapshot.latest_entries(shard).filter(is_gone).any(|entry| entry.is_repeated_strike());
+                snapshot.latest_entries(shard).filter(is_writer_gone).any(|entry| entry.is_repeated_strike());
             let is_suspect = snapshot.has_entries(shard);
             let has_changed = is_abandoned != shard.is_abandoned
                 || is_suspect != shard.is_suspect

@@ -80,7 +80,7 @@ impl Script {
             view.plan(true);
             let stays = |shard: &Shard| shard.holder() != Some(&view.me) || view.destination(shard).is_none();
             let is_balanced = view.shards.values().all(stays);
-            is_settled = view.membership.is_settled(self.now, is_balanced);
+            is_settled = view.membership.update_settled(self.now, is_balanced);
         }
         if !is_settled {
             return String::new();
