@@ -10,7 +10,8 @@
 //!
 //! Each term is run by a child actor, the *holder*, which starts the worker and releases the lease. The
 //! *roster* is the store's list of the candidates for a lease. A replica is *warm* if it has the result of
-//! the user's warm-up, and *unfit* if it fails a health check.
+//! the user's warm-up, and *unfit* if it fails a health check. It is *invited* when a leader has
+//! released the lease with a reservation for it.
 
 mod builder;
 mod candidate;
@@ -159,15 +160,15 @@ pub(crate) struct ElectionState {
     /// Watches for the last other candidate to go, while this replica is leaving but ready to take over.
     roster_check: Option<AbortOnDrop>,
     /// Updates the peers whose reachability a service checks. For a shard, the group does this.
-    _ring: Option<JoinSet<()>>,
+    _ring_updates: Option<JoinSet<()>>,
     /// The recent changes of leader, for the detection of flapping.
-    changes: Changes,
+    leader_changes: Changes,
     /// Watches the lease while this replica rests.
     lease_watch: Option<LeaseWatch>,
-    /// Requests to follow the handoffs of the next term.
+    /// Requests of other processes for reports on handoffs, queued until this replica leads.
     early_followers: Vec<Message>,
-    /// Identifies this election among the messenger's readers.
-    id: u64,
+    /// Identifies this election's subscription to messages from other replicas.
+    subscription_id: u64,
     lifecycle: Lifecycle,
     lifecycle_alarm: Alarm<Instant>,
     /// Whether this replica was asked to step down and let others lead.
@@ -175,7 +176,7 @@ pub(crate) struct ElectionState {
     has_led: bool,
     /// The pause between terms. It grows while terms end quickly, so that a worker that fails on every
     /// replica does not cause a hot loop.
-    rest: Backoff,
+    rest_backoff: Backoff,
     rest_alarm: Alarm,
 }
 
@@ -210,27 +211,27 @@ impl Actor for ElectionActor {
         args: ElectionArgs,
     ) -> Result<ElectionState, ActorProcessingErr> {
         // The backoff has jitter, so that replicas do not campaign in lockstep.
-        let rest = backoff(MIN_REST, MAX_REST);
+        let rest_backoff = backoff(MIN_REST, MAX_REST);
         let rest_alarm = message_alarm(&me, || ElectionMsg::Begin);
         let lifecycle_alarm = message_alarm(&me, || ElectionMsg::Wake);
         let succession = Box::new(Succession::new(&args, me));
         Ok(ElectionState {
-            _ring: handoffs::spawn_ring_updates(&args),
+            _ring_updates: handoffs::spawn_ring_updates(&args),
             args,
             phase: Phase::Resting,
             succession,
             preference_check: None,
             health_check: None,
             roster_check: None,
-            changes: Changes::default(),
+            leader_changes: Changes::default(),
             lease_watch: None,
             early_followers: Vec::new(),
-            id: seed::fresh(),
+            subscription_id: seed::fresh(),
             lifecycle: Lifecycle::Running,
             lifecycle_alarm,
             has_stepped_down: false,
             has_led: false,
-            rest,
+            rest_backoff,
             rest_alarm,
         })
     }
@@ -241,7 +242,7 @@ impl Actor for ElectionActor {
         election: &mut ElectionState,
     ) -> Result<(), ActorProcessingErr> {
         let name = election.args.options.name.clone();
-        let id = election.id;
+        let id = election.subscription_id;
         let reader = Callback::new(move |message| drop(me.cast(ElectionMsg::Message(Box::new(message)))));
         let _ = election.args.ctx.messenger.cast(MessengerMsg::Subscribe { name, id, reader });
         Ok(())
@@ -349,7 +350,9 @@ impl ElectionState {
             (Phase::Leading(_), _) => Involvement::Leading,
             (_, Some(Readiness::Ready)) => Involvement::Ready,
             (_, Some(Readiness::WarmingUp)) => Involvement::WarmingUp,
-            (_, None) if self.succession.warmer.as_ref().is_some_and(|warmer| warmer.has_copy()) => {
+            (_, None)
+                if self.succession.warmer.as_ref().is_some_and(|warmer| warmer.is_warm_or_warming()) =>
+            {
                 Involvement::Warm
             }
             (_, None) => Involvement::None,
@@ -400,16 +403,19 @@ impl ElectionState {
             return;
         }
         if self.args.warm_up.is_none() {
-            return self.lifecycle.withdraw(Involvement::Ready, Involvement::Leading);
+            // No other replica needs time to warm up, so withdraw at once.
+            self.lifecycle.withdraw(Involvement::Ready, Involvement::Leading);
+            return;
         }
 
-        // Shards need no roster check, because their group names the remaining successors.
+        // Withdraw as soon as no other candidate is left to hand the lease on to. This check is not needed
+        // for a shard, whose group names the successors, or in a handoff that an operator has requested,
+        // whose old leader stays and can take the lease back.
         let successors = self.lifecycle.departure().map(|departure| &departure.successors);
         if matches!(successors, Some(Successors::Candidates)) && !self.succession.is_requested() {
             let until_last_candidate = self.succession.until_last_candidate();
             let me = me.clone();
-            let runtime = &self.args.ctx.internal_runtime;
-            let check = spawn_on(runtime, async move {
+            let check = spawn_on(&self.args.ctx.internal_runtime, async move {
                 until_last_candidate.await;
                 let _ = me.cast(ElectionMsg::Withdraw { unless: Involvement::Leading, why: SHUTTING_DOWN });
             });
@@ -661,7 +667,7 @@ impl ElectionState {
         // Without a report, the worker was not joined, so wait for the lease to expire.
         let Some(report) = report else { return ttl };
         if report.lasted > ttl.max(MIN_STABLE_TERM) {
-            self.rest.reset();
+            self.rest_backoff.reset();
         }
 
         if matches!(report.handoff_ending, Some(Ending::Done { .. })) {
@@ -677,19 +683,19 @@ impl ElectionState {
         if has_handoff_failed || was_lease_lost {
             // There may be no other candidate, so campaign again without a backoff. The worker's outcome is
             // ignored, because a worker may fail only because it has noticed the loss.
-            return self.rest.jitter(max_jitter);
+            return self.rest_backoff.jitter(max_jitter);
         }
 
         match &report.worker {
             WorkerOutcome::Failed(_) | WorkerOutcome::NotStarted(_) if self.args.is_shard() => {
-                self.rest.next_delay().min(MAX_SHARD_REST)
+                self.rest_backoff.next_delay().min(MAX_SHARD_REST)
             }
             // The worker ended by itself: it had nothing to do, or failed. The growing pause prevents a hot
             // loop.
             WorkerOutcome::Finished | WorkerOutcome::Failed(_) | WorkerOutcome::NotStarted(_) => {
-                self.rest.next_delay()
+                self.rest_backoff.next_delay()
             }
-            WorkerOutcome::Killed => self.rest.jitter(max_jitter),
+            WorkerOutcome::Killed => self.rest_backoff.jitter(max_jitter),
         }
     }
 
@@ -697,7 +703,9 @@ impl ElectionState {
     fn record_change(&mut self, fence: Fence, previous_end: EndReason) {
         // Handoffs of shards do not count, because a rolling restart moves each shard several times.
         let is_planned = self.args.is_shard() && previous_end == EndReason::HandedOff;
-        if !is_planned && let Some(flapping) = self.changes.record(self.args.ctx.now(), fence, previous_end) {
+        if !is_planned
+            && let Some(flapping) = self.leader_changes.record(self.args.ctx.now(), fence, previous_end)
+        {
             let Flapping { changes, within, cause } = flapping;
             let event = Happening::Flapping { changes, within, cause };
             self.args.ctx.events.emit(&self.args.options.name, Some(fence), event);
@@ -706,8 +714,7 @@ impl ElectionState {
 
     /// Publishes the leader that `record` names, unless the record is outdated.
     fn publish_leader_of(&self, record: &LeaseRecord) {
-        let claim = record.claim();
-        let leader = claim.map(|claim| Leader { replica: claim.replica.clone(), fence: claim.fence });
+        let leader = Leader::from_record(record);
         let latest_fence = leader.as_ref().map(|leader| leader.fence).or(record.counter);
         self.publish_leader(leader, latest_fence);
     }
@@ -729,7 +736,7 @@ impl ElectionState {
 impl Drop for ElectionState {
     fn drop(&mut self) {
         let name = self.args.options.name.clone();
-        let id = self.id;
+        let id = self.subscription_id;
         let _ = self.args.ctx.messenger.cast(MessengerMsg::Unsubscribe { name, id });
         // Also runs if the actor was killed, so that `position` never stays at `Leading`.
         self.publish_stopped();

@@ -159,7 +159,7 @@ impl Term {
     /// Returns the parent for the spans of the worker's start.
     pub(crate) fn start_trace(&self) -> &TraceContext {
         match self.work.leadership() {
-            Some(leadership) if !leadership.assumed_in.is_none() => &leadership.assumed_in,
+            Some(leadership) if !leadership.takeover_trace.is_none() => &leadership.takeover_trace,
             _ => &self.claim.acquired_in,
         }
     }

@@ -55,11 +55,19 @@ pub struct ElectionBuilder {
     warm_up_pool: Option<WarmUpPool>,
     preference: Option<Preference>,
     health: Option<Health>,
-    /// For the election of a shard, the group's actor and its limit on acquire requests.
-    group: Option<(ActorCell, Pacer)>,
+    /// Set only for the election of a shard.
+    group: Option<ShardGroup>,
     /// Another term on which each term of this election depends.
     parent: Option<Term>,
     before_work: BeforeWork,
+}
+
+/// The group to which the election of a shard belongs.
+#[derive(Debug)]
+struct ShardGroup {
+    supervisor: ActorCell,
+    /// Limits the concurrent acquire requests of all the group's elections.
+    pacer: Pacer,
 }
 
 /// An election was not started. Nothing was sent to the store.
@@ -77,17 +85,6 @@ pub enum ElectError {
 leasehold_core::debug_as_message!(ElectError);
 
 impl ElectionBuilder {
-    lease_option_setters!(options);
-
-    /// Lets this replica hand leadership over to a candidate of higher [`priority`](Self::priority) while it
-    /// leads. The [`Preference`] has the rules that keep leadership from flapping. While leading, the replica
-    /// reads the list of candidates every second to every minute. Default: off, and a priority only decides
-    /// who leads next.
-    pub fn prefer(mut self, preference: Preference) -> Self {
-        self.preference = Some(preference);
-        self
-    }
-
     fn new(node: Node, name: Result<LeaseName, NameError>) -> Self {
         let options = LeaseOptions::default();
         Self {
@@ -102,6 +99,17 @@ impl ElectionBuilder {
             parent: None,
             before_work: BeforeWork::default(),
         }
+    }
+
+    lease_option_setters!(options);
+
+    /// Lets this replica hand leadership over to a candidate of higher [`priority`](Self::priority) while it
+    /// leads. The [`Preference`] has the rules that keep leadership from flapping. While leading, the replica
+    /// reads the list of candidates every second to every minute. Default: off, and a priority only decides
+    /// who leads next.
+    pub fn prefer(mut self, preference: Preference) -> Self {
+        self.preference = Some(preference);
+        self
     }
 
     /// Sets the health checks that test whether this replica and its successors are reachable. Used by
@@ -120,7 +128,7 @@ impl ElectionBuilder {
         options: LeaseOptions,
         warm_up: Option<WarmUp>,
     ) -> Self {
-        Self { options, warm_up, group: Some((group, pacer)), ..self }
+        Self { options, warm_up, group: Some(ShardGroup { supervisor: group, pacer }), ..self }
     }
 
     /// Turns `keep_warm` on with a pool that several elections may share, or off with `None`.
@@ -405,7 +413,7 @@ impl ElectionBuilder {
             ctx,
             options,
             priority: self.options.priority,
-            pacer: self.group.as_ref().map(|(_, pacer)| pacer.clone()),
+            pacer: self.group.as_ref().map(|group| group.pacer.clone()),
             settings,
             factory,
             standings: standings_tx,
@@ -419,7 +427,7 @@ impl ElectionBuilder {
         };
 
         let actor = match self.group {
-            Some((group, _)) => spawn_under_group(group, args).await?,
+            Some(ShardGroup { supervisor, .. }) => spawn_under_group(supervisor, args).await?,
             None => spawn_under_node(&self.node, args).await?,
         };
 

@@ -75,8 +75,8 @@ pub(super) struct Candidate {
     fitness: Fitness,
     /// The group's limit on concurrent acquire requests. Set only for a shard.
     pacer: Option<Pacer>,
-    /// Whether the last request is the first of its attempt.
-    is_fresh: bool,
+    /// Whether the last request began a new attempt, instead of repeating one whose outcome is unknown.
+    is_new_attempt: bool,
     /// The watch of the lease. Set once the candidate has joined the roster.
     lease_watch: Option<LeaseWatch>,
     rank: Rank,
@@ -108,7 +108,7 @@ impl Candidate {
             priority,
             fitness,
             pacer,
-            is_fresh: false,
+            is_new_attempt: false,
             lease_watch: None,
             rank: Rank::default(),
             alarm: Alarm::calling(move || me.call(CampaignMsg::Wake)),
@@ -183,27 +183,9 @@ impl Candidate {
                 }
                 self.acquisition.on_answer(acquired)
             }
-            CampaignMsg::Observed(record) | CampaignMsg::Inspected(Ok(record)) => {
-                self.acquisition.ctx.origins.remember_ended(&record.name, &record.predecessor);
-                let mut actions = Vec::new();
-                if self.rank.on_record(&record, self.acquisition.campaign.floor()) {
-                    actions = self.acquisition.step(Event::Ranked(self.rank.get()));
-                }
-                actions.extend(self.acquisition.step(Event::Observed(record)));
-                actions
-            }
+            CampaignMsg::Observed(record) | CampaignMsg::Inspected(Ok(record)) => self.on_record(record),
             CampaignMsg::Inspected(Err(error)) => self.acquisition.step(Event::ReadFailed(error)),
-            CampaignMsg::Ranked(rank) => {
-                self.rank = rank;
-                // A holder that was disconnected just after its grant is still in the roster. Do not count it
-                // as a candidate ahead of this one.
-                if let Some(Obstacle::Held(held)) = self.acquisition.campaign.obstacle()
-                    && !held.reserved
-                {
-                    self.rank.pass(&held.by);
-                }
-                self.acquisition.step(Event::Ranked(self.rank.get()))
-            }
+            CampaignMsg::Ranked(rank) => self.on_ranked(rank),
             CampaignMsg::Invited(trace) => {
                 if trace != TraceContext::NONE {
                     self.acquisition.options.trace = trace;
@@ -211,6 +193,30 @@ impl Candidate {
                 self.acquisition.step(Event::Invited)
             }
         }
+    }
+
+    /// Handles a state of the lease. If a candidate ahead of this one has won a term, this one moves up.
+    fn on_record(&mut self, record: LeaseRecord) -> Vec<Action> {
+        self.acquisition.ctx.origins.remember_ended(&record.name, &record.predecessor);
+        let mut actions = Vec::new();
+        let has_moved_up = self.rank.on_record(&record, self.acquisition.campaign.floor());
+        if has_moved_up {
+            actions = self.acquisition.step(Event::Ranked(self.rank.get()));
+        }
+        actions.extend(self.acquisition.step(Event::Observed(record)));
+        actions
+    }
+
+    fn on_ranked(&mut self, rank: Rank) -> Vec<Action> {
+        self.rank = rank;
+        // A holder that was disconnected just after its grant is still in the roster. Do not count it
+        // as a candidate ahead of this one.
+        if let Some(Obstacle::Held(held)) = self.acquisition.campaign.obstacle()
+            && !held.reserved
+        {
+            self.rank.pass(&held.by);
+        }
+        self.acquisition.step(Event::Ranked(self.rank.get()))
     }
 
     /// Carries out the actions, and returns the result of the campaign if one of them ends it.
@@ -229,15 +235,16 @@ impl Candidate {
         None
     }
 
-    /// Sends an acquire request, or holds it back while other candidates have their head start.
-    fn request(&mut self, is_fresh: bool, floor: Option<Fence>) {
-        self.is_fresh = is_fresh;
+    /// Sends an acquire request, or holds it back while other candidates have their head start. The fencing
+    /// token of a grant will exceed `floor`.
+    fn request(&mut self, is_new_attempt: bool, floor: Option<Fence>) {
+        self.is_new_attempt = is_new_attempt;
         // The answer is never `None` with `AcquireMode::Plain`, so `Wake` is only a harmless fallback.
         let done = self.me.reply(|answer: Option<_>| answer.map_or(CampaignMsg::Wake, CampaignMsg::Answered));
-        let request = self.acquisition.request(is_fresh, floor, AcquireMode::Plain, done);
+        let request = self.acquisition.request(is_new_attempt, floor, AcquireMode::Plain, done);
 
         let is_unfit = self.is_unfit();
-        let gives_head_start = is_fresh && (is_unfit || self.may_have_warmer_rival());
+        let gives_head_start = is_new_attempt && (is_unfit || self.may_have_warmer_rival());
         if gives_head_start {
             let alarm = self.head_start_alarm(is_unfit);
             self.delayed_request = Some(Box::new(DelayedRequest { request, _alarm: alarm }));
@@ -262,14 +269,13 @@ impl Candidate {
 
         let head_start = HeadStart {
             length,
-            recovery: OUTAGE_HEAD_START.min(options.timing.ttl()),
+            outage_extension: OUTAGE_HEAD_START.min(options.timing.ttl()),
             // A group reports an outage itself, so its shards need not send a request to surface the error.
             read_retry_limit: if self.is_shard() { Duration::MAX } else { READ_RETRY_LIMIT },
             is_standing_by: self.is_standing_by(),
         };
         let wait = head_start.wait_until_over(ctx.clone(), options.name.clone());
-        let runtime = &ctx.internal_runtime;
-        alarm.ring_after(runtime, async move {
+        alarm.ring_after(&ctx.internal_runtime, async move {
             wait.await;
             // An unfit replica waits longer, so that a cold one, which can do the work, goes first.
             if is_unfit {
@@ -355,7 +361,7 @@ impl Candidate {
 struct HeadStart {
     length: Duration,
     /// The extra time after an outage.
-    recovery: Duration,
+    outage_extension: Duration,
     /// How long failed reads are retried.
     read_retry_limit: Duration,
     /// If false, the election is new, and waits only if the previous term expired or crashed.
@@ -381,19 +387,19 @@ impl HeadStart {
 
         if self.is_standing_by || matches!(predecessor, Predecessor::Expired(_) | Predecessor::Crashed(_)) {
             let follows_outage = started_at.elapsed() >= self.length;
-            sleep(if follows_outage { self.length + self.recovery } else { self.length }).await;
+            sleep(if follows_outage { self.length + self.outage_extension } else { self.length }).await;
         }
     }
 }
 
 /// Whatever ends the campaign, it leaves no waiting request, roster entry, subscription or timer behind
-/// (I11).
+/// (invariant I11).
 impl Drop for Candidate {
     fn drop(&mut self) {
         let id = self.acquisition.id;
         let was_queued = self.pacer.as_ref().is_some_and(|pacer| pacer.cancel(id));
         let is_unsent = was_queued || self.delayed_request.is_some();
-        if self.is_fresh && is_unsent {
+        if self.is_new_attempt && is_unsent {
             // The store has never seen this attempt, so there is nothing to undo.
             self.acquisition.forget_attempt();
         }

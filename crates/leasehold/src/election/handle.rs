@@ -74,10 +74,10 @@ pub struct Election {
     node: Node,
     name: LeaseName,
     actor: ActorRef<ElectionMsg>,
-    seen: Observations,
+    observations: Observations,
     /// The longest time that a stop can take after the worker's deadline: to join it, release, and await the
     /// takeover.
-    longest_end: Duration,
+    max_teardown_time: Duration,
     /// How the latest term ended. The actor writes it, and `stop` returns it.
     last_end: WorstEnd,
     /// Whether `stop` was called, so that the drop need not stop the election.
@@ -101,17 +101,16 @@ impl Election {
         node: &Node,
         name: LeaseName,
         actor: ActorRef<ElectionMsg>,
-        seen: Observations,
-        longest_end: Duration,
+        observations: Observations,
+        max_teardown_time: Duration,
         last_end: WorstEnd,
     ) -> Self {
-        let node = node.clone();
         Self {
-            node,
+            node: node.clone(),
             name,
             actor,
-            seen,
-            longest_end,
+            observations,
+            max_teardown_time,
             last_end,
             is_stopping: false,
             early_drop: EarlyDrop::ALLOWED,
@@ -135,7 +134,7 @@ impl Election {
     /// [`LeaderGuard`](crate::LeaderGuard), for which a handoff waits.
     #[must_use]
     pub fn leading(&self) -> Option<Fence> {
-        match *self.seen.position.borrow() {
+        match *self.observations.position.borrow() {
             Position::Leading(fence) => Some(fence),
             _ => None,
         }
@@ -159,26 +158,26 @@ impl Election {
     /// leader that was cut off may not know that yet.
     #[must_use]
     pub fn leader(&self) -> Option<Leader> {
-        self.seen.leader.borrow().clone()
+        self.observations.leader.borrow().clone()
     }
 
     /// Returns a receiver that follows the [leader](Self::leader). A slow reader sees only the latest value.
     #[must_use]
     pub fn leaders(&self) -> watch::Receiver<Option<Leader>> {
-        self.seen.leader.clone()
+        self.observations.leader.clone()
     }
 
     /// Returns a receiver that follows what this election is doing. A slow reader sees only the latest value.
     /// [`Election::standings`] is an ordered stream that contains every loss.
     #[must_use]
     pub fn position(&self) -> watch::Receiver<Position> {
-        self.seen.position.clone()
+        self.observations.position.clone()
     }
 
     /// The standings of all terms of this election, in order. Every `Lost` is in the stream. The stream has a
     /// single consumer.
     pub const fn standings(&mut self) -> &mut Standings {
-        &mut self.seen.standings
+        &mut self.observations.standings
     }
 
     /// Ends the present term, if there is one, and lets other replicas lead. The lease is handed over to a
@@ -331,8 +330,9 @@ impl Election {
 
     /// Returns the latest time at which the election ends under `plan`, unless its worker blocks its thread.
     pub(crate) fn latest_end(&self, plan: &StopPlan) -> Instant {
-        // `longest_end` is the sum of four timeouts, none of which may exceed a day.
-        plan.work_until + self.longest_end.min(MAX_TTL * 4)
+        // `max_teardown_time` is the sum of four timeouts. Allow a day for each, so that the addition cannot
+        // overflow.
+        plan.work_until + self.max_teardown_time.min(MAX_TTL * 4)
     }
 
     /// Returns the result of the stop, once the election has ended.
@@ -350,7 +350,7 @@ impl Drop for Election {
         if self.is_stopping || self.node.is_shutting_down() {
             return;
         }
-        let has_failed = matches!(*self.seen.position.borrow(), Position::Failed(_));
+        let has_failed = matches!(*self.observations.position.borrow(), Position::Failed(_));
         if !has_failed {
             self.early_drop.warn_if_early("election", &self.name);
         }

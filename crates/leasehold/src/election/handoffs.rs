@@ -5,7 +5,7 @@
 //! reports on all handoffs of a term. A *stay* is the time after a requested handoff in which priorities are
 //! ignored, so that they do not undo it. The *roster* is the store's list of candidates.
 
-use super::{ElectionArgs, ElectionMsg, ElectionState, Phase, message_alarm};
+use super::{ElectionArgs, ElectionMsg, ElectionState, Phase, message_alarm, succession::ShouldAcquire};
 use crate::{
     client::messenger::MessengerMsg,
     handoff::{Handover, Progress, Requester},
@@ -64,7 +64,7 @@ impl ElectionState {
 
     /// Handles a message from another process. Returns whether to request the lease at once, because it is
     /// probably reserved for this replica.
-    pub(super) fn on_message(&mut self, message: Message) -> bool {
+    pub(super) fn on_message(&mut self, message: Message) -> ShouldAcquire {
         let result = match &*message.kind {
             request::ASK => {
                 request::decode(&message).map(|request| self.on_remote_request(&message, request))
@@ -78,9 +78,8 @@ impl ElectionState {
         false
     }
 
-    /// Decodes and handles a message between a leader and a candidate. Returns whether to request the lease
-    /// at once.
-    fn decode_handoff_message(&mut self, message: Message) -> bool {
+    /// Decodes and handles a message between a leader and a candidate.
+    fn decode_handoff_message(&mut self, message: Message) -> ShouldAcquire {
         match wire::decode(&message) {
             Ok(handoff_message) => self.on_handoff_message(message.from, handoff_message),
             Err(Unreadable::NotOurs) => {
@@ -94,9 +93,8 @@ impl ElectionState {
         }
     }
 
-    /// Routes a leader's message to the succession, and a candidate's answer to the holder. Returns whether
-    /// to request the lease at once.
-    fn on_handoff_message(&mut self, from: ReplicaId, message: HandoffMessage) -> bool {
+    /// Routes a leader's message to the succession, and a candidate's answer to the holder.
+    fn on_handoff_message(&mut self, from: ReplicaId, message: HandoffMessage) -> ShouldAcquire {
         match message.kind {
             MessageKind::Propose { .. } | MessageKind::Yours | MessageKind::Abort => match self.phase {
                 // A leader cannot take over: the message is late, or not meant for this term.

@@ -1,7 +1,7 @@
 //! The leader, as a candidate or an observer sees it.
 
 use crate::{client::watcher::LeaseWatch, node::Node};
-use leasehold_core::{Fence, LeaseName, NameError, ReplicaId, sync::spawn_on};
+use leasehold_core::{Fence, LeaseName, LeaseRecord, NameError, ReplicaId, sync::spawn_on};
 use tokio::sync::watch;
 
 /// The leader of an election.
@@ -11,6 +11,14 @@ pub struct Leader {
     pub replica: ReplicaId,
     /// The fencing token of its term.
     pub fence: Fence,
+}
+
+impl Leader {
+    /// Returns the holder that `record` names, if there is one.
+    pub(super) fn from_record(record: &LeaseRecord) -> Option<Self> {
+        let claim = record.claim()?;
+        Some(Self { replica: claim.replica.clone(), fence: claim.fence })
+    }
 }
 
 impl Node {
@@ -39,8 +47,7 @@ impl Node {
         let (leader_tx, leader_rx) = watch::channel(None);
         let update_tx = leader_tx.clone();
         let lease_watch = LeaseWatch::begin(&ctx.watcher, &name, move |record| {
-            let leader =
-                record.claim().map(|claim| Leader { replica: claim.replica.clone(), fence: claim.fence });
+            let leader = Leader::from_record(&record);
             update_tx.send_if_modified(|current| {
                 let has_changed = *current != leader;
                 *current = leader;
@@ -50,8 +57,7 @@ impl Node {
 
         // Keep the watch alive until the last receiver is dropped or the node stops.
         let node_stopped = self.stopped();
-        let runtime = &ctx.internal_runtime;
-        spawn_on(runtime, async move {
+        spawn_on(&ctx.internal_runtime, async move {
             tokio::select! {
                 () = leader_tx.closed() => {}
                 () = node_stopped => {}

@@ -24,7 +24,9 @@ const QUEUEING_ALLOWANCE: Duration = Duration::from_millis(250);
 /// The congestion window of one group, shared by all clones. Each candidate has at most one request at a
 /// time.
 #[derive(Debug, Clone)]
-pub(crate) struct Pacer(Arc<Mutex<State>>);
+pub(crate) struct Pacer {
+    state: Arc<Mutex<State>>,
+}
 
 #[derive(Debug)]
 struct State {
@@ -42,19 +44,20 @@ struct State {
 
 impl Pacer {
     pub(crate) fn new(store_client: ActorRef<StoreClientMsg>) -> Self {
-        Self(Arc::new(Mutex::new(State {
+        let state = State {
             store_client,
             window: INITIAL_WINDOW,
             min_latency: Duration::MAX,
             order: VecDeque::new(),
             queued_requests: HashMap::new(),
             in_flight: HashMap::new(),
-        })))
+        };
+        Self { state: Arc::new(Mutex::new(state)) }
     }
 
     /// Queues the request, and sends it when the window has room.
     pub(super) fn send(&self, candidate: AttemptId, request: StoreClientMsg) {
-        let mut state = lock(&self.0);
+        let mut state = lock(&self.state);
         if state.in_flight.is_empty() {
             state.window = INITIAL_WINDOW;
             state.min_latency = Duration::MAX;
@@ -67,13 +70,13 @@ impl Pacer {
     /// Sends a successor's queued request at once, regardless of the window, because the lease is reserved
     /// for it only briefly.
     pub(super) fn send_now(&self, candidate: AttemptId) {
-        lock(&self.0).dispatch(candidate);
+        lock(&self.state).dispatch(candidate);
     }
 
     /// Adjusts the window by the latency of an answer, and sends the next requests. A failed request counts
     /// as late.
     pub(super) fn on_answer(&self, candidate: AttemptId, has_failed: bool) {
-        let mut state = lock(&self.0);
+        let mut state = lock(&self.state);
         let Some(sent_at) = state.in_flight.remove(&candidate) else { return };
         let latency = sent_at.elapsed();
         if !has_failed {
@@ -88,7 +91,7 @@ impl Pacer {
     /// Removes a candidate that has ended. Returns whether its request was still queued, and so was never
     /// sent.
     pub(super) fn cancel(&self, candidate: AttemptId) -> bool {
-        let mut state = lock(&self.0);
+        let mut state = lock(&self.state);
         let is_unsent = state.queued_requests.remove(&candidate).is_some();
         state.in_flight.remove(&candidate);
         state.fill_window();

@@ -62,7 +62,7 @@ pub(super) struct Succession {
     pub(super) warmer: Option<Box<Warmer>>,
     health: Health,
     /// Whether the worker has a startup phase that can take time or fail.
-    has_start: bool,
+    has_startup_phase: bool,
     alarm: Alarm,
     proposer: Option<Proposer>,
     /// How long this replica should lead after the takeover before it yields to a higher priority.
@@ -108,7 +108,7 @@ impl Succession {
             name,
             warmer,
             health: args.health.clone(),
-            has_start: args.factory.has_start(),
+            has_startup_phase: args.factory.has_startup_phase(),
             proposer: None,
             stay: Duration::ZERO,
             start_span: None,
@@ -131,7 +131,8 @@ impl Succession {
 
     fn on_warmer_msg(&mut self, msg: WarmerMsg) -> ShouldAcquire {
         let Some(warmer) = &mut self.warmer else { return false };
-        // A leader may rely on its successor's warm-up result, so the result is kept during a handoff.
+        // `Cold` means that the group has no capacity for this warm-up result, so it is discarded. During a
+        // handoff it is kept, because the leader may rely on it.
         if matches!(msg, WarmerMsg::Mode(StandbyMode::Cold)) && self.machine.handoff().is_none() {
             warmer.discard_if_standing_by();
         }
@@ -143,9 +144,9 @@ impl Succession {
     }
 
     pub(super) fn on_message(&mut self, from: ReplicaId, message: HandoffMessage) -> ShouldAcquire {
-        if matches!(message.kind, MessageKind::Propose { .. })
-            && self.machine.handoff() != Some(message.handoff)
-        {
+        let is_new_proposal = matches!(message.kind, MessageKind::Propose { .. })
+            && self.machine.handoff() != Some(message.handoff);
+        if is_new_proposal {
             self.proposer = Some(Proposer { replica: from.clone(), asked_at: self.ctx.now() });
         }
         self.step(Event::Message { from, message })
@@ -166,7 +167,7 @@ impl Succession {
         self.machine.is_requested()
     }
 
-    /// Resolves when the roster shows no other candidate.
+    /// Resolves when the *roster*, the store's list of candidates, has no other replica.
     pub(super) fn until_last_candidate(&self) -> impl Future<Output = ()> + Send + use<> {
         let ctx = self.ctx.clone();
         let name = self.name.clone();
@@ -214,7 +215,7 @@ impl Succession {
         self.start_span = Some(start_span);
         self.trace = TraceContext::NONE;
 
-        if self.has_start {
+        if self.has_startup_phase {
             let actions = self.machine.acquired(self.ctx.now(), fence);
             self.perform(actions);
         }
@@ -256,9 +257,8 @@ impl Succession {
             return TraceContext::NONE;
         }
         let traces = &self.ctx.traces;
-        let trace = &self.trace;
-        let name = &self.name;
-        traces.of(self.takeover_span.get_or_insert_with(|| traces.assume(name, &self.ctx.replica, trace)))
+        let open_span = || traces.assume(&self.name, &self.ctx.replica, &self.trace);
+        traces.of(self.takeover_span.get_or_insert_with(open_span))
     }
 
     fn step(&mut self, event: Event) -> ShouldAcquire {
@@ -335,7 +335,7 @@ impl Succession {
         }
 
         // Let the leader know that this worker has a startup phase.
-        if self.has_start && message.kind == MessageKind::Ready {
+        if self.has_startup_phase && message.kind == MessageKind::Ready {
             message.kind = MessageKind::ReadyToStart;
         }
         let message = wire::encode(&message, &self.ctx.replica);

@@ -24,9 +24,8 @@ const HISTORY_LEN: usize = 8;
 pub(crate) struct WarmUpPool {
     permits: Arc<Semaphore>,
     /// The durations of the latest successful warm-ups.
-    times: Arc<Mutex<VecDeque<Duration>>>,
-    /// The lower bound of the hang timeout.
-    shortest_patience: Duration,
+    recent_durations: Arc<Mutex<VecDeque<Duration>>>,
+    min_hang_timeout: Duration,
 }
 
 impl WarmUpPool {
@@ -34,8 +33,8 @@ impl WarmUpPool {
     pub(crate) fn new(expected_duration: Duration) -> Self {
         Self {
             permits: Arc::new(Semaphore::new(MAX_CONCURRENT)),
-            times: Arc::default(),
-            shortest_patience: expected_duration.max(MIN_HANG_TIMEOUT),
+            recent_durations: Arc::default(),
+            min_hang_timeout: expected_duration.max(MIN_HANG_TIMEOUT),
         }
     }
 
@@ -46,24 +45,24 @@ impl WarmUpPool {
 
     /// Records how long a successful warm-up took.
     pub(super) fn on_success(&self, duration: Duration) {
-        let mut times = lock(&self.times);
-        times.push_front(duration);
-        times.truncate(HISTORY_LEN);
+        let mut recent_durations = lock(&self.recent_durations);
+        recent_durations.push_front(duration);
+        recent_durations.truncate(HISTORY_LEN);
     }
 
     fn max_recent_duration(&self) -> Option<Duration> {
-        lock(&self.times).iter().max().copied()
+        lock(&self.recent_durations).iter().max().copied()
     }
 
     /// Returns the age from which a warm-up is late: 25% more than the slowest recent one, or the minimum
     /// hang timeout if none has succeeded yet.
     pub(crate) fn late_after(&self) -> Duration {
-        self.max_recent_duration().map_or(self.shortest_patience, |duration| duration + duration / 4)
+        self.max_recent_duration().map_or(self.min_hang_timeout, |duration| duration + duration / 4)
     }
 
     /// Returns the age from which a warm-up is considered hung, so that no term waits for it. This is twice
-    /// the duration of the slowest recent one, but no less than the lower bound.
+    /// the duration of the slowest recent one, but no less than `min_hang_timeout`.
     pub(crate) fn hang_timeout(&self) -> Duration {
-        (self.max_recent_duration().unwrap_or_default() * 2).max(self.shortest_patience)
+        (self.max_recent_duration().unwrap_or_default() * 2).max(self.min_hang_timeout)
     }
 }

@@ -68,7 +68,7 @@ pub(crate) enum WarmerMsg {
     /// A warm-up has returned, panicked or timed out.
     Ended { run_id: u64, result: Box<Result<WarmUpOutput, Arc<str>>> },
     /// A term has waited long enough for the warm-up with this id.
-    Overdue(u64),
+    Overdue { run_id: u64 },
 }
 
 enum State {
@@ -118,6 +118,7 @@ pub(super) struct Warmer {
     /// Set only if `keep_warm` is on.
     pool: Option<WarmUpPool>,
     mode: StandbyMode,
+    /// Whether the election is waiting for the lease, as of the last [`Self::reconcile`].
     is_standing_by: bool,
     state: State,
     /// Identifies the latest warm-up, so that a late result of a cancelled one can be ignored.
@@ -163,8 +164,7 @@ impl Warmer {
         matches!(self.state, State::Warm(_))
     }
 
-    /// Returns whether a warm-up has succeeded or is running.
-    pub(super) const fn has_copy(&self) -> bool {
+    pub(super) const fn is_warm_or_warming(&self) -> bool {
         matches!(self.state, State::Running(_) | State::Warm(_))
     }
 
@@ -177,11 +177,12 @@ impl Warmer {
                 self.start(self.ctx.traces.standby_warm_up(&self.name, &self.ctx.replica), Some(permit));
             }
             WarmerMsg::Ended { run_id, result } if run_id == self.run_id => return self.on_ended(*result),
-            WarmerMsg::Overdue(run_id) if run_id == self.run_id && self.is_adopted() => {
-                return self
-                    .on_ended(Err("the warm-up has taken too long, so the worker starts cold".into()));
+            WarmerMsg::Overdue { run_id } if run_id == self.run_id && self.is_adopted() => {
+                let why = "the warm-up has taken too long, so the worker starts cold";
+                return self.on_ended(Err(why.into()));
             }
-            WarmerMsg::Permit(_) | WarmerMsg::Ended { .. } | WarmerMsg::Overdue(_) => {}
+            // The warm-up was cancelled or has moved on since the message was sent.
+            WarmerMsg::Permit(_) | WarmerMsg::Ended { .. } | WarmerMsg::Overdue { .. } => {}
         }
         None
     }
@@ -197,8 +198,7 @@ impl Warmer {
                 let pause = if self.has_failed { self.retry_backoff.next_delay() } else { Duration::ZERO };
                 let pool = pool.clone();
                 let me = self.me.clone();
-                let runtime = &self.ctx.internal_runtime;
-                let task = spawn_on(runtime, async move {
+                let task = spawn_on(&self.ctx.internal_runtime, async move {
                     sleep(pause).await;
                     me.call(WarmerMsg::Permit(pool.acquire().await));
                 });
@@ -221,7 +221,9 @@ impl Warmer {
                 self.start(self.ctx.traces.warm_up(&self.name, &self.ctx.replica, handoff, trace), None);
             }
             State::Running(_) => {}
-            State::Warm(_) => _ = self.end_proposal(WarmUpProgress::Succeeded),
+            State::Warm(_) => {
+                self.end_proposal(WarmUpProgress::Succeeded);
+            }
         }
         self.is_warm()
     }
@@ -279,10 +281,9 @@ impl Warmer {
         }
         let me = self.me.clone();
         let run_id = self.run_id;
-        let runtime = &self.ctx.internal_runtime;
-        let timer = spawn_on(runtime, async move {
+        let timer = spawn_on(&self.ctx.internal_runtime, async move {
             sleep(time_left).await;
-            me.call(WarmerMsg::Overdue(run_id));
+            me.call(WarmerMsg::Overdue { run_id });
         });
 
         let (output_tx, output_rx) = oneshot::channel();

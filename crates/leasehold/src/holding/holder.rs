@@ -146,7 +146,7 @@ impl Actor for LeaseHolder {
 }
 
 fn stop_if_over(me: &ActorRef<HolderMsg>, term: &HeldTerm) {
-    if term.end.phase() == Phase::Over {
+    if term.machine.phase() == Phase::Over {
         me.stop(None);
     }
 }

@@ -167,12 +167,12 @@ impl Renewer {
                 let term = term.clone();
                 // Spawned outside of the supervision tree, so that the end of the worker is reported even if
                 // the tree is killed.
-                let runtime = &ctx.internal_runtime;
-                spawn_on(runtime, async move {
+                spawn_on(&ctx.internal_runtime, async move {
                     let not_started = join_actor(join).await;
                     if not_started.is_some() {
                         term.work.children.abort();
                     } else if let Some(outcome) = term.work.children.unlinked_worker_outcome() {
+                        // An unlinked worker causes no supervision event, so report its end here.
                         holder.call(RenewerEvent::WorkerEnded(outcome));
                     }
                     // Boxed, because this task would otherwise reserve memory for the join during the whole
@@ -330,8 +330,8 @@ impl RenewerState {
                     ctx.events.emit_of(claim, event, is_quiet);
                 }
                 Action::End(cause) => {
-                    // First the grant, so that all checks fail; then the tasks; then the worker, which ends
-                    // with this actor.
+                    // End the grant first, so that all checks fail before the tasks are aborted. The error
+                    // then ends this actor, and the worker with it.
                     term.claim.grant.end(cause.clone());
                     term.work.children.abort();
                     return Err(Box::new(Lost { name: claim.name.clone(), fence: claim.fence, cause }));

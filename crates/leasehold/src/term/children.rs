@@ -70,6 +70,7 @@ struct ChildSet {
     actors: HashMap<ActorId, ActorCell>,
     /// The callbacks that were passed to `Term::spawn_child`.
     on_end: HashMap<ActorId, Reply<WorkerOutcome>>,
+    /// The parent of the actors that are not linked to the renewer. It is also listed in `actors`.
     supervisor: Option<ActorCell>,
     /// The supervision trees below the actors. Created with the first actor.
     forest: Option<Arc<Forest>>,
@@ -78,7 +79,7 @@ struct ChildSet {
     /// Work that depends on this term keeps a receiver, and the join waits until all receivers are dropped.
     dependents: Option<watch::Sender<()>>,
     /// If this work depends on another term, a receiver of that term's `dependents`.
-    parent: Option<watch::Receiver<()>>,
+    parent_guard: Option<watch::Receiver<()>>,
     /// Whether the term is over, so that no task or actor may start.
     is_closed: bool,
     /// Set later than `is_closed` while descendants are stopping or draining, because they may need blocking
@@ -126,7 +127,8 @@ impl Children {
         lock(&self.registry.on_failure).push(Callback::new(callback));
     }
 
-    /// Spawns a task whose panic ends the term. If the term is already over, the task is dropped.
+    /// Spawns a task whose panic ends the term. If the term is already over, the task is dropped. While
+    /// `is_stopping` returns true, the task is among the first to resume after a pause of [`paced`].
     pub(super) fn spawn(
         &self,
         task: BoxFuture<'static, ()>,
@@ -332,7 +334,7 @@ impl Children {
             dependents.closed().await;
         }
         // All of this work has ended, so the term that it depends on may now be released.
-        drop(running.parent);
+        drop(running.parent_guard);
     }
 
     /// Closes the set and takes the children out of it, so that they can be awaited without the lock.
@@ -365,8 +367,8 @@ impl Children {
 
     /// Keeps the result of another term's [`add_dependent`](Self::add_dependent) until this work has been
     /// joined.
-    pub(crate) fn keep_until_joined(&self, parent: watch::Receiver<()>) {
-        lock(&self.registry.running).parent = Some(parent);
+    pub(crate) fn keep_until_joined(&self, guard: watch::Receiver<()>) {
+        lock(&self.registry.running).parent_guard = Some(guard);
     }
 }
 

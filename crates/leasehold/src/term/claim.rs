@@ -110,7 +110,7 @@ impl ClaimState {
 
     /// Returns the shorter of the last two latencies, because one late answer does not mean that the store is
     /// slow.
-    pub(crate) fn lasting_latency(&self) -> Duration {
+    pub(crate) fn sustained_latency(&self) -> Duration {
         let latency = lock(&self.latency);
         latency.last.min(latency.previous)
     }

@@ -14,7 +14,9 @@ tokio::task_local! {
 
 /// A handle to the worker of an election or a shard. The worker's tasks, actors and holds all inherit it.
 #[derive(Debug, Clone)]
-pub(crate) struct ElectedWorker(Arc<Shared>);
+pub(crate) struct ElectedWorker {
+    shared: Arc<Shared>,
+}
 
 #[derive(Debug)]
 struct Shared {
@@ -29,12 +31,13 @@ struct State {
     /// Whether a service is admitting or draining calls to the worker.
     is_serving: bool,
     /// Whether a shutdown refused a hold while `is_serving` was set, which may have failed a call.
-    has_cut_call: bool,
+    may_have_failed_call: bool,
 }
 
 impl State {
     /// Returns whether the worker may take holds during a shutdown. Once it is asked to stop and has drained
-    /// its calls, holds are refused, because its loop may exit only on that error.
+    /// its calls, holds are refused, because a worker that takes holds in a loop may not exit until one
+    /// fails.
     const fn may_hold(&self) -> bool {
         match self.phase {
             WorkerPhase::Working => true,
@@ -57,15 +60,15 @@ pub(crate) enum WorkerPhase {
 
 impl ElectedWorker {
     pub(crate) fn new(node: ActorId) -> Self {
-        let state = State { phase: WorkerPhase::Working, is_serving: false, has_cut_call: false };
-        Self(Arc::new(Shared { node, state: watch::Sender::new(state) }))
+        let state = State { phase: WorkerPhase::Working, is_serving: false, may_have_failed_call: false };
+        Self { shared: Arc::new(Shared { node, state: watch::Sender::new(state) }) }
     }
 
     /// Returns the worker on whose behalf the caller runs, if it belongs to `node`. A worker of another node
     /// is ignored, because a shutdown of `node` never stops it.
     pub(crate) fn current(node: ActorId) -> Option<Self> {
         let worker = CURRENT.try_with(Clone::clone).ok().flatten();
-        worker.filter(|worker| worker.0.node == node)
+        worker.filter(|worker| worker.shared.node == node)
     }
 
     /// Makes `worker` the current one while `future` runs.
@@ -80,7 +83,7 @@ impl ElectedWorker {
 
     /// Sets the phase, unless the worker has already ended.
     pub(super) fn set_phase(&self, next: WorkerPhase) {
-        self.0.state.send_modify(|state| {
+        self.shared.state.send_modify(|state| {
             if state.phase != WorkerPhase::Ended {
                 state.phase = next;
             }
@@ -88,31 +91,35 @@ impl ElectedWorker {
     }
 
     pub(crate) fn set_serving(&self, is_serving: bool) {
-        self.0.state.send_modify(|state| state.is_serving = is_serving);
+        self.shared.state.send_modify(|state| state.is_serving = is_serving);
     }
 
     /// Records that a shutdown has refused one of the worker's holds.
     pub(crate) fn on_hold_refused(&self) {
-        self.0.state.send_modify(|state| state.has_cut_call |= state.is_serving);
+        self.shared.state.send_modify(|state| state.may_have_failed_call |= state.is_serving);
     }
 
     /// Returns whether a hold was refused while the worker served calls, so that a call may have failed.
-    pub(crate) fn has_cut_call(&self) -> bool {
-        self.0.state.borrow().has_cut_call
+    pub(crate) fn may_have_failed_call(&self) -> bool {
+        self.shared.state.borrow().may_have_failed_call
     }
 
     /// Returns when the worker must have stopped, or `None` if it is not being asked to stop.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        if let WorkerPhase::Quiescing { until } = self.0.state.borrow().phase { Some(until) } else { None }
+        if let WorkerPhase::Quiescing { until } = self.shared.state.borrow().phase {
+            Some(until)
+        } else {
+            None
+        }
     }
 
     /// Returns whether the worker may keep and take holds during a shutdown.
     pub(crate) fn may_hold(&self) -> bool {
-        self.0.state.borrow().may_hold()
+        self.shared.state.borrow().may_hold()
     }
 
     /// Waits until [`may_hold`](Self::may_hold) is false. Cancel safe.
     pub(crate) async fn wait_until_refused(&self) {
-        let _ = self.0.state.subscribe().wait_for(|state| !state.may_hold()).await;
+        let _ = self.shared.state.subscribe().wait_for(|state| !state.may_hold()).await;
     }
 }

@@ -39,7 +39,7 @@ pub(super) struct Forest {
     worker_runtime: Handle,
     /// The actor that renews the lease, and to which roots are initially linked, if the term has one.
     renewer: Option<ActorCell>,
-    /// Mirrors `state.killed.is_some()`, so that a root can check it on every poll without the lock.
+    /// Mirrors `state.kill_scope.is_some()`, so that a root can check it on every poll without the lock.
     is_over: AtomicBool,
     state: Mutex<State>,
 }
@@ -63,7 +63,7 @@ struct State {
     /// The leaf actors that were still running when a graceful stop was cut short.
     living_leaves: Vec<ActorCell>,
     /// Which descendants have been killed. `None` until the term is over.
-    killed: Option<Kill>,
+    kill_scope: Option<Kill>,
 }
 
 /// The deadlines of a graceful stop. Each descendant gets as much time as the worker, so one that began
@@ -88,7 +88,7 @@ impl Forest {
         is_over: bool,
     ) -> Arc<Self> {
         let state = State {
-            killed: if is_over { Some(Kill::All) } else { None },
+            kill_scope: if is_over { Some(Kill::All) } else { None },
             budget: BudgetShare::new(budget),
             ..State::default()
         };
@@ -142,7 +142,7 @@ impl Forest {
 
     /// Starts the periodic walks, unless they already run, the term is over, or there is no tree.
     fn ensure_walker(self: &Arc<Self>, state: &mut State) {
-        if state.walker.is_none() && state.killed.is_none() && !state.trees.is_empty() {
+        if state.walker.is_none() && state.kill_scope.is_none() && !state.trees.is_empty() {
             state.walker =
                 Some(spawn_on(&self.worker_runtime, walk_at_intervals(Arc::downgrade(self))).into());
         }
@@ -152,7 +152,7 @@ impl Forest {
     pub(super) fn kill(&self, mut roots: Vec<ActorCell>, which: Kill) {
         let mut state = lock(&self.state);
         // A later call can widen the kill from `Running` to `All`, but never narrow it.
-        state.killed = state.killed.max(Some(which));
+        state.kill_scope = state.kill_scope.max(Some(which));
         self.is_over.store(true, Ordering::SeqCst);
         state.walker = None;
         state.budget.set_actor_count(0);
@@ -188,7 +188,7 @@ impl Forest {
         }
         // Forget the stopped actors, so that a `Term` that the user keeps does not keep their memory.
         for tree in lock(&self.state).trees.values_mut() {
-            tree.record();
+            tree.refresh();
         }
     }
 
@@ -220,9 +220,9 @@ impl State {
 
     /// Walks all trees and forgets those that have ended, unless the term is over.
     fn walk_trees(&mut self) {
-        if self.killed.is_none() {
+        if self.kill_scope.is_none() {
             for tree in self.trees.values_mut() {
-                tree.record();
+                tree.refresh();
             }
             self.trees.retain(|_, tree| !tree.have_ended());
         }
@@ -245,7 +245,7 @@ impl State {
 
     /// Updates this term's share of the node's walk budget, and returns the time until the next walk.
     fn walk_interval(&mut self) -> Duration {
-        if self.killed.is_none() {
+        if self.kill_scope.is_none() {
             self.budget.set_actor_count(self.trees.values().map(|tree| 1 + tree.len()).sum());
         }
         let min_interval = if self.is_stopping { STOPPING_WALK_INTERVAL } else { WALK_INTERVAL };

@@ -40,7 +40,7 @@ pub(crate) enum Warmth {
 }
 
 /// Why a worker ends its term without being asked.
-pub(crate) struct OwnEnd {
+pub(crate) struct WorkerStopReason {
     /// Who decided to end the term, for the span of its end.
     pub(crate) by: Arc<str>,
     pub(crate) reason: Arc<str>,
@@ -51,7 +51,7 @@ pub(crate) struct Leadership {
     /// Registers a health check with the election, for a dependency that its workers need.
     pub(crate) on_need: Callback<Check>,
     /// The trace of the takeover. It is empty unless the term has begun by a handoff.
-    pub(super) assumed_in: TraceContext,
+    pub(super) takeover_trace: TraceContext,
     /// Tells the election that the worker can do its work from now on.
     pub(crate) on_started: Callback<()>,
     /// Tells the holder that the root of a tree has begun to stop.
@@ -59,7 +59,7 @@ pub(crate) struct Leadership {
     /// Set if a service intercepts the messages of the worker actor.
     pub(crate) interceptor: OnceLock<Interceptor>,
     /// Set if the worker has given a reason for ending the term by itself.
-    pub(crate) own_end: OnceLock<OwnEnd>,
+    pub(crate) worker_stop_reason: OnceLock<WorkerStopReason>,
     /// The last value passed to `Term::set_load`.
     pub(super) load: Mutex<Option<f64>>,
     warm_up_output: Mutex<Option<WarmUpOutput>>,
@@ -75,7 +75,7 @@ impl Leadership {
     pub(crate) fn new(
         on_need: Callback<Check>,
         warmth: Warmth,
-        assumed_in: TraceContext,
+        takeover_trace: TraceContext,
         on_started: Callback<()>,
     ) -> Self {
         let (warm_up_output, pending_warm_up) = match warmth {
@@ -85,11 +85,11 @@ impl Leadership {
         };
         Self {
             on_need,
-            assumed_in,
+            takeover_trace,
             on_started,
             on_root_stopping: OnceLock::new(),
             interceptor: OnceLock::new(),
-            own_end: OnceLock::new(),
+            worker_stop_reason: OnceLock::new(),
             load: Mutex::new(None),
             warm_up_output: Mutex::new(warm_up_output),
             pending_warm_up: Mutex::new(pending_warm_up),
@@ -156,7 +156,7 @@ impl Leadership {
 
     /// Records why the worker ends the term by itself. Only the first call has an effect.
     pub(crate) fn set_own_end(&self, by: &str, reason: &str) {
-        self.own_end.get_or_init(|| OwnEnd { by: by.into(), reason: reason.into() });
+        self.worker_stop_reason.get_or_init(|| WorkerStopReason { by: by.into(), reason: reason.into() });
     }
 
     pub(crate) fn is_interrupted(&self) -> bool {

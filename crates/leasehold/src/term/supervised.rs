@@ -53,7 +53,7 @@ pub(crate) struct Supervised<A> {
     elected_worker: Option<ElectedWorker>,
     /// The end of a child that the actor has just handled. Cleared once a probe shows that the actor keeps
     /// running.
-    cause: Mutex<Option<ChildEnd>>,
+    last_child_end: Mutex<Option<ChildEnd>>,
     on_failure: Option<Callback<Arc<str>>>,
     /// Set if the actor is the worker.
     work: Option<Arc<dyn EndRecord>>,
@@ -68,7 +68,7 @@ impl<A> Supervised<A> {
             start_origin: origin.or_here(),
             origin: origin.clone(),
             elected_worker,
-            cause: Mutex::new(None),
+            last_child_end: Mutex::new(None),
             on_failure: None,
             work: None,
         }
@@ -107,7 +107,7 @@ impl<A> Supervised<A> {
     /// Remembers the end of a child as the possible cause of a stop. A draining actor may see several
     /// children end, so an unexplained end replaces only one that was certainly normal.
     fn remember_cause(&self, cause: ChildEnd) {
-        let mut stored_cause = lock(&self.cause);
+        let mut stored_cause = lock(&self.last_child_end);
         if stored_cause.as_ref().is_none_or(ChildEnd::is_orderly) || !cause.is_unexplained() {
             *stored_cause = Some(cause);
         }
@@ -170,7 +170,7 @@ impl<A: Actor> Actor for Supervised<A> {
     }
 
     async fn post_stop(&self, me: ActorRef<A::Msg>, state: &mut A::State) -> HookResult {
-        let cause = lock(&self.cause).take();
+        let cause = lock(&self.last_child_end).take();
         let is_asked_to_stop = self.root.is_asked_to_stop();
         self.root.on_post_stop();
         self.run_hook(move || async move {
@@ -218,10 +218,10 @@ impl<A: Actor> Actor for Supervised<A> {
         state: &mut A::State,
     ) -> HookResult {
         if is_probe(&event) {
-            // The event is a probe, so no stop is pending. A draining actor keeps its cause, because the
-            // probe may have been sent for an earlier child than the one that made it drain.
+            // A stop would have overtaken the probe, so none is pending. A draining actor keeps its cause,
+            // because the probe may have been sent for an earlier child than the one that made it drain.
             if me.get_status() != ActorStatus::Draining {
-                *lock(&self.cause) = None;
+                *lock(&self.last_child_end) = None;
             }
             return Ok(());
         }

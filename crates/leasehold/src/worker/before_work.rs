@@ -4,22 +4,24 @@ use crate::term::{Leadership, Term};
 use leasehold_core::BoxFuture;
 use std::{fmt, sync::Arc};
 
-type Step = dyn Fn(&Term) -> BoxFuture<'static, ()> + Send + Sync;
+type Hook = dyn Fn(&Term) -> BoxFuture<'static, ()> + Send + Sync;
 
-/// An optional step that runs on the worker's runtime, while the lease is already being renewed.
+/// An optional hook that runs on the worker's runtime, while the lease is already being renewed.
 #[derive(Clone, Default)]
-pub(crate) struct BeforeWork(Option<Arc<Step>>);
+pub(crate) struct BeforeWork {
+    hook: Option<Arc<Hook>>,
+}
 
 impl BeforeWork {
-    pub(crate) fn new(step: impl Fn(&Term) -> BoxFuture<'static, ()> + Send + Sync + 'static) -> Self {
-        Self(Some(Arc::new(step)))
+    pub(crate) fn new(hook: impl Fn(&Term) -> BoxFuture<'static, ()> + Send + Sync + 'static) -> Self {
+        Self { hook: Some(Arc::new(hook)) }
     }
 
-    /// Runs the step, and then waits for the term's warm-up if that is still running. Returns whether it
+    /// Runs the hook, and then waits for the term's warm-up if that is still running. Returns whether it
     /// waited for a warm-up, in which case the term may be over or about to end.
     pub(super) async fn run(self, term: &Term) -> bool {
-        if let Some(step) = self.0 {
-            step(term).await;
+        if let Some(hook) = self.hook {
+            hook(term).await;
         }
         if let Some(leadership) = term.work.leadership()
             && leadership.has_pending_warm_up()

@@ -30,7 +30,7 @@ impl WorkerFactory for DependentFactory {
         Ok(worker)
     }
 
-    fn has_start(&self) -> bool {
-        self.inner.has_start()
+    fn has_startup_phase(&self) -> bool {
+        self.inner.has_startup_phase()
     }
 }

@@ -6,7 +6,7 @@
 use super::{
     BeforeWork, LocalWorker, Notice, Worker,
     started::Startup,
-    watched::{Start, supervised_worker},
+    watched::{WorkerArgs, supervised_worker},
 };
 use crate::{
     support::{reply::Callback, supervision::StartTask},
@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 
 /// Starts a worker for each term.
 pub(crate) trait WorkerFactory: Send + Sync + 'static {
-    /// Starts a worker as the renewer's child on the `worker_runtime` runtime. Returns before the worker's `pre_start`
+    /// Starts a worker as the renewer's child on `worker_runtime`. Returns before the worker's `pre_start`
     /// has run, so that a slow start does not delay renewals.
     fn spawn_worker(
         &self,
@@ -28,7 +28,7 @@ pub(crate) trait WorkerFactory: Send + Sync + 'static {
     ) -> Result<SpawnedWorker, SpawnErr>;
 
     /// Returns whether the worker has a startup phase that can take time or fail, as an actor does.
-    fn has_start(&self) -> bool {
+    fn has_startup_phase(&self) -> bool {
         false
     }
 
@@ -63,15 +63,15 @@ pub(super) fn spawn_linked_on<A: Actor>(
 /// Starts a user's actor for each term.
 pub(crate) struct ActorFactory<W: Worker> {
     make: Arc<MakeWorker<W>>,
-    before: BeforeWork,
-    local: LocalWorker,
+    before_work: BeforeWork,
+    local_worker: LocalWorker,
 }
 
 type MakeWorker<W> = dyn Fn(Term) -> (W, <W as Actor>::Arguments) + Send + Sync;
 
 impl<W: Worker> ActorFactory<W> {
-    pub(crate) fn new(make: Arc<MakeWorker<W>>, before: BeforeWork) -> Self {
-        Self { make, before, local: LocalWorker::default() }
+    pub(crate) fn new(make: Arc<MakeWorker<W>>, before_work: BeforeWork) -> Self {
+        Self { make, before_work, local_worker: LocalWorker::default() }
     }
 }
 
@@ -82,7 +82,7 @@ impl<W: Worker> WorkerFactory for ActorFactory<W> {
         renewer: ActorCell,
         worker_runtime: &Handle,
     ) -> Result<SpawnedWorker, SpawnErr> {
-        let startup = Startup::new(&term, self.local.clone());
+        let startup = Startup::new(&term, self.local_worker.clone());
         let worker = supervised_worker(&term, startup.clone(), term.work.children.root(Role::Worker));
         let make = self.make.clone();
         let worker_term = term.clone();
@@ -91,19 +91,22 @@ impl<W: Worker> WorkerFactory for ActorFactory<W> {
                 let _ = actor.send_message(message);
             }
         });
-        let args =
-            Start::<W> { before: self.before.clone(), make: Box::new(move || make(worker_term)), on_notice };
+        let args = WorkerArgs::<W> {
+            before_work: self.before_work.clone(),
+            make: Box::new(move || make(worker_term)),
+            on_notice,
+        };
         let (actor, join) = spawn_linked_on(worker, args, renewer, worker_runtime)?;
         let cell = Some(actor.get_cell());
         let notify = move |notice| startup.notify(&term, notice);
         Ok(SpawnedWorker { cell, join, notify: Callback::new(notify) })
     }
 
-    fn has_start(&self) -> bool {
+    fn has_startup_phase(&self) -> bool {
         true
     }
 
     fn local_worker(&self) -> Option<LocalWorker> {
-        Some(self.local.clone())
+        Some(self.local_worker.clone())
     }
 }

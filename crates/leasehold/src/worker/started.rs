@@ -21,12 +21,20 @@ use tracing::Span;
 
 /// A shared slot with the worker actor of an election's latest term, for `Election::worker`.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct LocalWorker(Arc<Mutex<Option<(Grant, ActorCell)>>>);
+pub(crate) struct LocalWorker {
+    latest: Arc<Mutex<Option<StartedWorker>>>,
+}
+
+#[derive(Debug, Clone)]
+struct StartedWorker {
+    grant: Grant,
+    cell: ActorCell,
+}
 
 impl LocalWorker {
     /// Returns the actor if its term is still trusted, it is not stopping, and its message type is `M`.
     pub(crate) fn get<M: Message>(&self) -> Option<ActorRef<M>> {
-        let (grant, cell) = lock(&self.0).clone()?;
+        let StartedWorker { grant, cell } = lock(&self.latest).clone()?;
         let is_working = grant.check().is_ok() && cell.get_status() < ActorStatus::Stopping;
         if is_working && cell.is_message_type_of::<M>() == Some(true) { Some(cell.into()) } else { None }
     }
@@ -50,9 +58,9 @@ struct QueuedNotice {
 /// Tracks the start of a worker actor, and delivers its notices.
 pub(super) struct Startup {
     /// The number of steps left until the actor counts as started. There are up to two, in either order:
-    /// `post_start` returns, and `Inherited` is sent.
+    /// `post_start` returns, and the previous term's note, if any, is delivered.
     steps_left: AtomicU8,
-    local: LocalWorker,
+    local_worker: LocalWorker,
     /// Notices that arrived before the actor was created. Only then is it known whether a service intercepts
     /// them. `None` once the queue has been drained, and notices are delivered directly.
     queued_notices: Mutex<Option<Vec<QueuedNotice>>>,
@@ -62,14 +70,14 @@ pub(super) struct Startup {
 }
 
 impl Startup {
-    pub(super) fn new(term: &Term, local: LocalWorker) -> Arc<Self> {
+    pub(super) fn new(term: &Term, local_worker: LocalWorker) -> Arc<Self> {
         if let Some(leadership) = term.work.leadership() {
             leadership.set_actor_starting(true);
         }
         let steps_left = AtomicU8::new(if term.claim.inherited.is_some() { 2 } else { 1 });
         Arc::new(Self {
             steps_left,
-            local,
+            local_worker,
             queued_notices: Mutex::new(Some(Vec::new())),
             recipient: OnceLock::new(),
             stop_request_origin: Mutex::default(),
@@ -145,8 +153,8 @@ impl Startup {
         if !is_last_step {
             return;
         }
-        let worker = (term.claim.grant.grant().clone(), cell.clone());
-        *lock(&self.local.0) = Some(worker);
+        let worker = StartedWorker { grant: term.claim.grant.grant().clone(), cell: cell.clone() };
+        *lock(&self.local_worker.latest) = Some(worker);
         if let Some(interceptor) = term.interceptor() {
             interceptor.on_started(cell);
         }

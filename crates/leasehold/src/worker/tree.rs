@@ -3,7 +3,7 @@
 use super::{
     BeforeWork, LocalWorker, SpawnedWorker, WorkerFactory,
     started::{OnNotice, Startup},
-    watched::{Start, supervised_worker},
+    watched::{WorkerArgs, supervised_worker},
 };
 use crate::{
     support::reply::Callback,
@@ -116,13 +116,13 @@ type MakeTree<A> = dyn Fn(Term) -> Tree<A> + Send + Sync;
 /// Starts a tree for each term.
 pub(crate) struct TreeFactory<A: Actor> {
     make: Arc<MakeTree<A>>,
-    before: BeforeWork,
-    local: LocalWorker,
+    before_work: BeforeWork,
+    local_worker: LocalWorker,
 }
 
 impl<A: Actor> TreeFactory<A> {
-    pub(crate) fn new(make: Arc<MakeTree<A>>, before: BeforeWork) -> Self {
-        Self { make, before, local: LocalWorker::default() }
+    pub(crate) fn new(make: Arc<MakeTree<A>>, before_work: BeforeWork) -> Self {
+        Self { make, before_work, local_worker: LocalWorker::default() }
     }
 }
 
@@ -135,43 +135,49 @@ impl<A: Actor> WorkerFactory for TreeFactory<A> {
         _: ActorCell,
         worker_runtime: &Handle,
     ) -> Result<SpawnedWorker, SpawnErr> {
-        let startup = Startup::new(&term, self.local.clone());
+        let startup = Startup::new(&term, self.local_worker.clone());
         // The `Root` is created before the task, so that it sees a request to stop that arrives before the
         // start.
         let root = term.work.children.root(Role::Tree);
-        let start: BoxFuture<'static, _> =
-            Box::pin(spawn_root(self.make.clone(), self.before.clone(), term.clone(), startup.clone(), root));
+        let start: BoxFuture<'static, _> = Box::pin(spawn_root(
+            self.make.clone(),
+            self.before_work.clone(),
+            term.clone(),
+            startup.clone(),
+            root,
+        ));
         let notify = Callback::new(move |notice| startup.notify(&term, notice));
         Ok(SpawnedWorker { cell: None, join: worker_runtime.spawn(start), notify })
     }
 
-    fn has_start(&self) -> bool {
+    fn has_startup_phase(&self) -> bool {
         true
     }
 
     fn local_worker(&self) -> Option<LocalWorker> {
-        Some(self.local.clone())
+        Some(self.local_worker.clone())
     }
 }
 
 /// Creates the user's tree, and spawns its root. Returns the root's join handle.
 async fn spawn_root<A: Actor>(
     make: Arc<MakeTree<A>>,
-    before: BeforeWork,
+    before_work: BeforeWork,
     term: Term,
     startup: Arc<Startup>,
     root: Root,
 ) -> Result<JoinHandle<()>, SpawnErr> {
-    before.run(&term).await;
+    before_work.run(&term).await;
     term.check().map_err(|lost| SpawnErr::StartupFailed(Box::new(lost)))?;
     let Tree { root: actor, args, name, stop } = make_tree(&*make, &term).await?;
 
     let on_notice = stop_on_quiesce::<A>(&term, stop);
 
-    // `before` has already run above, so the worker gets an empty hook.
-    let start = Start { before: BeforeWork::default(), make: Box::new(|| (actor, args)), on_notice };
+    // `before_work` has already run above, so the worker gets an empty hook.
+    let worker_args =
+        WorkerArgs { before_work: BeforeWork::default(), make: Box::new(|| (actor, args)), on_notice };
     let worker = supervised_worker(&term, startup, root);
-    let (_, join_handle) = Actor::spawn(name, worker, start).await?;
+    let (_, join_handle) = Actor::spawn(name, worker, worker_args).await?;
     Ok(join_handle)
 }
 

@@ -31,8 +31,8 @@ pub(super) struct WatchedWorker<W> {
 }
 
 /// The arguments of a [`WatchedWorker`].
-pub(super) struct Start<W: Actor> {
-    pub(super) before: BeforeWork,
+pub(super) struct WorkerArgs<W: Actor> {
+    pub(super) before_work: BeforeWork,
     /// Called in `pre_start`, so that it runs on the worker's runtime, and cannot block renewals.
     pub(super) make: Box<dyn FnOnce() -> (W, W::Arguments) + Send>,
     pub(super) on_notice: OnNotice,
@@ -89,14 +89,14 @@ impl<W> WatchedWorker<W> {
 impl<W: Actor> Actor for WatchedWorker<W> {
     type Msg = W::Msg;
     type State = W::State;
-    type Arguments = Start<W>;
+    type Arguments = WorkerArgs<W>;
 
     async fn pre_start(
         &self,
         me: ActorRef<W::Msg>,
-        Start { before, make, on_notice }: Start<W>,
+        WorkerArgs { before_work, make, on_notice }: WorkerArgs<W>,
     ) -> Result<W::State, ActorProcessingErr> {
-        let has_awaited_warm_up = before.run(&self.term).await;
+        let has_awaited_warm_up = before_work.run(&self.term).await;
         if has_awaited_warm_up {
             // The lease may have been lost during the wait.
             self.term.check()?;

@@ -3,7 +3,7 @@
 //!
 //! The leader finds candidates in the *roster*, the store's list of waiting replicas, and sends them
 //! *proposals* to take over. Once one is ready, the leader stops its worker and releases the lease to that
-//! candidate. The state machine in `self.end` decides on these steps.
+//! candidate. The term's state machine decides on these steps.
 //!
 //! Progress goes to the *requesters* of the handoff, and to *followers*, which are processes that observe all
 //! handoffs of the term. The handoff of a leaving leader is *quiet* until it finds a candidate: only
@@ -42,9 +42,7 @@ impl HeldTerm {
         let id = requester.id;
         // A sender repeats its request while the answer is late. A repetition gets the same answer, so that a
         // handoff that was reported as failed does not start again.
-        if let Some((_, answer)) =
-            self.observers.last_answers.iter().find(|(request_id, _)| *request_id == id)
-        {
+        if let Some(answer) = self.observers.last_answer_to(id) {
             return requester.progress.call(answer.clone());
         }
         if self.observers.requesters.iter().any(|other| other.id == id) {
@@ -73,9 +71,9 @@ impl HeldTerm {
             reason,
             trace,
         };
-        let is_new = self.prepare_handoff(id, &mut ask, EndKind::Leave);
+        let is_new_handoff = self.prepare_handoff(id, &mut ask, EndKind::Leave);
 
-        let latency = self.term.claim.lasting_latency();
+        let latency = self.term.claim.sustained_latency();
         let mut limits = self.settings.search_limits(latency, plan.search_until - now);
         // Wait for a candidate to join the roster only right after a handoff, when the previous leader is
         // about to rejoin.
@@ -85,10 +83,13 @@ impl HeldTerm {
             }
             _ => Duration::ZERO,
         };
+
+        // Skip a search that cannot finish in time, and record why the next leader may start without its
+        // warm-up.
         if let Some(handoff) = &mut self.observers.handoff {
             if !plan.has_search() {
                 handoff.cold_start.on_intended();
-            } else if is_new && is_too_slow_to_search(latency, limits.within) {
+            } else if is_new_handoff && is_too_slow_to_search(latency, limits.within) {
                 limits.within = Duration::ZERO;
                 handoff.cold_start.on_slow_store();
             }
@@ -102,7 +103,7 @@ impl HeldTerm {
         }
 
         self.start_trust_check(plan.work_until);
-        let actions = self.end.depart(self.ctx.now(), id, ask, limits);
+        let actions = self.machine.depart(self.ctx.now(), id, ask, limits);
         self.perform_all(actions);
     }
 
@@ -112,19 +113,19 @@ impl HeldTerm {
     fn start_trust_check(&mut self, work_until: Instant) {
         let Some(proposals) = &mut self.proposals else { return };
         let claim = self.term.claim.clone();
-        let reserve = self.settings.trust_for_worker();
+        let worker_time = self.settings.trust_for_worker();
         let me = self.me.clone();
-        let runtime = &self.ctx.internal_runtime;
-        let check = spawn_on(runtime, async move {
+        let check = spawn_on(&self.ctx.internal_runtime, async move {
             loop {
                 let trust = claim.grant.remaining();
                 if Instant::now() + trust >= work_until {
+                    // The lease outlasts the stop even without a renewal.
                     return;
                 }
-                if trust <= reserve {
+                if trust <= worker_time {
                     return me.call(HolderMsg::RenewalOverdue);
                 }
-                sleep(trust - reserve).await;
+                sleep(trust - worker_time).await;
             }
         });
         proposals.trust_check = Some(check.into());
@@ -133,11 +134,11 @@ impl HeldTerm {
     /// Abandons the search for a successor, so that the worker can stop while the lease is still valid.
     pub(super) fn on_renewal_overdue(&mut self) {
         if let Some(handoff) = &mut self.observers.handoff
-            && self.end.phase() == Phase::Working
+            && self.machine.phase() == Phase::Working
         {
             handoff.cold_start.on_renewal_overdue();
         }
-        let actions = self.end.expire_search(self.ctx.now());
+        let actions = self.machine.expire_search(self.ctx.now());
         self.perform_all(actions);
     }
 
@@ -146,8 +147,9 @@ impl HeldTerm {
     /// which can end the search for a successor.
     pub(super) fn update_fallback(&mut self) {
         let Some(proposals) = &self.proposals else { return };
-        let prefers_first = self.end.live_candidates().next().is_some_and(|first| proposals.prefers(first));
-        self.end.set_prefers_first(prefers_first);
+        let prefers_first =
+            self.machine.live_candidates().next().is_some_and(|first| proposals.prefers(first));
+        self.machine.set_prefers_first(prefers_first);
     }
 
     /// Sets up the state of a new handoff. Returns `false` if a handoff is already under way, or the term is
@@ -156,7 +158,7 @@ impl HeldTerm {
         if self.stop_trace == TraceContext::NONE {
             self.stop_trace = ask.trace.clone();
         }
-        if self.end.phase() != Phase::Working || self.end.handoff().is_some() {
+        if self.machine.phase() != Phase::Working || self.machine.handoff().is_some() {
             return false;
         }
         self.stop_request =
@@ -173,7 +175,9 @@ impl HeldTerm {
         let proposals =
             Proposals::new(self.ctx.clone(), self.me.clone(), lease, probes, self.settings.noticed_within);
         self.proposals = Some(Box::new(proposals));
-        self.end = self.settings.term_end(self.claim(), self.term.claim.latency(), end_kind);
+        // The term is not ending yet, so the state machine can be replaced by one whose timeouts fit the
+        // current latency and `end_kind`.
+        self.machine = self.settings.term_end(self.claim(), self.term.claim.latency(), end_kind);
         true
     }
 
@@ -185,7 +189,7 @@ impl HeldTerm {
 
     pub(super) fn on_message(&mut self, from: ReplicaId, message: HandoffMessage) {
         if let Some(handoff) = &mut self.observers.handoff
-            && self.end.expects(&from, &message)
+            && self.machine.expects(&from, &message)
         {
             handoff.is_starting = matches!(message.kind, MessageKind::Starting { .. });
             if matches!(message.kind, MessageKind::Ready | MessageKind::ReadyToStart)
@@ -201,7 +205,7 @@ impl HeldTerm {
     pub(super) fn find_candidates(&mut self) -> Option<Event> {
         let handoff = self.observers.handoff.as_mut()?;
         let proposals = self.proposals.as_mut()?;
-        let live_candidates: Vec<_> = self.end.live_candidates().collect();
+        let live_candidates: Vec<_> = self.machine.live_candidates().collect();
         let Some(candidates) = proposals.find_candidates(&handoff.to, &live_candidates) else {
             handoff.cold_start.on_read_begun();
             return None;
@@ -229,25 +233,27 @@ impl HeldTerm {
         proposal: HandoffId,
         result: Result<(), Arc<str>>,
     ) {
-        if !self.end.proposals().any(|open| open == (&candidate, proposal)) {
+        let is_open = self.machine.proposals().any(|open| open == (&candidate, proposal));
+        if !is_open {
             return;
         }
         if let Err(why) = result {
             self.on_candidate_gone(&candidate, why);
         } else if let Some(message) =
-            self.proposals.as_mut().and_then(|proposals| proposals.on_reached(&candidate))
+            self.proposals.as_mut().and_then(|proposals| proposals.take_unsent(&candidate))
         {
             self.send(candidate, &message);
         }
     }
 
     pub(super) fn on_candidate_gone(&mut self, candidate: &ReplicaId, why: Arc<str>) {
-        let actions = self.end.candidate_gone(self.ctx.now(), candidate, why);
+        let actions = self.machine.candidate_gone(self.ctx.now(), candidate, why);
         self.perform_all(actions);
     }
 
     /// Sends a handoff message. A proposal is held back until its candidate is in the roster and, for a
-    /// service, has answered at its address.
+    /// service, has answered at its address. `Yours`, which tells the successor to acquire the lease, is
+    /// delayed because its watch usually reports the release first.
     pub(super) fn deliver(&mut self, to: ReplicaId, message: HandoffMessage) {
         let message_to_send = match (&message.kind, &mut self.proposals) {
             (MessageKind::Propose { .. }, Some(proposals)) => proposals.propose(&to, message),
@@ -291,9 +297,11 @@ impl HeldTerm {
             proposals.on_later_term();
         }
 
+        // If the next leader's worker has already failed, report that term and its failure first. The handoff
+        // then counts as done only if the successor confirms that its worker had started.
         if let Some(failed_term) = later_term.filter(|last| last.work == WorkEnd::Failed) {
             self.step(Event::Observed(Some((failed_term.replica.clone(), failed_term.fence))));
-            self.end.observed_failure(failed_term.fence);
+            self.machine.observed_failure(failed_term.fence);
         }
         self.step(Event::Observed(holder));
     }

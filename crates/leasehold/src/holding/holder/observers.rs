@@ -31,7 +31,7 @@ pub(super) struct Observers {
     /// The requesters that wait for the end of the handoff.
     pub(super) requesters: Vec<Requester>,
     /// The request ids of the last finished handoff and their answers, for requests that are repeated.
-    pub(super) last_answers: Vec<(HandoffId, Progress)>,
+    last_answers: Vec<(HandoffId, Progress)>,
     /// The processes that follow every handoff.
     pub(super) followers: Followers,
 }
@@ -49,6 +49,12 @@ impl Observers {
             last_answers: Vec::new(),
             followers: Followers::default(),
         }
+    }
+
+    /// Returns the answer that this request has already been given, if it was part of the last handoff.
+    pub(super) fn last_answer_to(&self, request_id: HandoffId) -> Option<&Progress> {
+        let (_, answer) = self.last_answers.iter().find(|(id, _)| *id == request_id)?;
+        Some(answer)
     }
 
     /// Sends the final answer to all requesters of the handoff, and keeps it in case one repeats its request.

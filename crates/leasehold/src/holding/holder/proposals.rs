@@ -12,7 +12,7 @@ use super::HolderMsg;
 use crate::{
     client::messenger::MessengerMsg,
     context::Context,
-    departure::{Inviter, Successors},
+    departure::{BusyGuard, Inviter, Successors},
     health::Probes,
     support::reply::{Callback, Reply},
 };
@@ -66,12 +66,12 @@ pub(super) struct Proposals {
 
 struct OpenProposal {
     id: HandoffId,
-    since: Instant,
+    opened_at: Instant,
     /// The proposal, held back until the candidate is known to be in the roster and reachable.
-    unsent: Option<HandoffMessage>,
+    unsent_message: Option<HandoffMessage>,
     _task: AbortOnDrop,
     /// Marks the candidate as busy while this proposal is open, unless the proposal is a hedge.
-    _first_choice: Option<Arc<()>>,
+    _busy_guard: Option<BusyGuard>,
 }
 
 impl Proposals {
@@ -100,8 +100,8 @@ impl Proposals {
         }
     }
 
-    /// Returns the candidates if they are known already. Otherwise the holder receives them in a later
-    /// message.
+    /// Returns the candidates if they are known already. The list is empty if no further member should be
+    /// asked yet. With `None`, the holder receives the candidates in a later message.
     ///
     /// `live_candidates` has the candidates that may be warming up, in the order in which they were asked.
     pub(super) fn find_candidates(
@@ -140,7 +140,7 @@ impl Proposals {
     }
 
     fn proposal_age(&self, candidate: &ReplicaId) -> Duration {
-        self.open.get(candidate).map_or(Duration::ZERO, |open| open.since.elapsed())
+        self.open.get(candidate).map_or(Duration::ZERO, |open| open.opened_at.elapsed())
     }
 
     /// Returns whether the `first` candidate should get the lease if none is ready. In a group, that
@@ -156,8 +156,8 @@ impl Proposals {
         if let Successors::Named(_, inviter) = &self.successors
             && let Some(open) = self.open.get(candidate)
         {
-            inviter.hedging.on_ready(candidate, open.since.elapsed());
-            if self.open.values().any(|other| other.since < open.since) {
+            inviter.hedging.on_ready(candidate, open.opened_at.elapsed());
+            if self.open.values().any(|other| other.opened_at < open.opened_at) {
                 inviter.hedging.on_hedge_won();
             }
         }
@@ -171,12 +171,7 @@ impl Proposals {
         let probes = if *to == To::Anyone { self.probes.clone() } else { None };
         let done = Reply::new(move |roster: Option<Vec<Candidacy>>| {
             let Some(roster) = roster else { return holder.call(HolderMsg::Candidates(None)) };
-            let mut replicas: Vec<_> = roster
-                .into_iter()
-                .filter(|entry| !entry.is_hint())
-                .map(|candidacy| candidacy.replica)
-                .collect();
-            replicas.retain(|replica| *replica != ctx.replica);
+            let mut replicas = other_candidates(roster, &ctx.replica);
             let Some(probes) = probes else { return holder.call(HolderMsg::Candidates(Some(replicas))) };
             spawn_on(&ctx.worker_runtime, async move {
                 probes.choose(&mut replicas).await;
@@ -190,7 +185,7 @@ impl Proposals {
     pub(super) fn propose(&mut self, to: &ReplicaId, proposal: HandoffMessage) -> Option<HandoffMessage> {
         let inviter = inviter_of(&self.successors);
         let open_proposal = self.open.get_mut(to).filter(|open| open.id == proposal.handoff);
-        let was_sent_before = open_proposal.as_ref().is_some_and(|open| open.unsent.is_none());
+        let was_sent_before = open_proposal.as_ref().is_some_and(|open| open.unsent_message.is_none());
         if was_sent_before {
             return Some(proposal);
         }
@@ -199,13 +194,13 @@ impl Proposals {
         }
         if let Some(open) = open_proposal {
             // The candidate is still being checked, so only replace the message that is held back.
-            open.unsent = Some(proposal);
+            open.unsent_message = Some(proposal);
             return None;
         }
 
         let can_send_now = inviter.is_none() && self.probes.is_none();
         self.add_proposal(to, proposal);
-        if can_send_now { self.on_reached(to) } else { None }
+        if can_send_now { self.take_unsent(to) } else { None }
     }
 
     /// Stores a new proposal as unsent, and spawns the check of its candidate.
@@ -218,42 +213,40 @@ impl Proposals {
             candidate: to.clone(),
             proposal: proposal.handoff,
             pause: self.check_pause,
-            first_at: *self.first_check_at.get_or_insert_with(|| Instant::now() + self.check_pause),
+            first_check_at: *self.first_check_at.get_or_insert_with(|| Instant::now() + self.check_pause),
         };
-        let first_choice = if self.open.is_empty() {
+        let busy_guard = if self.open.is_empty() {
             inviter.map(|inviter| inviter.hedging.add_first_choice(to))
         } else {
             None
         };
-        let runtime = &self.ctx.internal_runtime;
-        let task = spawn_on(runtime, check.run(inviter.cloned(), self.probes.clone()));
+        let task = spawn_on(&self.ctx.internal_runtime, check.run(inviter.cloned(), self.probes.clone()));
         self.open.insert(
             to.clone(),
             OpenProposal {
                 id: proposal.handoff,
-                since: Instant::now(),
-                unsent: Some(proposal),
+                opened_at: Instant::now(),
+                unsent_message: Some(proposal),
                 _task: task.into(),
-                _first_choice: first_choice,
+                _busy_guard: busy_guard,
             },
         );
     }
 
     /// Takes the proposal that was held back until `candidate` was found to be reachable.
-    pub(super) fn on_reached(&mut self, candidate: &ReplicaId) -> Option<HandoffMessage> {
-        self.open.get_mut(candidate)?.unsent.take()
+    pub(super) fn take_unsent(&mut self, candidate: &ReplicaId) -> Option<HandoffMessage> {
+        self.open.get_mut(candidate)?.unsent_message.take()
     }
 
-    /// Sends `Yours` to the successor after a short delay. Its watch normally reports the reservation first,
-    /// and an immediate message would only compete with its acquire request for the store.
-    pub(super) fn remind_later(&mut self, to: ReplicaId, yours: &HandoffMessage, latency: Duration) {
+    /// Reminds the successor to acquire the lease, after a short delay. Its watch normally reports the
+    /// reservation first, and an immediate message would only compete with its acquire request for the store.
+    pub(super) fn remind_later(&mut self, to: ReplicaId, reminder: &HandoffMessage, latency: Duration) {
         // Leave the successor most of the remaining time to act on the reminder.
-        let max_pause = yours.remaining / 8;
+        let max_pause = reminder.remaining / 8;
         let pause = REMIND_AFTER.max(latency * REMIND_AFTER_ROUND_TRIPS).min(max_pause);
         let messenger = self.ctx.messenger.clone();
-        let message = wire::encode(yours, &self.ctx.replica);
-        let runtime = &self.ctx.internal_runtime;
-        let task = spawn_on(runtime, async move {
+        let message = wire::encode(reminder, &self.ctx.replica);
+        let task = spawn_on(&self.ctx.internal_runtime, async move {
             sleep(pause).await;
             let _ = messenger.cast(MessengerMsg::Send { to, message });
         });
@@ -274,6 +267,16 @@ impl Proposals {
     }
 }
 
+/// Returns the candidates other than `leader`, in roster order. Hints are entries that stand for no
+/// candidate.
+fn other_candidates(roster: Vec<Candidacy>, leader: &ReplicaId) -> Vec<ReplicaId> {
+    roster
+        .into_iter()
+        .filter(|entry| !entry.is_hint() && entry.replica != *leader)
+        .map(|entry| entry.replica)
+        .collect()
+}
+
 /// Returns the group's inviter, or `None` unless a group has named the successors.
 const fn inviter_of(successors: &Successors) -> Option<&Inviter> {
     if let Successors::Named(_, inviter) = successors { Some(inviter) } else { None }
@@ -289,7 +292,7 @@ struct CandidateCheck {
     /// The shortest pause between two reads of the roster.
     pause: Duration,
     /// When the roster is first read to see whether the candidate has left.
-    first_at: Instant,
+    first_check_at: Instant,
 }
 
 impl CandidateCheck {
@@ -299,7 +302,7 @@ impl CandidateCheck {
             if !self.wait_for_candidacy(inviter.timeout).await {
                 return self.report(Err("it has not followed its invitation".into()));
             }
-            self.first_at = Instant::now() + self.pause;
+            self.first_check_at = Instant::now() + self.pause;
         }
         let dial = async { self.report(self.dial(probes).await) };
         tokio::join!(dial, self.watch_candidacy());
@@ -337,7 +340,7 @@ impl CandidateCheck {
     /// decline.
     async fn watch_candidacy(&self) {
         let proposed_at = Instant::now();
-        sleep_until(self.first_at).await;
+        sleep_until(self.first_check_at).await;
         while self.is_in_roster().await {
             // Sleeping for the elapsed time doubles the interval with each read, up to the maximum.
             sleep(proposed_at.elapsed().min(MAX_CHECK_INTERVAL).max(self.pause)).await;

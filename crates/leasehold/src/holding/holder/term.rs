@@ -51,11 +51,11 @@ pub(crate) struct HeldTerm {
     pub(super) term: Term,
     pub(super) acquired_at: Moment,
     /// When the granted request was sent.
-    sent: Moment,
+    requested_at: Moment,
     /// The time that the store has granted.
-    remaining: Duration,
+    granted_time: Duration,
     /// Decides when the lease may be released.
-    pub(super) end: TermEnd,
+    pub(super) machine: TermEnd,
     pub(crate) alarm: Alarm,
     /// Whether [`Self::watch`] has registered the claim with the watcher, which the drop must undo.
     is_watched: bool,
@@ -97,7 +97,7 @@ impl HeldTerm {
     /// [`HolderMsg::Wake`] when `alarm` is due.
     pub(crate) fn new(me: Callback<HolderMsg>, alarm: Alarm, args: HolderArgs) -> Self {
         let HolderArgs { ctx, settings, term, standings, owner, sent, remaining } = args;
-        let end = settings.term_end(term.claim.grant.claim(), Duration::ZERO, EndKind::Leave);
+        let machine = settings.term_end(term.claim.grant.claim(), Duration::ZERO, EndKind::Leave);
         let acquired_at = ctx.now();
         term.claim.set_latency(acquired_at.since(sent));
         term.work.children.traced_by(ctx.traces.linked_to(term.start_trace().clone()));
@@ -105,19 +105,18 @@ impl HeldTerm {
         term.work.children.on_failure(move |message| holder.call(HolderMsg::TaskPanicked { message }));
         if let Some(leadership) = term.work.leadership() {
             let holder = me.clone();
-            let _ = leadership
-                .on_root_stopping
-                .set(Callback::new(move |()| holder.call(HolderMsg::RootStopping)));
+            let on_root_stopping = Callback::new(move |()| holder.call(HolderMsg::RootStopping));
+            let _ = leadership.on_root_stopping.set(on_root_stopping);
         }
         Self {
             me,
             acquired_at,
-            sent,
-            remaining,
+            requested_at: sent,
+            granted_time: remaining,
             ctx,
             settings,
             term,
-            end,
+            machine,
             alarm,
             is_watched: false,
             health: None,
@@ -181,8 +180,8 @@ impl HeldTerm {
             term: self.term.clone(),
             holder: Callback::new(move |event| me.call(HolderMsg::Renewer(event))),
             standings: self.observers.standings.clone(),
-            sent: self.sent,
-            remaining: self.remaining,
+            sent: self.requested_at,
+            remaining: self.granted_time,
             max_silence: self.settings.max_silence,
         };
         (KillOnDrop::new(self.worker_cell(), self.term.clone()), args)
@@ -202,6 +201,11 @@ impl HeldTerm {
         self.term.claim.grant.claim()
     }
 
+    /// Returns whether the term belongs to an election, and not to a hold.
+    fn is_elected(&self) -> bool {
+        self.term.work.leadership().is_some()
+    }
+
     pub(super) fn emit(&self, event: Happening) {
         let is_routine = matches!(
             event,
@@ -218,10 +222,9 @@ impl HeldTerm {
             event,
             Happening::WorkerEnded { outcome: WorkerOutcome::Killed | WorkerOutcome::NotStarted(_) }
         );
-        let is_hold = self.term.work.leadership().is_none();
         // A missing request counts too, because work in the caller's task may end before the request arrives.
         let is_by_caller = self.stop_request.as_ref().is_none_or(|request| &*request.by == BY_CALLER);
-        is_worker_cut_off && is_hold && self.cause.is_none() && is_by_caller
+        is_worker_cut_off && !self.is_elected() && self.cause.is_none() && is_by_caller
     }
 
     pub(crate) fn on(&mut self, msg: HolderMsg) {
@@ -258,7 +261,7 @@ impl HeldTerm {
 
     /// Passes an event to the state machine, and carries out its actions.
     pub(super) fn step(&mut self, event: Event) {
-        let actions = self.end.step(self.ctx.now(), event);
+        let actions = self.machine.step(self.ctx.now(), event);
         self.perform_all(actions);
     }
 
@@ -266,7 +269,7 @@ impl HeldTerm {
     /// immediate result, it is fed back after all actions have run.
     pub(super) fn perform_all(&mut self, actions: Vec<Action>) {
         if let Some(proposals) = &mut self.proposals {
-            proposals.retain(|candidate, id| self.end.proposals().any(|open| open == (candidate, id)));
+            proposals.retain(|candidate, id| self.machine.proposals().any(|open| open == (candidate, id)));
         }
         let mut next_event = None;
         for action in actions {
@@ -295,7 +298,7 @@ impl HeldTerm {
             Action::Refuse { id, why } => self.refuse(id, why),
             Action::EndHandoff { ending, .. } => self.on_handoff_ended(ending),
             Action::WakeAt(at) => self.ctx.set_alarm(&mut self.alarm, at),
-            Action::End => self.report(),
+            Action::End => self.send_final_report(),
         }
         None
     }
@@ -377,7 +380,7 @@ impl HeldTerm {
         };
         let parent = self.observers.handoff.as_ref().map(|handoff| handoff.trace.clone()).unwrap_or_default();
         let acquired_in = &self.term.claim.acquired_in;
-        let is_elected = self.term.work.leadership().is_some();
+        let is_elected = self.is_elected();
         let loss_trace = self.ctx.traces.record_loss(
             self.claim(),
             is_elected,
@@ -398,7 +401,7 @@ impl HeldTerm {
     /// Records a span with why and how an elected worker ended, unless the span of a handoff covers that.
     fn trace_term_end(&mut self) {
         let is_handoff = self.observers.handoff.as_ref().is_some_and(|handoff| handoff.spans.is_some());
-        if is_handoff || self.term.work.leadership().is_none() {
+        if is_handoff || !self.is_elected() {
             return;
         }
 
@@ -408,10 +411,11 @@ impl HeldTerm {
             worker.failure = None;
         }
 
-        let end_by_worker = self.term.work.leadership().and_then(|leadership| leadership.own_end.get());
-        let (by, reason): (_, Arc<str>) = match (&self.cause, &self.stop_request, end_by_worker) {
+        let worker_stop =
+            self.term.work.leadership().and_then(|leadership| leadership.worker_stop_reason.get());
+        let (by, reason): (_, Arc<str>) = match (&self.cause, &self.stop_request, worker_stop) {
             (Some(_), ..) => (None, "the lease was lost".into()),
-            (None, _, Some(end)) => (Some(&*end.by), end.reason.clone()),
+            (None, _, Some(stop)) => (Some(&*stop.by), stop.reason.clone()),
             (None, Some(request), None) => (Some(&*request.by), request.reason.clone()),
             // A worker may see a signal before the shutdown has reached its election.
             _ if self.ctx.shutdown_trigger.get().is_some() => (None, self.ctx.shutdown_reason().into()),
@@ -445,7 +449,7 @@ impl HeldTerm {
 
     /// Asks the worker to stop, because renewals are failing and the grace period has begun.
     fn on_last_call(&mut self, within: Duration) {
-        if self.end.phase() == Phase::Working {
+        if self.machine.phase() == Phase::Working {
             // However the worker reacts, this term ends because its renewals failed.
             self.stop_request = Some(StopRequest {
                 by: "the end of trust".into(),
@@ -477,8 +481,8 @@ impl HeldTerm {
         }
         let handoff = self.observers.handoff.as_ref().filter(|handoff| handoff.ending.is_none());
         let search_time = handoff.map_or(Duration::ZERO, |handoff| self.ctx.now().since(handoff.begun_at));
-        let span = || Some(self.observers.handoff.as_mut()?.spans.as_mut()?.quiesce());
-        self.worker.quiesce(&self.term, within, search_time, span);
+        let open_span = || Some(self.observers.handoff.as_mut()?.spans.as_mut()?.quiesce());
+        self.worker.quiesce(&self.term, within, search_time, open_span);
     }
 
     /// Withdraws the request to stop. [`HolderMsg::Resumed`] follows if the worker confirms that it
@@ -491,8 +495,7 @@ impl HeldTerm {
             return self.me.call(HolderMsg::Resumed);
         };
         let me = self.me.clone();
-        let runtime = &self.ctx.internal_runtime;
-        spawn_on(runtime, async move {
+        spawn_on(&self.ctx.internal_runtime, async move {
             if resumed_rx.await.is_ok() {
                 me.call(HolderMsg::Resumed);
             }
@@ -504,9 +507,9 @@ impl HeldTerm {
             return;
         }
         self.step(Event::Resumed);
-        // The flag is cleared only after the worker has confirmed, because the stop of a tree cannot be
-        // withdrawn.
-        if self.end.phase() == Phase::Working {
+        // The children count as stopping until the worker has confirmed that it continues, because the stop
+        // of a tree cannot be withdrawn.
+        if self.machine.phase() == Phase::Working {
             self.term.work.children.set_stopping(false);
         }
     }
@@ -544,7 +547,9 @@ impl HeldTerm {
             self.step(Event::Lost);
         }
 
-        if self.end.phase() <= Phase::Quiescing && self.worker.wind_down(&self.term) {
+        // If linked descendants are still stopping, give them time. The state machine then learns of the end
+        // in `on_worker_joined`.
+        if self.machine.phase() <= Phase::Quiescing && self.worker.wind_down(&self.term) {
             self.emit_ending();
             self.on_worker_stopping();
         } else {
@@ -564,13 +569,13 @@ impl HeldTerm {
 
     /// Gives a worker that has begun to stop by itself one ttl to finish.
     fn on_worker_stopping(&mut self) {
-        let actions = self.end.worker_stopping(self.ctx.now(), self.settings.timing.ttl());
+        let actions = self.machine.worker_stopping(self.ctx.now(), self.settings.timing.ttl());
         self.perform_all(actions);
     }
 
     /// Ends the term as if the worker itself had panicked, because the work is incomplete without the task.
     fn on_task_panicked(&mut self, message: Arc<str>) {
-        if self.end.phase() <= Phase::Quiescing {
+        if self.machine.phase() <= Phase::Quiescing {
             self.worker.outcome.get_or_insert(WorkerOutcome::Failed(message));
             self.step(Event::WorkerEnded);
         }
@@ -580,8 +585,10 @@ impl HeldTerm {
     /// reason.
     fn on_worker_joined(&mut self, not_started: Option<Arc<str>>) {
         let has_started = not_started.is_none();
+        // A failed start sends no `WorkerEnded`, and `on_worker_ended` holds that event back while
+        // descendants are stopping.
         let is_end_unreported = !has_started || self.worker.is_winding_down();
-        let was_killed = self.end.phase() == Phase::Joining;
+        let was_killed = self.machine.phase() == Phase::Joining;
         self.worker.on_joined(&self.term, was_killed, not_started);
         if is_end_unreported {
             self.step(Event::WorkerEnded);
@@ -685,8 +692,7 @@ impl HeldTerm {
         self.step(Event::Released(answer));
     }
 
-    /// Sends the final report of the term to its owner.
-    fn report(&mut self) {
+    fn send_final_report(&mut self) {
         self.record_end(LostCause::Released);
         let worker = self.worker.final_outcome();
         let report = TermReport {
@@ -721,7 +727,7 @@ impl Drop for HeldTerm {
 
         // The end is normally recorded by now. If the holder was killed or panicked instead, tell the
         // observers that the term is over. The supervision tree kills the worker (I5), and the lease expires.
-        let is_joined = self.end.phase() >= Phase::Joined;
+        let is_joined = self.machine.phase() >= Phase::Joined;
         self.record_end(if is_joined { LostCause::Released } else { LostCause::RenewerEnded });
     }
 }

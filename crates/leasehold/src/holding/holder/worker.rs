@@ -10,6 +10,7 @@ use crate::{
     term::{Leadership, Notice, Term, WorkerPhase},
 };
 use leasehold_core::{Moment, Note};
+use ractor::ActorCell;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::oneshot, time::Instant};
 use tracing::Span;
@@ -118,29 +119,25 @@ impl HeldWorker {
     ///
     /// If a descendant was killed while stopping, the worker counts as killed, even if the root had finished.
     /// If the worker's start or a call was cut short, the term is marked as interrupted.
-    pub(super) fn on_joined(&mut self, term: &Term, was_killed: bool, not_started: Option<Arc<str>>) {
+    pub(super) fn on_joined(&mut self, term: &Term, was_killed: bool, start_error: Option<Arc<str>>) {
         if self.is_winding_down() {
             self.state = State::WoundDown;
         }
 
         let children = &term.work.children;
         let interrupted_actor = children.interrupted_descendant();
-        let leaves = children.take_living_leaves();
-        // The interrupted actor is logged below, so log the killed leaf actors only if there are others.
-        if leaves.iter().any(|leaf| Some(leaf) != interrupted_actor.as_ref()) {
-            telemetry::leaves_killed(term.claim.grant.claim(), &leaves);
-        }
-        if let Some(actor) = interrupted_actor {
-            telemetry::descendant_interrupted(term.claim.grant.claim(), &actor);
-            if not_started.is_none() && matches!(self.outcome, None | Some(WorkerOutcome::Finished)) {
-                self.outcome = Some(WorkerOutcome::Killed);
-            }
+        log_killed_descendants(term, interrupted_actor.as_ref());
+        let has_no_failure =
+            start_error.is_none() && matches!(self.outcome, None | Some(WorkerOutcome::Finished));
+        if interrupted_actor.is_some() && has_no_failure {
+            self.outcome = Some(WorkerOutcome::Killed);
         }
 
         let is_start_cut_off =
-            was_killed && self.outcome.is_none() && not_started.is_some() && term.work.has_begun();
-        let has_cut_call = children.elected_worker().is_some_and(|worker| worker.has_cut_call());
-        if (is_start_cut_off || has_cut_call)
+            was_killed && self.outcome.is_none() && start_error.is_some() && term.work.has_begun();
+        let may_have_failed_call =
+            children.elected_worker().is_some_and(|worker| worker.may_have_failed_call());
+        if (is_start_cut_off || may_have_failed_call)
             && let Some(leadership) = term.work.leadership()
         {
             leadership.mark_interrupted();
@@ -151,7 +148,7 @@ impl HeldWorker {
         if was_killed && children.unlinked_worker_outcome().is_some() {
             self.outcome.get_or_insert(WorkerOutcome::Killed);
         }
-        if let Some(reason) = not_started {
+        if let Some(reason) = start_error {
             self.outcome.get_or_insert(WorkerOutcome::NotStarted(reason));
         }
     }
@@ -190,5 +187,17 @@ impl HeldWorker {
             }
         }
         term.claim.take_note()
+    }
+}
+
+/// Logs the descendants that a kill has cut short. `interrupted_actor` is one that was already stopping.
+fn log_killed_descendants(term: &Term, interrupted_actor: Option<&ActorCell>) {
+    let leaves = term.work.children.take_living_leaves();
+    // The interrupted actor is logged below, so log the killed leaf actors only if there are others.
+    if leaves.iter().any(|leaf| Some(leaf) != interrupted_actor) {
+        telemetry::leaves_killed(term.claim.grant.claim(), &leaves);
+    }
+    if let Some(actor) = interrupted_actor {
+        telemetry::descendant_interrupted(term.claim.grant.claim(), actor);
     }
 }

@@ -26,7 +26,7 @@ pub(super) struct Descendants {
     /// notified of its end.
     supervisors: HashSet<ActorId>,
     /// Set once the root or its term has ended. From then on, the known actors have no links.
-    killed: Option<Kill>,
+    kill_scope: Option<Kill>,
     /// The first descendant that was killed while stopping or draining.
     interrupted: Option<ActorCell>,
 }
@@ -53,7 +53,13 @@ impl Descendant {
 
 impl Descendants {
     pub(super) fn new(root: ActorCell) -> Self {
-        Self { root, by_id: BTreeMap::new(), supervisors: HashSet::new(), killed: None, interrupted: None }
+        Self {
+            root,
+            by_id: BTreeMap::new(),
+            supervisors: HashSet::new(),
+            kill_scope: None,
+            interrupted: None,
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -83,7 +89,7 @@ impl Descendants {
     /// Returns the living descendants that have no living child. Leaves that a stopping parent may be waiting
     /// for come first.
     pub(super) fn living_leaves(&mut self) -> Vec<ActorCell> {
-        self.record();
+        self.refresh();
         let mut leaves: Vec<_> = self.by_id.values().filter(|descendant| !descendant.is_killed).collect();
         let parents: HashSet<_> = leaves.iter().map(|descendant| descendant.parent.get_id()).collect();
         leaves.retain(|descendant| !parents.contains(&descendant.actor.get_id()));
@@ -94,7 +100,7 @@ impl Descendants {
 
     /// Returns whether the root handles no more messages, because it is stopping or the tree was killed.
     pub(super) fn is_root_ending(&self) -> bool {
-        self.killed.is_some() || self.root.get_status() >= ActorStatus::Stopping
+        self.kill_scope.is_some() || self.root.get_status() >= ActorStatus::Stopping
     }
 
     /// Returns whether the root has stopped, and the last walk left no descendants.
@@ -103,12 +109,12 @@ impl Descendants {
     }
 
     /// Walks the tree, and forgets the actors that have ended or left it.
-    pub(super) fn record(&mut self) {
+    pub(super) fn refresh(&mut self) {
         self.by_id.retain(|_, descendant| {
             descendant.record_status();
             descendant.actor.get_status() != ActorStatus::Stopped
         });
-        if self.killed.is_some() {
+        if self.kill_scope.is_some() {
             return;
         }
         self.record_below(&self.root.clone());
@@ -137,7 +143,7 @@ impl Descendants {
     /// Records a child of the root, and its descendants.
     pub(super) fn record_child(&mut self, child: &ActorCell) {
         // The root also receives events from actors that it only monitors.
-        if self.killed.is_none() && child.try_get_supervisor().as_ref() == Some(&self.root) {
+        if self.kill_scope.is_none() && child.try_get_supervisor().as_ref() == Some(&self.root) {
             self.insert(Descendant::new(child.clone(), self.root.clone()));
             self.record_below(child);
         }
@@ -195,8 +201,8 @@ impl Descendants {
     /// Records and unlinks all descendants before a kill. Otherwise a killed parent could detach its
     /// descendants on another thread before they are recorded.
     fn unlink_all(&mut self, which: Kill) {
-        self.record();
-        self.killed = self.killed.max(Some(which));
+        self.refresh();
+        self.kill_scope = self.kill_scope.max(Some(which));
         self.unlink_below(&self.root.clone());
     }
 
@@ -208,7 +214,7 @@ impl Descendants {
     }
 
     fn kill_unlinked(&mut self) {
-        self.kill_each(self.actors().into(), self.killed.unwrap_or(Kill::All));
+        self.kill_each(self.actors().into(), self.kill_scope.unwrap_or(Kill::All));
     }
 
     /// Kills the actors in `queue` and their descendants. Parents are killed first, so that a parent that

@@ -69,14 +69,15 @@ impl Root {
             state.worker_outcome = Some(WorkerOutcome::Killed);
         }
         let _ = self.actor.set(actor);
-        state.killed.is_none()
+        state.kill_scope.is_none()
     }
 
     pub(crate) fn begin_hook(&self) -> RunningHook<'_> {
         RunningHook { root: self, is_finished: false }
     }
 
-    /// Looks for new children after a poll, because a kill can end the actor before its next poll.
+    /// Looks for new children after a poll, because a kill can end the actor before its next poll. Once the
+    /// actor has a tree, the periodic walks cover it until the term is over.
     pub(crate) fn on_polled(&self) {
         if !self.has_tree() || self.forest.is_over.load(Ordering::SeqCst) {
             self.record();
@@ -103,9 +104,9 @@ impl Root {
             // outcome.
             state.worker_outcome.get_or_insert(WorkerOutcome::Killed);
         }
-        match state.killed {
+        match state.kill_scope {
             Some(which) => state.tree_of(actor).kill(which),
-            None => state.tree_of(actor).record(),
+            None => state.tree_of(actor).refresh(),
         }
         self.forest.ensure_walker(&mut state);
     }
@@ -132,11 +133,12 @@ impl Root {
 
     /// Records the tree as the actor begins to stop, and kills the descendants whose time to stop is over.
     pub(crate) fn on_post_stop(&self) {
-        if self.role == Role::Child {
-            self.record();
-        } else {
+        if self.is_worker() {
+            // `set_stopping` walks all known trees, so this only has to look for a first child.
             self.on_polled();
             self.forest.set_stopping(true);
+        } else {
+            self.record();
         }
         lock(&self.forest.state).kill_overdue();
     }
