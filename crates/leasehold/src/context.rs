@@ -44,7 +44,8 @@ pub(crate) struct Shared {
     pub(crate) traces: Traces,
     /// The runtime of the workers: the one on which the node was started.
     pub(crate) worker_runtime: Handle,
-    /// The runtime of leasehold's own actors. This is `worker_runtime`, unless the node was built with `renew_on`.
+    /// The runtime of leasehold's own actors. This is `worker_runtime`, unless the node was built with
+    /// `renew_on`.
     pub(crate) internal_runtime: Handle,
     /// The highest fencing token seen for each lease. Acquire requests ask for a higher one.
     pub(crate) floors: Floors,

@@ -45,7 +45,7 @@ pub enum ConfigError {
         /// The highest limit.
         max: u32,
     },
-    /// The name of a semaphore leaves no room for the names of its places.
+    /// The name of a semaphore is too long to derive the names of its leases from it, one for each holder.
     #[error("the name of a semaphore may have {max} bytes, not {bytes}")]
     SemaphoreName {
         /// The length of the name, in bytes.

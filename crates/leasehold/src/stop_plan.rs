@@ -59,8 +59,7 @@ impl StopPlan {
     }
 
     /// Plans a node shutdown, which reserves up to a quarter of `within` for joining workers and releasing
-    /// their
-    /// leases.
+    /// their leases.
     pub(crate) fn of_shutdown(now: Instant, within: Duration) -> Self {
         let within = within.min(MAX_TTL);
         let release_time = (within / 4).min(MAX_RELEASE_TIME);

@@ -231,10 +231,10 @@ impl Event {
         }
     }
 
-    /// Logs the event, with the lease, the fencing token and the replica as fields.
+    /// Logs the event, with the lease, the fencing token and the replica as fields. Also tells `incidents` of
+    /// a store failure that has prevented a renewal.
     fn log(&self, incidents: &Incidents, probe: &Probe) {
-        let lease = &self.lease;
-        let replica = &self.replica;
+        let Self { lease, replica, .. } = self;
         let fence = self.fence.map(Fence::get);
         let stall = self.stall(probe);
         match &self.what {
@@ -444,13 +444,13 @@ impl Events {
         self.publish(&self.event(lease, fence, what));
     }
 
-    /// Emits an event of a claim. If `is_quiet`, it is logged at level debug.
+    /// Emits an event of the term that `claim` identifies. If `is_quiet`, it is logged at level debug.
     pub(crate) fn emit_of(&self, claim: &Claim, what: Happening, is_quiet: bool) {
         let is_shared = claim.attempt.is_shared();
         self.emit_routine(&Event { is_shared, ..self.event(&claim.name, Some(claim.fence), what) }, is_quiet);
     }
 
-    /// Emits `Campaigning`, the first event of a hold.
+    /// Emits `Campaigning`, which precedes an acquisition. If `is_quiet`, it is logged at level debug.
     pub(crate) fn emit_campaigning(&self, lease: &LeaseName, is_shared: bool, is_quiet: bool) {
         self.emit_routine(&Event { is_shared, ..self.event(lease, None, Happening::Campaigning) }, is_quiet);
     }

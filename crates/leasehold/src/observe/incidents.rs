@@ -61,7 +61,7 @@ pub struct Incidents {
     /// outage has not seen the outage itself.
     store_failure: Mutex<Option<(Instant, StoreError)>>,
     /// When a takeover after a store outage was last logged.
-    outage_named_at: Mutex<Option<Instant>>,
+    outage_logged_at: Mutex<Option<Instant>>,
 }
 
 impl Incidents {
@@ -128,7 +128,7 @@ impl Incidents {
     /// Logs a takeover after a store outage, unless one was logged within the last period.
     fn log_outage(&self, claim: &Claim, previous_holder: &ReplicaId, error: &StoreError) {
         let Claim { name: lease, replica, .. } = claim;
-        let mut logged_at = lock(&self.outage_named_at);
+        let mut logged_at = lock(&self.outage_logged_at);
         if logged_at.is_some_and(|at| at.elapsed() < PERIOD) {
             return;
         }
@@ -179,7 +179,7 @@ impl Cause {
     }
 }
 
-/// The example of a failure that is logged with a count.
+/// One occurrence of a warning, which is quoted as an example when the count is logged.
 #[derive(Debug, Clone)]
 struct Occurrence {
     excerpt: String,
@@ -189,7 +189,7 @@ struct Occurrence {
 /// The repetitions of one warning with one cause.
 #[derive(Debug)]
 struct Count {
-    /// The latest failure is quoted, because the first may name a host that has long since recovered.
+    /// The latest occurrence is quoted, because the first may name a host that has long since recovered.
     latest: Occurrence,
     /// The repetitions since the last line.
     unlogged: u64,

@@ -20,7 +20,9 @@ pub(crate) const MAX_REMEMBERED_LEASES: usize = 1 << 14;
 /// to the trace of its term. Empty without a propagator.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Origins {
-    terms: Arc<Mutex<HashMap<LeaseName, RecentTerms>>>,
+    /// The recent terms of each lease, oldest first.
+    terms: Arc<Mutex<HashMap<LeaseName, VecDeque<Acquisition>>>>,
+    /// The latest loss of each lease.
     losses: Arc<Mutex<HashMap<LeaseName, Loss>>>,
 }
 
@@ -32,8 +34,12 @@ pub(crate) struct Loss {
     pub(crate) trace: TraceContext,
 }
 
-/// The fencing token and the acquisition trace of each remembered term, oldest first.
-type RecentTerms = VecDeque<(Fence, TraceContext)>;
+/// The trace in which the term with this fencing token was acquired.
+#[derive(Debug)]
+struct Acquisition {
+    fence: Fence,
+    trace: TraceContext,
+}
 
 /// How many terms of each lease are remembered.
 const MAX_TERMS_PER_LEASE: usize = 8;
@@ -49,13 +55,13 @@ impl Origins {
             terms_by_lease.clear();
         }
         let terms = terms_by_lease.entry(name.clone()).or_default();
-        if terms.iter().any(|(term_fence, _)| *term_fence == fence) {
+        if terms.iter().any(|term| term.fence == fence) {
             return;
         }
         if terms.len() == MAX_TERMS_PER_LEASE {
             terms.pop_front();
         }
-        terms.push_back((fence, trace.clone()));
+        terms.push_back(Acquisition { fence, trace: trace.clone() });
     }
 
     /// Records the trace that the store has kept of the previous term, if there was one.
@@ -85,9 +91,7 @@ impl Origins {
     /// Returns the trace of the term with this fencing token, or an empty context if it is unknown.
     pub(crate) fn of(&self, name: &LeaseName, fence: Fence) -> TraceContext {
         let terms_by_lease = lock(&self.terms);
-        let term = terms_by_lease
-            .get(name)
-            .and_then(|terms| terms.iter().find(|(term_fence, _)| *term_fence == fence));
-        term.map(|(_, trace)| trace.clone()).unwrap_or_default()
+        let term = terms_by_lease.get(name).and_then(|terms| terms.iter().find(|term| term.fence == fence));
+        term.map(|term| term.trace.clone()).unwrap_or_default()
     }
 }

@@ -1,7 +1,7 @@
 //! Measures how late the timers of a node's runtimes fire while leases are held.
 //!
 //! A busy runtime delays renewals. The probe measures the delay, and warns if stalls would often cost the
-//! lease with the shortest ttl. It runs only while this node holds a lease, so a candidate costs nothing.
+//! lease with the shortest ttl. It runs only while this node holds a lease, so waiting for one costs nothing.
 //!
 //! Each runtime gets a task that sleeps for [`SAMPLE_INTERVAL`] and records how late it wakes up. A node has
 //! one runtime for its workers (the user's code), and optionally a second one for renewals. The last long
@@ -62,8 +62,19 @@ struct Lag {
     /// sample is taken.
     due: Option<Moment>,
     /// The last delay that has endangered a lease.
-    stall: Duration,
-    stall_ended: Option<Moment>,
+    last_stall: Option<PastStall>,
+}
+
+impl Lag {
+    /// Returns how late the next sample is, or zero if it is not due.
+    fn overdue_by(&self, now: Moment) -> Duration {
+        self.due.map_or(Duration::ZERO, |due| now.since(due))
+    }
+}
+
+struct PastStall {
+    length: Duration,
+    ended_at: Moment,
 }
 
 /// A stall of this process, as the cause of a late renewal or a loss.
@@ -108,8 +119,7 @@ struct Shared {
 struct HeldLeases {
     terms: BTreeMap<Duration, TermCount>,
     tasks: Vec<AbortHandle>,
-    /// The timing of the term that ended last, and when it ended. It is kept because a loss is logged only
-    /// after its term has ended.
+    /// Kept because the loss of a lease is logged only after the lease has been removed from `terms`.
     last_ended: Option<EndedTerm>,
 }
 
@@ -204,9 +214,11 @@ impl Probe {
         let now = BootClock.now();
         let lag = lock(&target.lag);
         // An overdue sample means that the runtime is stalled right now.
-        let mut length = lag.due.map_or(Duration::ZERO, |due| now.since(due));
-        if lag.stall_ended.is_some_and(|ended| now.since(ended) < timing.ttl()) {
-            length = length.max(lag.stall);
+        let mut length = lag.overdue_by(now);
+        if let Some(stall) = &lag.last_stall
+            && now.since(stall.ended_at) < timing.ttl()
+        {
+            length = length.max(stall.length);
         }
         if !is_dangerous(length, &timing) {
             return None;
@@ -214,16 +226,15 @@ impl Probe {
         Some(Stall { length, is_single_runtime: self.shared.runtimes.len() == 1 })
     }
 
-    /// Records how late the task of this runtime is, and expects it again after a period.
+    /// Records the delay of this sample if it is dangerous, and sets when the next sample is due.
     fn record_lag(&self, target: &ProbedRuntime) {
         let timing = self.lock().shortest_recent_timing();
         let now = BootClock.now();
         let mut lag = lock(&target.lag);
-        let late = lag.due.map_or(Duration::ZERO, |due| now.since(due));
+        let late = lag.overdue_by(now);
         lag.due = Some(now.after(SAMPLE_INTERVAL));
         if timing.is_some_and(|timing| is_dangerous(late, &timing)) {
-            lag.stall = late;
-            lag.stall_ended = Some(now);
+            lag.last_stall = Some(PastStall { length: late, ended_at: now });
         }
     }
 
@@ -278,7 +289,7 @@ impl Probe {
     }
 }
 
-/// A guard that keeps the probe running during one term.
+/// A guard that keeps the probe running while one lease is held.
 pub(crate) struct ProbeGuard {
     probe: Probe,
     ttl: Duration,
@@ -341,7 +352,7 @@ async fn sample_lag(probe: Probe, target: ProbedRuntime) {
                 stalls.longest(),
                 stalls.ttl(timing.ttl(), TARGET_LOSS_INTERVAL),
             );
-            // Warn once, then start a new evaluation.
+            // Discard the samples, so that the same stalls do not cause another warning.
             stalls = Stalls::default();
         }
     }

@@ -33,7 +33,7 @@ pub(crate) struct Outage {
     /// When the latest request failed.
     at: Moment,
     /// The first expiry that the store reported after it recovered.
-    expiry: Option<Moment>,
+    first_expiry: Option<Moment>,
 }
 
 impl Sightings {
@@ -54,7 +54,7 @@ impl Sightings {
             }
             Event::Answered { answer: Acquire::Refused(error) | Acquire::Unknown(error), .. }
             | Event::ReadFailed(error) => {
-                self.outage = Some(Outage { last_error: error.clone(), at: now, expiry: None });
+                self.outage = Some(Outage { last_error: error.clone(), at: now, first_expiry: None });
             }
             _ => {}
         }
@@ -71,13 +71,14 @@ impl Sightings {
         let is_same_term = self.last_held.as_ref().is_some_and(|last| last.fence == fence);
         if is_same_term && let Some(outage) = &mut self.outage {
             // A renewal shows as an expiry later than the first one that was seen after the outage.
-            let first_expiry = *outage.expiry.get_or_insert(expiry);
+            let first_expiry = *outage.first_expiry.get_or_insert(expiry);
             let was_renewed = expiry.since(first_expiry) > EXPIRY_TOLERANCE;
             if !was_renewed {
                 return;
             }
         }
 
+        // A renewal sets the expiry one ttl ahead, so count back to estimate when it happened.
         let renewed_at = expiry.before(self.ttl).min(now);
         // An outage that the holder has survived cannot explain a later takeover, so forget it.
         if self.outage.as_ref().is_some_and(|outage| outage.at <= renewed_at) {

@@ -1,8 +1,8 @@
 //! The spans of leases. `docs/reference/telemetry.md` lists their names.
 //!
 //! No span lives as long as a term, because a killed holder could not end it. Each span covers one request,
-//! or one step of a change of leader. A span that can begin a replica's part of such a change has
-//! `leader_change` from its start, for samplers.
+//! or one step of a change of leader. A span that can begin a replica's part of such a change is created with
+//! the field `leader_change`, so that a sampler can keep its trace.
 //!
 //! A *term* is one uninterrupted holding of a lease. A *hold* takes a lease for one job, whereas an
 //! *election* campaigns again after each term. A *handoff* is a planned change of leader. Parameters named
@@ -80,24 +80,26 @@ pub trait Propagator: Send + Sync + fmt::Debug + 'static {
     fn on_span_missing(&self) {}
 }
 
-/// A span that ends when this is dropped. Without it, a loop of messages that began in the span would keep it
-/// open.
+/// A span that ends when this is dropped, even if clones of it remain. ractor clones the current span into
+/// each message, so an endless chain of messages would otherwise keep it open.
 #[derive(Debug)]
-pub struct OwnedSpan(Span, Traces);
+pub struct OwnedSpan {
+    span: Span,
+    traces: Traces,
+}
 
 impl Deref for OwnedSpan {
     type Target = Span;
 
     fn deref(&self) -> &Span {
-        &self.0
+        &self.span
     }
 }
 
 impl Drop for OwnedSpan {
     fn drop(&mut self) {
-        let Self(span, traces) = &*self;
-        if let Some(propagator) = traces.propagator() {
-            catch_subscriber_panic(|| propagator.end(span));
+        if let Some(propagator) = self.traces.propagator() {
+            catch_subscriber_panic(|| propagator.end(&self.span));
         }
     }
 }
@@ -148,11 +150,13 @@ pub(crate) fn record_cancelled(span: &Span, message: &str) {
     catch_subscriber_panic(|| failure.record(span.record("outcome", "cancelled")));
 }
 
-/// Returns the `parent:` argument for a span that will adopt the context `sent`: the current span if `sent`
-/// is empty, and otherwise none, because a span keeps its local parent open.
+/// Returns the `parent:` argument for a span that will become a child of `remote_parent`.
+///
+/// If `remote_parent` is empty, the current span is the parent. Otherwise the new span gets no local parent,
+/// because it would keep that parent open.
 #[must_use]
-pub fn local_parent(sent: &TraceContext) -> Option<Id> {
-    if sent.is_none() { current_span().id() } else { None }
+pub fn local_parent(remote_parent: &TraceContext) -> Option<Id> {
+    if remote_parent.is_none() { current_span().id() } else { None }
 }
 
 /// Returns the current span, unless it is ractor's span for an actor, which lasts as long as the actor does.
@@ -287,7 +291,7 @@ impl Traces {
 
     /// Wraps `span`, so that it ends when the wrapper is dropped, even if clones of it remain.
     pub(crate) fn own(&self, span: Span) -> OwnedSpan {
-        OwnedSpan(span, self.clone())
+        OwnedSpan { span, traces: self.clone() }
     }
 
     /// Makes `span` a child of `parent`. `if_dropped` is its error message if it never gets an outcome.
@@ -319,7 +323,8 @@ impl Traces {
             return None;
         }
         let span = fallible_span!(
-            "lease.wait", %lease, %replica, shared = is_shared.then_some(true), outcome = Empty, holder = Empty, holder_fence = Empty,
+            "lease.wait", %lease, %replica, shared = is_shared.then_some(true), outcome = Empty,
+            holder = Empty, holder_fence = Empty,
         );
         Some(self.child(span, parent))
     }
@@ -337,8 +342,9 @@ impl Traces {
     /// current span.
     pub(crate) fn acquire_for_election(&self, request: &AcquireRequest, link: &TraceContext) -> Span {
         let span = fallible_span!(
-            parent: None, "lease.acquire", lease = %request.name, replica = %request.replica, leader_change = true,
-            outcome = Empty, fence = Empty, predecessor = Empty, holder = Empty, holder_fence = Empty,
+            parent: None, "lease.acquire", lease = %request.name, replica = %request.replica,
+            leader_change = true, outcome = Empty, fence = Empty, predecessor = Empty, holder = Empty,
+            holder_fence = Empty,
         );
         let span = self.child(span, &request.trace);
         self.link(&span, link);
@@ -378,21 +384,21 @@ impl Traces {
         lease: &LeaseName,
         resource: &ResourceName,
         stale: &Stale,
-        origin: &TraceContext,
+        acquired_in: &TraceContext,
     ) {
         let span = info_span!(
             "fence.check", %lease, %resource, outcome = "stale", presented = integer(stale.presented.get()),
             highest = integer(stale.highest.get()),
         );
-        self.link(&span, origin);
+        self.link(&span, acquired_in);
         let _entered = span.enter();
     }
 
     /// Opens the span of a release request.
     pub(crate) fn release(&self, claim: &Claim, parent: &TraceContext) -> Span {
         let span = fallible_span!(
-            "lease.release", lease = %claim.name, replica = %claim.replica, fence = integer(claim.fence.get()),
-            outcome = Empty,
+            "lease.release", lease = %claim.name, replica = %claim.replica,
+            fence = integer(claim.fence.get()), outcome = Empty,
         );
         self.child(span, parent)
     }
@@ -400,8 +406,9 @@ impl Traces {
     /// Opens the leader's span for a whole handoff.
     pub(crate) fn handoff(&self, claim: &Claim, id: HandoffId, ask: &Ask) -> PendingSpan {
         let span = fallible_span!(
-            parent: local_parent(&ask.trace), "handoff", lease = %claim.name, replica = %claim.replica, fence = integer(claim.fence.get()),
-            handoff = %id, by = &*truncate(&ask.by), reason = &*truncate(&ask.reason), within_ms = integer(ask.within.as_millis()),
+            parent: local_parent(&ask.trace), "handoff", lease = %claim.name, replica = %claim.replica,
+            fence = integer(claim.fence.get()), handoff = %id, by = &*truncate(&ask.by),
+            reason = &*truncate(&ask.reason), within_ms = integer(ask.within.as_millis()),
             leader_change = true, outcome = Empty, to = Empty, gap_us = Empty, warm = Empty, worker = Empty,
         );
         self.pending(span, &ask.trace, "the election was killed before the handoff had ended")
@@ -409,7 +416,7 @@ impl Traces {
 
     /// Opens the span in which the worker stops during a handoff.
     pub(crate) fn quiesce(handoff: &PendingSpan) -> OwnedSpan {
-        let OwnedSpan(handoff_span, traces) = &handoff.span;
+        let OwnedSpan { span: handoff_span, traces } = &handoff.span;
         traces.own(fallible_span!(parent: handoff_span, "handoff.quiesce", outcome = Empty, worker = Empty,))
     }
 
@@ -439,7 +446,8 @@ impl Traces {
         parent: &TraceContext,
     ) -> PendingSpan {
         let span = fallible_span!(
-            parent: local_parent(parent), "handoff.warm_up", %lease, %replica, handoff = %id, leader_change = true, outcome = Empty,
+            parent: local_parent(parent), "handoff.warm_up", %lease, %replica, handoff = %id,
+            leader_change = true, outcome = Empty,
         );
         self.pending(span, parent, "the handoff did not wait for the end of the warm-up")
     }
@@ -459,7 +467,8 @@ impl Traces {
         parent: &TraceContext,
     ) -> PendingSpan {
         let span = fallible_span!(
-            parent: None, "handoff.assume", %lease, %replica, leader_change = true, fence = Empty, warm = Empty, warming = Empty, outcome = Empty,
+            parent: None, "handoff.assume", %lease, %replica, leader_change = true, fence = Empty,
+            warm = Empty, warming = Empty, outcome = Empty,
         );
         self.pending(span, parent, "the successor gave the takeover up")
     }
@@ -498,8 +507,9 @@ impl Traces {
         acquired_in: &TraceContext,
     ) -> TraceContext {
         let span = fallible_span!(
-            parent: None, "term.end", lease = %claim.name, replica = %claim.replica, fence = integer(claim.fence.get()),
-            by, reason = &*truncate(reason), leader_change = true, worker = Empty,
+            parent: None, "term.end", lease = %claim.name, replica = %claim.replica,
+            fence = integer(claim.fence.get()), by, reason = &*truncate(reason), leader_change = true,
+            worker = Empty,
         );
         let span = self.child(span, parent);
         self.link(&span, acquired_in);
@@ -521,8 +531,9 @@ impl Traces {
             _ => return,
         };
         let span = fallible_span!(
-            parent: None, "lease.takeover", lease = %claim.name, replica = %claim.replica, fence = integer(claim.fence.get()),
-            %from, cause, leader_change = true, by = Empty, reason = Empty, ttl_ms = Empty,
+            parent: None, "lease.takeover", lease = %claim.name, replica = %claim.replica,
+            fence = integer(claim.fence.get()), %from, cause, leader_change = true, by = Empty,
+            reason = Empty, ttl_ms = Empty,
             unseen_ms = takeover.unseen_for.map(|time| integer(time.as_millis())),
             store_error = takeover.store_error.map(|error| error.kind().as_str()),
         );
@@ -563,9 +574,8 @@ impl Traces {
         job: impl Future<Output = SlotOutcome> + Send,
     ) -> SlotOutcome {
         let span = fallible_span!(
-            parent: None, "slot.run", lease = %id.schedule, %replica, fence = integer(fence.get()), slot = %id.slot,
-            attempt = integer(attempt),
-            late_ms = integer(late.as_millis()), outcome = Empty,
+            parent: None, "slot.run", lease = %id.schedule, %replica, fence = integer(fence.get()),
+            slot = %id.slot, attempt = integer(attempt), late_ms = integer(late.as_millis()), outcome = Empty,
         );
         let span = self.own(span);
         self.link(&span, acquired_in);

@@ -34,50 +34,49 @@ pub struct Stood {
 /// every term, and each step of a handoff. A slow reader does not delay renewals.
 #[derive(Debug)]
 pub struct Standings {
-    line: Arc<Line>,
+    shared: Arc<Shared>,
 }
 
 /// The sending half of [`Standings`].
 #[derive(Debug, Clone)]
 pub(crate) struct StandingFeed {
-    line: Arc<Line>,
+    shared: Arc<Shared>,
     // Shared by all clones of the feed. The stream ends when the last one is dropped.
-    #[allow(dead_code, reason = "held for its drop")]
-    alive: Arc<Alive>,
+    _close_on_drop: Arc<CloseOnDrop>,
 }
 
 /// The state that both halves of the stream share.
 #[derive(Debug, Default)]
-struct Line {
+struct Shared {
     // A std mutex: it is never held across an await.
     queue: Mutex<Queue>,
     /// Wakes the reader when an entry is queued or the stream is closed.
-    news: Notify,
+    changed: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Queue {
     /// The unread entries, oldest first.
-    waiting: VecDeque<Stood>,
+    unread: VecDeque<Stood>,
     /// How many entries were dropped since the last read.
     skipped: u64,
     closed: bool,
     /// The fencing token of the latest term that was lost.
-    over: Option<Fence>,
+    last_lost_fence: Option<Fence>,
 }
 
 /// Closes the stream on drop.
 #[derive(Debug)]
-struct Alive(Arc<Line>);
+struct CloseOnDrop(Arc<Shared>);
 
-impl Drop for Alive {
+impl Drop for CloseOnDrop {
     fn drop(&mut self) {
         self.0.queue().closed = true;
-        self.0.news.notify_one();
+        self.0.changed.notify_one();
     }
 }
 
-impl Line {
+impl Shared {
     fn queue(&self) -> MutexGuard<'_, Queue> {
         lock(&self.queue)
     }
@@ -85,16 +84,18 @@ impl Line {
 
 impl Standings {
     pub(crate) fn open() -> (StandingFeed, Self) {
-        let line = Arc::new(Line::default());
-        (StandingFeed { line: line.clone(), alive: Arc::new(Alive(line.clone())) }, Self { line })
+        let shared = Arc::new(Shared::default());
+        let feed =
+            StandingFeed { shared: shared.clone(), _close_on_drop: Arc::new(CloseOnDrop(shared.clone())) };
+        (feed, Self { shared })
     }
 
     /// Waits for the next standing. Returns `None` when the lease or election is over. Cancel safe.
     pub async fn next(&mut self) -> Option<Stood> {
         loop {
             {
-                let mut queue = self.line.queue();
-                if let Some(mut entry) = queue.waiting.pop_front() {
+                let mut queue = self.shared.queue();
+                if let Some(mut entry) = queue.unread.pop_front() {
                     entry.skipped = std::mem::take(&mut queue.skipped);
                     return Some(entry);
                 }
@@ -102,7 +103,7 @@ impl Standings {
                     return None;
                 }
             }
-            self.line.news.notified().await;
+            self.shared.changed.notified().await;
         }
     }
 }
@@ -110,28 +111,28 @@ impl Standings {
 impl StandingFeed {
     /// Queues a standing of the term with the token `fence`. Never waits for the reader.
     pub(crate) fn send(&self, fence: Fence, standing: Standing) {
-        let mut queue = self.line.queue();
+        let mut queue = self.shared.queue();
         // Discard a late update, which would make a lost term look held again.
-        let is_term_over = queue.over.is_some_and(|lost_fence| fence <= lost_fence);
+        let is_term_over = queue.last_lost_fence.is_some_and(|lost_fence| fence <= lost_fence);
         if is_term_over && is_replaceable(&standing) {
             return;
         }
         if matches!(standing, Standing::Lost { .. }) {
-            queue.over = queue.over.max(Some(fence));
+            queue.last_lost_fence = queue.last_lost_fence.max(Some(fence));
         }
 
         let replaces_last = is_replaceable(&standing)
-            && queue.waiting.back().is_some_and(|last| last.fence == fence && is_replaceable(&last.standing));
+            && queue.unread.back().is_some_and(|last| last.fence == fence && is_replaceable(&last.standing));
         if replaces_last {
             // Merged, because only the latest standing of a term in progress matters.
-            queue.waiting.pop_back();
-        } else if queue.waiting.len() >= MAX_UNREAD {
-            queue.waiting.pop_front();
+            queue.unread.pop_back();
+        } else if queue.unread.len() >= MAX_UNREAD {
+            queue.unread.pop_front();
             queue.skipped += 1;
         }
-        queue.waiting.push_back(Stood { fence, standing, skipped: 0 });
+        queue.unread.push_back(Stood { fence, standing, skipped: 0 });
         drop(queue);
-        self.line.news.notify_one();
+        self.shared.changed.notify_one();
     }
 }
 

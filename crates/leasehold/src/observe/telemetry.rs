@@ -46,9 +46,11 @@ pub(crate) fn meter_panicked(measurement: &dyn fmt::Debug) {
 }
 
 pub(crate) fn renewer_hangs(claim: &Claim) {
-    warn!(lease = %claim.name, fence = claim.fence.get(), "the actor that supervises the worker does not answer, \
-                                                           perhaps because a notice to the worker blocks; the lease \
-                                                           will expire");
+    warn!(
+        lease = %claim.name, fence = claim.fence.get(),
+        "the actor that supervises the worker does not answer, perhaps because a notice to the worker \
+         blocks; the lease will expire"
+    );
 }
 
 /// Warns that a runtime stalls so much that a healthy lease will be lost about once per `loss_interval`.
@@ -65,9 +67,9 @@ pub(crate) fn stalls(
     warn!(
         runtime,
         ?every,
-        "this runtime was blocked for {longest_stall:?}, and a lease with a ttl of {ttl:?} is lost after {lost_after:?}: use \
-         a ttl of {suggested_ttl:?}, or give renewals their own thread by `Node::with_renewal_thread` or \
-         LEASEHOLD_RENEWAL_THREAD=true"
+        "this runtime was blocked for {longest_stall:?}, and a lease with a ttl of {ttl:?} is lost after \
+         {lost_after:?}: use a ttl of {suggested_ttl:?}, or give renewals their own thread by \
+         `Node::with_renewal_thread` or LEASEHOLD_RENEWAL_THREAD=true"
     );
 }
 
@@ -91,7 +93,10 @@ pub(crate) fn release_failed(incidents: &Incidents, claim: &Claim, error: &Store
 
 /// Logs that a background retry of a release has failed too.
 pub(crate) fn release_unconfirmed(claim: &Claim, error: &StoreError) {
-    debug!(lease = %claim.name, fence = claim.fence.get(), %error, "the release was retried, and is still not confirmed");
+    debug!(
+        lease = %claim.name, fence = claim.fence.get(), %error,
+        "the release was retried, and is still not confirmed"
+    );
 }
 
 /// Logs the store's final answer to a release that was retried `repeats` times.
@@ -137,7 +142,8 @@ pub(crate) fn leaves_killed(claim: &Claim, leaves: &[ractor::ActorCell]) {
     let labels: Vec<_> = leaves.iter().take(MAX_LABELS).map(actor_label).collect();
     warn!(
         lease = %claim.name, fence = claim.fence.get(), count = leaves.len(), leaves = ?labels,
-        "a stop was cut off while these linked actors still ran; `stop` interrupts no handler, so kill an actor that waits in one"
+        "a stop was cut off while these linked actors still ran; `stop` interrupts no handler, so kill an \
+         actor that waits in one"
     );
 }
 
@@ -151,7 +157,8 @@ pub(crate) fn descendant_interrupted(claim: &Claim, actor: &ractor::ActorCell) {
 pub(crate) fn start_is_slow(claim: &Claim, step: &str, waited: Duration) {
     warn!(
         lease = %claim.name, fence = claim.fence.get(), step, ?waited,
-        "the actor is still starting, and keeps the lease meanwhile; `max_silence` limits how long a start may hang"
+        "the actor is still starting, and keeps the lease meanwhile; `max_silence` limits how long a start \
+         may hang"
     );
 }
 
@@ -171,8 +178,11 @@ pub(crate) fn watch_failed(incidents: &Incidents, scope: &Scope, error: &dyn fmt
         }
         // This needs no warning: renewals continue, and they warn if the store is failing.
         Scope::All | Scope::Live(_) => {
-            debug!(%error, "the watch of the held leases failed, and is being restored; until then, only renewals \
-                            notice a forced release");
+            debug!(
+                %error,
+                "the watch of the held leases failed, and is being restored; until then, only renewals \
+                 notice a forced release"
+            );
         }
     }
 }
@@ -216,14 +226,20 @@ pub(crate) fn timetable_read(name: &LeaseName, timetable: &Timetable, now: Slot)
 
 /// Warns that a schedule's ledger, the store's record of its runs, was recreated from this replica's copy.
 pub(crate) fn ledger_restored(name: &LeaseName) {
-    warn!(schedule = %name, "the store has lost the ledger of the schedule, or it was removed; it is created again from what this \
-                             replica last saw, so a later pause or run is forgotten");
+    warn!(
+        schedule = %name,
+        "the store has lost the ledger of the schedule, or it was removed; it is created again from what \
+         this replica last saw, so a later pause or run is forgotten"
+    );
 }
 
 /// Warns that `through`, the last slot that the ledger has decided, is in this host's future.
 pub(crate) fn ledger_ahead(name: &LeaseName, through: Slot) {
-    warn!(schedule = %name, %through, "the ledger is ahead of this host's clock, and no slot runs here until then; if the clock \
-                                       is right, reset the ledger with `leasehold schedule remove`");
+    warn!(
+        schedule = %name, %through,
+        "the ledger is ahead of this host's clock, and no slot runs here until then; if the clock is right, \
+         reset the ledger with `leasehold schedule remove`"
+    );
 }
 
 pub(crate) fn slots_skipped(name: &LeaseName, first: Slot, last: Slot, count: u64, outcome: &SlotOutcome) {
@@ -236,8 +252,11 @@ pub(crate) fn schedule_request_failed(name: &LeaseName, error: &dyn fmt::Display
 
 /// Logs a failed request for a roster, the store's list of the candidates for a lease.
 pub(crate) fn roster_request_failed(name: &LeaseName, error: &dyn fmt::Display) {
-    debug!(lease = %name, %error, "the roster could not be read or written; leadership may be distributed less evenly \
-                                   among the candidates");
+    debug!(
+        lease = %name, %error,
+        "the roster could not be read or written; leadership may be distributed less evenly among the \
+         candidates"
+    );
 }
 
 pub(crate) fn inbox_failed(error: &dyn fmt::Display) {

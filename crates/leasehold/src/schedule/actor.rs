@@ -66,7 +66,7 @@ pub(crate) struct ScheduleState {
     /// What this replica is doing in each lane, by lane number.
     lanes: BTreeMap<u8, Lane>,
     /// The fencing token of this replica's last attempt in each lane, if its job failed.
-    failed_fences: BTreeMap<u8, Option<Fence>>,
+    failed_fences: BTreeMap<u8, Fence>,
     /// When this replica went to sleep, and when it reads the ledger again.
     sleep_interval: Option<Range<Slot>>,
     /// This replica's entry in the store's list of the live replicas with its definition. `None` until the
@@ -84,7 +84,8 @@ pub(crate) struct ScheduleState {
     last_own_progress: Option<Slot>,
     /// Whether the ledger is ahead of this host's clock.
     is_ahead: bool,
-    /// Whether the definition in force belongs to another job.
+    /// Whether the definition in force may belong to another version of the job. This replica then runs no
+    /// slots.
     is_outdated: bool,
     /// Whether the actor is in the pause after a failure, which no message cuts short.
     is_backing_off: bool,
@@ -118,8 +119,7 @@ struct StopRequest {
     by: Arc<str>,
 }
 
-/// The time between two reads, in seconds, while the ledger has another definition than this replica, or is
-/// ahead of its clock.
+/// The time between two reads of the ledger, in seconds, while it is expected to change soon.
 const SHORT_POLL_SECS: i64 = 10;
 /// The longest time between two reads of the ledger, in seconds.
 const IDLE_POLL_SECS: i64 = 2 * 3_600;
@@ -172,7 +172,7 @@ impl Actor for ScheduleActor {
         _: ActorRef<ScheduleMsg>,
         state: &mut ScheduleState,
     ) -> Result<(), ActorProcessingErr> {
-        state.read();
+        state.start_read();
         Ok(())
     }
 
@@ -263,10 +263,11 @@ impl ScheduleState {
         self.last_own_progress = if definition == self.args.settings.definition() {
             Some(*through)
         } else {
-            // A ledger that has gone back was restored from a backup, so its definition is not newer.
+            // A ledger that has gone back was restored from a backup, so its definition is not newer than
+            // ours. Keep the progress in that case, so that the next read puts ours back in force.
             self.last_own_progress.filter(|progress| through < progress)
         };
-        self.publish(&ledger.ledger);
+        self.report_ledger(&ledger.ledger);
         self.cached_ledger = Some(ledger);
         self.step();
     }
@@ -314,6 +315,7 @@ impl ScheduleState {
         self.end_if_idle();
     }
 
+    /// Drains, and starts to record in the ledger that the schedule was removed on purpose.
     fn retire(&mut self) {
         self.drain();
         if self.retirement.is_none() {
@@ -343,17 +345,17 @@ impl ScheduleState {
     }
 
     /// Starts a read of the ledger in the background. The result arrives as `ScheduleMsg::Read`.
-    fn read(&mut self) {
+    fn start_read(&mut self) {
         let me = self.me.clone();
         let settings = self.args.settings.clone();
-        let is_first = self.roster_entry.is_none();
+        let is_first_read = self.roster_entry.is_none();
         let last_own_progress = self.last_own_progress;
         let maybe_abandoned = match &self.abandoned {
             Some(abandoned) if abandoned.replace_at <= settings.now() => Some(abandoned.definition.clone()),
             _ => None,
         };
         let task = spawn(async move {
-            let result = read_ledger(&settings, is_first, last_own_progress, maybe_abandoned).await;
+            let result = read_ledger(&settings, is_first_read, last_own_progress, maybe_abandoned).await;
             let _ = me.cast(ScheduleMsg::Read(result));
         });
         self.read_task = Some(task.into());
@@ -381,14 +383,7 @@ impl ScheduleState {
         }
 
         if let Some(displaced) = displaced {
-            let settings = settings.clone();
-            let task = spawn(async move {
-                roster::notify(&settings, &displaced).await;
-                // Notify again, for a replica that had read the ledger but was not on the roster yet.
-                tokio::time::sleep(Duration::from_secs(SHORT_POLL_SECS.cast_unsigned())).await;
-                roster::notify(&settings, &displaced).await;
-            });
-            self.notify_task = Some(task.into());
+            self.notify_task = Some(notify_displaced(settings.clone(), displaced));
         }
         self.set_ledger(ledger);
     }
@@ -415,9 +410,9 @@ impl ScheduleState {
     }
 
     /// Logs a changed definition or a wrong clock, and updates the gauges.
-    fn publish(&mut self, ledger: &Ledger) {
+    fn report_ledger(&mut self, ledger: &Ledger) {
         let settings = &self.args.settings;
-        let differs = ledger.definition != *settings.definition();
+        let differs_from_ours = ledger.definition != *settings.definition();
         let was_outdated =
             std::mem::replace(&mut self.is_outdated, is_outdated(settings, &ledger.definition));
         let has_changed = was_outdated != self.is_outdated
@@ -427,10 +422,10 @@ impl ScheduleState {
             let theirs = format!("{:#}", ledger.definition);
             tracing::warn!(
                 schedule = %settings.name, definition = theirs, ours,
-                "another replica has a newer definition of the schedule, which is not known to have the same job, so this replica \
-                 stands by; update it, or stop the replicas of that definition"
+                "another replica has a newer definition of the schedule, which is not known to have the \
+                 same job, so this replica stands by; update it, or stop the replicas of that definition"
             );
-        } else if has_changed && differs {
+        } else if has_changed && differs_from_ours {
             telemetry::definition_adopted(&settings.name, settings.definition(), &ledger.definition);
         }
 
@@ -445,7 +440,7 @@ impl ScheduleState {
             last_success: ledger.last_success(),
             oldest_undecided: ledger.oldest_undecided(),
             is_paused: ledger.paused.is_some(),
-            is_mismatched: differs || is_ahead,
+            is_mismatched: differs_from_ours || is_ahead,
         });
     }
 
@@ -463,10 +458,10 @@ impl ScheduleState {
             return;
         }
         if !self.is_fresh {
-            return self.read();
+            return self.start_read();
         }
         let Some(StoredLedger { ledger, .. }) = &self.cached_ledger else {
-            return self.read();
+            return self.start_read();
         };
 
         let now = self.args.settings.now();
@@ -537,7 +532,8 @@ impl ScheduleState {
         let under_way: Vec<u8> = outlook.under_way.into_iter().filter(|lane| self.is_idle(*lane)).collect();
         for lane in under_way {
             if self.lanes.contains_key(&lane) {
-                // The lane's holder is gone, and has left an unfinished run.
+                // An idle lane has an entry only if its lease was seen free or shared. So the replica that
+                // began the run is gone, and this one takes over.
                 self.attempt(lane);
             } else {
                 self.stand_by(lane);
@@ -553,7 +549,9 @@ impl ScheduleState {
     fn outlook(&self, ledger: &Ledger, now: Slot) -> Outlook {
         let mut ledger = ledger.clone();
         for run in &mut ledger.runs {
-            if run.fence.is_some() && self.failed_fences.get(&run.lane) == Some(&run.fence) {
+            let has_failed_here =
+                run.fence.is_some_and(|fence| self.failed_fences.get(&run.lane) == Some(&fence));
+            if has_failed_here {
                 run.retry_at = run.retry_at.map(|at| at.plus(head_start_secs(run.attempts)));
             }
         }
@@ -584,7 +582,10 @@ impl ScheduleState {
         let Ok(name) = lease_name(&self.args.settings.name, lane) else { return };
         let should_queue = self.may_queue() && matches!(self.lanes.get(&lane), Some(Lane::Shared));
         if should_queue {
-            tracing::info!(schedule = %self.args.settings.name, "a slot is due, and waits until the sharers of its lease have left");
+            tracing::info!(
+                schedule = %self.args.settings.name,
+                "a slot is due, and waits until the sharers of its lease have left"
+            );
         }
         let lease = Lease::with(node, name, self.args.options.clone());
         let trying = Lane::attempt(
@@ -625,7 +626,11 @@ impl ScheduleState {
         match end {
             AttemptEnd::Held(Ok(AttemptResult { ledger, failed_fence })) => {
                 self.pauses.reset();
-                self.failed_fences.insert(lane, failed_fence);
+                if let Some(fence) = failed_fence {
+                    self.failed_fences.insert(lane, fence);
+                } else {
+                    self.failed_fences.remove(&lane);
+                }
                 self.on_write(ledger);
             }
             AttemptEnd::Held(Err(error)) => self.back_off(&error, error.retry()),
@@ -643,6 +648,8 @@ impl ScheduleState {
         }
     }
 
+    /// Handles a record of a watched lease. Reads the ledger again if the lease can now be acquired or queued
+    /// for.
     fn on_lease_seen(&mut self, lane: u8, record: &LeaseRecord) {
         let Some(Lane::StandingBy(standing_by)) = self.lanes.get_mut(&lane) else { return };
         if standing_by.observe(record) == Availability::Free {
@@ -652,6 +659,17 @@ impl ScheduleState {
             self.refresh();
         }
     }
+}
+
+/// Spawns a task that asks the replicas of the `displaced` definition to read the ledger.
+fn notify_displaced(settings: Arc<Settings>, displaced: Definition) -> AbortOnDrop {
+    let task = spawn(async move {
+        roster::notify(&settings, &displaced).await;
+        // Notify again, for a replica that had read the ledger but was not on the roster yet.
+        tokio::time::sleep(Duration::from_secs(SHORT_POLL_SECS.cast_unsigned())).await;
+        roster::notify(&settings, &displaced).await;
+    });
+    task.into()
 }
 
 /// Spawns a task that makes `actor` read the ledger whenever this replica's position in the election changes.

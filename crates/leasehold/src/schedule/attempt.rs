@@ -61,8 +61,8 @@ pub(super) async fn attempt(
     term: Term,
     on_claim: impl Fn(StoredLedger) + Send,
 ) -> Result<AttemptResult, StoreError> {
-    // Whenever no job runs, `pass_on` marks the term as unused, so that the next term gets the note that this
-    // one was given.
+    // Whenever no job runs, `pass_on` marks the term as unused, so that the next term gets the state that the
+    // previous holder of the lease left for this one.
     let version_check = match &cached_ledger {
         Some(StoredLedger { ledger, .. }) if has_inherited_run(&settings, ledger, lane) => {
             let is_same_job = versions::inherits_slots(&settings, &ledger.definition)
@@ -173,6 +173,7 @@ impl JobEnd {
             return finish(ledger);
         }
         if let Some(run) = ledger.runs.iter_mut().find(|run| run.slot == slot) {
+            // A run covers the time from `previous` to its slot, so this leaves no time to pass on.
             run.previous = slot;
         }
         let promise = std::mem::replace(&mut ledger.definition.promise, Promise::AtMostOnce);
@@ -219,7 +220,10 @@ pub(super) async fn run_job(
             return SlotOutcome::Failed(already_marked_message(since).into());
         }
         if run.found_mark.load(Relaxed) {
-            tracing::info!(lease = %settings.name, %slot, attempt, "the slot was marked already, so this run has changed nothing");
+            tracing::info!(
+                lease = %settings.name, %slot, attempt,
+                "the slot was marked already, so this run has changed nothing"
+            );
         }
         outcome
     };
@@ -251,26 +255,26 @@ pub(super) async fn run_claimed(
     };
     // Use `join!` and not `select!`, because a change of the ledger that is dropped halfway would lose its
     // reports.
-    let (end, ledger) = tokio::join!(job, record_overlaps(settings, lane, ledger, term, done_rx));
+    let (job_end, ledger) = tokio::join!(job, record_overlaps(settings, lane, ledger, term, done_rx));
 
     let finish = |ledger: &mut Ledger, now| {
         let author = Settings::author(lane, term, now);
-        let reports = end.record(ledger, begun.slot, |ledger| {
-            ledger.finish_with(&author, end.outcome.clone(), settings.retry_pause)
+        let reports = job_end.record(ledger, begun.slot, |ledger| {
+            ledger.finish_with(&author, job_end.outcome.clone(), settings.retry_pause)
         });
-        ledger.keep_output(&author, begun.slot, &end.output);
+        ledger.keep_output(&author, begun.slot, &job_end.output);
         ((), reports)
     };
     let ((), ledger) = settings.change(Some(ledger), Some(term), finish).await.map_err(job_has_run)?;
 
-    // Keep the lease for `at_least_for`, unless the worker is asked to stop.
+    // Keep the lease for `at_least_for`, unless the worker is asked to stop or the schedule ends.
     let mut ending = settings.ending.subscribe();
     tokio::select! {
         () = tokio::time::sleep_until(begun_at + settings.job.at_least_for) => {}
         _ = term.quiescing() => {}
         _ = ending.wait_for(|ending| *ending) => {}
     }
-    Ok((end.outcome, ledger))
+    Ok((job_end.outcome, ledger))
 }
 
 /// Records in the ledger each slot that falls due while the job runs. `done_rx` resolves when the job ends.
@@ -291,11 +295,8 @@ async fn record_overlaps(
         }
         let record =
             |ledger: &mut Ledger, now| ((), ledger.still_running(&Settings::author(lane, term, now)));
-        let cached_ledger = Some(stored_ledger.clone());
-        match settings
-            .with_timeout(Verb::WriteSchedule, settings.change(cached_ledger, Some(term), record))
-            .await
-        {
+        let cached = Some(stored_ledger.clone());
+        match settings.with_timeout(Verb::WriteSchedule, settings.change(cached, Some(term), record)).await {
             Ok(((), ledger)) => stored_ledger = ledger,
             Err(error) => telemetry::schedule_request_failed(&settings.name, &error),
         }

@@ -25,7 +25,10 @@ use leasehold_core::{
     BoxFuture, LeaseName, NameError,
     schedule::{Definition, Ledger, Missed, Overlap, Slot, Timetable, TimetableError},
 };
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 use tokio::sync::watch;
 
 /// Configures a schedule. Created by [`Node::schedule`].
@@ -185,7 +188,7 @@ impl<P: Promise> ScheduleBuilder<P> {
         self
     }
 
-    /// Sets how long [`run_slot`](Self::run_slot) and runs by hand wait for the lease while another run holds
+    /// Sets how long [`run_slot`](Self::run_slot) and manual runs wait for the lease while another run holds
     /// it. They then fail with [`HoldError::NotAcquired`](crate::HoldError::NotAcquired). Default: no limit.
     pub const fn wait(mut self, at_most: Duration) -> Self {
         self.wait = Some(at_most);
@@ -279,7 +282,7 @@ impl<P: Promise> ScheduleBuilder<P> {
             jitter: self.jitter,
             led_by: self.led_by,
         };
-        let actor = spawn_child(&self.node, args).await?;
+        let actor = spawn_actor(&self.node, args).await?;
         Ok(Schedule {
             node: self.node,
             settings,
@@ -378,11 +381,11 @@ impl<P: Promise> ScheduleBuilder<P> {
             name,
             job,
             version: self.job_version.map(JobVersion::new),
-            first: Ledger::new(definition, since),
+            initial_ledger: Ledger::new(definition, since),
             retry_pause: self.retry_pause,
             on_failure: self.on_failure.clone(),
             ending: watch::Sender::new(false),
-            newest: None.into(),
+            newest_ledger: Mutex::new(None),
         })
     }
 }
@@ -400,7 +403,7 @@ impl Node {
 /// Spawns the actor of a schedule. The future is boxed, so that the actor is compiled once, and not in each
 /// crate that awaits it.
 #[inline(never)]
-fn spawn_child(
+fn spawn_actor(
     node: &Node,
     args: ScheduleArgs,
 ) -> BoxFuture<'_, Result<ractor::ActorRef<ScheduleMsg>, crate::error::StartError>> {

@@ -134,30 +134,32 @@ async fn run_and_record(
     term: &Term,
 ) -> Result<(SlotOutcome, StoredLedger), StoreError> {
     let begin = |ledger: &mut Ledger, now| (begin_run(settings, manual_run, term, ledger, now), Vec::new());
-    let (begun, ledger) =
+    let (begun, stored) =
         settings.with_timeout(Verb::WriteSchedule, settings.change(None, Some(term), begin)).await?;
 
     let is_backfill = matches!(manual_run, ManualRun::Backfill(_));
     let occasion = if is_backfill { Occasion::Backfill } else { Occasion::ByHand };
-    let end = run_job(settings, begun, occasion, &ledger.ledger, term).await;
-    let outcome = end.outcome.clone();
+    let job_end = run_job(settings, begun, occasion, &stored.ledger, term).await;
+    let outcome = job_end.outcome.clone();
     let is_done = outcome == SlotOutcome::Done;
     // A failed backfill leaves a pending retry of its slot in place.
-    let is_open = is_backfill && !is_done && ledger.ledger.runs.iter().any(|run| run.slot == begun.slot);
+    let is_open = is_backfill && !is_done && stored.ledger.runs.iter().any(|run| run.slot == begun.slot);
     let report = SlotReport { slot: begun.slot, attempt: 1, outcome: outcome.clone(), is_open };
     settings.report(vec![report], Some(term));
 
     let author = Settings::author(FIRST_LANE, term, settings.now());
     let finish = |ledger: &mut Ledger, _| {
-        end.record(ledger, begun.slot, |ledger| ledger.finish_by_hand(&author, begun.slot, outcome.clone()));
-        ledger.keep_output(&author, begun.slot, &end.output);
+        job_end
+            .record(ledger, begun.slot, |ledger| ledger.finish_by_hand(&author, begun.slot, outcome.clone()));
+        ledger.keep_output(&author, begun.slot, &job_end.output);
         if is_backfill && is_done {
+            // The slot has succeeded now, so cancel any pending retry of it.
             ledger.settle(&author, begun);
         }
         ((), Vec::new())
     };
-    let ((), ledger) = settings.change(Some(ledger), Some(term), finish).await.map_err(job_has_run)?;
-    Ok((outcome, ledger))
+    let ((), stored) = settings.change(Some(stored), Some(term), finish).await.map_err(job_has_run)?;
+    Ok((outcome, stored))
 }
 
 /// Chooses the slot and the window of a manual run. Only an exactly-once run for the current time changes the

@@ -115,7 +115,10 @@ impl WarnOnDrop {
 impl Drop for WarnOnDrop {
     fn drop(&mut self) {
         if self.is_armed {
-            tracing::warn!(schedule = %self.schedule, slot = %self.slot, "the on-failure hook was cut short, so the failure may not have been reported");
+            tracing::warn!(
+                schedule = %self.schedule, slot = %self.slot,
+                "the on-failure hook was cut short, so the failure may not have been reported"
+            );
         }
     }
 }

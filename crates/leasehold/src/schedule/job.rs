@@ -123,7 +123,7 @@ pub(super) struct VersionState {
     /// When the version must be written to the store again; `None` until the first write succeeds.
     pub(super) renew_at: Option<Moment>,
     /// Another definition that was last found to have the same job.
-    pub(super) followed: Option<Definition>,
+    pub(super) compatible_definition: Option<Definition>,
 }
 
 impl JobVersion {

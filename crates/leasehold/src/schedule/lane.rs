@@ -89,6 +89,7 @@ impl Lane {
             let work = move |term: Term| async move {
                 let is_cancelled = is_decided_for_work.swap(true, Ordering::Relaxed);
                 if is_cancelled {
+                    // No job runs, so leave the previous holder's state for the next one.
                     term.pass_on();
                     return Ok(None);
                 }
@@ -172,7 +173,7 @@ pub(super) struct StandingBy {
     lane: u8,
     me: ActorRef<ScheduleMsg>,
     /// The task that reads the lease next.
-    timer: Option<AbortOnDrop>,
+    read_task: Option<AbortOnDrop>,
     /// Whether sharers had the lease when it was last seen.
     pub(super) is_shared: bool,
 }
@@ -195,7 +196,7 @@ impl StandingBy {
             _lease_watch: lease_watch,
             lane,
             me: me.clone(),
-            timer: None,
+            read_task: None,
             is_shared: false,
         };
         standing_by.read_after(Duration::ZERO);
@@ -233,7 +234,7 @@ impl StandingBy {
             });
             let _ = client.cast(StoreClientMsg::Inspect { name, within: READ_WITHIN, done });
         };
-        self.timer = Some(spawn(read).into());
+        self.read_task = Some(spawn(read).into());
     }
 
     /// Schedules another read of the lease after one has failed.

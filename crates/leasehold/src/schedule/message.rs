@@ -26,7 +26,7 @@ pub(crate) enum ScheduleMsg {
     HoldStarted { lane: u8, hold: StopHandle },
     /// The attempt in this lane has ended.
     Ended { lane: u8, end: AttemptEnd },
-    /// The lease of a lane was observed while another replica holds it.
+    /// The current record of a lane's lease, which this replica watches in order to take over.
     LeaseSeen { lane: u8, record: LeaseRecord },
     /// The lease of a lane could not be read.
     LeaseUnreadable { lane: u8 },
@@ -42,7 +42,7 @@ impl ractor::Message for ScheduleMsg {}
 pub(crate) enum AttemptEnd {
     /// The lease was held, with this result.
     Held(Result<AttemptResult, StoreError>),
-    /// Another replica holds the lease.
+    /// Another replica holds the lease, or the wait for it was cancelled.
     Busy,
     /// The lease was lost, or the store failed.
     Failed(HoldError),

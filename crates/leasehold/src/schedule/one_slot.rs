@@ -167,6 +167,8 @@ enum SlotStep {
 /// Claims `slot` in the ledger under the lease of `term`, and runs the job if the claim succeeds.
 async fn claim_and_run(settings: &Settings, slot: Slot, term: &Term) -> Result<SlotStep, ScheduleError> {
     let claim = |ledger: &mut Ledger, now| {
+        // A schedule with a timetable of its own takes no slots from callers. Return that timetable for the
+        // error message.
         if !ledger.definition.timetable.is_external() {
             return (Err(ledger.definition.timetable.clone()), Vec::new());
         }
@@ -177,7 +179,8 @@ async fn claim_and_run(settings: &Settings, slot: Slot, term: &Term) -> Result<S
     };
     let (claim_result, ledger) =
         settings.change(None, Some(term), claim).await.inspect_err(|_| term.pass_on())?;
-    // If no job runs, mark the term as unused, so that the next term gets the note that this one was given.
+    // If no job runs, mark the term as unused, so that the next term gets the state that the previous holder
+    // of the lease left for this one.
     if !matches!(claim_result, Ok(Claimed::Begun(_))) {
         term.pass_on();
     }

@@ -58,7 +58,7 @@ struct Changes {
 /// Brings a ledger in line with what this replica knows. See [`read_ledger`] for the inputs.
 struct Reconciler<'a> {
     settings: &'a Settings,
-    is_first: bool,
+    is_first_read: bool,
     last_own_progress: Option<Slot>,
     abandoned: Option<Definition>,
     peers: Peers,
@@ -76,7 +76,7 @@ impl Reconciler<'_> {
         // This replica runs the schedule, which ends any retirement. Slots up to `retired_until` count as
         // never due.
         let retired_until = match self.peers {
-            Peers::Unknown if self.is_first && ledger.retired_at().is_some() => {
+            Peers::Unknown if self.is_first_read && ledger.retired_at().is_some() => {
                 return (Reconciliation::NeedsPeers, Vec::new());
             }
             Peers::Unknown => None,
@@ -87,7 +87,7 @@ impl Reconciler<'_> {
         let mut reports = ledger.reinstate(retired_until);
 
         let is_from_backup = self.last_own_progress.is_some_and(|progress| ledger.through < progress);
-        let wins_ties = self.is_first || is_from_backup;
+        let wins_ties = self.is_first_read || is_from_backup;
         let (displaced, skipped) =
             apply_definition(ledger, settings.definition(), wins_ties, self.abandoned.as_ref(), now);
         reports.extend(skipped);
@@ -108,13 +108,14 @@ fn earliest_on_time(now: Slot) -> Slot {
 
 /// Reads and updates the ledger, and creates it if there is none.
 ///
-/// * `is_first` is set until a read has succeeded. Among equal revisions, the replica that started last wins.
+/// * `is_first_read` is set until a read has succeeded. Among equal revisions, the replica that started last
+///   wins.
 /// * `last_own_progress` is the last decided slot that was seen under this replica's definition. A ledger
 ///   that is behind it was restored from a backup, and gets the definition again as on the first read.
 /// * `maybe_abandoned` is a definition that an earlier read found abandoned. It is replaced if it still is.
 pub(super) async fn read_ledger(
     settings: &Settings,
-    is_first: bool,
+    is_first_read: bool,
     last_own_progress: Option<Slot>,
     maybe_abandoned: Option<Definition>,
 ) -> Result<LedgerRead, StoreError> {
@@ -129,7 +130,7 @@ pub(super) async fn read_ledger(
     };
 
     let mut reconciler =
-        Reconciler { settings, is_first, last_own_progress, abandoned, peers: Peers::Unknown };
+        Reconciler { settings, is_first_read, last_own_progress, abandoned, peers: Peers::Unknown };
     let (Changes { displaced, overdue }, stored) = loop {
         let decide = |ledger: &mut Ledger, now| reconciler.apply(ledger, now);
         let (reconciliation, stored) =
@@ -180,6 +181,7 @@ fn apply_definition(
     if abandoned == Some(&theirs) {
         // Start early enough to run the slot at which this replica found the definition abandoned.
         let recent = earliest_on_time(now).max(ledger.through);
+        // The new definition applies after `from`, so that must be one second before the slot.
         let from = ours.timetable.latest(recent, now).map_or(now, |slot| slot.plus(-1));
         (Some(theirs), ledger.redefine(ours, from))
     } else if ours.revision > theirs.revision || (wins_ties && is_tie) {
@@ -193,7 +195,10 @@ fn apply_definition(
 /// no drain waits for the end of an outage.
 pub(super) async fn retire(settings: Arc<Settings>) {
     let Err(error) = mark_retired(&settings).await else { return };
-    tracing::warn!(schedule = %settings.name, %error, "the removal of the schedule is not recorded yet; retrying");
+    tracing::warn!(
+        schedule = %settings.name, %error,
+        "the removal of the schedule is not recorded yet; retrying"
+    );
     spawn(async move {
         let mut pauses = settings.ctx.store.pauses(MIN_BACKOFF, MAX_BACKOFF);
         let retry = async {
@@ -209,7 +214,10 @@ pub(super) async fn retire(settings: Arc<Settings>) {
         tokio::select! {
             biased;
             _ = messenger.wait(None) => {
-                tracing::warn!(schedule = %settings.name, "the removal of the schedule was not recorded, so its slots count as missed");
+                tracing::warn!(
+                    schedule = %settings.name,
+                    "the removal of the schedule was not recorded, so its slots count as missed"
+                );
             }
             () = retry => {}
         }

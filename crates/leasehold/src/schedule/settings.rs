@@ -45,14 +45,14 @@ pub(super) struct Settings {
     pub(super) name: LeaseName,
     pub(super) job: Job,
     pub(super) version: Option<JobVersion>,
-    /// The initial ledger, with this replica's definition.
-    pub(super) first: Ledger,
+    /// The ledger that this replica creates for a new schedule. It holds this replica's definition.
+    pub(super) initial_ledger: Ledger,
     pub(super) retry_pause: Option<Duration>,
     pub(super) on_failure: Option<FailureHook>,
     /// Becomes `true` once this replica begins no more slots.
     pub(super) ending: watch::Sender<bool>,
     /// The newest ledger that was seen. It replaces one that the store has lost.
-    pub(super) newest: Mutex<Option<Arc<Ledger>>>,
+    pub(super) newest_ledger: Mutex<Option<Arc<Ledger>>>,
 }
 
 /// The result of one edit of the ledger. It is acted on only after the edit has been stored.
@@ -71,7 +71,7 @@ impl Settings {
 
     /// Returns this replica's definition, which need not be the one in force.
     pub(super) const fn definition(&self) -> &Definition {
-        &self.first.definition
+        &self.initial_ledger.definition
     }
 
     /// Returns the author of a change under the lease of a lane.
@@ -105,10 +105,11 @@ impl Settings {
         term: Option<&Term>,
         mut decide: impl FnMut(&mut Ledger, Slot) -> (A, Vec<SlotReport>) + Send,
     ) -> Result<(A, StoredLedger), StoreError> {
+        // An atomic and not a `Cell`, so that this future is `Send`.
         let was_lost = AtomicBool::new(false);
         // Called if the store has no ledger. If this replica has seen one before, the store has lost it.
         let create = || {
-            was_lost.store(lock(&self.newest).is_some(), Ordering::Relaxed);
+            was_lost.store(lock(&self.newest_ledger).is_some(), Ordering::Relaxed);
             self.fallback_ledger()
         };
         let edit = |ledger: &mut Ledger| {
@@ -157,7 +158,7 @@ impl Settings {
     /// clock, a fresh one is returned, because operators repair such a ledger by removing it.
     pub(super) fn fallback_ledger(&self) -> Ledger {
         let now = self.now();
-        match lock(&self.newest).as_deref().unwrap_or(&self.first) {
+        match lock(&self.newest_ledger).as_deref().unwrap_or(&self.initial_ledger) {
             ledger if ledger.is_ahead(now) => Ledger::new(self.definition().clone(), now),
             ledger => ledger.clone(),
         }
@@ -172,7 +173,9 @@ impl Settings {
                 self.ctx.floors.raise(&lease, run.fence);
             }
         }
-        let mut newest = lock(&self.newest);
+        let mut newest = lock(&self.newest_ledger);
+        // `through`, the last decided slot, orders the ledgers. One that is ahead of the clock is replaced
+        // even by an older one, because it is never restored.
         let should_replace =
             newest.as_ref().is_none_or(|known| known.through <= ledger.through || known.is_ahead(self.now()));
         if should_replace {

@@ -39,7 +39,7 @@ impl VersionEntry {
 impl JobVersion {
     /// Returns whether the definitions whose hashes pass `is_selected` have at least one entry, and all their
     /// entries have this job version.
-    async fn is_only_job(
+    async fn matches_all_entries(
         &self,
         settings: &Settings,
         is_selected: impl Fn(u64) -> bool,
@@ -88,8 +88,8 @@ pub(super) async fn compare(settings: &Settings, in_force: &Definition) -> Resul
         && in_force != settings.definition()
     {
         let in_force_hash = hash_of(in_force);
-        let is_same = version.is_only_job(settings, |definition| definition == in_force_hash).await?;
-        lock(&version.state).followed = if is_same { Some(in_force.clone()) } else { None };
+        let is_same = version.matches_all_entries(settings, |definition| definition == in_force_hash).await?;
+        lock(&version.state).compatible_definition = if is_same { Some(in_force.clone()) } else { None };
     }
     Ok(())
 }
@@ -98,7 +98,7 @@ pub(super) async fn compare(settings: &Settings, in_force: &Definition) -> Resul
 /// known to have the same job. A job without a version runs under any definition.
 pub(super) fn is_outdated(settings: &Settings, in_force: &Definition) -> bool {
     let Some(version) = &settings.version else { return false };
-    in_force != settings.definition() && lock(&version.state).followed.as_ref() != Some(in_force)
+    in_force != settings.definition() && lock(&version.state).compatible_definition.as_ref() != Some(in_force)
 }
 
 /// Returns whether the definitions before the one in force had this replica's job, so that it may run the
@@ -106,5 +106,5 @@ pub(super) fn is_outdated(settings: &Settings, in_force: &Definition) -> bool {
 pub(super) async fn inherits_slots(settings: &Settings, in_force: &Definition) -> Result<bool, StoreError> {
     let Some(version) = &settings.version else { return Ok(true) };
     let in_force_hash = hash_of(in_force);
-    version.is_only_job(settings, |definition| definition != in_force_hash).await
+    version.matches_all_entries(settings, |definition| definition != in_force_hash).await
 }

@@ -215,8 +215,9 @@ async fn monitor_session(
     let Some(lost) = loss else { return Ok(lock) };
 
     // End the grant here, so that checks fail at once, even before the actor handles the message.
-    term.claim.grant.end(LostCause::SessionEnded(lost.to_string().into()));
-    let _ = holder.cast(LockHolderMsg::LockLost(lost.to_string().into()));
+    let why: Arc<str> = lost.to_string().into();
+    term.claim.grant.end(LostCause::SessionEnded(why.clone()));
+    let _ = holder.cast(LockHolderMsg::LockLost(why));
 
     // Keep the connection open while the worker may still run. The server may still count the lock as held,
     // and closing would release it too early.

@@ -16,22 +16,22 @@ use tokio::runtime::Handle;
 pub(crate) struct Alarm<T: Copy + Ord = Moment> {
     at: Option<T>,
     /// Called at the deadline. `None` if the owner does its own sleeping.
-    ring: Option<Callback<()>>,
-    /// The task that sleeps and then calls `ring`.
+    callback: Option<Callback<()>>,
+    /// The task that sleeps and then calls `callback`.
     timer: Option<AbortOnDrop>,
 }
 
 impl Default for Alarm {
     fn default() -> Self {
-        Self { at: None, ring: None, timer: None }
+        Self { at: None, callback: None, timer: None }
     }
 }
 
 impl<T: Copy + Ord> Alarm<T> {
-    /// Creates an alarm that calls `ring` at the deadline. Actors need this, because only a message can wake
-    /// them.
-    pub(crate) fn calling(ring: impl Fn() + Send + Sync + 'static) -> Self {
-        Self { at: None, ring: Some(Callback::new(move |()| ring())), timer: None }
+    /// Creates an alarm that calls `callback` at the deadline. Actors need this, because only a message can
+    /// wake them.
+    pub(crate) fn calling(callback: impl Fn() + Send + Sync + 'static) -> Self {
+        Self { at: None, callback: Some(Callback::new(move |()| callback())), timer: None }
     }
 
     pub(crate) const fn at(&self) -> Option<T> {
@@ -58,7 +58,7 @@ impl<T: Copy + Ord> Alarm<T> {
         trigger: impl Future<Output = ()> + Send + 'static,
     ) {
         self.clear();
-        if let Some(callback) = self.ring.clone() {
+        if let Some(callback) = self.callback.clone() {
             let timer = spawn_on(runtime, async move {
                 trigger.await;
                 callback.call(());

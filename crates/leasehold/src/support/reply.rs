@@ -31,8 +31,7 @@ impl<T> Callback<T> {
     }
 
     /// Returns a [`Reply`] that converts its answer with `wrap`, usually an enum variant, and passes it to
-    /// this
-    /// callback.
+    /// this callback.
     pub(crate) fn reply<A: 'static>(&self, wrap: fn(A) -> T) -> Reply<A>
     where
         T: 'static,
