@@ -4,6 +4,9 @@
 //! A *hold* uses a lease once, whereas an *election* campaigns again after each term. They differ in how they
 //! wait for a lease that is held. `election/candidate.rs` leaves that to the campaign. `lease/request.rs`
 //! ends the campaign, and returns to its queue.
+//!
+//! An *attempt* is one try to acquire the lease, whose request may be repeated under the same id. A *claim*
+//! is the store's record that this replica holds the lease.
 
 mod campaign_trace;
 mod obstacle_log;
@@ -80,7 +83,7 @@ impl Win {
         Self { sent, remaining, claim: state }
     }
 
-    /// Returns a copy of a sharer's grant, to which other holds of this node can attach.
+    /// Returns a copy of a grant of shared access, to which other holds of this node can attach.
     pub(crate) fn to_join(&self, timing: Timing) -> Join {
         let granted = Granted {
             claim: self.claim.grant.claim().clone(),
@@ -145,7 +148,7 @@ impl Acquisition {
     pub(crate) fn step(&mut self, event: Event) -> Vec<Action> {
         let now = self.ctx.now();
         if let Some(trace) = &mut self.campaign_trace {
-            trace.on(now, &event);
+            trace.on_event(now, &event);
         }
         let actions = self.campaign.step(now, event);
         self.ctx.floors.raise(&self.options.name, self.campaign.floor());
@@ -173,7 +176,7 @@ impl Acquisition {
         }
         let is_repeat = self.attempt.is_some();
         let (mode, trace) = match &self.campaign_trace {
-            Some(campaign) => (campaign.mode(), campaign.parent(&self.options.trace)),
+            Some(campaign_trace) => (campaign_trace.mode(), campaign_trace.parent(&self.options.trace)),
             None => (mode, self.options.trace.clone()),
         };
         let new_attempt = || {

@@ -109,12 +109,13 @@ pub struct Lease {
     node: Node,
     /// The lease to acquire, or the leases of a semaphore. An invalid name is kept as an error until the
     /// lease is used, so that the setters can be chained.
-    wanted: Result<LeaseChoice, ConfigError>,
+    choice: Result<LeaseChoice, ConfigError>,
     access: Access,
     /// The leases that were added by `and` and `and_shared`.
     others: Vec<(LeaseName, Access)>,
     options: LeaseOptions,
     wait: Wait,
+    /// The work on whose behalf the hold is made, which decides when a shutdown stops it.
     owner: Owner,
     /// Whether a shutdown of the node stops the hold. Otherwise the shutdown only waits for it.
     obeys_shutdown: bool,
@@ -137,7 +138,7 @@ enum Verbosity {
 #[derive(Debug, Clone, Copy)]
 enum Wait {
     Forever,
-    /// With zero, the caller asks once, and does not enter the roster.
+    /// With zero, the caller asks once, and does not join the list of waiters.
     For(Duration),
 }
 
@@ -166,7 +167,7 @@ impl Lease {
         Self {
             owner: Owner::current(node.context()),
             node,
-            wanted: choice,
+            choice,
             access: Access::Exclusive,
             others: Vec::new(),
             options: LeaseOptions::default(),
@@ -180,6 +181,7 @@ impl Lease {
     /// Creates a lease for use within this crate. Its hold skips admission.
     pub(crate) fn with(node: Node, name: LeaseName, options: LeaseOptions) -> Self {
         let mut lease = Self::new(node, Ok(name.into()));
+        // An internal hold serves no request, so it gets no extra time while a server drains.
         lease.owner.may_be_request = false;
         Self { options, needs_admission: false, ..lease }
     }
@@ -293,7 +295,7 @@ impl Lease {
     fn add_name(mut self, name: &str, access: Access) -> Self {
         match LeaseName::new(name) {
             Ok(name) => self.others.push((name, access)),
-            Err(error) => self.wanted = Err(error.into()),
+            Err(error) => self.choice = Err(error.into()),
         }
         self
     }
@@ -537,7 +539,7 @@ impl Lease {
 
     /// Returns the terms whose work makes this call. Fails or logs if the call would wait for one of them.
     fn nesting(&self) -> Result<Nesting, ConfigError> {
-        let choice = self.wanted.as_ref().map_err(Clone::clone)?;
+        let choice = self.choice.as_ref().map_err(Clone::clone)?;
         let nesting = Nesting::here(self.node.context());
         if !choice.is_semaphore() {
             nesting.refuse_sharing(&choice.name, self.access)?;
@@ -557,7 +559,7 @@ impl Lease {
         shared_work: Option<Arc<WorkState>>,
         verbosity: Verbosity,
     ) -> Result<StartFuture, HoldError> {
-        let choice = self.wanted?;
+        let choice = self.choice?;
         self.options.check_access(&choice.name, self.access)?;
         let ctx = self.node.context();
         let is_quiet = verbosity == Verbosity::Quiet;

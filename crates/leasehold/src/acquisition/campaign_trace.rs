@@ -46,7 +46,7 @@ impl CampaignTrace {
         }
     }
 
-    pub(super) fn on(&mut self, now: Moment, event: &Event) {
+    pub(super) fn on_event(&mut self, now: Moment, event: &Event) {
         self.sightings.on(now, event);
         match event {
             Event::Answered { answer: Acquire::Held(_), .. } => {

@@ -40,10 +40,11 @@ const START_WITHIN: Duration = Duration::from_millis(20);
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 /// A store that answers within this time is not slow, even if it is saturated.
 pub(crate) const QUICK_ANSWER: Duration = Duration::from_millis(500);
-/// What an answer adds to `State::waste` if its caller has left. Any other answer subtracts one.
+/// An answer is *wasted* if it arrives after its caller has given up. It adds this much to
+/// `State::waste_score`, and any other answer subtracts one.
 const WASTED_ANSWER_PENALTY: u32 = 4;
-/// The waste at which the latency target is lowered.
-const MAX_WASTE: u32 = 32;
+/// The score at which the latency target is lowered.
+const MAX_WASTE_SCORE: u32 = 32;
 
 #[derive(Debug, Default)]
 pub(crate) struct Admission {
@@ -69,7 +70,7 @@ struct State {
     /// When a request last succeeded within [`QUICK_ANSWER`].
     quick_answer_at: Option<Instant>,
     /// Rises while more than a fifth of the answers come after their callers have left.
-    waste: u32,
+    waste_score: u32,
 }
 
 /// What the task that serves the backlog does next.
@@ -190,10 +191,13 @@ impl Admission {
             // just too late to get its answer.
             state.backlog.on_caller_left(Instant::now());
         }
-        state.waste =
-            if has_caller_left { state.waste + WASTED_ANSWER_PENALTY } else { state.waste.saturating_sub(1) };
-        if state.waste >= MAX_WASTE {
-            state.waste = 0;
+        state.waste_score = if has_caller_left {
+            state.waste_score + WASTED_ANSWER_PENALTY
+        } else {
+            state.waste_score.saturating_sub(1)
+        };
+        if state.waste_score >= MAX_WASTE_SCORE {
+            state.waste_score = 0;
             if !state.backlog.is_empty() {
                 state.limit.on_waste(Instant::now());
             }
@@ -226,8 +230,8 @@ impl Admission {
         CountedRequest { admission: self }
     }
 
-    /// Measures an acquire request that is about to be sent. Other verbs have other latencies, and would blur
-    /// the signal.
+    /// Measures an acquire request that is about to be sent. Other kinds of requests are not measured,
+    /// because their different latencies would blur the signal.
     pub(super) fn time_request(&self) -> RequestTimer<'_> {
         let state = lock(&self.state);
         RequestTimer {
@@ -292,7 +296,9 @@ impl fmt::Debug for UnsentRequest {
 pub(super) struct RequestTimer<'a> {
     admission: &'a Admission,
     sent: Instant,
+    /// The requests in flight when this one was sent, including itself.
     in_flight: usize,
+    /// The concurrency limit at that time.
     limit: f64,
 }
 

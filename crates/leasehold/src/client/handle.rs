@@ -41,11 +41,13 @@ const MAX_REOPEN_PAUSE: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone)]
 pub struct StoreHandle {
     store: SharedStore,
-    min_limit: Duration,
+    /// The lower bound of the timeout of each request.
+    min_timeout: Duration,
     in_flight: Arc<Semaphore>,
     admission: Arc<Admission>,
     recovery: Arc<Recovery>,
-    /// Kept here, because each part of a node that warns of a lease has this handle.
+    /// Groups the warnings about many leases. It is kept here because all code that logs them has this
+    /// handle.
     incidents: Arc<Incidents>,
 }
 
@@ -56,7 +58,7 @@ impl StoreHandle {
         let in_flight = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
         Self {
             store,
-            min_limit: DEFAULT_MIN_TIMEOUT,
+            min_timeout: DEFAULT_MIN_TIMEOUT,
             in_flight,
             admission: Arc::default(),
             recovery: Arc::default(),
@@ -68,7 +70,7 @@ impl StoreHandle {
     /// The store's own limit still applies if it is longer.
     #[must_use]
     pub fn with_min_limit(&self, min_limit: Duration) -> Self {
-        Self { min_limit, ..self.clone() }
+        Self { min_timeout: min_limit, ..self.clone() }
     }
 
     /// Returns the store itself, for an operation of several requests inside [`ask`](Self::ask).
@@ -95,6 +97,7 @@ impl StoreHandle {
         &self.incidents
     }
 
+    /// Returns the store's own timeout for one request, or zero if it has none.
     pub(crate) fn time_limit(&self) -> Duration {
         self.store.time_limit()
     }
@@ -105,7 +108,7 @@ impl StoreHandle {
         Pauses::new(self.recovery.clone(), first, longest)
     }
 
-    /// Ends the [`pauses`](Self::pauses) of this node soon.
+    /// Signals that the store has answered, which cuts this node's [`pauses`](Self::pauses) short.
     pub(super) fn on_answer(&self) {
         self.recovery.answered.notify_waiters();
     }
@@ -114,15 +117,15 @@ impl StoreHandle {
     /// in use.
     #[must_use]
     pub fn limit(&self, verb: Verb) -> Duration {
-        let min_limit = self.min_limit;
-        let store_limit = self.time_limit();
+        let min_timeout = self.min_timeout;
+        let store_timeout = self.time_limit();
         match verb {
             // Opening a subscription takes three steps: log in, subscribe and read. A timeout restarts all
             // three, so a slow server needs time for each.
-            Verb::Watch | Verb::Inbox => min_limit.max(store_limit * 3),
-            Verb::Diagnose => min_limit.max(store_limit) + store_limit,
-            Verb::List => (min_limit * 3).max(store_limit),
-            _ => min_limit.max(store_limit),
+            Verb::Watch | Verb::Inbox => min_timeout.max(store_timeout * 3),
+            Verb::Diagnose => min_timeout.max(store_timeout) + store_timeout,
+            Verb::List => (min_timeout * 3).max(store_timeout),
+            _ => min_timeout.max(store_timeout),
         }
     }
 
@@ -165,13 +168,13 @@ impl StoreHandle {
         };
         let timed_out = |after| with_lease(self.timeout_error(verb, after));
         let started_at = Instant::now();
-        let _count;
+        let _counted_request;
         let _permit = match verb {
             // These bypass the concurrency limit. Renewals and releases must not wait behind other requests.
             // Subscriptions share one connection, and may take long to open.
             Verb::Renew | Verb::Release | Verb::Watch | Verb::Inbox => None,
             _ => {
-                _count = self.admission.count_request();
+                _counted_request = self.admission.count_request();
                 // Keep a quarter of the time for the request itself. Sent any later, it would load the store
                 // although nobody would wait for the answer.
                 let max_wait = within - within / 4;
@@ -227,7 +230,7 @@ impl StoreHandle {
         answer
     }
 
-    /// Like [`acquire`](Self::acquire), for a sharer.
+    /// Like [`acquire`](Self::acquire), for shared access.
     pub(crate) async fn share(&self, request: &AcquireRequest, mode: ShareMode, within: Duration) -> Acquire {
         let within = within.min(self.limit(Verb::Acquire));
         let timer = self.admission.time_request();
@@ -304,6 +307,7 @@ impl StoreHandle {
         self.call(Verb::Release, Some(&claim.name), within, request).await.unwrap_or_else(Release::Unknown)
     }
 
+    /// Checks a fencing token against the highest one that the store has recorded for a resource.
     pub(crate) async fn admit(&self, Mark { resource, lease }: &Mark, fence: Fence) -> Admit {
         let verb = Verb::CheckFence;
         let request = || self.store.admit(resource, lease, fence);
@@ -323,6 +327,7 @@ impl StoreHandle {
         self.ask(Verb::List, || self.store.list(prefix)).await
     }
 
+    /// Writes or refreshes entries in the lists of waiters, each with its ttl.
     pub(crate) async fn announce(&self, entries: &[(Candidacy, Duration)]) -> Result<(), StoreError> {
         let Some((first, _)) = entries.first() else { return Ok(()) };
         self.call_for_lease(Verb::Announce, &first.name, || self.store.announce_all(entries)).await
@@ -427,10 +432,18 @@ struct WatchState {
 }
 
 impl WatchState {
+    /// Waits for the next event, and reopens the watch as often as necessary.
     async fn next(&mut self) -> WatchEvent {
         loop {
             let event = match &mut self.watch {
-                Some(watch) => watch.next().await,
+                Some(watch) => {
+                    let Some(event) = watch.next().await else {
+                        self.watch = None;
+                        self.has_ended = true;
+                        continue;
+                    };
+                    event
+                }
                 None => {
                     if self.has_ended {
                         // Boxed, to keep the future of each watch small.
@@ -442,26 +455,19 @@ impl WatchState {
                             self.pauses.reset();
                             continue;
                         }
-                        Err(error) => Some(WatchEvent::Trouble(error)),
+                        Err(error) => {
+                            self.has_ended = true;
+                            WatchEvent::Trouble(error)
+                        }
                     }
                 }
             };
-            // The stream has ended or could not be opened, so the next iteration reopens it after a pause.
-            if event.is_none() || self.watch.is_none() {
-                self.watch = None;
-                self.has_ended = true;
+            match &event {
+                WatchEvent::State(_) => self.last_error = None,
+                WatchEvent::Trouble(error) if self.last_error.as_ref() == Some(error) => continue,
+                WatchEvent::Trouble(error) => self.last_error = Some(error.clone()),
             }
-            match event {
-                Some(WatchEvent::State(record)) => {
-                    self.last_error = None;
-                    return WatchEvent::State(record);
-                }
-                Some(WatchEvent::Trouble(error)) if self.last_error.as_ref() != Some(&error) => {
-                    self.last_error = Some(error.clone());
-                    return WatchEvent::Trouble(error);
-                }
-                _ => {}
-            }
+            return event;
         }
     }
 }

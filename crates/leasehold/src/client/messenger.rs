@@ -65,6 +65,7 @@ pub(crate) enum MessengerMsg {
         life: EntryLife,
         announced: AfterAnnounce,
     },
+    /// Remove a candidacy from its roster.
     Withdraw {
         id: AttemptId,
     },
@@ -74,7 +75,7 @@ pub(crate) enum MessengerMsg {
     Refresh,
     /// The pause after a failed announcement is over.
     Retry,
-    /// The ranks of this replica's candidacies have been read.
+    /// The ranks (positions in the roster) of this replica's candidacies have been read.
     Ranked(Vec<(AttemptId, Rank)>),
     /// An announcement has finished.
     BatchAnnounced {
@@ -110,6 +111,7 @@ pub(crate) enum MessengerMsg {
         places: Arc<[LeaseName]>,
         done: Reply<PlaceRecords>,
     },
+    /// The read for `ReadPlaces` has finished, so the next one may start.
     PlacesRead {
         places: Arc<[LeaseName]>,
     },
@@ -119,6 +121,7 @@ pub(crate) enum MessengerMsg {
         name: LeaseName,
         done: Reply<Option<Sharers>>,
     },
+    /// The task for `ExamineSharers` has finished, so the next one may start.
     SharersExamined {
         name: LeaseName,
     },
@@ -224,7 +227,7 @@ impl Actor for Messenger {
             MessengerMsg::Unsubscribe { name, id } => state.readers.remove(&name, id),
             MessengerMsg::Received(message) => state.on_message(&message),
             MessengerMsg::Send { to, message } => state.send(to, message),
-            MessengerMsg::Candidates { name, done } => state.candidates(name, done),
+            MessengerMsg::Candidates { name, done } => state.read_candidates(name, done),
             MessengerMsg::ReadPlaces { places, done } => state.read_places(places, done),
             MessengerMsg::PlacesRead { places } => state.on_places_read(places),
             MessengerMsg::ExamineSharers { name, done } => state.examine_sharers(name, done),
@@ -280,15 +283,7 @@ impl MessengerState {
                 should_retry = error.retry() == Retry::Soon;
             }
 
-            let store = &store;
-            let me = &me;
-            let rank_reads = stream::iter(ids_to_rank).for_each_concurrent(
-                MAX_CONCURRENT_READS,
-                |(name, ids)| async move {
-                    let _ = me.cast(MessengerMsg::Ranked(read_ranks(store, &name, ids).await));
-                },
-            );
-            rank_reads.await;
+            report_ranks(&store, &me, ids_to_rank).await;
             let _ = me.cast(MessengerMsg::BatchAnnounced { batch, should_retry });
         });
         self.candidacies.start_batch(batch, task);
@@ -360,6 +355,7 @@ impl MessengerState {
             previous = self.last_report.insert(to.clone(), sent_rx);
         }
         self.calls.start(async move {
+            // Dropped when this task ends, which lets the next report proceed.
             let _sent_tx = sent_tx;
             if let Some(previous) = previous {
                 let _ = timeout(PREVIOUS_REPORT_TIMEOUT, previous).await;
@@ -370,7 +366,7 @@ impl MessengerState {
         });
     }
 
-    fn candidates(&mut self, name: LeaseName, done: Reply<Option<Vec<Candidacy>>>) {
+    fn read_candidates(&mut self, name: LeaseName, done: Reply<Option<Vec<Candidacy>>>) {
         let store = self.store.clone();
         self.calls.start(async move {
             let roster = store.candidates(&name).await;
@@ -447,6 +443,19 @@ impl MessengerState {
     }
 }
 
+/// Reads the rosters concurrently, and sends the messenger the ranks of the given candidacies.
+async fn report_ranks(
+    store: &StoreHandle,
+    messenger: &ActorRef<MessengerMsg>,
+    ids_by_lease: BTreeMap<LeaseName, Vec<AttemptId>>,
+) {
+    stream::iter(ids_by_lease)
+        .for_each_concurrent(MAX_CONCURRENT_READS, |(name, ids)| async move {
+            let _ = messenger.cast(MessengerMsg::Ranked(read_ranks(store, &name, ids).await));
+        })
+        .await;
+}
+
 /// Reads the rank of each candidacy in `local_ids`. If the roster cannot be read, the ranks are random, so
 /// that the candidates do not all ask at once.
 async fn read_ranks(
@@ -470,6 +479,7 @@ async fn read_ranks(
         }
         Err(error) => {
             telemetry::roster_request_failed(name, &error);
+            // Ids are random, so their first byte serves as the random number.
             local_ids
                 .into_iter()
                 .map(|id| (id, Rank::new(Arc::default(), usize::from(id.as_bytes()[0]) % RANDOM_RANKS)))

@@ -75,7 +75,7 @@ impl LeaseGuard {
 
     async fn wait_for_grant(lease: Lease) -> Result<Self, HoldError> {
         let node = lease.node.clone();
-        let name = lease.wanted.as_ref().map_err(Clone::clone)?.name.clone();
+        let name = lease.choice.as_ref().map_err(Clone::clone)?.name.clone();
         let holds;
         let scoped_term = if lease.others.is_empty() {
             let (term_tx, term_rx) = oneshot::channel();

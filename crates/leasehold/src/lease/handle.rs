@@ -47,8 +47,7 @@ impl HoldHandle {
         let ctx = task.inbox.ctx.clone();
         let name = task.choice.name.clone();
         let stop = task.inbox.stop_handle();
-        let node_runtime = &ctx.internal_runtime;
-        let join_handle = node_runtime.spawn(Box::new(task).run(site).instrument(span));
+        let join_handle = ctx.internal_runtime.spawn(Box::new(task).run(site).instrument(span));
         Self { name, task: join_handle, standings, stop }
     }
 

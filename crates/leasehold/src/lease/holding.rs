@@ -67,8 +67,8 @@ pub(super) struct Holding {
 
 impl Holding {
     pub(super) fn new(inbox: &Inbox, args: HolderArgs, ticket: Option<Ticket>) -> Self {
-        // A lease record does not list sharers, so they do not watch it. Their next renewal detects a forced
-        // release.
+        // The record of a shared lease does not list its holders, so they do not watch it. Their next renewal
+        // detects a forced release.
         let watch_at = (!args.term.is_shared()).then(|| inbox.ctx.now().after(WATCH_AFTER));
         let mut holder = HeldTerm::new(inbox.callback(Msg::ToHolder), Alarm::default(), args);
         holder.ticket = ticket;
@@ -88,7 +88,7 @@ impl Holding {
             },
         }
         loop {
-            let seat_check_deadline = self.seat_check_period().map(|time| time.end);
+            let seat_check_deadline = self.seat_check_period().map(|period| period.end);
             let wake_at = earliest([
                 self.watch_at,
                 seat_check_deadline,
@@ -156,8 +156,10 @@ impl Holding {
     /// Handles every timer that is due.
     fn on_wake(&mut self, ctx: &Context) {
         let now = ctx.now();
-        if let Some(time) = self.seat_check_period().filter(|time| time.end <= now) {
-            let kind = StoreErrorKind::TimedOut(time.end.since(time.start));
+        if let Some(period) = self.seat_check_period()
+            && period.end <= now
+        {
+            let kind = StoreErrorKind::TimedOut(period.end.since(period.start));
             let error = StoreError::new(kind, Verb::Inspect, ctx.store.address());
             self.on_released(Release::Unknown(error.with_unknown(true)));
         }

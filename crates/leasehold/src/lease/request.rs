@@ -25,7 +25,7 @@ use leasehold_core::{
     campaign::{Action, Defeat, Event, Obstacle, Patience},
     store::ShareMode,
 };
-use std::future::pending;
+use std::{future::pending, ops::ControlFlow};
 use tokio::sync::oneshot;
 
 /// The outcome of a request.
@@ -41,6 +41,7 @@ pub(super) enum Answer {
 pub(super) enum Abandoned {
     /// The caller or the node has stopped the hold.
     Stopped,
+    /// The lease stayed held, or the store failed.
     Defeat(Defeat),
     /// A defeat during a shared term, with a description of who blocked the caller.
     Blocked(Defeat, Box<str>),
@@ -142,14 +143,14 @@ impl Request {
     }
 
     /// Returns whether the caller might still succeed despite this refusal. An inherited request may predate
-    /// the call, and a late read of the roster may still allow a join.
+    /// the call, and a late read of the list of waiters may still allow a join.
     pub(super) fn is_inconclusive(&self, held: &Held) -> bool {
         self.is_inherited
             || (held.by.is_shared() && matches!(self.mode, AcquireMode::Shared(ShareMode::BeginOnly)))
     }
 
-    /// Drives the request until it is answered or `deadline` passes. Without a deadline, only a try times
-    /// out.
+    /// Drives the request until it is answered or `deadline` passes. Without a deadline, only a `try_once`
+    /// times out.
     pub(super) async fn run(
         &mut self,
         inbox: &mut Inbox,
@@ -157,27 +158,14 @@ impl Request {
         deadline: Option<Deadline>,
     ) -> Result<Answer, Abandoned> {
         loop {
-            // Carry out the campaign's actions.
-            let mut wake_at = None;
-            for action in std::mem::take(&mut self.actions) {
-                match action {
-                    Action::Acquire { fresh, floor } => self.send(fresh, floor),
-                    Action::WakeAt(at) => wake_at = Some(at),
-                    Action::Undo => self.acquisition.undo(),
-                    Action::Won { sent, granted } => {
-                        return Ok(Answer::Granted(Box::new(self.acquisition.win(sent, granted))));
-                    }
-                    Action::GiveUp(Defeat::Busy(held)) => return Ok(Answer::Held(held)),
-                    Action::GiveUp(_) if self.is_inherited => return Ok(Answer::AskAgain),
-                    Action::GiveUp(defeat) => return Err(Abandoned::Defeat(defeat)),
-                    // These actions serve to wait for a holder, which is the job of the queue.
-                    Action::Enlist | Action::ReadRecord => {}
-                }
-            }
+            let campaign_wake_at = match self.perform_actions() {
+                ControlFlow::Continue(wake_at) => wake_at,
+                ControlFlow::Break(result) => return result,
+            };
 
             // Decide how long to keep waiting.
             let now = inbox.ctx.now();
-            let mut end = deadline.and_then(|deadline| self.give_up_at(now, deadline, position));
+            let mut give_up_at = deadline.and_then(|deadline| self.give_up_at(now, deadline, position));
             match self.acquisition.campaign.obstacle().cloned() {
                 Some(Obstacle::Held(held)) => return Ok(Answer::Held(held)),
                 Some(store_obstacle) => {
@@ -186,17 +174,19 @@ impl Request {
                         ticket.on_obstacle(store_obstacle);
                     }
                     // The request has failed rather than being slow, so do not extend the caller's limit.
-                    end = deadline.and_then(|deadline| deadline.end_of_wait()).or(end);
+                    if let Some(end_of_wait) = deadline.and_then(|deadline| deadline.end_of_wait()) {
+                        give_up_at = Some(end_of_wait);
+                    }
                 }
                 None => {}
             }
 
             // Wait for the answer. Past the deadline, accept only one that has already arrived.
-            let answer = if end.is_some_and(|end| now >= end) {
+            let answer = if give_up_at.is_some_and(|at| now >= at) {
                 self.take_answer_or_time_out()?
             } else {
                 self.contention.read_if_due(&inbox.ctx, &self.acquisition.options.name);
-                let wake_at = earliest([wake_at, end, self.contention.next_read]);
+                let wake_at = earliest([campaign_wake_at, give_up_at, self.contention.next_read]);
                 tokio::select! {
                     biased;
                     msg = next_unless_stopped(inbox, wake_at) => {
@@ -225,6 +215,29 @@ impl Request {
             };
             self.on_answer(acquired);
         }
+    }
+
+    /// Carries out the campaign's pending actions. Breaks with the result if the request is over, and
+    /// otherwise continues with the time at which the campaign wants to be woken, if any.
+    fn perform_actions(&mut self) -> ControlFlow<Result<Answer, Abandoned>, Option<Moment>> {
+        let mut wake_at = None;
+        for action in std::mem::take(&mut self.actions) {
+            match action {
+                Action::Acquire { fresh, floor } => self.send(fresh, floor),
+                Action::WakeAt(at) => wake_at = Some(at),
+                Action::Undo => self.acquisition.undo(),
+                Action::Won { sent, granted } => {
+                    let win = self.acquisition.win(sent, granted);
+                    return ControlFlow::Break(Ok(Answer::Granted(Box::new(win))));
+                }
+                Action::GiveUp(Defeat::Busy(held)) => return ControlFlow::Break(Ok(Answer::Held(held))),
+                Action::GiveUp(_) if self.is_inherited => return ControlFlow::Break(Ok(Answer::AskAgain)),
+                Action::GiveUp(defeat) => return ControlFlow::Break(Err(Abandoned::Defeat(defeat))),
+                // These actions serve to wait for a holder, which is the job of the queue.
+                Action::Enlist | Action::ReadRecord => {}
+            }
+        }
+        ControlFlow::Continue(wake_at)
     }
 
     /// Takes the store's answer if it has already arrived, and otherwise fails with a timeout.

@@ -78,7 +78,7 @@ impl From<HoldError> for RoundError {
 impl MultiHold {
     /// Collects and checks the names. A repeated name counts once, and exclusive access wins over shared.
     pub(super) fn new(lease: Lease, verbosity: Verbosity) -> Result<Box<Self>, ConfigError> {
-        let primary_name = lease.wanted.clone()?.name;
+        let primary_name = lease.choice.clone()?.name;
         let mut names = BTreeMap::from([(primary_name.clone(), lease.access)]);
         for (name, access) in &lease.others {
             let merged_access = names.entry(name.clone()).or_insert(*access);
@@ -109,10 +109,10 @@ impl MultiHold {
     ) -> Result<Finished<ErasedOutput>, HoldError> {
         let name = self.primary_name.clone();
         let ctx = self.lease.node.context();
-        let node_runtime = ctx.internal_runtime.clone();
+        let runtime = ctx.internal_runtime.clone();
         let trace_origin = ctx.traces.caller();
         let hold = Box::pin(self.hold(work)).in_current_span();
-        let task = spawn_owned(&node_runtime, async move { trace_origin.poll(hold).await });
+        let task = spawn_owned(&runtime, async move { trace_origin.poll(hold).await });
         task.await.unwrap_or(Err(HoldError::Stopped { name }))
     }
 

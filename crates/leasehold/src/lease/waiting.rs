@@ -34,7 +34,7 @@ use std::{
     time::Duration,
 };
 
-/// How often an overdue lease is requested, to find out whether its holder still renews it.
+/// How often a lease whose renewal seems overdue is requested, to find out whether its holder is alive.
 const OVERDUE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long an exclusive caller that has timed out still waits for the sharers to be read and a barrier to be
 /// set.
@@ -174,11 +174,22 @@ impl<'a> Waiting<'a> {
             return Ok(ticket.blocker().map(|blocker| blocker.to_string()));
         }
         self.examine_sharers(held, self.inbox.callback(Msg::Sharers).reply(|sharers| sharers.map(Box::new)));
-        let give_up_at = self.inbox.ctx.now().after(EXAMINE_WITHIN);
+        let reply = self.wait_for_reply(EXAMINE_WITHIN, |msg| matches!(msg, Msg::Sharers(_))).await?;
+        let Some(Msg::Sharers(Some(sharers))) = reply else { return Ok(None) };
+        Ok(Some(long_wait::describe_sharers(&sharers)))
+    }
+
+    /// Waits for a message that satisfies `is_reply`, and discards all others. Returns `None` on a timeout.
+    async fn wait_for_reply(
+        &mut self,
+        within: Duration,
+        is_reply: fn(&Msg) -> bool,
+    ) -> Result<Option<Msg>, Abandoned> {
+        let give_up_at = self.inbox.ctx.now().after(within);
         loop {
             match next_unless_stopped(self.inbox, Some(give_up_at)).await? {
-                Msg::Sharers(sharers) => return Ok(sharers.as_deref().map(long_wait::describe_sharers)),
                 Msg::Wake => return Ok(None),
+                msg if is_reply(&msg) => return Ok(Some(msg)),
                 _ => {}
             }
         }
@@ -191,6 +202,7 @@ impl<'a> Waiting<'a> {
         let name = &self.choice.name;
         let needs_end = match self.access {
             Access::Exclusive => true,
+            // A sharer cannot join a term whose fencing token is below the highest that its node has seen.
             Access::Shared => ctx.floors.get(name) > Some(held.fence),
             Access::SharedAtOnce => false,
         };
@@ -213,7 +225,9 @@ impl<'a> Waiting<'a> {
                 return Ok(queue_end);
             }
             let now = self.inbox.ctx.now();
-            if self.queue_deadline(ticket).is_some_and(|end| now >= end) && !self.become_impatient(ticket) {
+            // Compute the deadline again, because an answer from the store may have extended it.
+            let has_timed_out = self.queue_deadline(ticket).is_some_and(|end| now >= end);
+            if has_timed_out && !self.become_impatient(ticket) {
                 return Ok(QueueEnd::TimedOut);
             }
             self.long_wait.log_if_due(&self.inbox.ctx, &self.choice.name, ticket);
@@ -389,14 +403,9 @@ impl<'a> Waiting<'a> {
         let done = self.inbox.callback(Msg::Places).reply(|records| records);
         let places = self.choice.places.clone();
         let _ = self.inbox.ctx.messenger.cast(MessengerMsg::ReadPlaces { places, done });
-        let give_up_at = self.inbox.ctx.now().after(self.deadline.time_for_answer);
-        let records = loop {
-            match next_unless_stopped(self.inbox, Some(give_up_at)).await? {
-                Msg::Places(records) => break records,
-                Msg::Wake => return Ok(()),
-                _ => {}
-            }
-        };
+        let within = self.deadline.time_for_answer;
+        let reply = self.wait_for_reply(within, |msg| matches!(msg, Msg::Places(_))).await?;
+        let Some(Msg::Places(records)) = reply else { return Ok(()) };
         self.answered_at = Some(self.inbox.ctx.now());
         for place in std::mem::take(untried_places) {
             match records[place].as_ref().and_then(held_in) {
@@ -445,22 +454,19 @@ impl<'a> Waiting<'a> {
             Access::Shared => {}
         }
         let done = self.inbox.callback(Msg::Roster).reply(|roster| roster);
-        let _ = self
-            .inbox
-            .ctx
-            .messenger
-            .cast(MessengerMsg::Candidates { name: self.choice.roster.clone(), done });
-        let give_up_at = self.inbox.ctx.now().after(self.deadline.time_for_answer);
+        let name = self.choice.roster.clone();
+        let _ = self.inbox.ctx.messenger.cast(MessengerMsg::Candidates { name, done });
+        let within = self.deadline.time_for_answer;
+        let reply = self.wait_for_reply(within, |msg| matches!(msg, Msg::Roster(_))).await?;
+
         let is_ahead = |entry: &Candidacy| entry.priority >= self.priority && is_exclusive_waiter(entry);
-        loop {
-            match next_unless_stopped(self.inbox, Some(give_up_at)).await? {
-                Msg::Roster(Some(roster)) if !roster.iter().any(is_ahead) => {
-                    return Ok(AcquireMode::Shared(ShareMode::behind(Barrier::latest_in(&roster))));
-                }
-                Msg::Roster(_) | Msg::Wake => return Ok(AcquireMode::Shared(ShareMode::BeginOnly)),
-                _ => {}
+        let mode = match reply {
+            Some(Msg::Roster(Some(roster))) if !roster.iter().any(is_ahead) => {
+                ShareMode::behind(Barrier::latest_in(&roster))
             }
-        }
+            _ => ShareMode::BeginOnly,
+        };
+        Ok(AcquireMode::Shared(mode))
     }
 
     fn options_for(&self, place: usize) -> AcquireOptions {

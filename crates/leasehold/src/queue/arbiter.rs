@@ -3,7 +3,9 @@
 //! A *place* is a plain lease, or one lease of a semaphore, and an *offer* is the permission to request it.
 //! The *roster* is the store's list of the waiters of all nodes. A node's *window* is the time that it has to
 //! take a free place. A *sharer* wants shared access, and overlapping sharers of a node use one entry in the
-//! store, a *seat*. A *lull* is a roster entry by which a node asks the others to pause.
+//! store, a *seat*. A *lull* is a roster entry by which a node asks the others to pause. Each exclusive
+//! waiter has a *turn*, the right to one hold at the position of a roster entry. In a long queue, several
+//! turns share an entry.
 //!
 //! The runner reports each event, and then calls [`Arbiter::advance`], which follows three rules:
 //!
@@ -35,7 +37,7 @@ use super::{
     roster::{Ahead, Roster, SeenGrant},
     seats::Seats,
     turns::{EntryName, LONG_QUEUE, Turns},
-    window::{OwnWindow, SHORTEST_WINDOW},
+    window::{LocalWindow, SHORTEST_WINDOW},
 };
 use leasehold_core::{
     AttemptId, Candidacy, Fence, Held, LeaseRecord, LeaseState, Moment, ReplicaId, StoreError, Timing,
@@ -166,6 +168,7 @@ pub(super) struct Arbiter {
     /// Counts arrivals. It serves as a logical clock that orders waiters and reads.
     arrivals: u64,
     roster: Roster,
+    /// The reads of the roster.
     reads: Reads,
     hints: Hints,
     pub(super) seats: Seats,
@@ -187,14 +190,15 @@ pub(super) struct Arbiter {
     is_watching: bool,
     /// When the store has last answered a request of this queue.
     answered_at: Option<Moment>,
-    /// When a join was last seen to lose swaps. That counts as an answer, followed by a new request.
+    /// When a sharer's request was last seen losing compare-and-swap races. That shows that the store works,
+    /// so [`Self::progress`] counts it as an answer followed by a new request.
     pub(super) contended_at: Option<Moment>,
     /// The highest fencing token that the node knows. Only sharers need it.
     pub(super) floor: Option<Fence>,
-    own_window: OwnWindow,
+    local_window: LocalWindow,
     /// Whether the lease may be new. `Known` from the first offer on.
     novelty: Novelty,
-    /// What a waiter is told if its time runs out.
+    /// The last known holder or store failure. It is reported as the cause to a waiter that times out.
     pub(super) obstacle: Option<Obstacle>,
     /// What the next `advance` returns.
     actions: Vec<Action>,
@@ -224,7 +228,7 @@ impl Arbiter {
             answered_at: None,
             contended_at: None,
             floor: None,
-            own_window: OwnWindow::new(config.window()),
+            local_window: LocalWindow::new(config.window()),
             novelty,
             obstacle: None,
             actions: Vec::new(),
@@ -260,6 +264,7 @@ impl Arbiter {
                 may_join: false,
                 max_yield_time: demand.max_yield_time(),
                 since: now,
+                // A waiter that has a turn in an existing entry has nothing to write.
                 is_enlisted: !access.is_shared() && !self.turns.has_entry(key),
                 has_offer: false,
                 was_refused: false,
@@ -274,14 +279,14 @@ impl Arbiter {
 
     /// Discards what is known about other nodes. That is stale, because an empty queue watches nothing.
     fn forget_other_nodes(&mut self, now: Moment) {
-        self.own_window = OwnWindow::new(self.config.window());
+        self.local_window = LocalWindow::new(self.config.window());
         self.hints.reset_lull_wait();
         self.is_watching = false;
         self.has_wasted_request = false;
-        for place in self.places.iter_mut().filter(|place| !place.has_own_term()) {
+        for place in self.places.iter_mut().filter(|place| !place.has_local_term()) {
             *place = Place::unknown(now);
         }
-        if !self.places.iter().any(Place::has_own_term) {
+        if !self.places.iter().any(Place::has_local_term) {
             self.obstacle = None;
         }
     }
@@ -295,7 +300,7 @@ impl Arbiter {
             self.congestion.on_given_up(now, self.is_roster_costly(now));
         }
         self.end_offer(now, key, None);
-        let position = if self.moves_up() {
+        let position = if self.should_move_up() {
             self.turns.turn_to_return(key.priority(), self.congestion.is_congested())
         } else {
             key
@@ -376,7 +381,7 @@ impl Arbiter {
             self.places[place].on_term_begun(fence);
             self.config.replica.clone()
         };
-        self.own_window.on_granted();
+        self.local_window.on_granted();
         self.refusals = 0;
         self.end_offer(now, key, Some(Held { by, fence, remaining, reserved: false }));
         let grant = self.new_grant(id, idle, access.is_shared());
@@ -431,7 +436,7 @@ impl Arbiter {
         let can_join =
             grant.is_shared && self.waiters.values().next().is_some_and(|first| first.access.is_shared());
         let is_overtaken = grant.is_new && !can_join && self.roster.is_overtaken_by(grant.attempt);
-        if is_overtaken && let Some(window) = self.own_window.on_overtaken(now, self.reads.latency) {
+        if is_overtaken && let Some(window) = self.local_window.on_overtaken(now, self.reads.latency) {
             self.actions.push(Action::Extend(window));
         }
 
@@ -477,7 +482,8 @@ impl Arbiter {
     /// an offer is ahead of this one.
     pub(super) fn on_enlisted(&mut self, now: Moment, key: Key) {
         self.waiters.entry(key).and_modify(|waiter| waiter.is_enlisted = true);
-        // The entry of a writer is refreshed much more often than its rank is needed.
+        // An exclusive waiter's entry is refreshed often, so skip the read if one within the last ttl has
+        // shown its position.
         let is_rank_known = self.waiters.get(&key).is_some_and(|waiter| {
             self.roster.lists(waiter.id)
                 && self.reads.last_at().is_some_and(|at| now.since(at) < waiter.timing.ttl())
@@ -494,12 +500,12 @@ impl Arbiter {
             self.answered_at = Some(now);
             self.congestion.on_read(self.reads.latency);
             self.hints.take_from(&mut entries);
-            let mut own_entries: HashSet<_> = self.turns.ids().collect();
+            let mut local_entries: HashSet<_> = self.turns.ids().collect();
             if self.has_sharers() {
                 let sharers = self.waiters.values().filter(|waiter| waiter.access.is_shared());
-                own_entries.extend(sharers.map(|waiter| waiter.id));
+                local_entries.extend(sharers.map(|waiter| waiter.id));
             }
-            self.roster.on_read(now, entries, &own_entries);
+            self.roster.on_read(now, entries, &local_entries);
         }
     }
 }
@@ -532,7 +538,7 @@ impl Arbiter {
         }
         let freshness = self.freshness(now, key);
         if freshness != Freshness::Fresh && self.reads.in_flight_since().is_none() {
-            // The roster is then read beside the release.
+            // Read the roster concurrently with the release, so that the next offer need not wait for it.
             self.reads.is_requested = true;
         }
         if !freshness.is_usable() || !self.places[place].can_pass_on(fence) {
@@ -572,12 +578,12 @@ impl Arbiter {
             && next.priority() == key.priority()
             && heir.timing == leaver.timing
             && heir.crash_witness == leaver.crash_witness;
-        (is_alike && (is_repeated || self.moves_up())).then_some(next)
+        (is_alike && (is_repeated || self.should_move_up())).then_some(next)
     }
 
     /// Returns whether waiters move up into the turn of one that leaves. They do in a long or congested
     /// queue, unless it has sharers, which they must not overtake.
-    fn moves_up(&self) -> bool {
+    fn should_move_up(&self) -> bool {
         (self.is_long() || self.congestion.is_congested()) && !self.has_sharers()
     }
 
@@ -604,21 +610,23 @@ impl Arbiter {
     }
 
     pub(super) fn progress(&self) -> Progress {
-        let asked_at = self.places[0].offered_at().and_then(|at| Some(at).max(self.contended_at));
+        let offered_at = self.places[0].offered_at();
+        let asked_at = offered_at.map(|at| self.contended_at.map_or(at, |contended_at| at.max(contended_at)));
         Progress { answered_at: self.answered_at.max(self.contended_at), asked_at }
     }
 
     /// Returns the places that are not known to be taken, and are offered to no other waiter.
     ///
-    /// A place that was held during the wait would have refused a try too. It is left to the waiters that
-    /// stay, or under overload, each caller that gives up would cost a request.
+    /// The waiter `key` requests these as it gives up. If others stay in the queue, a place that became free
+    /// during its wait is left to them. A `try_once` would have missed that place too, and under overload
+    /// each caller that gives up would otherwise cost a request.
     pub(super) fn free_places(&self, key: Key) -> Vec<usize> {
         let Some(waiter) = self.waiters.get(&key) else { return Vec::new() };
         let is_left_to_others = |place: &Place| self.waiters.len() > 1 && place.freed_at > Some(waiter.since);
         let is_free = |place: &Place| {
             (place.available_since().is_some() && !is_left_to_others(place)) || place.is_offered_to(waiter.id)
         };
-        (0..self.places.len()).filter(|at| is_free(&self.places[*at])).collect()
+        (0..self.places.len()).filter(|index| is_free(&self.places[*index])).collect()
     }
 
     fn serve(&mut self, now: Moment, key: Key) -> ServeOutcome {
@@ -653,10 +661,10 @@ impl Arbiter {
         let available = self.available_places();
         let ahead =
             self.roster.ahead(key.priority(), self.listed_before(key), available.len(), Access::Exclusive);
-        // If a place that is left to those ahead only seemed free, this waiter would take the one that they
-        // wait for.
+        // The first free places go to the waiters ahead. A place in an unknown state only counts as free, and
+        // if it is in fact held, this waiter would take a place that is due to one of them.
         let are_skipped_places_known =
-            available.iter().take(ahead.waiters).all(|at| self.places[*at].is_known());
+            available.iter().take(ahead.waiters).all(|index| self.places[*index].is_known());
         let place = match available.get(ahead.waiters) {
             Some(place) if are_skipped_places_known => Some(*place),
             _ => self.missed_place(now, ahead, waiter.max_yield_time),
@@ -669,7 +677,10 @@ impl Arbiter {
             // Trying the places one by one would take too long on a slow node.
             self.enlist_and_watch();
         }
-        (!self.awaits_places(now, available.len()) && self.may_ask(now, key)).then_some(place)
+        if self.awaits_places(now, available.len()) {
+            return None;
+        }
+        self.may_ask(now, key).then_some(place)
     }
 
     /// Reads all places if too many have only seemed free. Returns whether offers must wait for that read,
@@ -688,8 +699,8 @@ impl Arbiter {
 
     /// Returns the free places without an offer, in the order in which all nodes share them out.
     fn available_places(&self) -> Vec<usize> {
-        let since = |at: &usize| self.places[*at].available_since();
-        let mut available: Vec<_> = (0..self.places.len()).filter(|at| since(at).is_some()).collect();
+        let since = |index: &usize| self.places[*index].available_since();
+        let mut available: Vec<_> = (0..self.places.len()).filter(|index| since(index).is_some()).collect();
         if self.roster.has_extensions() {
             // The place of a slow waiter must stay the same while others become free.
             available.sort_by_key(since);
@@ -718,7 +729,7 @@ impl Arbiter {
     fn next_recheck(&self, free_since: Moment, ahead: Ahead) -> Moment {
         let stride = self.config.stride;
         let are_leaving = self.congestion.gave_up_at.is_some_and(|at| free_since.since(at) < RECENT_GIVE_UP);
-        let first = if are_leaving && !self.moves_up() {
+        let first = if are_leaving && !self.should_move_up() {
             free_since
         } else {
             free_since.after(FIRST_RECHECK + stride * ahead.nodes.saturating_sub(2))
@@ -735,6 +746,7 @@ impl Arbiter {
             return false;
         }
         let Waiter { access, max_yield_time, .. } = self.waiters[&key];
+        // Hold the request back while another node's lull is listed.
         let Some(since) = self.hints.lull_wait_since(now) else { return true };
         // Limit the delay, because a store without a clock keeps listing an abandoned lull until a process
         // has seen it expire.
@@ -783,12 +795,12 @@ impl Arbiter {
             self.read_roster(now);
         }
         // Read each place that should have expired, in case the watch is broken and does not report it.
-        for at in 0..self.places.len() {
-            if let Some(expiry) = self.places[at].expiry()
+        for place in 0..self.places.len() {
+            if let Some(expiry) = self.places[place].expiry()
                 && self.is_due_or_wake(now, expiry.after(self.config.stride * ahead.nodes))
             {
-                self.places[at].begin_read();
-                self.actions.push(Action::ReadRecord(at));
+                self.places[place].begin_read();
+                self.actions.push(Action::ReadRecord(place));
             }
         }
     }
@@ -803,9 +815,12 @@ impl Arbiter {
             && Freshness::of(now, self.reads.last_at()).is_usable()
     }
 
+    /// Enters the waiters in the roster. Also watches the places, unless all waiters are about to leave, or
+    /// this queue itself holds or is requesting every place.
     fn enlist_and_watch(&mut self) {
         self.actions.push(Action::Enlist);
-        if self.impatient.len() < self.waiters.len() && !self.places.iter().all(Place::is_local) {
+        let has_patient_waiter = self.impatient.len() < self.waiters.len();
+        if has_patient_waiter && !self.places.iter().all(Place::is_local) {
             self.is_watching = true;
             self.actions.push(Action::Watch);
         }

@@ -83,7 +83,7 @@ pub(super) struct Place {
     /// The latest refusal of a sharer of this queue.
     join_refusal: Option<JoinRefusal>,
     /// The exclusive term of this queue that has not ended yet.
-    own_term: Option<Fence>,
+    local_term: Option<Fence>,
     /// The minimum time until the next read. It grows while the store keeps reporting that the same term is
     /// about to expire, which would otherwise cause a busy loop.
     read_pause: Duration,
@@ -100,7 +100,7 @@ impl Place {
             is_reserved_here: false,
             shared_term: None,
             join_refusal: None,
-            own_term: None,
+            local_term: None,
             read_pause: Duration::ZERO,
         }
     }
@@ -149,8 +149,8 @@ impl Place {
         if let State::Taken { until } = self.state { Some(until) } else { None }
     }
 
-    pub(super) const fn has_own_term(&self) -> bool {
-        self.own_term.is_some()
+    pub(super) const fn has_local_term(&self) -> bool {
+        self.local_term.is_some()
     }
 
     /// Returns whether this queue holds or is requesting the place, and so needs no watch for it.
@@ -160,11 +160,11 @@ impl Place {
 
     /// Returns whether this queue's term `fence` still holds the place, and no waiter has an offer for it.
     pub(super) fn can_pass_on(&self, fence: Fence) -> bool {
-        self.offer.is_none() && self.own_term == Some(fence) && self.is_held_here()
+        self.offer.is_none() && self.local_term == Some(fence) && self.is_held_here()
     }
 
     fn is_held_here(&self) -> bool {
-        self.has_own_term() && self.version == Version { term: self.own_term, stage: Stage::Held }
+        self.has_local_term() && self.version == Version { term: self.local_term, stage: Stage::Held }
     }
 
     pub(super) const fn offer_to(&mut self, now: Moment, waiter: AttemptId) {
@@ -207,18 +207,18 @@ impl Place {
     /// Makes a read due after this queue has left a shared term. Only the store knows whether other sharers
     /// remain.
     pub(super) fn on_sharer_left(&mut self, now: Moment, fence: Fence) {
-        if self.term() == Some(fence) && !matches!(self.state, State::Free { .. }) {
+        if self.term() == Some(fence) && !self.is_free() {
             self.state = State::Taken { until: now };
         }
     }
 
     pub(super) const fn on_term_begun(&mut self, fence: Fence) {
-        self.own_term = Some(fence);
+        self.local_term = Some(fence);
     }
 
     pub(super) fn on_term_ended(&mut self, now: Moment, fence: Fence) {
-        if self.own_term == Some(fence) {
-            self.own_term = None;
+        if self.local_term == Some(fence) {
+            self.local_term = None;
         }
         if self.term() <= Some(fence) {
             self.set_free(now, Version { term: Some(fence), stage: Stage::Over });
@@ -267,12 +267,17 @@ impl Place {
         true
     }
 
+    const fn is_free(&self) -> bool {
+        matches!(self.state, State::Free { .. })
+    }
+
     fn set_free(&mut self, now: Moment, version: Version) {
-        if !matches!(self.state, State::Free { .. }) {
+        let was_free = self.is_free();
+        if !was_free {
             self.freed_at = Some(now);
         }
-        let was_already_free = self.term() == version.term && matches!(self.state, State::Free { .. });
-        if !was_already_free {
+        // The idle time also restarts if a whole term has passed unobserved.
+        if !was_free || self.term() != version.term {
             self.state = State::Free { since: now };
         }
         self.version = version;

@@ -216,7 +216,7 @@ impl Roster {
     }
 
     /// Counts the waiters ahead of this queue's next waiter, and may stop at `enough`. A sharer does not
-    /// count other sharers.
+    /// count other sharers. `local_before` is as in [`Self::others_before`].
     ///
     /// An ignored node still counts if another waiter is behind it, because that waiter may be respecting its
     /// window, and must not be overtaken meanwhile.
@@ -249,8 +249,8 @@ impl Roster {
         self.ahead(priority, local_before, 1, Access::Shared)
     }
 
-    /// Returns whether no other node is before this queue's next waiter. Ignored ones count, because they can
-    /// only take a lease that is free.
+    /// Returns whether no other node is before this queue's next waiter. Ignored waiters count too: they
+    /// would never get the lease if it kept being passed on within this node.
     pub(super) fn is_first(&self, priority: i32, local_before: usize) -> bool {
         self.others_before(priority, local_before).next().is_none()
     }
@@ -277,11 +277,10 @@ impl Roster {
     /// Removes the waiter that was served, and ignores those that have missed their windows.
     pub(super) fn on_grant(&mut self, now: Moment, grant: &SeenGrant) {
         let winner = QueueId::of(grant.attempt);
-        let waiter = WaiterId::of(grant.attempt);
         let until = now.after(self.window.max(self.longest_extension) * IGNORED_WINDOWS);
         if winner != self.local_queue {
             self.is_contended = true;
-            self.served.insert(waiter, until);
+            self.served.insert(WaiterId::of(grant.attempt), until);
         }
 
         let overtaken_count = match self.first_of_local_or(winner) {
@@ -291,22 +290,8 @@ impl Roster {
             _ => 0,
         };
 
-        // Find the entry whose turn the grant has used.
-        let with_further_turns = WaiterId::of(id::of_earlier_turn(grant.attempt));
-        let is_used =
-            |entry: &Entry| [waiter, with_further_turns].contains(&WaiterId::of(entry.candidacy.id));
-        let Some(at) = self.entries.iter().position(is_used) else { return };
-        if WaiterId::of(self.entries[at].candidacy.id) == with_further_turns {
-            if !grant.is_new {
-                return;
-            }
-            // The entry stays, and its node is alive.
-            self.entries[at].times_overtaken = 0;
-            self.entries[at].ignored_until = None;
-        } else if winner != self.local_queue || !grant.is_shared {
-            // The entry is used up. Only that of a local sharer is kept, because further sharers may wait
-            // under it.
-            self.entries.remove(at);
+        if !self.consume_turn(grant) {
+            return;
         }
 
         // Skip the waiters that this queue learned of during its own request, because it gave them no window.
@@ -317,6 +302,35 @@ impl Roster {
                 entry.ignored_until.get_or_insert(until);
             }
         }
+    }
+
+    /// Updates or removes the entry whose turn the grant has used. Returns `false` if there is no such entry,
+    /// or if the grant has been applied before.
+    fn consume_turn(&mut self, grant: &SeenGrant) -> bool {
+        // An attempt carries the id of its entry if it uses the last turn, and a variant of that id
+        // otherwise.
+        let id_if_last_turn = WaiterId::of(grant.attempt);
+        let id_if_earlier_turn = WaiterId::of(id::of_earlier_turn(grant.attempt));
+        let is_used =
+            |entry: &Entry| [id_if_last_turn, id_if_earlier_turn].contains(&WaiterId::of(entry.candidacy.id));
+        let Some(index) = self.entries.iter().position(is_used) else { return false };
+
+        let entry = &mut self.entries[index];
+        let has_further_turns = WaiterId::of(entry.candidacy.id) == id_if_earlier_turn;
+        let is_local_sharer = grant.is_shared && QueueId::of(grant.attempt) == self.local_queue;
+        if has_further_turns {
+            if !grant.is_new {
+                return false;
+            }
+            // The grant proves that the entry's node is alive.
+            entry.times_overtaken = 0;
+            entry.ignored_until = None;
+        } else if !is_local_sharer {
+            // The entry is used up. That of a local sharer is kept, because further sharers may wait under
+            // it.
+            self.entries.remove(index);
+        }
+        true
     }
 
     /// Removes the first waiter of `replica`, which was probably served by a term that this queue missed.

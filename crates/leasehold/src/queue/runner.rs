@@ -58,7 +58,7 @@ pub(crate) enum QueueEvent {
         place: usize,
         request: Handover,
     },
-    /// The sharer holds the lease by this join of another hold.
+    /// The sharer needs no request, because it may use this grant of another local sharer.
     Attached(Arc<Join>),
     /// The sharer's wait is over, and this obstacle still blocks it.
     Dismissed(Option<Box<Obstacle>>),
@@ -80,7 +80,8 @@ pub(crate) struct Offer {
 #[derive(Debug, Default)]
 pub(crate) struct Queues {
     map: Mutex<QueueMap>,
-    /// Whether the last lease that this node had not seen before was new.
+    /// Whether the last lease that this node requested for the first time was *new*: never held by anyone. A
+    /// new lease has no waiters, so this predicts whether the next such request needs a read of the roster.
     was_last_new: Arc<AtomicBool>,
 }
 
@@ -185,14 +186,14 @@ impl Queue {
     /// Adds a caller, and returns its key and its id.
     pub(super) fn join(&mut self, now: Moment, caller: Caller) -> (Key, AttemptId) {
         let config = &self.arbiter.config;
-        let mut id = config.id.waiter(AttemptId::random(), config.window());
+        let mut new_id = config.id.waiter(AttemptId::random(), config.window());
         if caller.demand.access.is_shared() {
-            id = id.into_shared();
+            new_id = new_id.into_shared();
             // A sharer's grant does not show whether the lease is new.
             self.was_last_new = None;
             self.has_had_sharers = true;
         }
-        let id = self.arbiter.assign_entry(now, id, &caller.demand);
+        let id = self.arbiter.assign_entry(now, new_id, &caller.demand);
         let key = self.arbiter.join(now, id, caller.demand);
         let needs_entry = if caller.demand.access.is_shared() {
             !caller.demand.is_try()
@@ -218,10 +219,10 @@ impl Queue {
         let Some((caller, id)) = self.waiting.callers.remove(&key) else { return };
         let entry =
             if caller.demand.access.is_shared() { Some(EntryName { key, id }) } else { emptied_entry };
-        if let Some(EntryName { key, id }) = entry {
-            self.waiting.unlisted.remove(&key);
-            if !self.waiting.listed.is_empty() && !self.arbiter.shared_entries.is_used(id) {
-                withdraw(ctx, self.waiting.listed.take(&id));
+        if let Some(entry) = entry {
+            self.waiting.unlisted.remove(&entry.key);
+            if !self.waiting.listed.is_empty() && !self.arbiter.shared_entries.is_used(entry.id) {
+                withdraw(ctx, self.waiting.listed.take(&entry.id));
             }
         }
         if self.waiting.callers.is_empty() {
@@ -273,31 +274,35 @@ impl Runner {
         }
 
         for action in queue.arbiter.advance(now) {
-            match action {
-                Action::Offer(key, place) => queue.offer(key, place, AcquireMode::Plain),
-                Action::OfferIfNew(key) => queue.offer(key, ONLY_PLACE, AcquireMode::IfNew),
-                Action::OfferShared(key, mode) => queue.offer(key, ONLY_PLACE, AcquireMode::Shared(mode)),
-                Action::Attached(key) => {
-                    let join = queue.arbiter.seats.join_of(key).expect("the sharer was just attached");
-                    queue.notify(key, QueueEvent::Attached(join));
-                    queue.remove_caller(&self.ctx, key, None);
-                }
-                Action::Dismissed(key) => {
-                    queue.notify(key, QueueEvent::Dismissed(queue.arbiter.obstacle.clone().map(Box::new)));
-                    queue.remove_caller(&self.ctx, key, None);
-                }
-                Action::Enlist => self.enlist(queue),
-                Action::Extend(window) => self.extend(queue, window),
-                Action::Watch => self.watch(queue),
-                Action::ReadRoster => self.read_roster(queue),
-                Action::ReadRecord(place) => self.read_record(queue, place),
-                Action::ReadPlaces => self.read_places(queue),
-                Action::CheckLease => self.check_lease(queue),
-                Action::WakeAt(at) => self.wake_by(queue, at),
-            }
+            self.perform(queue, action);
         }
         self.update_stand_in(queue);
         result
+    }
+
+    fn perform(&self, queue: &mut Queue, action: Action) {
+        match action {
+            Action::Offer(key, place) => queue.offer(key, place, AcquireMode::Plain),
+            Action::OfferIfNew(key) => queue.offer(key, ONLY_PLACE, AcquireMode::IfNew),
+            Action::OfferShared(key, mode) => queue.offer(key, ONLY_PLACE, AcquireMode::Shared(mode)),
+            Action::Attached(key) => {
+                let join = queue.arbiter.seats.join_of(key).expect("the sharer was just attached");
+                queue.notify(key, QueueEvent::Attached(join));
+                queue.remove_caller(&self.ctx, key, None);
+            }
+            Action::Dismissed(key) => {
+                queue.notify(key, QueueEvent::Dismissed(queue.arbiter.obstacle.clone().map(Box::new)));
+                queue.remove_caller(&self.ctx, key, None);
+            }
+            Action::Enlist => self.enlist(queue),
+            Action::Extend(window) => self.extend(queue, window),
+            Action::Watch => self.watch(queue),
+            Action::ReadRoster => self.read_roster(queue),
+            Action::ReadRecord(place) => self.read_record(queue, place),
+            Action::ReadPlaces => self.read_places(queue),
+            Action::CheckLease => self.check_lease(queue),
+            Action::WakeAt(at) => self.wake_by(queue, at),
+        }
     }
 
     /// Writes the roster entries that have not been written yet.
@@ -335,12 +340,13 @@ impl Runner {
     fn add_entry(&self, queue: &Queue, id: AttemptId, priority: i32, done: Callback<()>) {
         let candidacy =
             Candidacy { name: queue.choice.roster.clone(), replica: self.ctx.replica.clone(), id, priority };
+        // An entry that blocks sharers gets a short life, so that it expires soon if this process crashes.
         let keeps_sharers_out = is_exclusive_waiter(&candidacy) && !queue.choice.is_semaphore();
         let _ = self.ctx.messenger.cast(MessengerMsg::Enlist {
             candidacy,
             ttl: queue.waiting.last_ttl,
             life: if keeps_sharers_out { EntryLife::Short } else { EntryLife::FourTtls },
-            announced: AfterAnnounce::Tell(done),
+            announced: AfterAnnounce::Notify(done),
         });
     }
 

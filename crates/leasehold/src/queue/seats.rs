@@ -93,11 +93,12 @@ pub(super) struct Seats {
 }
 
 impl Seats {
-    /// Adds a seat, which is open until its first renewal is due. Later holds would begin with too little
-    /// trust.
+    /// Adds the seat that `winner` has created. Holds may attach until its first renewal is due. After that,
+    /// too little of the grant's validity would be left for them.
     pub(super) fn add(&mut self, now: Moment, winner: Key, join: Join) {
         let seat = Seat {
-            // Sharers that waited for a slow join may still attach: they get as much trust as its winner.
+            // Holds that waited for a slow join may still attach, because they are no worse off than
+            // `winner`.
             open_until: Some(join.sent.after(join.timing.renew_every()).max(now)),
             time_for_check: CHECK_WITHIN.max(now.since(join.sent) * CHECK_TIMEOUT_FACTOR),
             join: Arc::new(join),
@@ -193,6 +194,7 @@ impl Seats {
         self.seats.values().any(|seat| seat.can_be_checked() && !lock(&seat.pending_replies).is_empty())
     }
 
+    /// Marks the existing seats as covered by the check that is about to be sent.
     pub(super) fn begin_check(&mut self) {
         for seat in self.seats.values_mut() {
             seat.is_being_checked = true;

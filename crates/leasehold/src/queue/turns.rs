@@ -8,12 +8,14 @@ use super::{id, key::Key};
 use leasehold_core::AttemptId;
 use std::collections::BTreeMap;
 
-/// An entry grows to at most `waiters / PARTS` turns. A caller is overtaken by at most a 63rd of the waiters
-/// ahead of it, because only the newest entry of each node still grows.
+/// An entry grows to at most `waiters / PARTS` turns. A caller that is added to an existing entry overtakes
+/// the waiters that other nodes have listed since. Only the newest entry of each node grows, so a caller with
+/// `n` waiters ahead is overtaken by at most `n / (PARTS - 1)`.
 const PARTS: usize = 64;
 /// The number of waiters from which the order is no longer exact.
 pub(super) const LONG_QUEUE: usize = 2 * PARTS;
-/// Like [`PARTS`], for a congested queue.
+/// Replaces [`PARTS`] in a *congested* queue, whose callers keep giving up while its roster is costly to
+/// read.
 const CONGESTED_PARTS: usize = 3;
 /// The number of entries per priority to which a congested queue shrinks as callers give up.
 const CONGESTED_ENTRIES: usize = CONGESTED_PARTS + 1;
@@ -65,8 +67,8 @@ impl Turns {
         }
     }
 
-    /// Stops the newest entry from growing, so that later callers are listed behind a sharer that has just
-    /// arrived.
+    /// Stops the newest entry from growing, so that later callers are listed behind a caller for shared
+    /// access that has just arrived.
     pub(super) fn close_newest(&mut self, priority: i32) {
         self.lines.entry(priority).and_modify(|line| line.newest = None);
     }

@@ -6,8 +6,9 @@
 use leasehold_core::Moment;
 use std::time::Duration;
 
+/// Every node gets at least this window, however fast its store is.
 pub(super) const SHORTEST_WINDOW: Duration = Duration::from_millis(100);
-/// A window that is missed doubles up to this. Only slow requests make it longer.
+/// The limit up to which a missed window is doubled. A window exceeds it only to fit slow requests.
 const MAX_DOUBLED_WINDOW: Duration = Duration::from_secs(10);
 /// The requests that must fit into a window: one to learn of the release, two reads of the roster, and three
 /// for the lease.
@@ -15,13 +16,13 @@ const REQUESTS_PER_WINDOW: u32 = 6;
 
 /// The window that this node needs.
 #[derive(Debug)]
-pub(super) struct OwnWindow {
+pub(super) struct LocalWindow {
     length: Duration,
     /// When to extend the window if this node is still being overtaken.
     extend_at: Option<Moment>,
 }
 
-impl OwnWindow {
+impl LocalWindow {
     pub(super) const fn new(length: Duration) -> Self {
         Self { length, extend_at: None }
     }

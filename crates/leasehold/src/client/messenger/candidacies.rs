@@ -56,7 +56,8 @@ pub(super) struct Candidacies {
 pub(crate) enum EntryLife {
     /// Four times the ttl of the lease, within the bounds of the refresh interval.
     FourTtls,
-    /// 10 s, or up to four ttls if the store needs that.
+    /// Twice [`MIN_REFRESH_INTERVAL`], or longer if the store is slow or has a higher minimum ttl. Never
+    /// longer than `FourTtls`.
     Short,
 }
 
@@ -69,7 +70,7 @@ pub(crate) enum AfterAnnounce {
     /// same priority and so cannot overtake each other.
     RankUntilFirst(Callback<Rank>),
     /// Only call back. For a queue, which reads the roster when it needs to.
-    Tell(Callback<()>),
+    Notify(Callback<()>),
 }
 
 struct Entry {
@@ -145,6 +146,7 @@ impl Candidacies {
         after_announce: AfterAnnounce,
     ) {
         let id = candidacy.id;
+        // An entry lives for two intervals, which makes four ttls of the lease.
         let interval = (ttl * 2).clamp(MIN_REFRESH_INTERVAL, MAX_REFRESH_INTERVAL);
         self.entries.insert(
             id,
@@ -158,11 +160,12 @@ impl Candidacies {
                 is_first: false,
             },
         );
-        self.announce(id);
+        self.enqueue(id);
     }
 
-    /// Schedules an announcement. All that are added before `Announce` is handled share one request.
-    fn announce(&mut self, id: AttemptId) {
+    /// Schedules an announcement. The candidacies that are queued before the messenger handles `Announce`
+    /// share one request.
+    fn enqueue(&mut self, id: AttemptId) {
         if self.queued.is_empty() {
             let _ = self.me.cast(MessengerMsg::Announce);
         }
@@ -199,11 +202,12 @@ impl Candidacies {
         all
     }
 
+    /// Returns whether the roster must be read after this candidacy has been announced.
     pub(super) fn wants_rank(&self, id: AttemptId) -> bool {
         self.entries.get(&id).is_some_and(|entry| match entry.after_announce {
             AfterAnnounce::Rank(_) => true,
             AfterAnnounce::RankUntilFirst(_) => !entry.is_first,
-            AfterAnnounce::Tell(_) => false,
+            AfterAnnounce::Notify(_) => false,
         })
     }
 
@@ -274,7 +278,7 @@ impl Candidacies {
                 let at = now + entry.interval.mul_f64(1.0 - jitter_fraction);
                 entry.state = State::Due(at);
                 self.due.insert((at, id));
-                if let AfterAnnounce::Tell(callback) = &entry.after_announce {
+                if let AfterAnnounce::Notify(callback) = &entry.after_announce {
                     callback.call(());
                 }
             }
@@ -294,7 +298,7 @@ impl Candidacies {
             {
                 self.due.pop_first();
                 entry.state = State::Queued;
-                self.announce(id);
+                self.enqueue(id);
             }
         }
         self.set_timer();
@@ -308,7 +312,7 @@ impl Candidacies {
             {
                 self.due.remove(&(at, id));
                 entry.state = State::Queued;
-                self.announce(id);
+                self.enqueue(id);
             }
         }
     }

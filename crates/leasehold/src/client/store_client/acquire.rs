@@ -33,7 +33,7 @@ pub(crate) enum AcquireMode {
     Plain,
     /// Like `Plain`, but for an election. The request's span links to `link`.
     Candidate { link: TraceContext },
-    /// Acquire only a lease that was never held. For a caller that has not read the roster.
+    /// Acquire only a lease that was never held. For a caller that has not read the list of waiters.
     IfNew,
     /// Begin or join a shared term.
     Shared(ShareMode),
@@ -43,7 +43,7 @@ pub(crate) enum AcquireMode {
 }
 
 impl AcquireMode {
-    /// Returns the term whose release goes with the request.
+    /// Returns the fencing token of the term whose release is sent with the request.
     pub(crate) fn released_term(&self) -> Option<Fence> {
         if let Self::After(release, _) = self { release.fence() } else { None }
     }
@@ -172,9 +172,10 @@ impl AcquireTask<'_> {
         let took = clock.now().since(sent);
 
         // A grant is valid from when its request was sent, so a slow one may run out before its first regular
-        // renewal. Renew it now.
+        // renewal. Renew it now, unless the store is local, which a time limit of zero indicates.
+        let is_slow = took > SLOW_GRANT.max(request.ttl / 3);
         if let Acquire::Granted(granted) = &mut answer
-            && took > SLOW_GRANT.max(request.ttl / 3)
+            && is_slow
             && !store.time_limit().is_zero()
         {
             let renewal_sent = clock.now();

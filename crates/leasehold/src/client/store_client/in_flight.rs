@@ -1,4 +1,7 @@
 //! The state of the store client, and its message handlers. Each request runs in its own task.
+//!
+//! An *attempt* is one try to acquire a lease, whose request may be repeated under the same id. If it is
+//! granted, the store records a *claim*. To *undo* an attempt is to release any claim that it has left.
 
 use super::{
     AcquireCall, AcquireMode, Acquired, ReleaseRequest, Shared, StoreClientArgs, StoreClientMsg, acquire,
@@ -41,7 +44,7 @@ pub(crate) struct InFlight {
     /// How many requests of `acquiring` have been sent.
     sent_count: usize,
     renewals: Renewals,
-    urgent: UnboundedReceiver<Urgent>,
+    urgent_rx: UnboundedReceiver<Urgent>,
     urgent_tx: UrgentSender,
     /// The callers that wait for each record.
     inspecting: HashMap<LeaseName, Vec<Reply<Result<LeaseRecord, StoreError>>>>,
@@ -64,7 +67,7 @@ enum AnswerReceiver {
     /// The caller has left. Dropping the sender stops the task that looks in the store for a claim of this
     /// attempt.
     Undo {
-        _answer: oneshot::Sender<()>,
+        _answer_tx: oneshot::Sender<()>,
     },
 }
 
@@ -74,7 +77,7 @@ impl InFlight {
         args: StoreClientArgs,
         watcher: ActorRef<WatcherMsg>,
     ) -> Self {
-        let (urgent_tx, urgent) = urgent::channel(me.clone());
+        let (urgent_tx, urgent_rx) = urgent::channel(me.clone());
         let renewals = Renewals::new(urgent_tx.clone(), &args);
         let shared = Shared {
             retried_store: args.store.with_min_limit(MIN_TIMEOUT),
@@ -98,7 +101,7 @@ impl InFlight {
             unsent: VecDeque::new(),
             sent_count: 0,
             renewals,
-            urgent,
+            urgent_rx,
             urgent_tx,
             inspecting: HashMap::new(),
             close_replies: Vec::new(),
@@ -142,11 +145,12 @@ impl InFlight {
     /// Sends the next queued acquire request. Time in the queue counts towards a request's timeout, and a
     /// request with less than a quarter of it left is refused.
     fn send_next_unsent(&mut self) {
-        while let Some((mut call, since)) = self.unsent.pop_front() {
+        while let Some((mut call, queued_at)) = self.unsent.pop_front() {
             let attempt = call.request.attempt;
-            let waited = self.shared.clock.now().since(since);
+            let waited = self.shared.clock.now().since(queued_at);
             let within = call.within.min(self.shared.store.limit(Verb::Acquire));
-            if waited < within - within / 4 && self.acquiring.contains_key(&attempt) {
+            let has_enough_time = waited < within - within / 4;
+            if has_enough_time && self.acquiring.contains_key(&attempt) {
                 call.within = within - waited;
                 return self.send_acquire(call);
             }
@@ -159,7 +163,7 @@ impl InFlight {
                     self.shared.store.address(),
                 );
                 let answer = Acquire::Refused(error.on(&name).with_unknown(false));
-                done.send(Some(Acquired { sent: since, answer, trace: call.request.trace }));
+                done.send(Some(Acquired { sent: queued_at, answer, trace: call.request.trace }));
             }
         }
     }
@@ -192,7 +196,7 @@ impl InFlight {
         let state = match self.acquiring.get_mut(&attempt) {
             Some(pending) if pending.is_sent => {
                 let (answer_tx, answer_rx) = oneshot::channel();
-                pending.receiver = AnswerReceiver::Undo { _answer: answer_tx };
+                pending.receiver = AnswerReceiver::Undo { _answer_tx: answer_tx };
                 AttemptState::Unanswered(answer_rx)
             }
             Some(_) => {
@@ -212,7 +216,7 @@ impl InFlight {
 
     /// Handles all messages about renewals, which take priority over the mailbox.
     pub(super) fn handle_urgent(&mut self) {
-        while let Ok(msg) = self.urgent.try_recv() {
+        while let Ok(msg) = self.urgent_rx.try_recv() {
             match msg {
                 Urgent::RenewalsDue => self.renewals.wake(),
                 Urgent::Renewed(answers) => self.renewals.on_answers(answers),
@@ -241,7 +245,7 @@ impl InFlight {
 
     fn send_batch(&mut self, batch: Vec<DueRenewal>) {
         let store = self.shared.store.clone();
-        let urgent = self.urgent_tx.clone();
+        let urgent_tx = self.urgent_tx.clone();
         let span = self.shared.traces.renew_batch(batch.len());
         let give_up = end_of_trust(&batch, self.shared.is_closing.subscribe());
         self.spawn(
@@ -256,7 +260,7 @@ impl InFlight {
                     .into_iter()
                     .zip(answers)
                     .map(|((id, sent), answer)| RenewalAnswer { id, sent, answer });
-                urgent.send(Urgent::Renewed(results.collect()));
+                urgent_tx.send(Urgent::Renewed(results.collect()));
             }
             .instrument(span),
         );

@@ -1,4 +1,6 @@
 //! Sends a release to the store, alone or together with the next caller's acquire request.
+//!
+//! A release ends a *claim*, the store's record that this replica holds a lease.
 
 use super::{
     Shared, StoreClientMsg,
@@ -16,7 +18,8 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tracing::{Instrument, Span};
 
-/// A request to release a claim. It may be made only after the claim's work has ended (invariant I6).
+/// A request to release a claim. It may be made only after the claim's work has ended (I6 in
+/// `docs/invariants.md`).
 #[derive(Debug)]
 pub(crate) struct ReleaseRequest {
     pub(crate) claim: Claim,
@@ -81,6 +84,7 @@ pub(super) async fn run(shared: Arc<Shared>, request: ReleaseRequest) {
     task.finish(answer).await;
 }
 
+/// A release in progress, with its span.
 pub(super) struct ReleaseTask<'a> {
     shared: &'a Shared,
     request: ReleaseRequest,
@@ -97,6 +101,7 @@ impl<'a> ReleaseTask<'a> {
         let span = shared.traces.release(claim, &options.trace);
         let span_context = shared.traces.of(&span);
         if span_context.traceparent().is_some() {
+            // The store records this context, so that the next holder can link to the release.
             options.trace = span_context;
         }
         Self { shared, request, started_at: Instant::now(), floor, span }
@@ -148,7 +153,7 @@ impl<'a> ReleaseTask<'a> {
         if let Some(error) = &failure {
             Failure::of_store(error).record(&span);
         }
-        // Dropped now, because a span is exported when it ends, and the rest may take up to a ttl.
+        // Dropped now, because a span is exported when it ends, and the retries below may take up to a ttl.
         drop(span);
         done.send(answer);
 

@@ -28,11 +28,11 @@ pub(super) struct RenewalMeters {
 }
 
 impl RenewalMeters {
-    /// Returns `None` for a node without meters, which then needs no thread.
-    pub(super) fn new(meters: Option<Meters>) -> Option<Self> {
-        Some(Self { meters: meters?, backlog: Arc::default() })
+    pub(super) fn new(meters: Meters) -> Self {
+        Self { meters, backlog: Arc::default() }
     }
 
+    /// Queues a sample, and starts the blocking task unless it is running.
     pub(super) fn record(&self, sample: RenewalSample) {
         match &mut *lock(&self.backlog) {
             Some(backlog) if backlog.len() < MAX_BACKLOG => backlog.push(sample),

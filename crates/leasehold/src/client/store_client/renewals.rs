@@ -90,14 +90,17 @@ pub(crate) enum RenewalEvent {
 pub(super) struct DueRenewal {
     pub(super) id: TenureId,
     pub(super) sent: Moment,
-    /// The time until the end of trust, because a late success still counts from its sending.
+    /// How long an answer is useful: until the claim is no longer trusted.
     pub(super) within: Duration,
     pub(super) renewal: Renewal,
     pub(super) grant: Grant,
 }
 
-/// Waits until no claim of a batch is trusted. An earlier attempt may extend the trust meanwhile, and on a
-/// slow store, the holder then needs this answer too. A store client that closes waits for no such extension.
+/// Resolves when no claim of the batch is trusted any longer, and so its request can be abandoned.
+///
+/// A late answer to an earlier renewal may extend the trust meanwhile. The wait is then extended too, because
+/// on a slow store the holder will also need this batch's answer. Closing the store client ends the
+/// extension.
 pub(super) fn end_of_trust(
     batch: &[DueRenewal],
     mut is_closing: watch::Receiver<bool>,
@@ -119,6 +122,7 @@ pub(super) fn end_of_trust(
 
 pub(super) struct Renewals {
     clock: Arc<dyn Clock>,
+    /// `None` for a node without meters, which then needs no thread for them.
     meters: Option<RenewalMeters>,
     traces: Traces,
     claims: HashMap<TenureId, TrackedClaim>,
@@ -157,7 +161,7 @@ impl Renewals {
     pub(super) fn new(urgent: UrgentSender, args: &StoreClientArgs) -> Self {
         Self {
             clock: args.clock.clone(),
-            meters: RenewalMeters::new(args.is_metered.then(|| args.meters.clone())),
+            meters: args.is_metered.then(|| RenewalMeters::new(args.meters.clone())),
             traces: args.traces.clone(),
             claims: HashMap::new(),
             agenda: Agenda::default(),
@@ -221,6 +225,7 @@ impl Renewals {
         from.is_some_and(|from| from <= now)
     }
 
+    /// Passes a timer event to the claim's tenure, and forgets the claim if that ends it.
     fn renew_or_end(&mut self, id: TenureId, now: Moment, event: Event) {
         let Some(entry) = self.claims.get_mut(&id) else { return };
         let job = &mut entry.job;
@@ -326,6 +331,7 @@ impl TrackedClaim {
 }
 
 impl RenewalJob {
+    /// Reports a renewal's answer to the traces and the meters, and updates `renewed`.
     fn record_answer(
         &mut self,
         now: Moment,

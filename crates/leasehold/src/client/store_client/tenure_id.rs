@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// An id that is unique in this process. The attempt id cannot serve as the key, because shared holds that
-/// use one seat have the same attempt, but renew separately.
+/// An id that is unique in this process. The id of the acquire attempt cannot serve as the key, because the
+/// local holders of a shared lease may all use one grant, but renew it separately.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct TenureId(u64);
 

@@ -161,16 +161,8 @@ impl Arbiter {
         let ahead = self.roster.writers_ahead(key.priority(), self.listed_before(key));
         let has_open_term = is_joinable && is_first;
         if has_open_term || self.missed_place(now, ahead, waiter.max_yield_time).is_some() {
-            // A lease that seems free may have a shared term by now. Allow the request to join that term only
-            // if a recent read shows no writer ahead.
-            let may_join = is_first && self.freshness(now, key).is_usable();
-            let mode = if !may_join {
-                ShareMode::BeginOnly
-            } else if waiter.access == Access::SharedAtOnce {
-                ShareMode::JoinOrBegin
-            } else {
-                self.hints.join_mode()
-            };
+            let mode = if is_first { self.mode_without_writer_ahead(now, key) } else { ShareMode::BeginOnly };
+            // A request that may only begin a term is bound to fail while one is open.
             let is_futile = has_open_term && mode == ShareMode::BeginOnly;
             return if self.may_ask(now, key) && !is_futile {
                 self.offer_shared(now, key, mode)
@@ -186,8 +178,21 @@ impl Arbiter {
         ServeOutcome::Blocked
     }
 
+    /// Returns the request mode for a sharer that had no writer ahead in the last read of the roster.
+    fn mode_without_writer_ahead(&self, now: Moment, key: Key) -> ShareMode {
+        if !self.freshness(now, key).is_usable() {
+            // A writer may have arrived since that read, so the request must not join an existing term.
+            ShareMode::BeginOnly
+        } else if self.waiters[&key].access == Access::SharedAtOnce {
+            ShareMode::JoinOrBegin
+        } else {
+            self.hints.join_mode()
+        }
+    }
+
     /// Returns whether the lease has a shared term that is worth a request. A refused join is retried
-    /// periodically, because no watch reports that a barrier was lifted.
+    /// periodically, because no watch reports the end of a *barrier*, the roster entry that keeps new sharers
+    /// out of a term.
     fn is_joinable(&mut self, now: Moment) -> bool {
         let place = &self.places[ONLY_PLACE];
         if !place.is_shared() || place.is_offered() || self.is_outranked() {
@@ -250,15 +255,16 @@ impl Arbiter {
     /// alternate, each join would otherwise serve only one sharer.
     pub(super) fn fill_seat(&mut self, now: Moment, timing: Timing) {
         let Some((seat, lease_freshness)) = self.seats.find_open(now, timing, self.floor) else { return };
-        let mut entries = HashSet::new();
+        let mut listed_ids = HashSet::new();
         let mut eligible_keys = Vec::new();
         for (key, waiter) in self.waiters.iter().take_while(|(_, waiter)| waiter.access == Access::Shared) {
-            let local_before = entries.len() - usize::from(entries.contains(&waiter.id));
+            // Count the local roster entries ahead. Earlier sharers may use this waiter's entry too.
+            let local_before = listed_ids.len() - usize::from(listed_ids.contains(&waiter.id));
             if !self.is_clear_of_writers(*key, local_before) {
                 break;
             }
             if self.roster.lists(waiter.id) {
-                entries.insert(waiter.id);
+                listed_ids.insert(waiter.id);
             }
             if !waiter.has_offer && waiter.timing == timing {
                 eligible_keys.push(*key);
@@ -297,17 +303,17 @@ impl Arbiter {
     pub(super) fn dismiss_impatient(&mut self, now: Moment, outcome: ServeOutcome) -> bool {
         let Some((&latest, _)) = self.impatient.last_key_value() else { return false };
         // Store failures count too, because the waiter ahead may retry its request for ever.
-        let has_trouble = matches!(self.obstacle, Some(Obstacle::Store(_)));
+        let has_store_error = matches!(self.obstacle, Some(Obstacle::Store(_)));
         let is_blocked = outcome == ServeOutcome::Blocked;
         if is_blocked && self.reads.last_arrivals() < latest {
             self.read_roster(now);
         }
-        if (is_blocked || has_trouble) && self.checks.last_arrivals() < latest {
+        if (is_blocked || has_store_error) && self.checks.last_arrivals() < latest {
             self.check_lease(now);
         }
 
         // Dismiss only the sharers that became impatient before the deciding reads began.
-        let covered_arrivals = if has_trouble && self.checks.has_last_failed {
+        let covered_arrivals = if has_store_error && self.checks.has_last_failed {
             self.checks.last_arrivals()
         } else if is_blocked && self.places[ONLY_PLACE].expiry().is_some() {
             self.reads.last_arrivals().min(self.checks.last_arrivals())
