@@ -88,7 +88,7 @@ pub(crate) async fn run(table: &mut Table) -> Result<()> {
     drop(subscriptions);
     let [ours, theirs, pubsub] = times.map(|times| rate(EVENTS, times));
     table.compare("**events to ten subscribers**", ours, "bare tonic", theirs);
-    table.compare("the same events", ours, "Redis pub/sub", pubsub);
+    table.compare("events to ten subscribers", ours, "Redis pub/sub", pubsub);
 
     let (mut pauses, mut gaps) = (Vec::new(), Vec::new());
     for _ in 0..HANDOFFS {

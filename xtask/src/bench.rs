@@ -137,12 +137,8 @@ fn rows(markdown: &str) -> Vec<Row> {
     for line in markdown.lines().filter(|line| line.starts_with('|')).skip(2) {
         let cells: Vec<&str> = line.split('|').map(|cell| cell.trim().trim_matches('*')).collect();
         let ["", what, figure, baseline, _, ratio, ""] = cells[..] else { continue };
-        let what = match rows.last() {
-            Some(previous) if what == "the same" => previous.what.clone(),
-            _ => what.to_owned(),
-        };
         let result = if ratio.is_empty() { figure.to_owned() } else { format!("{figure}, {ratio}") };
-        rows.push(Row { what, baseline: baseline.to_owned(), result });
+        rows.push(Row { what: what.to_owned(), baseline: baseline.to_owned(), result });
     }
     rows
 }
@@ -180,8 +176,8 @@ fn a_comparison_takes_releases_parts_and_patterns() {
 #[test]
 fn rows_are_paired_by_their_name_and_baseline() {
     let header = "| what | leasehold | baseline | its figure | ratio |\n|---|---|---|---|---|\n";
-    let current = "| **calls** | 9/s | locks | 3/s | 3.00× |\n| the same | 9/s | SQL | 9/s | 1.00× |\n| time | 2 µs |  |  |  |\n";
-    let released = "| reads | 1/s | SQL | 1/s | 1.00× |\n| **calls** | 6/s | locks | 3/s | 2.00× |\n| the same | 6/s | SQL | 8/s | 0.75× |\n";
+    let current = "| **calls** | 9/s | locks | 3/s | 3.00× |\n| calls | 9/s | SQL | 9/s | 1.00× |\n| time | 2 µs |  |  |  |\n";
+    let released = "| reads | 1/s | SQL | 1/s | 1.00× |\n| **calls** | 6/s | locks | 3/s | 2.00× |\n| calls | 6/s | SQL | 8/s | 0.75× |\n";
     assert_eq!(
         side_by_side(rows(&format!("{header}{current}")), rows(&format!("{header}{released}"))),
         "| calls | locks | 9/s, 3.00× | 6/s, 2.00× |\n| calls | SQL | 9/s, 1.00× | 6/s, 0.75× |\n| time |  | 2 µs |  |\n"

@@ -22,7 +22,7 @@ pub(crate) async fn run(table: &mut Table) -> Result<()> {
     let (sides, mut calls) = ([&with, &without].map(|bench| Side::Entities(bench.accounts.clone())), [0; 2]);
     for (label, callers, keys) in [
         ("calls with a history, 64 callers", 64, KEYS),
-        ("the same on one key", 64, 1),
+        ("64 callers on one key", 64, 1),
         ("512 callers", 512, KEYS),
         ("one caller", 1, KEYS),
     ] {

@@ -170,7 +170,7 @@ impl Run {
         let import = node.election("import").lead(move |term| import(storage.clone(), term, count)).await?;
         let longest = self.longest_wait_of_live_message().await?;
         let _ = import.stop(LONGEST_WAIT).await;
-        table.figure(format!("the same beside `send_to_many` of {count} keys"), Time(longest));
+        table.figure(format!("longest wait beside `send_to_many` of {count} keys"), Time(longest));
         Ok(())
     }
 

@@ -77,9 +77,11 @@ pub(super) async fn run(table: &mut Table, case: (&str, &str, usize, u32)) -> Re
     let after = bench.replica.commits().await?;
     let commits = after.count - before.count;
     let rates: Vec<_> = rates.into_iter().take(sides.len()).map(median_rate).collect();
-    let compare = |table: &mut Table, label, ours| {
+    let compare = |table: &mut Table, label: &str, ours| {
         for (at, (baseline, ..)) in sides.iter().enumerate().skip(1) {
-            table.compare(if at == 1 { label } else { "the same" }, ours, baseline, rates[at]);
+            // The chart shows bold rows, and needs only the first baseline.
+            let what = if at == 1 { label } else { label.trim_matches('*') };
+            table.compare(what, ours, baseline, rates[at]);
         }
         if sides.len() == 1 {
             table.figure(label, ours);

@@ -38,8 +38,8 @@ pub(crate) async fn rates(table: &mut Table, divisor: NonZero<u32>) -> Result<()
         let [before, ours] = before_and_beside(false, are_transfers, divisor.get()).await?;
         let [_, theirs] = before_and_beside(true, are_transfers, divisor.get()).await?;
         let what = format!("{what} during a snapshot of {} s", (AGE / divisor.get()).as_secs());
-        table.compare(what, Rate(ours), "just before it", Rate(before));
-        table.compare("the same", Rate(ours), "row locks during one", Rate(theirs));
+        table.compare(what.as_str(), Rate(ours), "just before it", Rate(before));
+        table.compare(what, Rate(ours), "row locks during one", Rate(theirs));
     }
     Ok(())
 }

@@ -22,7 +22,7 @@ pub(crate) fn run(table: &mut Table) -> Result<()> {
             },
             Load::new("Redis 1 ms away: 50 callers, new names", 50, 40, new_name),
             Load::new("**Redis 1 ms away: 50 callers of one name**", 50, 4, one_name),
-            Load { work: WORK, ..Load::new("the same, with 1 ms of work", 50, 1, one_name) },
+            Load { work: WORK, ..Load::new("50 callers of one name, with 1 ms of work", 50, 1, one_name) },
         ];
         compare(table, "scoped", "rslock", &format!("redis://{far}"), &loads).await?;
         let loads = [
