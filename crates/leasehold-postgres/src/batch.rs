@@ -34,9 +34,9 @@ fn key_arrays<'a>(keys: impl Iterator<Item = &'a Key>) -> Arrays<'a> {
 }
 
 /// Collects one field of all requests into an array parameter.
-fn array<'a, P, T: ToSql + Send + Sync + 'a>(
-    requests: &'a [P],
-    field: impl Fn(&'a P) -> T,
+fn array<'a, R, T: ToSql + Send + Sync + 'a>(
+    requests: &'a [R],
+    field: impl Fn(&'a R) -> T,
 ) -> Box<dyn ToSql + Send + Sync + 'a> {
     Box::new(requests.iter().map(field).collect::<Vec<_>>())
 }
@@ -91,7 +91,6 @@ pub(crate) struct Put {
     pub(crate) channel: Option<i32>,
     /// With `None`, the entry must be absent, unless the write is unconditional.
     pub(crate) expected: Option<ExpectedState>,
-    /// Whether the write is unconditional.
     pub(crate) is_unconditional: bool,
 }
 

@@ -49,10 +49,11 @@ pub(crate) struct Connection {
     limits: Arc<Limits>,
     runtime: Handle,
     backend: Backend,
-    /// Whether the connection is one session of the server, with the settings of leasehold.
+    /// Whether the settings sent with the login have reached the server. If so, the connection is one server
+    /// session, which no pooler shares with other clients.
     is_direct: bool,
-    /// The prepared statements of the session. With a pooler that shares sessions, a name could refer to
-    /// another client's statement.
+    /// The cache of prepared statements. Only a direct connection uses it, because behind a pooler a name
+    /// could refer to another client's statement.
     prepared: [OnceLock<tokio_postgres::Statement>; MAX_PREPARED],
     /// Requests without an answer so far, including those whose caller has stopped waiting.
     pending_count: AtomicUsize,
@@ -142,8 +143,7 @@ impl Connection {
         self.pending_count.load(Ordering::Relaxed)
     }
 
-    /// Runs one statement, within the time limit of the server. A connection that is silent for longer is
-    /// given up.
+    /// Runs one statement within the response timeout.
     pub(crate) async fn query(
         self: &Arc<Self>,
         statement: &Statement,
@@ -159,10 +159,10 @@ impl Connection {
         values: Values<'_>,
         doubt_after: Option<Duration>,
     ) -> Result<Vec<Row>, Fault> {
-        let mut request = Request::begin(self);
+        let mut guard = PendingGuard::begin(self);
         let commits_before = self.unreplicated_commits.load(Ordering::Acquire);
         let answer = self.send(statement, values, doubt_after).await;
-        request.is_answered = true;
+        guard.is_answered = true;
 
         // The warning about a missing standby arrives before the end of its answer, but names no request. So
         // all writes in progress get an unknown outcome.
@@ -180,9 +180,9 @@ impl Connection {
 
     /// Runs statements without parameters.
     pub(crate) async fn execute(self: &Arc<Self>, sql: &str) -> Result<(), Fault> {
-        let mut request = Request::begin(self);
+        let mut guard = PendingGuard::begin(self);
         let answer = self.with_timeout(self.client.batch_execute(sql)).await;
-        request.is_answered = true;
+        guard.is_answered = true;
         answer
     }
 
@@ -250,19 +250,19 @@ impl Drop for Connection {
 
 /// Counts a request as pending. If the caller is cancelled, a background task keeps the count until the
 /// server answers or the connection times out.
-struct Request {
+struct PendingGuard {
     connection: Arc<Connection>,
     is_answered: bool,
 }
 
-impl Request {
+impl PendingGuard {
     fn begin(connection: &Arc<Connection>) -> Self {
         connection.pending_count.fetch_add(1, Ordering::Relaxed);
         Self { connection: connection.clone(), is_answered: false }
     }
 }
 
-impl Drop for Request {
+impl Drop for PendingGuard {
     fn drop(&mut self) {
         if self.is_answered {
             self.connection.pending_count.fetch_sub(1, Ordering::Relaxed);

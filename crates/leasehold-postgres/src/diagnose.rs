@@ -7,13 +7,13 @@ use leasehold_core::{Finding, Severity, driver::DriverError};
 use std::{collections::HashMap, fmt::Write};
 
 /// The settings that are checked.
-const SETTINGS: &str = "SELECT s.name, s.setting FROM pg_catalog.pg_settings s WHERE s.name OPERATOR(pg_catalog.=) ANY ('{\
+const SETTINGS_SQL: &str = "SELECT s.name, s.setting FROM pg_catalog.pg_settings s WHERE s.name OPERATOR(pg_catalog.=) ANY ('{\
     fsync, synchronous_commit, full_page_writes, synchronous_standby_names, default_transaction_read_only, \
     idle_session_timeout, statement_timeout, max_connections, superuser_reserved_connections, server_encoding, \
     transaction_timeout}'::pg_catalog.text[])";
 
 /// The server's state, in the same form as settings.
-const CONDITIONS: &str = "SELECT 'recovery', pg_catalog.pg_is_in_recovery()::pg_catalog.text UNION ALL \
+const STATE_SQL: &str = "SELECT 'recovery', pg_catalog.pg_is_in_recovery()::pg_catalog.text UNION ALL \
     SELECT 'clients', pg_catalog.count(*)::pg_catalog.text FROM pg_catalog.pg_stat_activity WHERE datid IS NOT NULL UNION ALL \
     SELECT 'sees-all', pg_catalog.pg_has_role('pg_read_all_stats', 'USAGE')::pg_catalog.text UNION ALL \
     SELECT 'standbys', pg_catalog.count(*)::pg_catalog.text FROM pg_catalog.pg_stat_replication";
@@ -47,7 +47,8 @@ pub(crate) async fn diagnose(pool: &Pool) -> Result<Vec<Finding>, DriverError> {
     let mut facts = HashMap::new();
     let sequence =
         format!("SELECT 'lagging-sequence', ids {}", lagging_sequence(pool.server.config.schema()));
-    let sql = format!("{SETTINGS} UNION ALL {CONDITIONS} UNION ALL {NOTIFY_QUEUE_SQL} UNION ALL {sequence}");
+    let sql =
+        format!("{SETTINGS_SQL} UNION ALL {STATE_SQL} UNION ALL {NOTIFY_QUEUE_SQL} UNION ALL {sequence}");
     for row in pool.query(pool.renewal_slot(), &Statements::read(sql), &[]).await?.rows {
         let name: String = row.try_get(0).map_err(Fault::from)?;
         let value: Option<String> = row.try_get(1).map_err(Fault::from)?;
@@ -62,7 +63,8 @@ pub(crate) async fn diagnose(pool: &Pool) -> Result<Vec<Finding>, DriverError> {
             code: "pooler",
             text: format!("{}.", capitalize(POOLER_NOTICE)),
         }),
-        // If the server has no free connection, the other findings say so.
+        // The check needs further connections. Its failure must not hide the other findings, which may show
+        // that the server has none left.
         Err(error) => {
             let text = format!("The mode of the pooler was not checked: {}.", error.kind());
             findings.push(Finding { severity: Severity::Info, code: "blind", text });
@@ -221,8 +223,7 @@ fn check_open_transactions(facts: &Facts, findings: &mut Vec<Finding>) {
         findings.push(Finding { severity: Severity::Info, code: "blind", text: text.to_owned() });
     }
 
-    let oldest = fact(facts, "oldest-transaction").and_then(|oldest| oldest.split_once(' '));
-    let oldest = oldest.and_then(|(secs, session)| Some((secs.parse::<i64>().ok()?, session)));
+    let oldest = oldest_transaction(facts);
     if let Some(percent) = number(facts, "notify-queue").filter(|percent| *percent >= QUEUE_WARNING_PERCENT) {
         let mut text = format!(
             "The server's notification queue is {percent} % full. When it is full, replicas find changes only by \
@@ -244,6 +245,12 @@ fn check_open_transactions(facts: &Facts, findings: &mut Vec<Finding>) {
         );
         findings.push(Finding { severity: Severity::Warning, code: "old-transaction", text });
     }
+}
+
+/// Returns the age in seconds of the oldest open transaction, and a description of its session.
+fn oldest_transaction(facts: &Facts) -> Option<(i64, &str)> {
+    let (secs, session) = fact(facts, "oldest-transaction")?.split_once(' ')?;
+    Some((secs.parse().ok()?, session))
 }
 
 fn check_connections(facts: &Facts, findings: &mut Vec<Finding>) {

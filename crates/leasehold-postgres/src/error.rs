@@ -14,7 +14,7 @@ use tokio_postgres::error::{DbError, Severity, SqlState};
 /// How long a request waits for a row that another transaction has locked. Other locks get at least as long.
 pub(crate) const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How a read fails if row security may hide rows from it: see
+/// The SQLSTATE with which a read fails if row security may hide rows from it: see
 /// [`unless_hidden`](crate::statements::unless_hidden).
 pub(crate) const HIDDEN: SqlState = SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE;
 
@@ -70,8 +70,8 @@ impl From<Fault> for DriverError {
 
 /// Whether the server itself has rolled back the statement.
 ///
-/// A pooler's error proves no rollback, and is recognized by its lack of an untranslated severity. Nor do the
-/// two excluded kinds of code, which a server sends when it has lost its connection to another server.
+/// Two kinds of error prove no rollback: those of a pooler, which lack the untranslated severity field, and
+/// those with which a server reports that it has lost its connection to another server.
 fn is_rollback(error: &DbError) -> bool {
     error.parsed_severity() == Some(Severity::Error)
         && !error.code().code().starts_with(CONNECTION_EXCEPTION)
@@ -146,13 +146,16 @@ pub(crate) fn describe_error(error: &tokio_postgres::Error) -> String {
     known_error.map_or_else(|| unreachable(message), |(_, sentence)| (*sentence).to_owned())
 }
 
+/// The text by which `tokio_postgres` reports a host that accepts no writes.
+const READ_ONLY_MESSAGE: &str = "does not allow writes";
+
 /// Errors of the client itself, and their explanation.
 const CLIENT_ERROR_ADVICE: [(&str, &str); 2] = [
     (
         "password missing",
         "the server requires a password; put it in the address, in PGPASSWORD, or in a line of ~/.pgpass for this host, port, database and user",
     ),
-    ("does not allow writes", STANDBY_ADVICE),
+    (READ_ONLY_MESSAGE, STANDBY_ADVICE),
 ];
 const STANDBY_ADVICE: &str = "it is a standby, or default_transaction_read_only is on: use the address of the primary, or list all hosts";
 
@@ -260,8 +263,7 @@ pub(crate) const NOT_LAID_OUT: &str = "the store's schema does not exist in this
 fn classify_client_error(error: &tokio_postgres::Error) -> StoreErrorKind {
     let message = describe_client_error(error);
     let is_io = error.is_closed() || error.source().is_some_and(|cause| cause.is::<std::io::Error>());
-    // The client reports a host that accepts no writes only by this text.
-    if message.contains("does not allow writes") {
+    if message.contains(READ_ONLY_MESSAGE) {
         return StoreErrorKind::ReadOnly;
     }
     if let Some(kind) = untrusted(&message) {

@@ -29,7 +29,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 /// A stream with or without encryption.
 pub(crate) type Stream = <MakeRustlsConnect as tokio_postgres::tls::MakeTlsConnect<Socket>>::Stream;
 
-/// A session of the server, and the task that drives it.
+/// A session of the server, and the connection future that must be polled to drive it.
 pub(crate) type Login = (Client, Connection<Socket, Stream>);
 
 /// The delay before the next address is tried, unless a quarter of the connect timeout is shorter.
@@ -40,12 +40,12 @@ const HEAD_START: Duration = Duration::from_millis(500);
 /// With `allows_read_only`, falls back to a read-only session if no host accepts writes, but never on a
 /// standby.
 pub(crate) async fn log_in(
-    client: &Config,
+    settings: &Config,
     tls: &MakeRustlsConnect,
     connect_timeout: Duration,
     allows_read_only: bool,
 ) -> Result<Login, Fault> {
-    let configs = match timeout(connect_timeout, resolve_configs(client)).await {
+    let configs = match timeout(connect_timeout, resolve_configs(settings)).await {
         Ok(Ok(configs)) => configs.into_iter(),
         Ok(Err(error)) => {
             let cause = unreachable(error.to_string());
@@ -90,7 +90,7 @@ pub(crate) async fn log_in(
     }
 
     match login {
-        Some(result) => result.map_err(|fault| classify_failure(client, fault)),
+        Some(result) => result.map_err(|fault| classify_failure(settings, fault)),
         None => Err(StoreErrorKind::Unreachable.into()),
     }
 }
@@ -102,8 +102,8 @@ fn is_refusal(fault: &Fault) -> bool {
 
 /// Reports a list of hosts without a primary as unreachable instead of read-only, because that is a normal,
 /// transient state during a switchover. Other faults are returned unchanged.
-fn classify_failure(client: &Config, fault: Fault) -> Fault {
-    let has_several_hosts = client.get_hosts().len().max(client.get_hostaddrs().len()) > 1;
+fn classify_failure(settings: &Config, fault: Fault) -> Fault {
+    let has_several_hosts = settings.get_hosts().len().max(settings.get_hostaddrs().len()) > 1;
     if has_several_hosts && fault.is_read_only() {
         let cause =
             "none of the hosts accepts writes; unless a standby is being promoted, check the list of hosts";
@@ -114,31 +114,31 @@ fn classify_failure(client: &Config, fault: Fault) -> Fault {
 
 /// Returns one configuration for each address of each host, in the order in which they are tried. A name that
 /// cannot be resolved is an error only if no other host is left.
-async fn resolve_configs(client: &Config) -> io::Result<Vec<Config>> {
+async fn resolve_configs(settings: &Config) -> io::Result<Vec<Config>> {
     let mut failure = None;
-    let hosts = client.get_hosts();
-    let addresses = client.get_hostaddrs();
+    let hosts = settings.get_hosts();
+    let addresses = settings.get_hostaddrs();
     let mut configs = Vec::new();
     for index in 0..hosts.len().max(addresses.len()) {
         let host = hosts.get(index);
-        let port = port_of_host(client, index);
+        let port = port_of_host(settings, index);
         match (host, addresses.get(index)) {
-            (host, Some(address)) => configs.push(config_for_address(client, host, Some(*address), port)),
+            (host, Some(address)) => configs.push(config_for_address(settings, host, Some(*address), port)),
             (Some(Host::Tcp(name)), None) => match lookup(name, port).await {
                 Ok(socket_addresses) => {
                     configs.extend(
                         socket_addresses
                             .iter()
-                            .map(|address| config_for_address(client, host, ip_of(address), port)),
+                            .map(|address| config_for_address(settings, host, ip_of(address), port)),
                     );
                 }
                 Err(error) => failure = Some(error),
             },
-            (host, None) => configs.push(config_for_address(client, host, None, port)),
+            (host, None) => configs.push(config_for_address(settings, host, None, port)),
         }
     }
 
-    if client.get_load_balance_hosts() == LoadBalanceHosts::Random {
+    if settings.get_load_balance_hosts() == LoadBalanceHosts::Random {
         // Sorting by random keys shuffles the addresses.
         configs.sort_by_cached_key(|_| *AttemptId::random().as_bytes());
     }
@@ -157,9 +157,9 @@ const fn ip_of(address: &SocketAddr) -> Option<IpAddr> {
     }
 }
 
-/// Copies the settings of `client` for one address of one host. Hosts cannot be removed from a `Config`, so
+/// Copies `settings` for one address of one host. Hosts cannot be removed from a `Config`, so
 /// it is built anew.
-fn config_for_address(client: &Config, host: Option<&Host>, address: Option<IpAddr>, port: u16) -> Config {
+fn config_for_address(settings: &Config, host: Option<&Host>, address: Option<IpAddr>, port: u16) -> Config {
     let mut config = Config::new();
     match host {
         Some(Host::Tcp(name)) => _ = config.host(name),
@@ -171,40 +171,40 @@ fn config_for_address(client: &Config, host: Option<&Host>, address: Option<IpAd
         config.hostaddr(address);
     }
 
-    if let Some(user) = client.get_user() {
+    if let Some(user) = settings.get_user() {
         config.user(user);
     }
-    if let Some(password) = client.get_password() {
+    if let Some(password) = settings.get_password() {
         config.password(password);
     }
-    if let Some(database) = client.get_dbname() {
+    if let Some(database) = settings.get_dbname() {
         config.dbname(database);
     }
-    if let Some(options) = client.get_options() {
+    if let Some(options) = settings.get_options() {
         config.options(options);
     }
-    if let Some(name) = client.get_application_name() {
+    if let Some(name) = settings.get_application_name() {
         config.application_name(name);
     }
-    if let Some(limit) = client.get_connect_timeout() {
+    if let Some(limit) = settings.get_connect_timeout() {
         config.connect_timeout(*limit);
     }
-    if let Some(limit) = client.get_tcp_user_timeout() {
+    if let Some(limit) = settings.get_tcp_user_timeout() {
         config.tcp_user_timeout(*limit);
     }
-    if let Some(interval) = client.get_keepalives_interval() {
+    if let Some(interval) = settings.get_keepalives_interval() {
         config.keepalives_interval(interval);
     }
-    if let Some(retries) = client.get_keepalives_retries() {
+    if let Some(retries) = settings.get_keepalives_retries() {
         config.keepalives_retries(retries);
     }
     config
         .port(port)
-        .ssl_mode(client.get_ssl_mode())
-        .ssl_negotiation(client.get_ssl_negotiation())
-        .keepalives(client.get_keepalives())
-        .keepalives_idle(client.get_keepalives_idle())
-        .target_session_attrs(client.get_target_session_attrs())
-        .channel_binding(client.get_channel_binding());
+        .ssl_mode(settings.get_ssl_mode())
+        .ssl_negotiation(settings.get_ssl_negotiation())
+        .keepalives(settings.get_keepalives())
+        .keepalives_idle(settings.get_keepalives_idle())
+        .target_session_attrs(settings.get_target_session_attrs())
+        .channel_binding(settings.get_channel_binding());
     config
 }

@@ -41,11 +41,11 @@ const MAX_UNREAD_NOTIFICATIONS: usize = 4_096;
 const POOLER_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 /// The limit for the whole check for a pooler, as a multiple of the response timeout.
 const POOLER_CHECK_RESPONSES: u32 = 4;
-/// Scales the connect timeout for the login at one host. With TLS, SCRAM and the check for a primary, a login
-/// takes eight round trips, each of which may take a tenth of the ttl.
+/// The default time limit for the login at one host, in units of the limit for one round trip. A login takes
+/// many, because of TLS, SCRAM and the check for a primary.
 const HOST_LOGIN_FACTOR: u32 = 6;
-/// Scales the connect timeout for the login at all hosts. It exceeds [`HOST_LOGIN_FACTOR`], so that a silent
-/// host does not hide the refusal of another.
+/// The same limit for all hosts together. It is longer, so that a silent host does not hide the refusal of
+/// another.
 const OVERALL_LOGIN_FACTOR: u32 = HOST_LOGIN_FACTOR + 1;
 
 /// The server of a store.
@@ -53,7 +53,7 @@ pub(crate) struct Server {
     pub(crate) config: Config,
     pub(crate) limits: Arc<Limits>,
     pub(crate) statements: Statements,
-    client: tokio_postgres::Config,
+    client_config: tokio_postgres::Config,
     tls: MakeRustlsConnect,
     /// The tokio runtime for the connections: the one on which the store was opened.
     pub(crate) runtime: Handle,
@@ -86,13 +86,13 @@ impl Listening {
 impl Server {
     /// Reads the settings for connections. They will run on the current tokio runtime.
     pub(crate) fn new(config: &Config) -> Result<Self, StoreErrorKind> {
-        let (client, tls) = config.connector()?;
-        let needs_primary = client.get_target_session_attrs() == TargetSessionAttrs::ReadWrite;
+        let (client_config, tls) = config.connector()?;
+        let needs_primary = client_config.get_target_session_attrs() == TargetSessionAttrs::ReadWrite;
         Ok(Self {
             statements: Statements::new(config.schema(), needs_primary, config.allows_read_only),
             limits: config.limits.clone().into(),
             config: config.clone(),
-            client,
+            client_config,
             tls,
             runtime: Handle::current(),
             refuses_settings: AtomicBool::new(false),
@@ -154,37 +154,37 @@ impl Server {
     /// Logs in with [`SETTINGS`]. If a pooler refuses them, this and all later logins go without.
     async fn log_in_with_settings(&self, session_marker: &str) -> Result<Login, Fault> {
         if !self.refuses_settings.load(Ordering::Relaxed) {
-            let user_options = self.client.get_options().unwrap_or_default();
+            let user_options = self.client_config.get_options().unwrap_or_default();
             // This limit covers the login and table locks. It is below the response timeout, so that the
             // server gives up first and the outcome is certain.
             let lock_timeout = (self.limits.response() * 3 / 4).max(LOCK_TIMEOUT).as_millis();
-            let mut client = self.client.clone();
-            client.options(format!(
+            let mut client_config = self.client_config.clone();
+            client_config.options(format!(
                 "{user_options} {SETTINGS} -c lock_timeout={lock_timeout} -c leasehold.session={session_marker}"
             ));
-            match self.log_in(&client).await {
+            match self.log_in(&client_config).await {
                 Err(fault) if fault.may_refuse_settings() => {
                     self.refuses_settings.store(true, Ordering::Relaxed);
                 }
                 result => return result,
             }
         }
-        self.log_in(&self.client).await
+        self.log_in(&self.client_config).await
     }
 
-    async fn log_in(&self, client: &tokio_postgres::Config) -> Result<Login, Fault> {
-        let mut client = client.clone();
+    async fn log_in(&self, client_config: &tokio_postgres::Config) -> Result<Login, Fault> {
+        let mut client_config = client_config.clone();
         // Passwords and certificates are read again, because their files may have been rotated since the
         // store was opened.
         if let Some(password) = &self.config.password {
-            client.password(&*password.reveal());
+            client_config.password(&*password.reveal());
         }
         let tls = if self.config.tls.files.is_in_files() { &self.config.tls.connector()? } else { &self.tls };
 
         let limit = self.limits.connect(HOST_LOGIN_FACTOR);
         match self
             .limits
-            .open(OVERALL_LOGIN_FACTOR, || log_in(&client, tls, limit, self.config.allows_read_only))
+            .open(OVERALL_LOGIN_FACTOR, || log_in(&client_config, tls, limit, self.config.allows_read_only))
             .await
         {
             None | Some(Err(Fault::Timeout(_))) => Err(DriverError::refused(StoreErrorKind::TimedOut(limit))

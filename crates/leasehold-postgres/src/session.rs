@@ -31,7 +31,7 @@ const MAX_RECONNECT_DELAY: Duration = Duration::from_millis(500);
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The result of the last attempt to connect, or `None` while the first one is in progress.
-type ConnectResult = Option<Result<(), DriverError>>;
+type ConnectStatus = Option<Result<(), DriverError>>;
 
 /// The session, which is opened when the first entry needs it.
 pub(crate) struct Session {
@@ -46,7 +46,7 @@ pub(crate) struct Session {
 
 /// The task that keeps the session connected.
 struct ConnectionTask {
-    status_rx: watch::Receiver<ConnectResult>,
+    status_rx: watch::Receiver<ConnectStatus>,
     _task: AbortOnDrop,
 }
 
@@ -63,11 +63,15 @@ impl Session {
     /// Waits until the server has granted the session's lock, and returns its key.
     pub(crate) async fn wait_for_key(&self) -> Result<i64, DriverError> {
         let mut status_rx = self.watch_status();
-        let result = match status_rx.wait_for(Option::is_some).await {
-            Ok(result) => result.clone(),
+        let status = match status_rx.wait_for(Option::is_some).await {
+            Ok(status) => status.clone(),
             Err(_) => None,
         };
-        result.unwrap_or_else(|| Err(StoreErrorKind::Closed.into())).map(|()| self.key)
+        match status {
+            Some(Ok(())) => Ok(self.key),
+            Some(Err(error)) => Err(error),
+            None => Err(StoreErrorKind::Closed.into()),
+        }
     }
 
     /// Triggers an immediate check of the connection, because the server may have lost the session.
@@ -76,12 +80,13 @@ impl Session {
     }
 
     /// Returns the state of the connection. Starts the task if there is none, or if it has given up.
-    fn watch_status(&self) -> watch::Receiver<ConnectResult> {
+    fn watch_status(&self) -> watch::Receiver<ConnectStatus> {
         let mut running = lock(&self.running);
-        if let Some(running) = &*running
-            && running.status_rx.has_changed().is_ok()
+        // `has_changed` fails once the task has ended and dropped its sender.
+        if let Some(task) = &*running
+            && task.status_rx.has_changed().is_ok()
         {
-            return running.status_rx.clone();
+            return task.status_rx.clone();
         }
 
         let (status_tx, status_rx) = watch::channel(None);
@@ -101,7 +106,7 @@ async fn keep_connected(
     pool: Arc<Pool>,
     key: i64,
     check_requested: Arc<Notify>,
-    status_tx: watch::Sender<ConnectResult>,
+    status_tx: watch::Sender<ConnectStatus>,
 ) {
     let mut backoff = link::backoff(MIN_RECONNECT_DELAY, MAX_RECONNECT_DELAY);
     // The failed connection. It is closed after the next one has the lock, because the server may still

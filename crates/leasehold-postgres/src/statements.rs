@@ -15,6 +15,20 @@ pub(crate) const MAX_PREPARED: usize = 16;
 /// requests are then sent one by one.
 const BATCH_LOCK_TIMEOUT: &str = "20ms";
 
+const EQ: &str = "OPERATOR(pg_catalog.=)";
+const NE: &str = "OPERATOR(pg_catalog.<>)";
+const GT: &str = "OPERATOR(pg_catalog.>)";
+const GE: &str = "OPERATOR(pg_catalog.>=)";
+const LE: &str = "OPERATOR(pg_catalog.<=)";
+const PLUS: &str = "OPERATOR(pg_catalog.+)";
+const NOW: &str = "pg_catalog.clock_timestamp()";
+
+// A group is identified by its collection and name, and an entry also by its item.
+const GROUP_TYPES: [Type; 2] = [Type::TEXT, Type::TEXT];
+const KEY_TYPES: [Type; 3] = [Type::TEXT, Type::TEXT, Type::TEXT];
+const GROUP_ARRAY_TYPES: [Type; 2] = [Type::TEXT_ARRAY, Type::TEXT_ARRAY];
+const KEY_ARRAY_TYPES: [Type; 3] = [Type::TEXT_ARRAY, Type::TEXT_ARRAY, Type::TEXT_ARRAY];
+
 /// A statement, and the types of its parameters.
 #[derive(Clone)]
 pub(crate) struct Statement {
@@ -23,6 +37,13 @@ pub(crate) struct Statement {
     /// The index in a connection's cache of prepared statements; `None` if the statement is never prepared.
     pub(crate) prepared_index: Option<usize>,
     pub(crate) effect: Effect,
+}
+
+impl Statement {
+    /// Creates a statement that is not prepared.
+    fn new(effect: Effect, sql: String, types: &[Type]) -> Self {
+        Self { sql, types: types.to_vec(), prepared_index: None, effect }
+    }
 }
 
 /// What a statement does. This decides whether it may be repeated after its answer was lost.
@@ -52,8 +73,8 @@ pub fn may_hide_rows(table: &str) -> String {
 }
 
 fn may_hide_rows_from(access: Access, table: &str) -> String {
-    let eq = "OPERATOR(pg_catalog.=)";
-    // Patterns of `polcmd`: the policies that apply, and those that are needed.
+    // Patterns of `polcmd`: the policies that apply, and those that are needed. `r` is SELECT, `w` UPDATE,
+    // `d` DELETE, and `*` all commands.
     let (applies, needed) = match access {
         Access::Read => ("[*r]", "[*r]"),
         Access::ReadWrite => (".", "[*]|d.*r.*w"),
@@ -61,9 +82,9 @@ fn may_hide_rows_from(access: Access, table: &str) -> String {
     format!(
         "pg_catalog.row_security_active({table}) AND (SELECT pg_catalog.bool_and(p.polpermissive) \
            AND pg_catalog.string_agg(p.polcmd::pg_catalog.text, '' ORDER BY p.polcmd) \
-             FILTER (WHERE pg_catalog.pg_get_expr(p.polqual, p.polrelid) {eq} 'true') OPERATOR(pg_catalog.~) '{needed}' \
-         FROM pg_catalog.pg_policy p WHERE p.polrelid {eq} {table} AND p.polcmd::pg_catalog.text OPERATOR(pg_catalog.~) '{applies}' \
-           AND EXISTS (SELECT FROM pg_catalog.unnest(p.polroles) r WHERE r {eq} '0' OR pg_catalog.pg_has_role(r, 'USAGE'))) IS NOT TRUE"
+             FILTER (WHERE pg_catalog.pg_get_expr(p.polqual, p.polrelid) {EQ} 'true') OPERATOR(pg_catalog.~) '{needed}' \
+         FROM pg_catalog.pg_policy p WHERE p.polrelid {EQ} {table} AND p.polcmd::pg_catalog.text OPERATOR(pg_catalog.~) '{applies}' \
+           AND EXISTS (SELECT FROM pg_catalog.unnest(p.polroles) r WHERE r {EQ} '0' OR pg_catalog.pg_has_role(r, 'USAGE'))) IS NOT TRUE"
     )
 }
 
@@ -71,8 +92,8 @@ fn may_hide_rows_from(access: Access, table: &str) -> String {
 /// rows may be hidden, so that such a row is never taken for a missing one. A write that finds no row is
 /// followed by a read.
 ///
-/// `row_security = off` would not reach a session behind a pooler, and the planner drops any condition beside
-/// a policy that is false.
+/// The failure comes from a negative `OFFSET`. The setting `row_security = off` would not reach a session
+/// behind a pooler, and the planner would drop a `WHERE` condition if a policy is always false.
 pub(crate) fn unless_hidden(access: Access, table: &str) -> String {
     let is_hidden = may_hide_rows_from(access, &format!("'{table}'::pg_catalog.regclass::pg_catalog.oid"));
     format!("OFFSET CASE WHEN {is_hidden} THEN '-1' ELSE 0 END")
@@ -97,11 +118,10 @@ fn primary_condition(needs_primary: bool, allows_read_only: bool) -> String {
 
     // A read-only role is accepted. Only recovery or the configuration file shows that the server itself is
     // read-only.
-    let eq = "OPERATOR(pg_catalog.=)";
     format!(
-        "(SELECT CASE WHEN pg_catalog.current_setting('transaction_read_only') {eq} 'off' THEN true \
+        "(SELECT CASE WHEN pg_catalog.current_setting('transaction_read_only') {EQ} 'off' THEN true \
            WHEN pg_catalog.pg_is_in_recovery() OR EXISTS (SELECT FROM pg_catalog.pg_settings \
-             WHERE name {eq} 'default_transaction_read_only' AND source {eq} 'configuration file') \
+             WHERE name {EQ} 'default_transaction_read_only' AND source {EQ} 'configuration file') \
            THEN {require_writable} ELSE true END)"
     )
 }
@@ -169,26 +189,73 @@ pub(crate) struct Statements {
 }
 
 impl Statements {
-    #[allow(clippy::too_many_lines, reason = "it is one list")]
     pub(crate) fn new(schema: &Schema, needs_primary: bool, allows_read_only: bool) -> Self {
-        let [eq, ne, gt, ge, le, plus] =
-            ["=", "<>", ">", ">=", "<=", "+"].map(|name| format!("OPERATOR(pg_catalog.{name})"));
+        let builder = Builder::new(schema, needs_primary, allows_read_only);
+        let mut indexes = 0..MAX_PREPARED;
+        let mut prepared = |statement: Statement| Statement { prepared_index: indexes.next(), ..statement };
+
+        let create = prepared(builder.create());
+        Self {
+            get: prepared(builder.get()),
+            attachment: prepared(builder.attachment()),
+            list_group: prepared(builder.list_group()),
+            list_groups: prepared(builder.list_groups()),
+            list_prefix: prepared(builder.list_prefix()),
+            page: builder.page(),
+            replace: prepared(builder.replace()),
+            send: Statement { effect: Effect::Once, ..create.clone() },
+            create,
+            put_all: prepared(builder.put_all()),
+            extend: prepared(builder.extend()),
+            delete: prepared(builder.delete()),
+            confirm: builder.confirm(),
+            check: builder.check(),
+            notify: prepared(notify()),
+            ended_sessions: prepared(builder.ended_sessions()),
+            sweep: builder.sweep(),
+            greeting: greeting(),
+            terminate_backend: terminate_backend(),
+            end_other_holders: end_other_holders(),
+        }
+    }
+
+    /// Creates a statement without parameters that only reads.
+    pub(crate) const fn read(sql: String) -> Statement {
+        Statement { sql, types: Vec::new(), prepared_index: None, effect: Effect::None }
+    }
+}
+
+/// Builds the statements that depend on the store's settings, from SQL fragments that they share. In all
+/// fragments, `e` is the table of entries.
+struct Builder {
+    table: String,
+    /// The last clause of a read; see [`unless_hidden`].
+    fail_if_hidden: String,
+    /// The first key of the notification channels' advisory locks.
+    class: i32,
+    /// The condition that `e` has the key in `$1` to `$3`.
+    key: String,
+    /// The condition that `e` is live.
+    live: String,
+    /// An always-true condition that makes the server send warnings.
+    enable_warnings: String,
+    /// Like `enable_warnings`, but also limits the wait for locks.
+    limit_wait: String,
+    /// See [`primary_condition`].
+    require_primary: String,
+    /// The condition that channel `$10` may have listeners.
+    has_listeners: String,
+    /// The columns that describe an entry.
+    columns: String,
+}
+
+impl Builder {
+    fn new(schema: &Schema, needs_primary: bool, allows_read_only: bool) -> Self {
         let table = format!("{}.entry", schema.quoted());
         let fail_if_hidden = unless_hidden(Access::ReadWrite, &table);
         let class = channel::lock_class(schema);
-        let now = "pg_catalog.clock_timestamp()";
-        let now_plus = |secs: &str| format!("{now} {plus} pg_catalog.make_interval(secs => {secs})");
-        let key = format!("e.collection {eq} $1 AND e.name {eq} $2 AND e.item {eq} $3");
-        let same_key = |other: &str| {
-            format!(
-                "e.collection {eq} {other}.collection AND e.name {eq} {other}.name AND e.item {eq} {other}.item"
-            )
-        };
-
-        // If the lock of a session can be taken, the session has ended. The entry may have no session.
-        let session_is_alive =
-            |session: &str| format!("pg_catalog.pg_try_advisory_xact_lock_shared({session}) IS NOT TRUE");
-        let live = format!("((e.expires_at {gt} {now}) IS TRUE AND {})", session_is_alive("e.session"));
+        let key = format!("e.collection {EQ} $1 AND e.name {EQ} $2 AND e.item {EQ} $3");
+        let live = format!("((e.expires_at {GT} {NOW}) IS TRUE AND {})", session_is_alive("e.session"));
 
         // Only a warning shows that a commit has stopped waiting for a standby.
         let enable_warnings = set_local("client_min_messages", "warning");
@@ -204,49 +271,134 @@ impl Statements {
         // change.
         let has_listeners = format!("pg_catalog.pg_try_advisory_xact_lock({class}, $10) IS FALSE");
         let columns = format!(
-            "e.version, e.value, e.expires_at, {now}, e.session, \
+            "e.version, e.value, e.expires_at, {NOW}, e.session, \
              pg_catalog.pg_try_advisory_xact_lock_shared(e.session)"
         );
-        let unlocked_rows = format!(
+        Self {
+            table,
+            fail_if_hidden,
+            class,
+            key,
+            live,
+            enable_warnings,
+            limit_wait,
+            require_primary,
+            has_listeners,
+            columns,
+        }
+    }
+
+    /// Returns a `WITH` clause that locks the requested entries that are in their expected state, and names
+    /// them `free`. It skips rows that are already locked.
+    fn unlocked_rows(&self) -> String {
+        let Self { table, live, enable_warnings, .. } = self;
+        format!(
             "WITH free AS MATERIALIZED (SELECT a.place, a.ttl, e.collection, e.name, e.item \
                FROM unnest($1, $2, $3, $4, $5, $6) WITH ORDINALITY AS a (collection, name, item, version, live, ttl, place) \
                JOIN {table} e ON {} \
-               WHERE (a.version IS NULL OR e.version {eq} a.version AND {live} {eq} a.live) AND {enable_warnings} \
+               WHERE (a.version IS NULL OR e.version {EQ} a.version AND {live} {EQ} a.live) AND {enable_warnings} \
                FOR NO KEY UPDATE OF e SKIP LOCKED)",
             same_key("a")
-        );
+        )
+    }
 
-        let mut indexes = 0..MAX_PREPARED;
-        let mut prepared = |effect, sql: String, types: &[Type]| Statement {
-            sql,
-            types: types.to_vec(),
-            prepared_index: indexes.next(),
-            effect,
-        };
-        let unprepared = |effect, sql: String, types: &[Type]| Statement {
-            sql,
-            types: types.to_vec(),
-            prepared_index: None,
-            effect,
-        };
+    fn get(&self) -> Statement {
+        let Self { table, fail_if_hidden, require_primary, columns, .. } = self;
+        Statement::new(
+            Effect::None,
+            format!(
+                "SELECT a.place, {columns} FROM unnest($1, $2, $3) WITH ORDINALITY AS a (collection, name, item, place) \
+                 JOIN {table} e ON {} WHERE {require_primary} {fail_if_hidden}",
+                same_key("a")
+            ),
+            &KEY_ARRAY_TYPES,
+        )
+    }
 
-        // A group is identified by its collection and name, and an entry also by its item.
-        let group_types = [Type::TEXT, Type::TEXT];
-        let key_types = [Type::TEXT, Type::TEXT, Type::TEXT];
-        let group_array_types = [Type::TEXT_ARRAY, Type::TEXT_ARRAY];
-        let key_array_types = [Type::TEXT_ARRAY, Type::TEXT_ARRAY, Type::TEXT_ARRAY];
-        // The parameters of `unlocked_rows`: keys, expected versions, expected liveness, and ttls.
-        let change_types =
-            [&key_array_types[..], &[Type::INT8_ARRAY, Type::BOOL_ARRAY, Type::FLOAT8_ARRAY]].concat();
-        let write_types = |condition: [Type; 2]| {
-            let values =
-                [Type::TEXT, Type::INT8, Type::FLOAT8, Type::INT8, Type::BOOL, Type::BYTEA, Type::INT4];
-            [&key_types[..], &values, &condition].concat()
-        };
+    fn attachment(&self) -> Statement {
+        let Self { table, fail_if_hidden, key, require_primary, .. } = self;
+        Statement::new(
+            Effect::None,
+            format!("SELECT e.attachment FROM {table} e WHERE {key} AND {require_primary} {fail_if_hidden}"),
+            &KEY_TYPES,
+        )
+    }
 
+    fn list_group(&self) -> Statement {
+        let Self { table, fail_if_hidden, require_primary, columns, .. } = self;
+        Statement::new(
+            Effect::None,
+            format!(
+                "SELECT e.created, {columns}, e.name, e.item FROM {table} e \
+                 WHERE e.collection {EQ} $1 AND e.name {EQ} $2 AND {require_primary} ORDER BY e.created {fail_if_hidden}"
+            ),
+            &GROUP_TYPES,
+        )
+    }
+
+    fn list_groups(&self) -> Statement {
+        let Self { table, fail_if_hidden, require_primary, columns, .. } = self;
+        Statement::new(
+            Effect::None,
+            format!(
+                "SELECT a.place, {columns}, e.name, e.item FROM unnest($1, $2) WITH ORDINALITY AS a (collection, name, place), \
+                   LATERAL (SELECT * FROM {table} e WHERE e.collection {EQ} a.collection AND e.name {EQ} a.name OFFSET 0) e \
+                 WHERE {require_primary} ORDER BY e.created {fail_if_hidden}"
+            ),
+            &GROUP_ARRAY_TYPES,
+        )
+    }
+
+    fn list_prefix(&self) -> Statement {
+        let Self { table, fail_if_hidden, require_primary, columns, .. } = self;
+        Statement::new(
+            Effect::None,
+            format!(
+                "SELECT e.created, {columns}, e.name, e.item FROM {table} e \
+                 WHERE e.collection {EQ} $1 AND e.name {GE} $2 AND pg_catalog.starts_with(e.name, $2) AND {require_primary} \
+                 ORDER BY e.created {fail_if_hidden}"
+            ),
+            &GROUP_TYPES,
+        )
+    }
+
+    fn page(&self) -> Statement {
+        let Self { table, fail_if_hidden, require_primary, columns, .. } = self;
+        // The subquery hides the limit from the planner. With outdated statistics, it would sort all rows
+        // for each page.
+        Statement::new(
+            Effect::None,
+            format!(
+                "SELECT e.created, {columns}, e.name, e.item FROM {table} e \
+                 WHERE e.collection {EQ} $1 AND e.name {GE} $2 AND ($3 IS NULL OR e.name {GT} $2 OR e.item {GT} $3) \
+                 AND {require_primary} ORDER BY e.name, e.item LIMIT (SELECT {PAGE}) {fail_if_hidden}"
+            ),
+            &KEY_TYPES,
+        )
+    }
+
+    fn replace(&self) -> Statement {
+        let Self { table, key, live, limit_wait, has_listeners, .. } = self;
+        Statement::new(
+            Effect::Idempotent,
+            format!(
+                "UPDATE {table} e SET value = $4, stamp = $5, expires_at = {}, session = $7, \
+                   attachment = CASE WHEN $8 THEN e.attachment ELSE $9 END \
+                 WHERE {key} AND e.version {EQ} $11 AND {live} {EQ} $12 AND {} AND {limit_wait} \
+                 RETURNING e.version, {has_listeners}",
+                // A released lease expires now, so that `prune` finds the end of its use.
+                now_plus(&format!("COALESCE($6, CASE WHEN $1 {EQ} 'lease' THEN 0 END)")),
+                session_is_alive("$7")
+            ),
+            &write_types([Type::INT8, Type::BOOL]),
+        )
+    }
+
+    fn create(&self) -> Statement {
+        let Self { table, key, live, limit_wait, has_listeners, .. } = self;
         // `NOT EXISTS` checks for the entry without locking it. `ON CONFLICT` alone would lock the row even
         // if it changes nothing, and the holder's renewal would then skip that row.
-        let create = prepared(
+        Statement::new(
             Effect::Idempotent,
             format!(
                 "INSERT INTO {table} AS e (collection, name, item, value, stamp, expires_at, session, attachment) \
@@ -262,202 +414,196 @@ impl Statements {
                 session_is_alive("$7")
             ),
             &write_types([Type::BOOL, Type::BOOL]),
-        );
-
-        Self {
-            get: prepared(
-                Effect::None,
-                format!(
-                    "SELECT a.place, {columns} FROM unnest($1, $2, $3) WITH ORDINALITY AS a (collection, name, item, place) \
-                     JOIN {table} e ON {} WHERE {require_primary} {fail_if_hidden}",
-                    same_key("a")
-                ),
-                &key_array_types,
-            ),
-            attachment: prepared(
-                Effect::None,
-                format!("SELECT e.attachment FROM {table} e WHERE {key} AND {require_primary} {fail_if_hidden}"),
-                &key_types,
-            ),
-            list_group: prepared(
-                Effect::None,
-                format!(
-                    "SELECT e.created, {columns}, e.name, e.item FROM {table} e \
-                     WHERE e.collection {eq} $1 AND e.name {eq} $2 AND {require_primary} ORDER BY e.created {fail_if_hidden}"
-                ),
-                &group_types,
-            ),
-            list_groups: prepared(
-                Effect::None,
-                format!(
-                    "SELECT a.place, {columns}, e.name, e.item FROM unnest($1, $2) WITH ORDINALITY AS a (collection, name, place), \
-                       LATERAL (SELECT * FROM {table} e WHERE e.collection {eq} a.collection AND e.name {eq} a.name OFFSET 0) e \
-                     WHERE {require_primary} ORDER BY e.created {fail_if_hidden}"
-                ),
-                &group_array_types,
-            ),
-            list_prefix: prepared(
-                Effect::None,
-                format!(
-                    "SELECT e.created, {columns}, e.name, e.item FROM {table} e \
-                     WHERE e.collection {eq} $1 AND e.name {ge} $2 AND pg_catalog.starts_with(e.name, $2) AND {require_primary} \
-                     ORDER BY e.created {fail_if_hidden}"
-                ),
-                &group_types,
-            ),
-            // The subquery hides the limit from the planner. With outdated statistics, it would sort all rows
-            // for each page.
-            page: unprepared(
-                Effect::None,
-                format!(
-                    "SELECT e.created, {columns}, e.name, e.item FROM {table} e \
-                     WHERE e.collection {eq} $1 AND e.name {ge} $2 AND ($3 IS NULL OR e.name {gt} $2 OR e.item {gt} $3) \
-                     AND {require_primary} ORDER BY e.name, e.item LIMIT (SELECT {PAGE}) {fail_if_hidden}"
-                ),
-                &key_types,
-            ),
-            replace: prepared(
-                Effect::Idempotent,
-                format!(
-                    "UPDATE {table} e SET value = $4, stamp = $5, expires_at = {}, session = $7, \
-                       attachment = CASE WHEN $8 THEN e.attachment ELSE $9 END \
-                     WHERE {key} AND e.version {eq} $11 AND {live} {eq} $12 AND {} AND {limit_wait} \
-                     RETURNING e.version, {has_listeners}",
-                    // A released lease expires now, so that `prune` finds the end of its use.
-                    now_plus(&format!("COALESCE($6, CASE WHEN $1 {eq} 'lease' THEN 0 END)")),
-                    session_is_alive("$7")
-                ),
-                &write_types([Type::INT8, Type::BOOL]),
-            ),
-            send: Statement { effect: Effect::Once, ..create.clone() },
-            create,
-            // `OFFSET 0` makes the planner look up each key, even if it planned for an empty table. Batches
-            // overlap on most channels, so the lock of a channel is tried again in shared mode, which tells a
-            // listener from another writer.
-            put_all: prepared(
-                Effect::Idempotent,
-                format!(
-                    "WITH a AS MATERIALIZED (SELECT * FROM unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13) WITH ORDINALITY \
-                       AS a (collection, name, item, value, stamp, ttl, session, keeps, channel, version, live, always, permanent, place) \
-                       WHERE {short_lock_timeout} AND {enable_warnings}), \
-                     inserted AS (INSERT INTO {table} AS e (collection, name, item, value, stamp, expires_at, session) \
-                       SELECT a.collection, a.name, a.item, a.value, a.stamp, {expiry}, a.session FROM a \
-                       WHERE a.version IS NULL AND NOT EXISTS (SELECT FROM {table} e WHERE {matches_key} OFFSET 0) AND {has_live_session} \
-                       ORDER BY a.collection, a.name COLLATE pg_catalog.\"C\", a.item COLLATE pg_catalog.\"C\" \
-                       ON CONFLICT DO NOTHING RETURNING pg_catalog.array_position($5, e.stamp) AS place, e.version), \
-                     free AS MATERIALIZED (SELECT a.* FROM a, LATERAL (SELECT FROM {table} e WHERE {matches_key} \
-                         AND CASE WHEN a.always THEN a.permanent OR {live} ELSE e.version {eq} a.version AND {live} {eq} a.live END \
-                         FOR NO KEY UPDATE SKIP LOCKED) e \
-                       WHERE (a.always OR a.version IS NOT NULL) AND {has_live_session}), \
-                     updated AS (UPDATE {table} e SET value = a.value, stamp = a.stamp, expires_at = {end}, session = a.session, \
-                         attachment = CASE WHEN a.keeps THEN e.attachment END \
-                       FROM free a WHERE {matches_key} RETURNING a.place, e.version), \
-                     written AS MATERIALIZED (SELECT * FROM inserted UNION ALL SELECT * FROM updated) \
-                     SELECT w.place, w.version, NULL, NULL, NULL, NULL, NULL, \
-                       CASE WHEN pg_catalog.pg_try_advisory_xact_lock({class}, $9[w.place]) IS NOT FALSE THEN false \
-                         WHEN pg_catalog.pg_try_advisory_xact_lock_shared({class}, $9[w.place]) THEN true END FROM written w \
-                     UNION ALL SELECT a.place, {columns}, NULL FROM a, LATERAL (SELECT * FROM {table} e WHERE {matches_key} OFFSET 0) e \
-                       WHERE a.place {ne} ALL (ARRAY(SELECT place FROM written))",
-                    short_lock_timeout = set_local("lock_timeout", BATCH_LOCK_TIMEOUT),
-                    matches_key = same_key("a"),
-                    has_live_session = session_is_alive("a.session"),
-                    expiry = now_plus("a.ttl"),
-                    end = now_plus(&format!(
-                        "COALESCE(a.ttl, CASE WHEN a.collection {eq} 'lease' AND NOT a.always THEN 0 END)"
-                    )),
-                ),
-                &[
-                    &key_array_types[..],
-                    &[Type::TEXT_ARRAY, Type::INT8_ARRAY, Type::FLOAT8_ARRAY, Type::INT8_ARRAY, Type::BOOL_ARRAY],
-                    &[Type::INT4_ARRAY, Type::INT8_ARRAY, Type::BOOL_ARRAY, Type::BOOL_ARRAY, Type::BOOL_ARRAY],
-                ]
-                .concat(),
-            ),
-            extend: prepared(
-                Effect::Idempotent,
-                format!(
-                    "{unlocked_rows} UPDATE {table} e SET expires_at = {} FROM free f WHERE {} RETURNING f.place, e.version",
-                    now_plus("f.ttl"),
-                    same_key("f")
-                ),
-                &change_types,
-            ),
-            delete: prepared(
-                Effect::Once,
-                format!(
-                    "{unlocked_rows} DELETE FROM {table} e USING free f WHERE {} RETURNING f.place, e.version",
-                    same_key("f")
-                ),
-                &change_types,
-            ),
-            confirm: unprepared(
-                Effect::Idempotent,
-                format!(
-                    "UPDATE {table} e SET stamp = $4 WHERE {key} AND e.stamp {eq} $4 AND {limit_wait} RETURNING e.version"
-                ),
-                &[&key_types[..], &[Type::INT8]].concat(),
-            ),
-            check: Self::read(format!("SELECT pg_catalog.pg_notification_queue_usage() WHERE {require_primary}")),
-            // The announced change is already on disk. Transactions that notify commit one after another, so
-            // this one must not wait for long.
-            notify: prepared(
-                Effect::Idempotent,
-                "SELECT pg_catalog.set_config('synchronous_commit', 'off', true), \
-                   pg_catalog.set_config('lock_timeout', '100', true), pg_catalog.pg_notify(a.channel, a.payload) \
-                 FROM unnest($1, $2) AS a (channel, payload)"
-                    .to_owned(),
-                &[Type::TEXT_ARRAY, Type::TEXT_ARRAY],
-            ),
-            ended_sessions: prepared(
-                Effect::None,
-                format!(
-                    "SELECT s FROM pg_catalog.unnest($1) AS s WHERE {require_primary} AND pg_catalog.pg_try_advisory_xact_lock_shared(s)"
-                ),
-                &[Type::INT8_ARRAY],
-            ),
-            sweep: unprepared(
-                Effect::Idempotent,
-                format!(
-                    "WITH gone AS MATERIALIZED (SELECT e.collection, e.name, e.item FROM {table} e \
-                       WHERE e.collection {eq} ANY ($1) AND e.expires_at {le} {now} FOR UPDATE SKIP LOCKED) \
-                     DELETE FROM {table} e USING gone g WHERE {}",
-                    same_key("g")
-                ),
-                &[Type::TEXT_ARRAY],
-            ),
-            greeting: unprepared(
-                Effect::None,
-                format!(
-                    "SELECT pg_catalog.pg_backend_pid(), {now}, pg_catalog.current_setting('leasehold.session', true), \
-                     pg_catalog.pg_postmaster_start_time()"
-                ),
-                &[],
-            ),
-            terminate_backend: unprepared(
-                Effect::Idempotent,
-                format!(
-                    "SELECT pg_catalog.pg_terminate_backend(a.pid) FROM pg_catalog.pg_stat_activity a \
-                     WHERE a.pid {eq} $1 AND a.backend_start {le} $2 AND pg_catalog.pg_postmaster_start_time() {eq} $3"
-                ),
-                &[Type::INT4, Type::TIMESTAMPTZ, Type::TIMESTAMPTZ],
-            ),
-            end_other_holders: unprepared(
-                Effect::Idempotent,
-                format!(
-                    "SELECT pg_catalog.pg_terminate_backend(l.pid) FROM pg_catalog.pg_locks l \
-                     JOIN pg_catalog.pg_database d ON d.oid {eq} l.database AND d.datname {eq} pg_catalog.current_database() \
-                     WHERE l.locktype {eq} 'advisory' AND l.mode {eq} 'ExclusiveLock' AND l.classid {eq} $1 AND l.objid {eq} $2 \
-                       AND l.objsubid {eq} 1 AND l.pid {ne} $3 \
-                       AND EXISTS (SELECT FROM pg_catalog.pg_locks w \
-                         WHERE w.pid {eq} $3 AND w.locktype {eq} 'advisory' AND NOT w.granted)"
-                ),
-                &[Type::OID, Type::OID, Type::INT4],
-            ),
-        }
+        )
     }
 
-    /// Creates a statement without parameters that only reads.
-    pub(crate) const fn read(sql: String) -> Statement {
-        Statement { sql, types: Vec::new(), prepared_index: None, effect: Effect::None }
+    fn put_all(&self) -> Statement {
+        let Self { table, class, live, enable_warnings, columns, .. } = self;
+        // `OFFSET 0` makes the planner look up each key, even if it planned for an empty table. Batches
+        // overlap on most channels, so the lock of a channel is tried again in shared mode, which tells a
+        // listener from another writer.
+        Statement::new(
+            Effect::Idempotent,
+            format!(
+                "WITH a AS MATERIALIZED (SELECT * FROM unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13) WITH ORDINALITY \
+                   AS a (collection, name, item, value, stamp, ttl, session, keeps, channel, version, live, always, permanent, place) \
+                   WHERE {short_lock_timeout} AND {enable_warnings}), \
+                 inserted AS (INSERT INTO {table} AS e (collection, name, item, value, stamp, expires_at, session) \
+                   SELECT a.collection, a.name, a.item, a.value, a.stamp, {expiry}, a.session FROM a \
+                   WHERE a.version IS NULL AND NOT EXISTS (SELECT FROM {table} e WHERE {matches_key} OFFSET 0) AND {has_live_session} \
+                   ORDER BY a.collection, a.name COLLATE pg_catalog.\"C\", a.item COLLATE pg_catalog.\"C\" \
+                   ON CONFLICT DO NOTHING RETURNING pg_catalog.array_position($5, e.stamp) AS place, e.version), \
+                 free AS MATERIALIZED (SELECT a.* FROM a, LATERAL (SELECT FROM {table} e WHERE {matches_key} \
+                     AND CASE WHEN a.always THEN a.permanent OR {live} ELSE e.version {EQ} a.version AND {live} {EQ} a.live END \
+                     FOR NO KEY UPDATE SKIP LOCKED) e \
+                   WHERE (a.always OR a.version IS NOT NULL) AND {has_live_session}), \
+                 updated AS (UPDATE {table} e SET value = a.value, stamp = a.stamp, expires_at = {end}, session = a.session, \
+                     attachment = CASE WHEN a.keeps THEN e.attachment END \
+                   FROM free a WHERE {matches_key} RETURNING a.place, e.version), \
+                 written AS MATERIALIZED (SELECT * FROM inserted UNION ALL SELECT * FROM updated) \
+                 SELECT w.place, w.version, NULL, NULL, NULL, NULL, NULL, \
+                   CASE WHEN pg_catalog.pg_try_advisory_xact_lock({class}, $9[w.place]) IS NOT FALSE THEN false \
+                     WHEN pg_catalog.pg_try_advisory_xact_lock_shared({class}, $9[w.place]) THEN true END FROM written w \
+                 UNION ALL SELECT a.place, {columns}, NULL FROM a, LATERAL (SELECT * FROM {table} e WHERE {matches_key} OFFSET 0) e \
+                   WHERE a.place {NE} ALL (ARRAY(SELECT place FROM written))",
+                short_lock_timeout = set_local("lock_timeout", BATCH_LOCK_TIMEOUT),
+                matches_key = same_key("a"),
+                has_live_session = session_is_alive("a.session"),
+                expiry = now_plus("a.ttl"),
+                end = now_plus(&format!(
+                    "COALESCE(a.ttl, CASE WHEN a.collection {EQ} 'lease' AND NOT a.always THEN 0 END)"
+                )),
+            ),
+            &[
+                &KEY_ARRAY_TYPES[..],
+                &[Type::TEXT_ARRAY, Type::INT8_ARRAY, Type::FLOAT8_ARRAY, Type::INT8_ARRAY, Type::BOOL_ARRAY],
+                &[Type::INT4_ARRAY, Type::INT8_ARRAY, Type::BOOL_ARRAY, Type::BOOL_ARRAY, Type::BOOL_ARRAY],
+            ]
+            .concat(),
+        )
     }
+
+    fn extend(&self) -> Statement {
+        let Self { table, .. } = self;
+        let unlocked_rows = self.unlocked_rows();
+        Statement::new(
+            Effect::Idempotent,
+            format!(
+                "{unlocked_rows} UPDATE {table} e SET expires_at = {} FROM free f WHERE {} RETURNING f.place, e.version",
+                now_plus("f.ttl"),
+                same_key("f")
+            ),
+            &change_types(),
+        )
+    }
+
+    fn delete(&self) -> Statement {
+        let Self { table, .. } = self;
+        let unlocked_rows = self.unlocked_rows();
+        Statement::new(
+            Effect::Once,
+            format!(
+                "{unlocked_rows} DELETE FROM {table} e USING free f WHERE {} RETURNING f.place, e.version",
+                same_key("f")
+            ),
+            &change_types(),
+        )
+    }
+
+    fn confirm(&self) -> Statement {
+        let Self { table, key, limit_wait, .. } = self;
+        Statement::new(
+            Effect::Idempotent,
+            format!(
+                "UPDATE {table} e SET stamp = $4 WHERE {key} AND e.stamp {EQ} $4 AND {limit_wait} RETURNING e.version"
+            ),
+            &[&KEY_TYPES[..], &[Type::INT8]].concat(),
+        )
+    }
+
+    fn ended_sessions(&self) -> Statement {
+        let Self { require_primary, .. } = self;
+        Statement::new(
+            Effect::None,
+            format!(
+                "SELECT s FROM pg_catalog.unnest($1) AS s WHERE {require_primary} AND pg_catalog.pg_try_advisory_xact_lock_shared(s)"
+            ),
+            &[Type::INT8_ARRAY],
+        )
+    }
+
+    fn sweep(&self) -> Statement {
+        let Self { table, .. } = self;
+        Statement::new(
+            Effect::Idempotent,
+            format!(
+                "WITH gone AS MATERIALIZED (SELECT e.collection, e.name, e.item FROM {table} e \
+                   WHERE e.collection {EQ} ANY ($1) AND e.expires_at {LE} {NOW} FOR UPDATE SKIP LOCKED) \
+                 DELETE FROM {table} e USING gone g WHERE {}",
+                same_key("g")
+            ),
+            &[Type::TEXT_ARRAY],
+        )
+    }
+
+    fn check(&self) -> Statement {
+        let Self { require_primary, .. } = self;
+        Statements::read(format!("SELECT pg_catalog.pg_notification_queue_usage() WHERE {require_primary}"))
+    }
+}
+
+fn notify() -> Statement {
+    // The announced change is already on disk. Transactions that notify commit one after another, so
+    // this one must not wait for long.
+    Statement::new(
+        Effect::Idempotent,
+        "SELECT pg_catalog.set_config('synchronous_commit', 'off', true), \
+           pg_catalog.set_config('lock_timeout', '100', true), pg_catalog.pg_notify(a.channel, a.payload) \
+         FROM unnest($1, $2) AS a (channel, payload)"
+            .to_owned(),
+        &[Type::TEXT_ARRAY, Type::TEXT_ARRAY],
+    )
+}
+
+fn greeting() -> Statement {
+    Statement::new(
+        Effect::None,
+        format!(
+            "SELECT pg_catalog.pg_backend_pid(), {NOW}, pg_catalog.current_setting('leasehold.session', true), \
+             pg_catalog.pg_postmaster_start_time()"
+        ),
+        &[],
+    )
+}
+
+fn terminate_backend() -> Statement {
+    Statement::new(
+        Effect::Idempotent,
+        format!(
+            "SELECT pg_catalog.pg_terminate_backend(a.pid) FROM pg_catalog.pg_stat_activity a \
+             WHERE a.pid {EQ} $1 AND a.backend_start {LE} $2 AND pg_catalog.pg_postmaster_start_time() {EQ} $3"
+        ),
+        &[Type::INT4, Type::TIMESTAMPTZ, Type::TIMESTAMPTZ],
+    )
+}
+
+fn end_other_holders() -> Statement {
+    Statement::new(
+        Effect::Idempotent,
+        format!(
+            "SELECT pg_catalog.pg_terminate_backend(l.pid) FROM pg_catalog.pg_locks l \
+             JOIN pg_catalog.pg_database d ON d.oid {EQ} l.database AND d.datname {EQ} pg_catalog.current_database() \
+             WHERE l.locktype {EQ} 'advisory' AND l.mode {EQ} 'ExclusiveLock' AND l.classid {EQ} $1 AND l.objid {EQ} $2 \
+               AND l.objsubid {EQ} 1 AND l.pid {NE} $3 \
+               AND EXISTS (SELECT FROM pg_catalog.pg_locks w \
+                 WHERE w.pid {EQ} $3 AND w.locktype {EQ} 'advisory' AND NOT w.granted)"
+        ),
+        &[Type::OID, Type::OID, Type::INT4],
+    )
+}
+
+fn now_plus(secs: &str) -> String {
+    format!("{NOW} {PLUS} pg_catalog.make_interval(secs => {secs})")
+}
+
+/// Returns the condition that `e` and `other` have the same key.
+fn same_key(other: &str) -> String {
+    format!("e.collection {EQ} {other}.collection AND e.name {EQ} {other}.name AND e.item {EQ} {other}.item")
+}
+
+/// Returns the condition that `session` is null, or that its lock is still held.
+fn session_is_alive(session: &str) -> String {
+    format!("pg_catalog.pg_try_advisory_xact_lock_shared({session}) IS NOT TRUE")
+}
+
+/// Returns the parameter types of [`Builder::unlocked_rows`]: keys, expected versions, expected liveness, and
+/// ttls.
+fn change_types() -> Vec<Type> {
+    [&KEY_ARRAY_TYPES[..], &[Type::INT8_ARRAY, Type::BOOL_ARRAY, Type::FLOAT8_ARRAY]].concat()
+}
+
+/// Returns the parameter types of a single write; see [`Statements::replace`].
+fn write_types(condition: [Type; 2]) -> Vec<Type> {
+    let values = [Type::TEXT, Type::INT8, Type::FLOAT8, Type::INT8, Type::BOOL, Type::BYTEA, Type::INT4];
+    [&KEY_TYPES[..], &values, &condition].concat()
 }

@@ -32,7 +32,7 @@ use tokio_postgres::{Row, types::ToSql};
 /// How often a write is repeated if the entry had changed, but then matches again: another process changed it
 /// back and forth.
 const MAX_PUT_ATTEMPTS: usize = 3;
-/// How long each attempt waits for a locked row. Normally a row is locked for one change.
+/// The pause before each attempt to extend or remove a locked row. A lock normally lasts for only one change.
 const LOCK_RETRY_PAUSES_MS: [u64; 6] = [0, 1, 2, 5, 10, 30];
 /// How long a change other than a grant waits for its notification to be sent. It is sent in any case.
 const NOTIFY_TIMEOUT: Duration = Duration::from_millis(200);
@@ -130,11 +130,7 @@ impl PostgresDriver {
         }
 
         if answer.earlier_error.is_some() {
-            let swapped = self.result_of_unapplied_put(swap, put.stamp, answer.earlier_error).await?;
-            if let Some(Swapped::Done(version)) = &swapped {
-                self.notify(swap, put, version).await;
-            }
-            return Ok(swapped);
+            return self.result_of_unapplied_put(swap, put, answer.earlier_error).await;
         }
 
         let stored_entry = row.map_or(Ok(None), |row| self.read_row(swap.key.collection, row, sent_at))?;
@@ -228,20 +224,16 @@ impl PostgresDriver {
             return Ok(Some(Swapped::Done(version)));
         }
 
-        let swapped = self.result_of_unapplied_put(swap, put.stamp, answer.earlier_error).await?;
-        // The lost answer would have said whether there are listeners, so assume that there are.
-        if let Some(Swapped::Done(version)) = &swapped {
-            self.notify(swap, put, version).await;
-        }
-        Ok(swapped)
+        self.result_of_unapplied_put(swap, put, answer.earlier_error).await
     }
 
     /// Returns the result of a write that changed nothing at its last attempt; `None` if it must be repeated.
-    /// `earlier_error` is the error of an earlier attempt, which may have been carried out.
+    /// `earlier_error` is the error of an earlier attempt, which may have been carried out. If it was,
+    /// listeners are notified.
     async fn result_of_unapplied_put(
         &self,
         swap: &Swap,
-        stamp: i64,
+        put: &Put,
         earlier_error: Option<DriverError>,
     ) -> Result<Option<Swapped>, DriverError> {
         let Some(earlier_error) = earlier_error else {
@@ -256,11 +248,14 @@ impl PostgresDriver {
         let name = &*swap.key.group;
         let item = &*swap.key.item;
         let confirm = &self.pool.server.statements.confirm;
-        let answer = self.pool.query_blocking(confirm, &[&collection, &name, &item, &stamp]).await;
-        match answer.map_err(|error| error.with_unknown(true))?.rows.first() {
-            Some(row) => Ok(Some(Swapped::Done(read_version(row, SINGLE_VERSION_COLUMN)?))),
-            None => Err(earlier_error),
-        }
+        let answer = self.pool.query_blocking(confirm, &[&collection, &name, &item, &put.stamp]).await;
+        let version = match answer.map_err(|error| error.with_unknown(true))?.rows.first() {
+            Some(row) => read_version(row, SINGLE_VERSION_COLUMN)?,
+            None => return Err(earlier_error),
+        };
+        // The lost answer would have said whether there are listeners, so assume that there are.
+        self.notify(swap, put, &version).await;
+        Ok(Some(Swapped::Done(version)))
     }
 
     /// Notifies listeners. If that fails, they find the change later by themselves.
@@ -274,7 +269,7 @@ impl PostgresDriver {
     }
 
     /// Sends the notification in a task of its own, because the change must be announced even if the caller
-    /// stops waiting.
+    /// stops waiting. Returns `None` if the entry has no channel.
     fn start_notifying(&self, swap: &Swap, put: &Put, version: &Version) -> Option<JoinHandle<()>> {
         let channel = channel::name(self.pool.server.config.schema(), put.channel?);
         let entry = Entry {
@@ -290,7 +285,8 @@ impl PostgresDriver {
             let caller = pool.batchers.notifications.enter();
             let mut outcome = pool.query_in_batch(&caller, || notify.clone()).await;
             if !caller.has_company() {
-                // The holder's next change must find its connection idle, or it would open another.
+                // No batch was formed. A grant is announced on the renewal connection, so that the holder's
+                // next write finds the write connection idle and does not open another.
                 outcome = if uses_renewal_slot {
                     pool.query_on_renewal_slot(notify).await
                 } else {
@@ -329,8 +325,8 @@ impl PostgresDriver {
             if pause > 0 {
                 sleep(Duration::from_millis(pause)).await;
             }
-            let part: Vec<&Swap> = pending.iter().map(|index| swaps[*index]).collect();
-            match self.try_all(statement, &part, &mut may_have_written).await {
+            let pending_swaps: Vec<&Swap> = pending.iter().map(|index| swaps[*index]).collect();
+            match self.try_change_all(statement, &pending_swaps, &mut may_have_written).await {
                 Ok(results) => {
                     for (index, answer) in pending.iter().zip(results) {
                         answers[*index] = answer;
@@ -357,7 +353,7 @@ impl PostgresDriver {
 
     /// Runs the statement once. Returns an answer for each entry, or `None` for one that was skipped because
     /// of a lock. Sets `may_have_written` if the pool had to resend the statement after losing an answer.
-    async fn try_all(
+    async fn try_change_all(
         &self,
         statement: &Statement,
         swaps: &[&Swap],

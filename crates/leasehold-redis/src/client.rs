@@ -92,7 +92,7 @@ struct State {
     /// The secrets with which the connection was opened. Their files may have changed since.
     secrets: Vec<Arc<str>>,
     /// Counts the connections, so that the failure of an old one does not close a new one.
-    generation: u64,
+    generation: Generation,
     attempt: Option<Attempt>,
     /// The latest check of whether the address leads to several servers.
     probe: Option<Probe>,
@@ -106,8 +106,9 @@ struct State {
 
 /// An attempt to connect, shared by all callers that wait for it.
 type Attempt = SharedFuture<BoxFuture<'static, Result<ConnectResult, oneshot::error::RecvError>>>;
-/// A connection and its generation.
-type ConnectResult = Result<(Connection, u64), DriverError>;
+type ConnectResult = Result<(Connection, Generation), DriverError>;
+/// The sequence number of a shared connection, counted from 1.
+type Generation = u64;
 
 /// What a server answered.
 #[derive(Clone)]
@@ -251,7 +252,6 @@ impl Client {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        // Each change is one assignment, so the value is consistent after a panic.
         lock(&self.inner.state)
     }
 
@@ -283,7 +283,7 @@ impl Client {
     }
 
     /// Returns the shared connection and its generation, if it is doubted and the caller is a renewal.
-    fn doubted_for_renewal(&self) -> Option<(Connection, u64)> {
+    fn doubted_for_renewal(&self) -> Option<(Connection, Generation)> {
         if !is_renewal() {
             return None;
         }
@@ -294,7 +294,7 @@ impl Client {
     /// Sends a request until its answer is final. The first try uses the connection `first`, if given.
     async fn execute_with_retries(
         &self,
-        mut first: Option<(Connection, u64)>,
+        mut first: Option<(Connection, Generation)>,
         request: &Arc<Request>,
     ) -> Result<Answer, DriverError> {
         let doubt_after = self.doubt_after(request);
@@ -329,6 +329,9 @@ impl Client {
     }
 
     /// Returns the answer if it is final, or `None` if the request must be sent again.
+    ///
+    /// `server` is the primary that the sentinels had named, if any. Its answer is *outdated* if they have
+    /// replaced it since, because the new primary may lack the write.
     async fn resolve_answer<T>(
         &self,
         request: &Request,
@@ -353,7 +356,12 @@ impl Client {
     }
 
     /// Sends a request once, and updates the state of the shared connection from the result.
-    fn send(&self, mut connection: Connection, generation: u64, request: Arc<Request>) -> PendingRequest {
+    fn send(
+        &self,
+        mut connection: Connection,
+        generation: Generation,
+        request: Arc<Request>,
+    ) -> PendingRequest {
         let client = self.clone();
         connection.apply_limits(&self.config().limits);
         // Renewals get a longer timeout, except with shards: their results are returned together, so one
@@ -462,7 +470,7 @@ impl Client {
     }
 
     /// Marks the connection as doubted, so that the next request opens another one.
-    fn doubt_connection(&self, generation: u64) {
+    fn doubt_connection(&self, generation: Generation) {
         if self.is_cluster() {
             return self.abandon_connection(generation, ConnectionFailure::Unresponsive);
         }
@@ -473,7 +481,7 @@ impl Client {
     }
 
     /// Clears the doubt about a connection that has answered. It was only slow, and stays in use.
-    fn on_answer(&self, generation: u64) {
+    fn on_answer(&self, generation: Generation) {
         let mut state = self.lock();
         if state.generation == generation {
             state.is_doubted = false;
@@ -481,7 +489,7 @@ impl Client {
     }
 
     /// Gives up a connection that has failed, so that later requests use another one.
-    fn abandon_connection(&self, generation: u64, cause: ConnectionFailure) {
+    fn abandon_connection(&self, generation: Generation, cause: ConnectionFailure) {
         let mut state = self.lock();
         if state.generation != generation {
             return;
@@ -539,8 +547,8 @@ impl Client {
         }
 
         let mut nodes = self.primaries().await?.nodes;
-        let first = usize::from(AttemptId::random().as_bytes()[0]) % nodes.len().max(1);
-        nodes.rotate_left(first);
+        let random_start = usize::from(AttemptId::random().as_bytes()[0]) % nodes.len().max(1);
+        nodes.rotate_left(random_start);
         let mut pubsub_result = Err(StoreErrorKind::Unreachable.into());
         for node in nodes {
             pubsub_result = self.listen_at(&node).await;

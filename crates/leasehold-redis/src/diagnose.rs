@@ -167,18 +167,32 @@ impl Server {
     }
 }
 
+/// The answers of one server to `INFO` and `CONFIG GET`.
+struct Facts<'a> {
+    info: &'a Settings,
+    settings: &'a Settings,
+}
+
+impl Facts<'_> {
+    /// Looks a name up in both answers, because the user may have the right to only one of the commands.
+    fn get(&self, name: &str) -> Option<&str> {
+        self.settings.get(name).or_else(|| self.info.get(name)).map(String::as_str)
+    }
+}
+
 fn check_settings(info: &Settings, settings: &Settings) -> Vec<Finding> {
-    let setting = |name: &str| settings.get(name).or_else(|| info.get(name)).map(String::as_str);
+    let facts = Facts { info, settings };
     let mut findings = Vec::new();
-    check_eviction(setting, &mut findings);
-    check_persistence(setting, &mut findings);
-    check_idle_timeout(setting, &mut findings);
-    check_replication(setting, &mut findings);
+    check_eviction(&facts, &mut findings);
+    check_persistence(&facts, &mut findings);
+    check_idle_timeout(&facts, &mut findings);
+    check_replication(&facts, &mut findings);
     findings
 }
 
-fn check_eviction<'a>(setting: impl Fn(&str) -> Option<&'a str>, findings: &mut Vec<Finding>) {
-    let policy = setting("maxmemory_policy").or_else(|| setting("maxmemory-policy")).unwrap_or("noeviction");
+fn check_eviction(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
+    let policy =
+        facts.get("maxmemory_policy").or_else(|| facts.get("maxmemory-policy")).unwrap_or("noeviction");
     if policy.starts_with("volatile-") {
         let text = format!(
             "maxmemory-policy is {policy}. Leases, marks and gates have no expiry in Redis, and are not evicted. At its memory \
@@ -186,7 +200,7 @@ fn check_eviction<'a>(setting: impl Fn(&str) -> Option<&'a str>, findings: &mut 
         );
         findings.push(Finding { severity: Severity::Info, code: "eviction", text });
     } else if policy != "noeviction" {
-        let has_memory_limit = setting("maxmemory").is_some_and(|limit| limit != "0");
+        let has_memory_limit = facts.get("maxmemory").is_some_and(|limit| limit != "0");
         let severity = if has_memory_limit { Severity::Danger } else { Severity::Warning };
         let mut text = format!(
             "maxmemory-policy is {policy}. At its memory limit, the server may evict leases and fence counters, and \
@@ -200,12 +214,14 @@ fn check_eviction<'a>(setting: impl Fn(&str) -> Option<&'a str>, findings: &mut 
     }
 }
 
-fn check_persistence<'a>(setting: impl Fn(&str) -> Option<&'a str>, findings: &mut Vec<Finding>) {
+fn check_persistence(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
     // This is `None` if the user may not read the setting, which is reported separately.
-    let is_append_only =
-        setting("appendonly").map(|on| on == "yes").or_else(|| setting("aof_enabled").map(|on| on == "1"));
+    let is_append_only = facts
+        .get("appendonly")
+        .map(|on| on == "yes")
+        .or_else(|| facts.get("aof_enabled").map(|on| on == "1"));
     if is_append_only == Some(false) {
-        let text = if setting("save").is_none_or(|save| !save.is_empty()) {
+        let text = if facts.get("save").is_none_or(|save| !save.is_empty()) {
             "The server saves only snapshots. A restart loses all leases acquired since the last one, and other \
              replicas can then acquire them while they are still held. Set appendonly to yes."
         } else {
@@ -213,13 +229,15 @@ fn check_persistence<'a>(setting: impl Fn(&str) -> Option<&'a str>, findings: &m
              while they are still held. Set appendonly to yes."
         };
         findings.push(Finding { severity: Severity::Warning, code: "no-persistence", text: text.to_owned() });
-    } else if let Some(text) = unsynced_writes(setting("appendfsync"), setting("no-appendfsync-on-rewrite")) {
+    } else if let Some(text) =
+        unsynced_writes(facts.get("appendfsync"), facts.get("no-appendfsync-on-rewrite"))
+    {
         findings.push(Finding { severity: Severity::Info, code: "last-second", text: text.to_owned() });
     }
 }
 
-fn check_idle_timeout<'a>(setting: impl Fn(&str) -> Option<&'a str>, findings: &mut Vec<Finding>) {
-    if let Some(timeout) = setting("timeout").and_then(|timeout| timeout.parse::<f64>().ok())
+fn check_idle_timeout(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
+    if let Some(timeout) = facts.get("timeout").and_then(|timeout| timeout.parse::<f64>().ok())
         && timeout > 0.0
         && timeout < MIN_IDLE_TIMEOUT_SECS
     {
@@ -231,14 +249,14 @@ fn check_idle_timeout<'a>(setting: impl Fn(&str) -> Option<&'a str>, findings: &
     }
 }
 
-fn check_replication<'a>(setting: impl Fn(&str) -> Option<&'a str>, findings: &mut Vec<Finding>) {
-    if setting("role") == Some("slave") {
+fn check_replication(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
+    if facts.get("role") == Some("slave") {
         let text = "This server is a replica, which accepts no writes. Use the address of the primary, or of its sentinels.";
         findings.push(Finding { severity: Severity::Danger, code: "replica", text: text.to_owned() });
     }
 
-    let replicas = setting("connected_slaves").and_then(|count| count.parse::<u32>().ok()).unwrap_or(0);
-    if replicas > 0 && setting("min-replicas-to-write").is_none_or(|minimum| minimum == "0") {
+    let replicas = facts.get("connected_slaves").and_then(|count| count.parse::<u32>().ok()).unwrap_or(0);
+    if replicas > 0 && facts.get("min-replicas-to-write").is_none_or(|minimum| minimum == "0") {
         let text = "Replication is asynchronous. A replica that takes over may lack the latest leases and fence \
                     tokens, and a primary that is cut off from its sentinels goes on renewing leases. Fenced resources stay \
                     safe. To lose fewer, set min-replicas-to-write on the server and \

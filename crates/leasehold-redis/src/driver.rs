@@ -3,6 +3,9 @@
 //! Leases and fence marks are permanent: each is a string. Entries that expire are fields of a hash for their
 //! group, which is deleted with the last of them.
 //!
+//! The keys may be *sharded* over several servers, by a Cluster or by a proxy. A script then reaches only the
+//! keys of one lease, so the client *probes* for shards before it combines the entries of several leases.
+//!
 //! This file reads and lists entries. `swap` changes them, and `layout` checks and migrates their layout.
 
 mod layout;
@@ -166,8 +169,8 @@ impl RedisDriver {
     /// was probed.
     fn needs_probe<'a>(&self, keys: impl IntoIterator<Item = &'a Key>) -> bool {
         let mut keys = keys.into_iter();
-        keys.next()
-            .is_some_and(|first| keys.any(|key| key.group != first.group || self.client.is_one_server()))
+        let Some(first) = keys.next() else { return false };
+        keys.any(|key| key.group != first.group || self.client.is_one_server())
     }
 
     async fn probe_for(&self, keys: &[Key]) -> Result<(), DriverError> {
@@ -177,11 +180,15 @@ impl RedisDriver {
     /// Whether a refused entry should be retried alone, because other keys of its script may have caused the
     /// refusal. That is so if the server has just turned out to have hash slots, or if the user may not
     /// access one of the keys.
-    fn may_succeed_alone<T>(&self, answer: &Result<T, DriverError>, entries: usize, had_slots: bool) -> bool {
-        answer.as_ref().is_err_and(|error| {
-            let may_be_shared = entries > 1 && *error.kind() == StoreErrorKind::Denied;
-            !error.is_unknown() && (may_be_shared || had_slots != self.client.has_slots())
-        })
+    fn may_succeed_alone<T>(
+        &self,
+        answer: &Result<T, DriverError>,
+        entry_count: usize,
+        had_slots: bool,
+    ) -> bool {
+        let Err(error) = answer else { return false };
+        let may_be_denied_for_another_key = entry_count > 1 && *error.kind() == StoreErrorKind::Denied;
+        !error.is_unknown() && (may_be_denied_for_another_key || had_slots != self.client.has_slots())
     }
 
     /// Reads entries of any kind, and returns the results in the order of `keys`.
@@ -213,17 +220,7 @@ impl RedisDriver {
             swaps.iter().skip(1).any(|swap| ChangeKind::of(swap) != ChangeKind::Extension);
         let _batch_guard = if expects_many_calls { Some(self.client.expect_many()) } else { None };
 
-        // Splits changes into runs that one script can carry out: renewals of leases with the same ttl, and
-        // expiring entries of one group.
-        let runs = swaps.chunk_by(|a, b| match (ChangeKind::of(a), ChangeKind::of(b)) {
-            (ChangeKind::Extension, ChangeKind::Extension) => a.ttl == b.ttl,
-            (ChangeKind::Field, ChangeKind::Field) => {
-                (a.key.collection, &a.key.group, a.confirmed) == (b.key.collection, &b.key.group, b.confirmed)
-            }
-            _ => false,
-        });
-
-        let chunks = runs.flat_map(|run| {
+        let chunks = swaps.chunk_by(may_share_script).flat_map(|run| {
             let kind = ChangeKind::of(&run[0]);
             let chunk_size =
                 if kind == ChangeKind::Field { MAX_ENTRIES_PER_SCRIPT } else { self.entries_per_request() };
@@ -241,24 +238,7 @@ impl RedisDriver {
     /// Reads permanent entries, which are Redis strings, with one script call.
     async fn get_strings(&self, keys: &[Key]) -> Vec<ReadResult> {
         let sent_at = BootClock.now();
-        let mut names: Vec<_> = keys.iter().map(|key| self.client.names().key(key)).collect();
-
-        // The script also checks each entry's key of layout 1. Those keys are passed as `KEYS` alone if every
-        // entry has one and this is no Cluster, and otherwise as arguments.
-        let old: Vec<_> = keys.iter().map(|key| self.client.names().layout_1_key(key)).collect();
-        let is_declared = !self.client.is_cluster() && old.iter().all(Option::is_some);
-        let arguments = if is_declared {
-            names.extend(old.into_iter().flatten());
-            Vec::new()
-        } else {
-            names.extend(old.iter().filter_map(|old| self.declared_old_key(old.as_ref())));
-            old
-        };
-
-        let mut request = GET.call(&names);
-        for old in arguments {
-            request.arg(old.unwrap_or_default());
-        }
+        let request = self.get_request(keys);
         let answer = self.client.execute(request).await;
         match answer.and_then(|Answer { value, .. }| self.split_time(value, sent_at)) {
             Ok((server_time, values)) => {
@@ -269,6 +249,26 @@ impl RedisDriver {
             }
             Err(error) => vec![Err(error.with_unknown(false)); keys.len()],
         }
+    }
+
+    /// Builds the script call that reads permanent entries, and checks that none is still in layout 1.
+    fn get_request(&self, keys: &[Key]) -> Request {
+        let mut script_keys: Vec<_> = keys.iter().map(|key| self.client.names().key(key)).collect();
+        let old_keys: Vec<_> = keys.iter().map(|key| self.client.names().layout_1_key(key)).collect();
+
+        // Without arguments, the script takes the second half of its keys for those of layout 1.
+        if !self.client.is_cluster() && old_keys.iter().all(Option::is_some) {
+            script_keys.extend(old_keys.into_iter().flatten());
+            return GET.call(&script_keys);
+        }
+
+        // Otherwise it takes one argument for each entry, which is empty if the entry has no old key.
+        script_keys.extend(old_keys.iter().filter_map(|old_key| self.declared_old_key(old_key.as_ref())));
+        let mut request = GET.call(&script_keys);
+        for old_key in old_keys {
+            request.arg(old_key.unwrap_or_default());
+        }
+        request
     }
 
     async fn list_entries(
@@ -339,6 +339,7 @@ impl RedisDriver {
             }
         }
 
+        // The origin of a field is the time of its creation. Unreadable entries have none, and sort first.
         entries.sort_by(|(a, ..), (b, ..)| a.cmp(b));
         Ok(entries.into_iter().map(|(_, key, entry)| (key, entry)).collect())
     }
@@ -399,8 +400,8 @@ impl RedisDriver {
         Ok(names.iter().map(|name| Key::new(collection, name, "")).collect())
     }
 
-    /// Refuses a single node of a Cluster, whose scan would find only a part. Unlike a proxy, it redirects
-    /// some keys.
+    /// Fails if the address names one node of a Cluster as a plain server, because a scan would then miss
+    /// keys. Such a node is recognized by redirecting some reads, which a proxy never does.
     async fn check_all_slots_served(&self) -> Result<(), DriverError> {
         if self.client.is_cluster() {
             return Ok(());
@@ -599,6 +600,17 @@ impl Driver for RedisDriver {
         findings.extend(self.diagnose_layout().await);
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
         Ok(findings)
+    }
+}
+
+/// Whether one script can make both changes: extensions with the same ttl, or expiring entries of one group.
+fn may_share_script(a: &Swap, b: &Swap) -> bool {
+    match (ChangeKind::of(a), ChangeKind::of(b)) {
+        (ChangeKind::Extension, ChangeKind::Extension) => a.ttl == b.ttl,
+        (ChangeKind::Field, ChangeKind::Field) => {
+            (a.key.collection, &a.key.group, a.confirmed) == (b.key.collection, &b.key.group, b.confirmed)
+        }
+        _ => false,
     }
 }
 

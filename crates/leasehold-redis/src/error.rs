@@ -121,7 +121,7 @@ pub(crate) fn is_cross_slot(error: &RedisError) -> bool {
         || error.detail().is_some_and(|message| message.starts_with("CROSSSLOT"))
 }
 
-/// Returns the text of an error with its cause. The error chain would repeat it.
+/// Formats an error for the operator, with advice if there is any, and without secrets.
 fn describe_error(error: &RedisError) -> String {
     if is_not_redis(error) {
         // The parser's error is only a list of byte positions, one for each line.
@@ -221,8 +221,8 @@ fn effective_code(error: &RedisError) -> Option<&str> {
     }
 }
 
-/// A script gets the refusal of a command without a code. These are the texts of Redis up to 7.0, and of
-/// later versions and Valkey.
+/// The texts with which an ACL refuses a command inside a script, where the error has no `NOPERM` code. The
+/// first is that of Redis up to 7.0, the second that of later versions and Valkey.
 const DENIED_IN_SCRIPT: [&str; 2] = ["The user executing the script", "ACL failure in script"];
 
 fn config_error(problem: &str) -> StoreErrorKind {

@@ -38,11 +38,11 @@ pub struct RedisSubscription {
     /// Changes that were received, but not returned yet.
     events: VecDeque<Event>,
     /// A channel for test messages to this process, unless the user may not use it.
-    echo: Option<String>,
-    polls: Polls,
+    echo_channel: Option<String>,
+    session_polls: Polls,
     /// Whether all leases are watched on a server that refuses patterns. Each check then reports missed
     /// events, so that the leases are read again.
-    polls_all: bool,
+    polls_leases: bool,
 }
 
 impl RedisSubscription {
@@ -50,21 +50,21 @@ impl RedisSubscription {
     pub(crate) async fn open(client: &Client, session: &SessionId) -> Result<Self, DriverError> {
         let (connection, server) = client.listen().await?;
         let (sink, stream) = connection.split();
-        let polls = Polls::new(client.clone(), session.clone());
+        let session_polls = Polls::new(client.clone(), session.clone());
         let mut subscription = Self {
             client: client.clone(),
             server,
             sink,
             stream,
             events: VecDeque::new(),
-            echo: None,
-            polls,
-            polls_all: false,
+            echo_channel: None,
+            session_polls,
+            polls_leases: false,
         };
 
         let echo = client.names().echo_channel(session);
         match subscription.subscribe(std::slice::from_ref(&echo)).await {
-            Ok(()) => subscription.echo = Some(echo),
+            Ok(()) => subscription.echo_channel = Some(echo),
             Err(error) if error.is_unknown() => return Err(error),
             Err(error) => {
                 tracing::debug!(error = %error.kind(), "cannot subscribe to the test message; if the server stops publishing, this process will not notice");
@@ -102,7 +102,7 @@ impl RedisSubscription {
     /// Records what a message announces. Returns whether it is the test message.
     fn on_message(&mut self, message: &Msg) -> bool {
         let channel = message.get_channel_name();
-        if self.echo.as_deref() == Some(channel) {
+        if self.echo_channel.as_deref() == Some(channel) {
             return true;
         }
         match self.client.names().parse_channel(channel) {
@@ -158,7 +158,7 @@ impl fmt::Debug for RedisSubscription {
 
 impl Subscription for RedisSubscription {
     async fn update(&mut self, add: &[Topic], remove: &[Topic]) -> Result<(), DriverError> {
-        self.polls.update(sessions_of(add), &sessions_of(remove));
+        self.session_polls.update(sessions_of(add), &sessions_of(remove));
 
         let added_channels = self.channels(add);
         self.subscribe(&added_channels).await?;
@@ -166,16 +166,20 @@ impl Subscription for RedisSubscription {
         if add.contains(&Topic::Leases) {
             match with_timeout(self.response_timeout(), self.sink.psubscribe(&pattern)).await {
                 // The server has refused the pattern, so fall back to polling.
-                Err(error) if !error.is_unknown() => self.polls_all = true,
+                Err(error) if !error.is_unknown() => self.polls_leases = true,
                 result => result?,
             }
         }
 
-        let channels = self.channels(remove);
-        if remove.contains(&Topic::Leases) && !std::mem::take(&mut self.polls_all) {
-            with_timeout(self.response_timeout(), self.sink.punsubscribe(&pattern)).await?;
+        let removed_channels = self.channels(remove);
+        if remove.contains(&Topic::Leases) {
+            if self.polls_leases {
+                self.polls_leases = false;
+            } else {
+                with_timeout(self.response_timeout(), self.sink.punsubscribe(&pattern)).await?;
+            }
         }
-        for chunk in channels.chunks(MAX_CHANNELS_PER_REQUEST) {
+        for chunk in removed_channels.chunks(MAX_CHANNELS_PER_REQUEST) {
             with_timeout(self.response_timeout(), self.sink.unsubscribe(chunk)).await?;
         }
         Ok(())
@@ -191,13 +195,15 @@ impl Subscription for RedisSubscription {
                     Some(message) => _ = self.on_message(&message),
                     None => return Err(StoreErrorKind::Unreachable.into()),
                 },
-                ended_sessions = self.polls.next() => self.events.extend(ended_sessions.into_iter().map(Event::SessionEnded)),
+                ended_sessions = self.session_polls.next() => {
+                    self.events.extend(ended_sessions.into_iter().map(Event::SessionEnded));
+                }
             }
         }
     }
 
     fn polls_leases(&self) -> bool {
-        self.polls_all
+        self.polls_leases
     }
 
     async fn check(&mut self) -> Result<(), DriverError> {
@@ -205,11 +211,11 @@ impl Subscription for RedisSubscription {
             let cause = "the sentinels have replaced the primary";
             return Err(DriverError::refused(StoreErrorKind::Unreachable).because(cause));
         }
-        if self.polls_all && self.events.is_empty() {
+        if self.polls_leases && self.events.is_empty() {
             self.events.push_back(Event::Missed);
         }
 
-        if let Some(echo) = &self.echo
+        if let Some(echo) = &self.echo_channel
             // `PUBLISH` uses another connection. If it fails, this one is tested by the ping below.
             && self.client.execute(redis::cmd("PUBLISH").arg(echo).arg("")).await.is_ok()
         {

@@ -1,6 +1,9 @@
 //! Derives the hosts, the user and the database from the settings, with the defaults of libpq.
 
-use super::{service::Env, settings::Settings};
+use super::{
+    service::Env,
+    settings::{Authority, Settings},
+};
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{refuse, warn_changed},
@@ -87,8 +90,9 @@ fn add_hosts(client: &mut Config, settings: &Settings) -> Result<(), StoreErrorK
 
     for index in 0..host_count {
         let host = hosts.get(index).copied().filter(|host| !host.is_empty());
+        // A host that starts with a slash is the directory of a Unix socket.
         let name = host.filter(|host| !host.starts_with('/'));
-        if name.is_some_and(|name| !name.chars().all(|c| c.is_alphanumeric() || "-._:%".contains(c))) {
+        if name.is_some_and(|name| !is_valid_host_name(name)) {
             return settings.refuse(
                 "host",
                 "must be a name, an IP address or an absolute path, without quotes and blanks",
@@ -104,6 +108,11 @@ fn add_hosts(client: &mut Config, settings: &Settings) -> Result<(), StoreErrorK
         };
     }
     Ok(())
+}
+
+/// Whether `name` has only the characters of a DNS name, or of an IP address with an optional zone.
+fn is_valid_host_name(name: &str) -> bool {
+    name.chars().all(|c| c.is_alphanumeric() || "-._:%".contains(c))
 }
 
 fn default_host() -> &'static str {
@@ -129,7 +138,7 @@ fn describe_former_location(settings: &Settings, env: Env<'_>) -> String {
     let get = |name, variable| settings.in_address(name).map(str::to_owned).or_else(|| env(variable));
     let (host, port) = match settings.authority.clone() {
         // An invalid port is left out, because it may be a misplaced password.
-        Some((host, port)) => (Some(host), Some(port).filter(|port| port.parse::<u16>().is_ok())),
+        Some(Authority { host, port }) => (Some(host), Some(port).filter(|port| port.parse::<u16>().is_ok())),
         None => (get("host", "PGHOST"), get("port", "PGPORT")),
     };
     let databases = [get("dbname", "PGDATABASE"), get("user", "PGUSER"), env("USER")];

@@ -86,7 +86,14 @@ pub(super) struct Settings {
     /// The password before the `@`, which need not be UTF-8.
     password: Option<Vec<u8>>,
     /// The first host behind the `@` and its port, even if parameters replace them.
-    pub(super) authority: Option<(String, String)>,
+    pub(super) authority: Option<Authority>,
+}
+
+/// A host and its port, as written in the address. A missing port is empty.
+#[derive(Clone)]
+pub(super) struct Authority {
+    pub(super) host: String,
+    pub(super) port: String,
 }
 
 impl Settings {
@@ -209,10 +216,7 @@ impl Settings {
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         // libpq reads `HOST:PORT/a@b` as the database `a@b` without a login. An address that could be read
         // either way is refused.
-        let may_be_host = |(before, _): (&str, _)| {
-            before.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_ok())
-        };
-        if location.contains('@') || login.split_once('/').is_some_and(may_be_host) {
+        if location.contains('@') || may_be_host_and_path(login) {
             return refuse("in a user, a password or a database, write @ as %40 and / as %2F");
         }
         if !password.is_empty() && !self.values.contains_key("password") {
@@ -222,7 +226,7 @@ impl Settings {
         let (authority, database) = location.split_once('/').unwrap_or((location, ""));
         let (hosts, ports): (Vec<_>, Vec<_>) = authority.split(',').map(split_host_port).unzip();
         if !authority.is_empty() {
-            self.authority = Some((decode(hosts[0])?, decode(ports[0])?));
+            self.authority = Some(Authority { host: decode(hosts[0])?, port: decode(ports[0])? });
         }
         for (name, text) in
             [("user", user), ("host", &hosts.join(",")), ("port", &ports.join(",")), ("dbname", database)]
@@ -232,6 +236,7 @@ impl Settings {
         Ok(())
     }
 
+    /// Returns a setting, unless it is missing or empty.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(|(value, _)| &**value).filter(|value| !value.is_empty())
     }
@@ -273,6 +278,12 @@ impl Settings {
 /// Returns the name and the environment variable of every known setting.
 fn all_settings() -> impl Iterator<Item = (&'static str, &'static str)> {
     INTERPRETED.into_iter().chain(PASSED_ON).chain(UNSUPPORTED.map(|(name, variable, _)| (name, variable)))
+}
+
+/// Whether `text` could be read as `HOST/PATH` or `HOST:PORT/PATH`.
+fn may_be_host_and_path(text: &str) -> bool {
+    let Some((authority, _)) = text.split_once('/') else { return false };
+    authority.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_ok())
 }
 
 /// Splits `HOST:PORT` or `[IPV6]:PORT`. A missing port is returned as an empty string.

@@ -83,8 +83,6 @@ impl Client {
             Err(error) => return vec![outcome_of_error(error); requests.len()],
         };
 
-        let not_run =
-            || outcome_of_error(DriverError::refused(StoreErrorKind::Full).with_unknown(is_repeated));
         let mut outcomes = vec![BatchOutcome::NotExecuted; requests.len()];
         let mut values = values.into_iter();
         for index in order {
@@ -98,7 +96,10 @@ impl Client {
                     }
                 }
                 Some(value) => BatchOutcome::Finished(Ok(Answer { value, is_repeated })),
-                None => not_run(),
+                // The script stops early when the server's memory is full, and omits the remaining answers.
+                None => {
+                    outcome_of_error(DriverError::refused(StoreErrorKind::Full).with_unknown(is_repeated))
+                }
             };
         }
         outcomes

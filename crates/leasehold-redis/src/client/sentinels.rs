@@ -59,6 +59,7 @@ struct Sentinel {
     /// Whether an answer is late. The sentinel is then asked, but not waited for, until it answers again.
     is_late: bool,
     connection: Option<Connection>,
+    /// The task that is querying this sentinel.
     task: Option<AbortHandle>,
 }
 
@@ -129,8 +130,9 @@ impl Sentinels {
         self.members.iter().any(|member| member.round >= round && member.failure.is_none())
     }
 
-    /// Returns why no primary is known. A denied login is preferred, then an answer, then any other failure.
-    fn failure(&self, round: u64) -> Option<DriverError> {
+    /// Returns why no primary is known. In order of preference: a login was denied, the sentinels that
+    /// answered know no primary, or a query failed. Returns `None` if all queries are still pending.
+    fn discovery_error(&self, round: u64) -> Option<DriverError> {
         let mut failures = self.members.iter().filter_map(|member| Some(&member.failure.as_ref()?.error));
         if let Some(denial) = failures.clone().find(|error| is_denial(error)) {
             return Some(denial.clone());
@@ -156,7 +158,7 @@ impl Client {
 
         let (primaries, failure) = {
             let state = self.inner.sentinels.borrow();
-            (view::reachable_primaries(&state.views()), state.failure(round))
+            (view::reachable_primaries(&state.views()), state.discovery_error(round))
         };
         let attempts =
             primaries.into_iter().map(|host| self.connect_if_primary(host, response_timeout)).collect();
@@ -184,7 +186,7 @@ impl Client {
     /// Waits while a replica is being promoted.
     ///
     /// A refusal is checked too: an old primary that has lost its replicas may refuse what the new one
-    /// accepts.
+    /// accepts. `server` is `None` if the answer needs no check, and `error` is the request's error, if any.
     pub(super) async fn is_outdated(
         &self,
         server: Option<Arc<Host>>,
@@ -206,6 +208,7 @@ impl Client {
         };
         match timeout(self.config().limits.request(), Box::pin(decision)).await {
             Ok(is_replaced) => Ok(is_replaced),
+            // The failover is still undecided. A refusal can be reported as it is, but a success may be lost.
             Err(_) if error.is_some() => Ok(false),
             Err(_) => Err(failover_error()),
         }
@@ -279,6 +282,7 @@ impl Client {
         self.config().limits.renewal_patience().min(MAX_SENTINEL_WAIT)
     }
 
+    /// Waits until `condition` holds or `limit` has passed. The caller goes on with the answers so far.
     async fn wait_until(&self, limit: Duration, condition: impl FnMut(&Sentinels) -> bool) {
         let mut state_rx = self.inner.sentinels.subscribe();
         timeout(limit, async { drop(state_rx.wait_for(condition).await) }).await.ok();

@@ -4,8 +4,9 @@
 //! server of its first key, where the other keys look absent. So a script has the keys of several leases only
 //! if there is known to be one server.
 //!
-//! The probe has more commands than a short job, and some services bill by the command. So a connection is
-//! probed only when a request first depends on the result.
+//! A *probe* finds that out by reading one key through many scripts. It takes more commands than a
+//! short-lived process otherwise sends, and some services bill by the command. So a connection is probed only
+//! when a request first depends on the result.
 
 use super::{Client, Connection, ConnectionFailure, is_dropped};
 use crate::{
@@ -73,7 +74,7 @@ impl Client {
         self.is_cluster() || self.inner.shards.has_slots.load(Relaxed)
     }
 
-    /// Whether the keys are known to be on several servers, so that no index has all names.
+    /// Whether the keys are known to be on several servers, so that no single server can list them all.
     pub(crate) fn is_sharded(&self) -> bool {
         self.has_slots() || self.inner.shards.has_several_servers.load(Relaxed)
     }
@@ -154,8 +155,8 @@ impl Client {
         let Connection::Server(mut connection, None) = connection else { return Ok(()) };
         let mut result = self.detect_topology(&mut connection, &self.random_key(), ProbeKey::Temporary).await;
         if matches!(result, Ok(Topology::Unknown)) {
-            // A client that cannot write probes with the key of the layout version. That is less reliable,
-            // because a shard that once had this key keeps its copy.
+            // The temporary key is missing, for example because the user may not write. Fall back to the key
+            // of the layout version. That is less reliable, because a shard that once had it keeps its copy.
             result = self.detect_topology(&mut connection, &self.names().layout(), ProbeKey::Existing).await;
         }
 

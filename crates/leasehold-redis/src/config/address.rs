@@ -9,7 +9,6 @@ use std::{sync::Arc, time::Duration};
 
 /// The longest prefix of keys, in bytes.
 pub(crate) const MAX_PREFIX: usize = 100;
-/// The default ports of servers and sentinels.
 const DEFAULT_PORT: u16 = 6379;
 const DEFAULT_SENTINEL_PORT: u16 = 26379;
 const DEFAULT_PREFIX: &str = "leasehold:";
@@ -59,6 +58,7 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     if kind == TargetKind::Socket && is_encrypted {
         return refuse("ssl is not for a socket: leave it out");
     }
+    // A second `@` suggests that an unescaped password has spilled into the path or the query.
     if kind == TargetKind::Socket && !login.is_empty() && (path.contains('@') || query.contains('@')) {
         return refuse("in a password, write / as %2F and @ as %40");
     }
@@ -106,7 +106,7 @@ fn parse_target<'a>(
     kind: TargetKind,
     hosts: &str,
     path: &'a str,
-    login: Login,
+    sentinel_login: Login,
 ) -> Result<(Target, Option<&'a str>), StoreErrorKind> {
     if kind == TargetKind::Socket {
         let path = decode(&format!("{hosts}{path}"))?;
@@ -125,9 +125,10 @@ fn parse_target<'a>(
 
     let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
     let (target, remaining_segments) = match (kind, &*segments) {
-        (TargetKind::Sentinel, [master, remaining_segments @ ..]) => {
-            (Target::Sentinel { sentinels: hosts, master: decode(master)?, login }, remaining_segments)
-        }
+        (TargetKind::Sentinel, [master, remaining_segments @ ..]) => (
+            Target::Sentinel { sentinels: hosts, master: decode(master)?, login: sentinel_login },
+            remaining_segments,
+        ),
         (TargetKind::Sentinel, []) => {
             return refuse(
                 "the address of sentinels needs the name of the primary: write redis+sentinel://HOST,HOST/NAME",

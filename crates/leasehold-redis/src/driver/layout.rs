@@ -76,7 +76,7 @@ impl RedisDriver {
                     // While the server of this key is down, the leases on the other servers of a Cluster must
                     // be usable.
                     _ if self.client.is_cluster() => Ok(false),
-                    // A server that is loading its data tells the time, but not yet its layout.
+                    // The layout may be a newer one, for example on a server that is still loading its data.
                     StoreErrorKind::Unreachable | StoreErrorKind::TimedOut(_) => {
                         Err(error.with_unknown(false))
                     }
@@ -117,13 +117,15 @@ impl RedisDriver {
         Some(not_migrated(format_args!("lease {}", key.group)))
     }
 
-    /// Returns a key of layout 1, if a script must declare it. A Cluster allows any key of the script's slot,
-    /// but refuses a script with a missing key while the slot is being moved.
+    /// Returns `old`, a key of layout 1, if a script must list it in `KEYS`. In a Cluster it is left out: a
+    /// script may use any key of its slot there, and is refused if it lists a missing key while the slot is
+    /// being moved.
     pub(super) fn declared_old_key(&self, old: Option<&String>) -> Option<String> {
         if self.client.is_cluster() { None } else { old.cloned() }
     }
 
     async fn migrate(&self) -> Result<(), DriverError> {
+        // This fails if the store already has a newer layout.
         self.read_layout_version().await?;
         self.client.probe_shards(None).await?;
         self.check_all_slots_served().await?;
@@ -258,6 +260,7 @@ impl RedisDriver {
                 Some(fence) if self.should_replace(key, fence, &current_value)? => {
                     entry::encode(&new_version(), 0, NONE, &old.value)
                 }
+                // An empty entry tells the script to keep the current one.
                 _ => String::new(),
             };
 
@@ -267,7 +270,8 @@ impl RedisDriver {
             }
             let mut request = MIGRATE.call(&keys);
             request.arg(old.stored).arg(current_value).arg(entry).arg(old.note);
-            if self.query(request).await? {
+            let is_moved: bool = self.query(request).await?;
+            if is_moved {
                 break;
             }
         }
@@ -310,6 +314,9 @@ struct OldEntry {
 
 /// Parses the first line of a record: `[END [note=12] [issued=14]] fence=12 attempt=5f… replica=web-1
 /// [note=11] [trace=…]`.
+///
+/// `END` says how the last term ended. If the line starts with `fence` instead, no end was recorded, so the
+/// holder has crashed or its lease has expired.
 fn parse_old_lease(line: &str, has_crashed: bool) -> Option<Lease> {
     let text = |name| percent_decode_str(field_value(line, name)?).decode_utf8().ok();
     let replica = |name| ReplicaId::from_stored(&*text(name)?).ok();

@@ -14,7 +14,7 @@ use crate::{
 use leasehold_core::{
     AttemptId, BootClock, Clock, StoreErrorKind,
     driver::{
-        Attachment, Collection, Condition, DriverError, Swap, Swapped, Version, Write, renewal_patience,
+        Attachment, Collection, Condition, DriverError, Key, Swap, Swapped, Version, Write, renewal_patience,
     },
 };
 use redis::Value;
@@ -23,6 +23,21 @@ use std::time::Duration;
 // The conditions that the scripts accept in place of a version.
 const ANY_VERSION: &str = "*";
 const MUST_BE_ABSENT: &str = "-";
+
+// The arguments that the scripts accept in place of a value.
+const DELETE_ENTRY: &str = "";
+const KEEP_VALUE: &str = "+";
+
+// The arguments for an entry's attachment. The new bytes follow `PUT_ATTACHMENT`.
+const KEEP_ATTACHMENT: &str = "";
+const DELETE_ATTACHMENT: &str = "-";
+const PUT_ATTACHMENT: &[u8] = b"=";
+
+// The prefixes of a key in layout 1, the format of earlier versions. The change is refused if that key
+// has data. A tombstone there also locks earlier versions out of the lease.
+const CHECK_OLD_KEY: &str = "?";
+const CHECK_AND_TOMBSTONE_OLD_KEY: &str = "!";
+
 /// A script's reply for an entry that it has changed. If it has changed all entries, it omits the replies.
 const APPLIED: i64 = 1;
 
@@ -101,8 +116,9 @@ impl RedisDriver {
 
         // A grant, which is a confirmed write, checks the key of layout 1. A release must succeed whatever an
         // old program has written.
-        let is_checked = swap.key.collection == Collection::Lease && (swap.confirmed || creates_or_deletes);
-        let old_key = if is_checked { names.layout_1_key(&swap.key) } else { None };
+        let checks_old_key =
+            swap.key.collection == Collection::Lease && (swap.confirmed || creates_or_deletes);
+        let old_key = if checks_old_key { names.layout_1_key(&swap.key) } else { None };
 
         let mut keys = vec![key];
         if is_indexed || swap.attachment != Attachment::Keep {
@@ -126,47 +142,34 @@ impl RedisDriver {
         request.arg(version).arg(swap.ttl.map_or(0, ceil_millis));
         match &swap.write {
             Write::Put(value) => request.arg([session, "\n", value].concat()),
-            Write::Delete | Write::Extend => request.arg(""),
+            // An extension never gets here, because it has a script of its own.
+            Write::Delete | Write::Extend => request.arg(DELETE_ENTRY),
         };
-        request.arg(old_key.map_or_else(String::new, |old_key| {
-            [if self.is_migrated { "!" } else { "?" }, &old_key].concat()
-        }));
+        let old_key_prefix = if self.is_migrated { CHECK_AND_TOMBSTONE_OLD_KEY } else { CHECK_OLD_KEY };
+        request.arg(old_key.map_or_else(String::new, |old_key| [old_key_prefix, &old_key].concat()));
 
-        // The remaining arguments are optional, and are omitted if all have their defaults.
+        // The script publishes nothing if the channel is empty, and uses the entry's key if it is omitted.
         let channel = if defers_publish || !swap.key.collection.is_watched() {
             Some(String::new())
         } else {
             names.channel(&swap.key)
         };
-        if swap.attachment == Attachment::Keep && !is_indexed && channel.is_none() {
-            return request;
-        }
-        match &swap.attachment {
-            Attachment::Keep => request.arg(""),
-            Attachment::Delete => request.arg("-"),
-            Attachment::Put(bytes) => request.arg([b"=", &**bytes].concat()),
-        };
-        request.arg(if is_indexed { &*swap.key.group } else { "" });
-        if let Some(channel) = channel {
-            request.arg(channel);
-        }
+        add_optional_arguments(&mut request, swap, is_indexed, channel);
         request
     }
 
-    /// Makes changes of expiring entries in one group.
-    pub(super) async fn swap_fields(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
-        let Some(first) = swaps.first() else { return Vec::new() };
-        let name = self.client.names().key(&first.key);
-        let channel = if first.key.collection.is_watched() {
-            self.client.names().channel(&first.key).unwrap_or_else(|| name.clone())
+    /// Builds the script call that changes fields of the hash that contains `key`, and gives them `versions`.
+    fn field_request(&self, key: &Key, swaps: &[Swap], versions: &[Version]) -> Request {
+        let name = self.client.names().key(key);
+        let channel = if key.collection.is_watched() {
+            self.client.names().channel(key).unwrap_or_else(|| name.clone())
         } else {
             String::new()
         };
 
-        let versions: Vec<Version> = swaps.iter().map(|_| new_version()).collect();
         let mut request = FIELD.call(&[&name]);
         request.deletes = swaps.iter().any(|swap| swap.write == Write::Delete);
-        for (swap, version) in swaps.iter().zip(&versions) {
+        for (swap, version) in swaps.iter().zip(versions) {
             request.arg(&*swap.key.item);
             match &swap.condition {
                 Condition::Always => request.arg(ANY_VERSION),
@@ -176,11 +179,19 @@ impl RedisDriver {
             request.arg(&**version).arg(swap.ttl.map_or(0, ceil_millis));
             match &swap.write {
                 Write::Put(value) => request.arg([NONE, "\n", value].concat()),
-                Write::Delete => request.arg(""),
-                Write::Extend => request.arg("+"),
+                Write::Delete => request.arg(DELETE_ENTRY),
+                Write::Extend => request.arg(KEEP_VALUE),
             };
             request.arg(&channel);
         }
+        request
+    }
+
+    /// Makes changes of expiring entries in one group.
+    pub(super) async fn swap_fields(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
+        let Some(first) = swaps.first() else { return Vec::new() };
+        let versions: Vec<Version> = swaps.iter().map(|_| new_version()).collect();
+        let request = self.field_request(&first.key, swaps, &versions);
         let sent_at = BootClock.now();
         let wait = if first.confirmed { self.client.config().wait } else { None };
         let (Answer { value, is_repeated }, replication_failure) = match self.execute(request, wait).await {
@@ -256,6 +267,22 @@ impl RedisDriver {
         let channel = names.channel(&swap.key).unwrap_or_else(|| names.key(&swap.key));
         let text = entry::encode(version, until, session, value);
         self.client.execute(redis::cmd("PUBLISH").arg(channel).arg(text)).await.ok();
+    }
+}
+
+/// Adds the trailing arguments of the swap script, unless all have their defaults.
+fn add_optional_arguments(request: &mut Request, swap: &Swap, is_indexed: bool, channel: Option<String>) {
+    if swap.attachment == Attachment::Keep && !is_indexed && channel.is_none() {
+        return;
+    }
+    match &swap.attachment {
+        Attachment::Keep => request.arg(KEEP_ATTACHMENT),
+        Attachment::Delete => request.arg(DELETE_ATTACHMENT),
+        Attachment::Put(bytes) => request.arg([PUT_ATTACHMENT, &**bytes].concat()),
+    };
+    request.arg(if is_indexed { &*swap.key.group } else { "" });
+    if let Some(channel) = channel {
+        request.arg(channel);
     }
 }
 
