@@ -81,7 +81,7 @@ pub struct Fenced {
         not(feature = "idempotent"),
         expect(dead_code, reason = "only a journal calls asynchronously")
     )]
-    pub(crate) turn: Arc<Mutex<()>>,
+    pub(crate) write_order: Arc<Mutex<()>>,
 }
 
 /// A write that holds the lock, and whose fencing token has passed the check.
@@ -100,7 +100,7 @@ impl Fenced {
     /// [`FencedError::Failed`] if there cannot be a file: `path` is a folder, or its folder does not exist.
     pub fn new(path: impl AsRef<Path>, mark: Mark) -> Result<Self, FencedError> {
         let path = canonicalize(path.as_ref()).map_err(FencedError::failed)?;
-        Ok(Self { path, mark, turn: Arc::default() })
+        Ok(Self { path, mark, write_order: Arc::default() })
     }
 
     /// Replaces the content of the file. The new file has the same permissions, but may have another owner.

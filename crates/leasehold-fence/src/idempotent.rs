@@ -67,7 +67,7 @@ use serde_json::{Map, Value};
 pub struct Journal<S, T> {
     storage: S,
     mark: Mark,
-    pages: Pages<T>,
+    state: Pages<T>,
 }
 
 /// The stored content of a journal.
@@ -105,19 +105,19 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
         format::check(content.as_deref().unwrap_or_default())
             .map_err(|problem| FencedError::unreadable(&mark, problem))?;
 
-        let pages = match content {
+        let state = match content {
             Some(content) if !content.is_empty() => serde_json::from_slice(&content).map_err(|error| {
                 FencedError::unreadable(&mark, format!("the journal cannot be read: {error}"))
             })?,
             _ => Pages { next: 0, unfinished: Vec::new(), unknown: Map::new() },
         };
-        Ok(Self { storage, mark, pages })
+        Ok(Self { storage, mark, state })
     }
 
     /// Returns the recorded requests that were not finished, the oldest first, with their keys.
     #[must_use]
     pub fn unfinished(&self) -> Vec<(Key, T)> {
-        let entries = self.pages.unfinished.iter();
+        let entries = self.state.unfinished.iter();
         entries.map(|entry| (entry.key(&self.mark), entry.request.clone())).collect()
     }
 
@@ -128,17 +128,17 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
     /// holder that opens the journal earlier finds it.
     pub async fn note(&mut self, writer: &impl Writer, request: T) -> Result<Key, FencedError> {
         let fence = present_exclusive(&self.mark, writer)?;
-        let entry = Entry { fence, sequence: self.pages.next, request, unknown: Map::new() };
+        let entry = Entry { fence, sequence: self.state.next, request, unknown: Map::new() };
         let key = entry.key(&self.mark);
-        self.pages.next += 1;
-        self.pages.unfinished.push(entry);
+        self.state.next += 1;
+        self.state.unfinished.push(entry);
         let content = self.to_json();
 
         // The entry was added only to be serialized. Take it out until the write has succeeded: after an
         // error or a cancellation, the caller has no key with which to finish it.
-        let entry = self.pages.unfinished.pop();
+        let entry = self.state.unfinished.pop();
         self.storage.replace(writer, content?).await?;
-        self.pages.unfinished.extend(entry);
+        self.state.unfinished.extend(entry);
         Ok(key)
     }
 
@@ -148,12 +148,12 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
     /// [`FencedError`]. The request may then be sent again, which has no further effect.
     pub async fn finish(&mut self, writer: &impl Writer, key: &Key) -> Result<(), FencedError> {
         present_exclusive(&self.mark, writer)?;
-        self.pages.unfinished.retain(|entry| entry.key(&self.mark) != *key);
+        self.state.unfinished.retain(|entry| entry.key(&self.mark) != *key);
         self.storage.replace(writer, self.to_json()?).await
     }
 
     fn to_json(&self) -> Result<Vec<u8>, FencedError> {
-        serde_json::to_vec(&self.pages).map_err(FencedError::failed)
+        serde_json::to_vec(&self.state).map_err(FencedError::failed)
     }
 }
 

@@ -48,8 +48,7 @@ use std::time::Duration;
 pub struct Fenced<C> {
     connection: C,
     mark: Mark,
-    /// The Redis key of the mark.
-    key: String,
+    mark_key: String,
 }
 
 impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
@@ -58,15 +57,15 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
     /// in its keys, such as `{prices}:all` for the resource `prices`.
     #[must_use]
     pub fn new(connection: C, mark: Mark) -> Self {
-        let key = floor_key(&mark.resource) + mark.lease.as_str();
-        Self { connection, mark, key }
+        let mark_key = floor_key(&mark.resource) + mark.lease.as_str();
+        Self { connection, mark, mark_key }
     }
 
     /// Stores the mark at another key, for data with its own hash tag. All writers under the lease must use
     /// the same key.
     #[must_use]
     pub fn with_key(self, key: impl Into<String>) -> Self {
-        Self { key: key.into(), ..self }
+        Self { mark_key: key.into(), ..self }
     }
 
     /// Sets a string.
@@ -211,14 +210,15 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
         add_args: impl FnOnce(&mut Cmd),
     ) -> Result<Value, FencedError> {
         let (fence, trusted_for) = self.mark.present(&writer)?;
-        let mut call = script.begin(&self.key, keys);
+        let mut call = script.begin(&self.mark_key, keys);
+        // The script refuses a token that is below the mark, or more than `MAX_JUMP` above it.
         call.arg(fence.get()).arg(MAX_JUMP);
         add_args(&mut call);
 
         let mut connection = self.connection.clone();
         let request = async { script.send(&mut connection, call).await.map_err(error::map_request_error) };
         let answer = deadline::within(trusted_for, request).await?;
-        answer::read(answer, fence, &self.mark, &self.key, script.is_one_command())
+        answer::read(answer, fence, &self.mark, &self.mark_key, script.is_one_command())
     }
 }
 

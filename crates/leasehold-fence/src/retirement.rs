@@ -45,9 +45,11 @@ const MIN_CLOCK_TOKEN: i64 = 1_000_000_000_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Retirement {
     pub(crate) prefix: LeaseName,
-    /// The lowest and the highest token of a selected mark. A damaged mark is outside of this range, and
-    /// stays.
-    pub(crate) tokens: (i64, i64),
+    /// The lowest token of a selected mark. Both bounds are inclusive. A damaged mark lies outside of them,
+    /// and is therefore kept.
+    pub(crate) min_token: i64,
+    /// The highest token of a selected mark.
+    pub(crate) max_token: i64,
 }
 
 impl Retirement {
@@ -57,7 +59,7 @@ impl Retirement {
     /// # Errors
     /// [`NameError`] if the prefix is empty, or not valid as the name of a lease.
     pub fn of(prefix: impl AsRef<str>) -> Result<Self, NameError> {
-        Ok(Self { prefix: LeaseName::new(prefix.as_ref())?, tokens: (1, Fence::MAX.into()) })
+        Ok(Self { prefix: LeaseName::new(prefix.as_ref())?, min_token: 1, max_token: Fence::MAX.into() })
     }
 
     /// Selects only marks whose token was issued longer ago than `age`, by this host's clock. Choose it
@@ -70,8 +72,7 @@ impl Retirement {
     pub fn older_than(self, age: Duration) -> Self {
         let now = SystemWallClock.time().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
         let cutoff_ms = i64::try_from(now.saturating_sub(age).as_millis()).unwrap_or(i64::MAX);
-        let (_, highest) = self.tokens;
         // The range is inclusive, and a token from the cutoff itself is not yet older than `age`.
-        Self { tokens: (MIN_CLOCK_TOKEN, highest.min(cutoff_ms - 1)), ..self }
+        Self { min_token: MIN_CLOCK_TOKEN, max_token: self.max_token.min(cutoff_ms - 1), ..self }
     }
 }

@@ -10,12 +10,12 @@
 //! |---|---|
 //! | a fence in your own transaction | `db.accept(&mut tx, &mark, &term)`, as its first statement |
 //! | a table with a `FenceTrigger` | `write` or `accept`: both present the token to it |
-//! | a shared lock, or another wait than 30 s | `db.locked(&TransactionLock::shared(key).within(wait), work)` |
+//! | a shared lock, or a timeout other than 30 s | `db.locked(&TransactionLock::shared(key).within(wait), work)` |
 //! | another schema, or how long slots stay marked | `.in_schema(…)`, `.keep_for(…)` |
 //!
 //! - `write` fails with `FencedError`, and `exactly_once`, `exclusive` and `locked` with
 //!   `TransactionError<E>`.
-//! - The check of the work's transaction costs one round trip before the commit.
+//! - Before the commit, one extra round trip checks that the work has not ended or aborted the transaction.
 //! - A dropped call closes its connection, so no open transaction returns to the pool. Its wait for the lock
 //!   of `exclusive` is cancelled, through one more connection. Any other statement is not cancelled: it
 //!   counts against the pool until it ends, for at most a minute.
@@ -111,8 +111,10 @@ impl Database {
         let mut tx = guard.begin(READ_COMMITTED).await.map_err(refused)?;
 
         let prefix = marks.prefix.as_str();
-        let (lowest, highest) = marks.tokens;
-        let call = statement(AssertSqlSafe(retire_sql(&self.schema))).bind(prefix).bind(lowest).bind(highest);
+        let call = statement(AssertSqlSafe(retire_sql(&self.schema)))
+            .bind(prefix)
+            .bind(marks.min_token)
+            .bind(marks.max_token);
         let removed = tx.fetch_one(call).await.and_then(|row| row.try_get(0)).map(i64::unsigned_abs);
 
         let result = finish(tx, removed.map_err(|error| TransactionError::Work(refused(error)))).await;

@@ -32,6 +32,9 @@ pub(crate) const SCOPE: &str = "leasehold";
 const DURATION_BUCKETS: [f64; 16] =
     [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0];
 
+/// Bucket boundaries for the number of entity turns (handler runs) that are committed together.
+const BATCH_SIZE_BUCKETS: [f64; 6] = [1.0, 4.0, 16.0, 64.0, 256.0, 1024.0];
+
 /// Whether the last reload of a crontab has failed. Unset in a process without one.
 pub(crate) type ReloadFailed = Arc<OnceLock<AtomicBool>>;
 
@@ -168,7 +171,7 @@ impl Catalogue {
                 .u64_histogram("leasehold.entity.commit.turns")
                 .with_unit("{turn}")
                 .with_description("The turns in a batch.")
-                .with_boundaries(vec![1.0, 4.0, 16.0, 64.0, 256.0, 1024.0])
+                .with_boundaries(BATCH_SIZE_BUCKETS.to_vec())
                 .build(),
             entities_cached: up_down_counter(
                 "leasehold.entity.cached",
@@ -419,7 +422,8 @@ fn observe_certificates(meter: &Meter) -> Listeners {
         Some(state.expires_in?.as_secs())
     });
     register("leasehold.certificate.expiring", "", "1 if it has expired, or expires soon.", |state| {
-        state.expires_in.map(|_| state.is_expiring.into())
+        let has_certificate = state.expires_in.is_some();
+        if has_certificate { Some(state.is_expiring.into()) } else { None }
     });
     listeners
 }

@@ -31,9 +31,10 @@ const LONG_STREAK: u64 = 9;
 #[derive(Debug)]
 pub(crate) struct Meter {
     catalogue: Catalogue,
+    /// Which replicas lead or campaign for which leases.
     positions: Arc<Positions>,
-    leases: Labels,
-    resources: Labels,
+    lease_labels: Labels,
+    resource_labels: Labels,
 }
 
 impl Meter {
@@ -43,8 +44,8 @@ impl Meter {
         Self {
             catalogue: Catalogue::new(meter, &positions, clock),
             positions,
-            leases: Labels::new("lease", max_lease_labels),
-            resources: Labels::new("resource", MAX_RESOURCE_LABELS),
+            lease_labels: Labels::new("lease", max_lease_labels),
+            resource_labels: Labels::new("resource", MAX_RESOURCE_LABELS),
         }
     }
 
@@ -109,7 +110,6 @@ impl Meter {
         self.update_group_metrics(measurement);
     }
 
-    /// Records the measurements of leases and their workers.
     fn update_lease_metrics(&self, measurement: &Measurement<'_>) {
         let catalogue = &self.catalogue;
         match measurement {
@@ -128,7 +128,7 @@ impl Meter {
             }
             Measurement::Left { lease, replica } => self.positions.leave((lease, replica)),
             &Measurement::SharedHolds { lease, change, .. } => {
-                catalogue.shared_holds.add(lease, self.leases.dedicated(lease.as_str()), change);
+                catalogue.shared_holds.add(lease, self.lease_labels.dedicated(lease.as_str()), change);
             }
             Measurement::ColdStandbys { lease, change, .. } => {
                 catalogue.cold_standbys.add(*change, &[self.label(lease)]);
@@ -140,7 +140,6 @@ impl Meter {
         }
     }
 
-    /// Records the measurements of schedules.
     fn update_schedule_metrics(&self, measurement: &Measurement<'_>) {
         let catalogue = &self.catalogue;
         match *measurement {
@@ -153,7 +152,7 @@ impl Meter {
                 is_mismatched,
                 ..
             } => {
-                let Some(label) = self.leases.dedicated(schedule.as_str()) else { return };
+                let Some(label) = self.lease_labels.dedicated(schedule.as_str()) else { return };
                 let gauges = ScheduleGauges {
                     labels: [label, KeyValue::new("replica", replica.to_string())],
                     last_success: last_success.map(Slot::unix),
@@ -268,11 +267,11 @@ impl Meter {
         let catalogue = &self.catalogue;
         match *measurement {
             Measurement::EntityBacklog { group, waiting, dead, oldest, .. } => {
-                let Some(label) = self.leases.dedicated(group.as_str()) else { return };
+                let Some(label) = self.lease_labels.dedicated(group.as_str()) else { return };
                 catalogue.backlogs.set(group, label, [waiting as f64, dead as f64, oldest.as_secs_f64()]);
             }
             Measurement::EntityTasks { group, running, slow, waiting, oldest, .. } => {
-                let Some(label) = self.leases.dedicated(group.as_str()) else { return };
+                let Some(label) = self.lease_labels.dedicated(group.as_str()) else { return };
                 catalogue.tasks.set(
                     group,
                     label,
@@ -280,14 +279,13 @@ impl Meter {
                 );
             }
             Measurement::EntityUnserved { group, waited, .. } => {
-                let Some(label) = self.leases.dedicated(group.as_str()) else { return };
+                let Some(label) = self.lease_labels.dedicated(group.as_str()) else { return };
                 catalogue.unserved.set(group, label, [waited.as_secs_f64()]);
             }
             _ => {}
         }
     }
 
-    /// Records the measurements of groups of shards.
     fn update_group_metrics(&self, measurement: &Measurement<'_>) {
         let catalogue = &self.catalogue;
         match *measurement {
@@ -306,7 +304,7 @@ impl Meter {
                 paused,
                 ..
             } => {
-                let Some(label) = self.leases.dedicated(group.as_str()) else { return };
+                let Some(label) = self.lease_labels.dedicated(group.as_str()) else { return };
                 let labels = [label, KeyValue::new("replica", replica.to_string())];
                 let keys = paused.iter().filter_map(|lease| lease.as_str().strip_prefix(prefix));
                 let paused = keys.take(MAX_PAUSED).map(str::to_owned).collect();
@@ -355,7 +353,7 @@ impl Meter {
 
         let group = catalogue.groups.group_of(lease);
         let name = group.as_ref().unwrap_or(lease);
-        if let Some(label) = self.leases.dedicated(name.as_str()) {
+        if let Some(label) = self.lease_labels.dedicated(name.as_str()) {
             self.positions.set_ttl(name, label, ttl);
         }
         let labels = [self.label(name), outcome];
@@ -369,12 +367,12 @@ impl Meter {
     /// Returns the label of a lease. A shard has the label of its group.
     fn label(&self, lease: &LeaseName) -> KeyValue {
         let group = self.catalogue.groups.group_of(lease);
-        self.leases.dedicated_or_other(group.as_ref().unwrap_or(lease).as_str())
+        self.lease_labels.dedicated_or_other(group.as_ref().unwrap_or(lease).as_str())
     }
 
     /// Counts a write that `resource` refused for its stale fencing token.
     pub(crate) fn record_refusal(&self, resource: &str) {
-        self.catalogue.fence_refusals.add(1, &[self.resources.dedicated_or_other(resource)]);
+        self.catalogue.fence_refusals.add(1, &[self.resource_labels.dedicated_or_other(resource)]);
     }
 
     /// Records that a replica no longer leads. Unlike `record_position`, this does not add the replica as a
@@ -395,7 +393,7 @@ impl Meter {
         }
         let key = (&event.lease, &event.replica);
         let is_shard = self.catalogue.groups.group_of(&event.lease).is_some();
-        let label = if is_shard { None } else { self.leases.dedicated(event.lease.as_str()) };
+        let label = if is_shard { None } else { self.lease_labels.dedicated(event.lease.as_str()) };
         match (label, event.fence) {
             (Some(label), Some(fence)) => {
                 self.positions.join(key, label);

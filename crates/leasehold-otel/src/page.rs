@@ -61,7 +61,8 @@ fn router(page: Arc<Page>) -> Router {
         )
 }
 
-/// Whether an obstacle is a permanent error, or one of credentials or certificates, rather than an outage.
+/// Whether a restart may remove what keeps this process from campaigning. It may for a permanent error, or
+/// one of credentials or certificates, but not for an outage of the store.
 fn may_clear_on_restart(obstacle: &Obstacle) -> bool {
     let Obstacle::Store(error) = obstacle else { return false };
     error.retry() == Retry::Never

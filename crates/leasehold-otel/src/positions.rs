@@ -14,6 +14,9 @@ use std::{
     time::Duration,
 };
 
+/// A lease, and the replica that holds or wants it.
+type Key = (LeaseName, ReplicaId);
+
 /// The leases that the replicas of this process hold or want. It stores deadlines, not states, so a process
 /// that was paused past its deadline does not claim to lead when it resumes.
 #[derive(Debug)]
@@ -25,12 +28,12 @@ pub(crate) struct Positions {
 #[derive(Debug, Default)]
 struct State {
     /// The replicas that lead or campaign for a lease with a metric label of its own.
-    candidates: HashMap<(LeaseName, ReplicaId), Candidate>,
+    candidates: HashMap<Key, Candidate>,
     /// The fencing tokens and deadlines of held leases that have no metric label of their own: shards, and
     /// leases beyond the label limit.
-    unlabelled: HashMap<(LeaseName, ReplicaId), Term>,
+    unlabelled: HashMap<Key, Term>,
     /// What keeps each replica from campaigning for a lease.
-    obstacles: HashMap<(LeaseName, ReplicaId), Obstacle>,
+    obstacles: HashMap<Key, Obstacle>,
     /// The metric label and the last reported ttl of each lease.
     ttls: HashMap<LeaseName, (KeyValue, Duration)>,
 }
@@ -203,8 +206,8 @@ impl Positions {
         &self,
         group_of: impl Fn(&LeaseName) -> Option<LeaseName>,
     ) -> HashMap<(LeaseName, ReplicaId), Duration> {
-        // The map is cloned so that the lock, which renewals need, is not held while `group_of` runs.
         let now = self.clock.now();
+        // The map is cloned so that the lock, which renewals need, is not held while `group_of` runs.
         let terms = lock(&self.state).unlabelled.clone();
         let mut minimums = HashMap::new();
         for ((lease, replica), Term { until, .. }) in terms {
@@ -244,7 +247,8 @@ impl Positions {
     }
 }
 
-/// Returns a short name for an obstacle, without the details of its error.
+/// Returns a short name for an obstacle, without the details of its error. `late-grant` means that the store
+/// granted the lease too late for it to be trusted.
 pub(crate) fn obstacle_kind(obstacle: &Obstacle) -> &'static str {
     if let Obstacle::Store(error) = obstacle { error.kind().as_str() } else { "late-grant" }
 }

@@ -18,12 +18,15 @@ use std::{borrow::Cow, time::Duration};
 
 /// Wraps the span processor that exports, in a provider of your own.
 ///
-/// * It links the traces that begin in a worker to the start of its term.
+/// * It links the traces that begin in a worker to the start of its term, its period of leadership.
 /// * It truncates each string in leasehold's span events to 1,024 bytes. Your own events are unchanged.
-/// * With [`KeepLeaderChanges`](crate::KeepLeaderChanges), it makes a change the root of its trace if its
-///   parent was not sampled, and drops the requests that were kept for a change, but have not won the lease.
+/// * With [`KeepLeaderChanges`](crate::KeepLeaderChanges), it exports a change of leader as the root of its
+///   trace if its parent was not sampled. It drops the acquire requests that only that sampler has kept, and
+///   that did not win the lease.
 #[derive(Debug)]
-pub struct Processor<P>(P);
+pub struct Processor<P> {
+    inner: P,
+}
 
 impl<P: SpanProcessor> Processor<P> {
     /// Wraps `exporting`, which is usually a `BatchSpanProcessor`.
@@ -40,7 +43,7 @@ impl<P: SpanProcessor> Processor<P> {
     /// # }
     /// ```
     pub const fn new(exporting: P) -> Self {
-        Self(exporting)
+        Self { inner: exporting }
     }
 }
 
@@ -51,7 +54,7 @@ impl<P: SpanProcessor> SpanProcessor for Processor<P> {
         {
             span.add_link(context_of(other), Vec::new());
         }
-        self.0.on_start(span, parent);
+        self.inner.on_start(span, parent);
     }
 
     fn on_end(&self, mut span: SpanData) {
@@ -69,19 +72,19 @@ impl<P: SpanProcessor> SpanProcessor for Processor<P> {
         for event in &mut span.events.events {
             truncate_event(event);
         }
-        self.0.on_end(span);
+        self.inner.on_end(span);
     }
 
     fn force_flush(&self) -> OTelSdkResult {
-        self.0.force_flush()
+        self.inner.force_flush()
     }
 
     fn shutdown_with_timeout(&self, timeout: Duration) -> OTelSdkResult {
-        self.0.shutdown_with_timeout(timeout)
+        self.inner.shutdown_with_timeout(timeout)
     }
 
     fn set_resource(&mut self, resource: &Resource) {
-        self.0.set_resource(resource);
+        self.inner.set_resource(resource);
     }
 }
 

@@ -98,7 +98,8 @@ impl Propagator for W3c {
     fn linked_to(&self, other: &TraceContext, run: &mut dyn FnMut()) {
         // Only root spans are linked, and a span that starts inside another one is not a root.
         let is_in_span = Context::map_current(Context::has_active_span);
-        let _attached = (!is_in_span).then(|| Context::current_with_value(LinkTo(other.clone())).attach());
+        let _attached =
+            if is_in_span { None } else { Some(Context::current_with_value(LinkTo(other.clone())).attach()) };
         run();
     }
 

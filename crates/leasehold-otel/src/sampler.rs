@@ -1,4 +1,4 @@
-//! A sampler that keeps changes of leader.
+//! A sampler that always keeps the traces of leader changes, however few other traces are sampled.
 
 mod budgets;
 
@@ -38,7 +38,7 @@ pub(crate) const FORCED_ROOT: &str = "leasehold.forced_root";
 /// [`Processor::new`](crate::Processor::new) has an example.
 #[derive(Debug, Clone)]
 pub struct KeepLeaderChanges {
-    others: Box<dyn ShouldSample>,
+    inner: Box<dyn ShouldSample>,
     /// Limits how many of the user's spans are kept in each trace.
     budgets: Arc<Mutex<Budgets>>,
 }
@@ -47,7 +47,7 @@ impl KeepLeaderChanges {
     /// Wraps `others`, which decides on all other spans, such as requests, holds and renewals. It need not be
     /// parent-based.
     pub fn new(others: impl Into<Box<dyn ShouldSample>>) -> Self {
-        Self { others: others.into(), budgets: Arc::default() }
+        Self { inner: others.into(), budgets: Arc::default() }
     }
 }
 
@@ -78,8 +78,7 @@ impl ShouldSample for KeepLeaderChanges {
         attributes: &[KeyValue],
         links: &[Link],
     ) -> SamplingResult {
-        let delegate =
-            |parent, trace| self.others.should_sample(parent, trace, name, kind, attributes, links);
+        let delegate = |parent, trace| self.inner.should_sample(parent, trace, name, kind, attributes, links);
         let parent_span = parent.map(TraceContextExt::span);
         let sampled_parent =
             parent_span.as_ref().map(|span| span.span_context()).filter(|span| span.is_sampled());

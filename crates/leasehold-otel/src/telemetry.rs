@@ -136,10 +136,7 @@ impl Telemetry {
             let expects_spans = !setup.disabled && setup.level >= LevelFilter::INFO;
             telemetry.propagator = Some(Arc::new(W3c { should_warn: expects_spans.into() }));
         }
-        if setup.has_external_traces
-            && (setup.keeps_leader_changes
-                || Environment::of_process().keeps_leader_changes(&mut telemetry.warnings))
-        {
+        if setup.has_external_traces && telemetry.keeps_leader_changes(&setup) {
             let text = "the setting to keep changes of leader has no effect on your own provider; wrap its sampler in `KeepLeaderChanges`";
             telemetry.warnings.push(text.to_owned());
         }
@@ -148,7 +145,8 @@ impl Telemetry {
             telemetry.meter = Some(Arc::new(Meter::new(meter, setup.max_lease_labels, setup.clock.clone())));
         }
 
-        if !(setup.traces || setup.metrics || setup.prometheus.is_some()) {
+        let needs_runtime = setup.traces || setup.metrics || setup.prometheus.is_some();
+        if !needs_runtime {
             return Ok(telemetry);
         }
 
@@ -158,6 +156,12 @@ impl Telemetry {
         let _entered = runtime.enter();
         telemetry.start_exporters(setup, &runtime)?;
         Ok(telemetry)
+    }
+
+    /// Whether `setup` or the environment asks to sample every change of leader. An invalid variable adds a
+    /// warning.
+    fn keeps_leader_changes(&mut self, setup: &Setup) -> bool {
+        setup.keeps_leader_changes || Environment::of_process().keeps_leader_changes(&mut self.warnings)
     }
 
     fn start_exporters(&mut self, mut setup: Setup, runtime: &Handle) -> Result<(), SetupError> {
@@ -185,7 +189,7 @@ impl Telemetry {
         let environment = Environment::of_process();
         let mut sampler =
             setup.sampler.take().unwrap_or_else(|| environment.sampler(&mut self.minor_warnings).into());
-        if setup.keeps_leader_changes || environment.keeps_leader_changes(&mut self.warnings) {
+        if self.keeps_leader_changes(setup) {
             sampler = KeepLeaderChanges::new(sampler).into();
         }
 
@@ -233,15 +237,20 @@ impl Telemetry {
         let registry = prometheus::Registry::new();
         let is_exported = !setup.disabled && setup.external_meter.is_none();
         if setup.prometheus.is_some() && is_exported {
-            let reader = opentelemetry_prometheus::exporter().with_registry(registry.clone());
-            let reader = reader.scope_info_enabled(false).build();
-            builder = builder.with_reader(reader.map_err(|error| SetupError::Exporter {
-                signal: Signal::Metrics.name(),
-                reason: error.to_string(),
-            })?);
+            let reader = opentelemetry_prometheus::exporter()
+                .with_registry(registry.clone())
+                .scope_info_enabled(false)
+                .build()
+                .map_err(|error| SetupError::Exporter {
+                    signal: Signal::Metrics.name(),
+                    reason: error.to_string(),
+                })?;
+            builder = builder.with_reader(reader);
         }
 
         let provider = builder.build();
+        // A meter exists already if the user has supplied a provider. Otherwise one is created even if
+        // nothing is exported, because the probes read from it which leases are held.
         let meter = self.meter.take().unwrap_or_else(|| {
             Arc::new(Meter::new(&provider.meter(SCOPE), setup.max_lease_labels, setup.clock))
         });

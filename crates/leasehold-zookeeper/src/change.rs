@@ -12,8 +12,8 @@ use crate::{
 use leasehold_core::driver::{Attachment, Collection, Swap, Write};
 use zookeeper_client::{Client, CreateMode, CreateOptions, Error, MultiWriteResult, MultiWriter, Stat};
 
-/// Applies `swap` to the entry that was read as `stored`, which is `None` if it had no node. `version` is the
-/// encoded value that a put writes.
+/// Applies `swap` to the entry that was read as `stored`, which is `None` if it had no node. `value` is the
+/// encoded data that a put writes.
 ///
 /// Returns the `Stat` of the last node that was overwritten, if any. For a renewal, that is the TTL node.
 ///
@@ -24,9 +24,9 @@ pub(crate) async fn apply(
     client: &Client,
     swap: &Swap,
     stored: Option<&StoredEntry>,
-    version: &str,
+    value: &str,
 ) -> Result<Option<Stat>, Error> {
-    link.send(|| commit(link, client, swap, stored, version)).await
+    link.send(|| commit(link, client, swap, stored, value)).await
 }
 
 async fn commit(
@@ -34,7 +34,7 @@ async fn commit(
     client: &Client,
     swap: &Swap,
     stored: Option<&StoredEntry>,
-    version: &str,
+    value: &str,
 ) -> Result<Option<Stat>, Error> {
     if stored.is_none() && matches!(swap.write, Write::Delete | Write::Extend) {
         return Ok(None);
@@ -42,7 +42,7 @@ async fn commit(
 
     let options = link.options(CreateMode::Persistent);
     let mut writer = client.new_multi_writer();
-    add_value_operations(&mut writer, swap, stored, version, &options)?;
+    add_value_operations(&mut writer, swap, stored, value, &options)?;
     if !removes_nodes(swap) {
         add_ttl_operation(&mut writer, swap, stored, &options)?;
     }
@@ -68,7 +68,7 @@ fn add_value_operations(
     writer: &mut MultiWriter<'_>,
     swap: &Swap,
     stored: Option<&StoredEntry>,
-    version: &str,
+    value: &str,
     options: &CreateOptions<'_>,
 ) -> Result<(), Error> {
     let key = &swap.key;
@@ -84,15 +84,15 @@ fn add_value_operations(
         (Write::Delete | Write::Extend, Some(stored)) => {
             writer.add_check_version(&value_path, stored.value_stat.version)?;
         }
-        (Write::Put(_), None) => writer.add_create(&value_path, version.as_bytes(), options)?,
+        (Write::Put(_), None) => writer.add_create(&value_path, value.as_bytes(), options)?,
         (Write::Put(_), Some(stored)) => {
             let rejoins = key.collection == Collection::Candidate && !stored.entry.liveness.is_live();
             if rejoins {
                 // The node is created anew, so that an expired candidate rejoins at the end of the queue.
                 writer.add_delete(&value_path, Some(stored.value_stat.version))?;
-                writer.add_create(&value_path, version.as_bytes(), options)?;
+                writer.add_create(&value_path, value.as_bytes(), options)?;
             } else {
-                writer.add_set_data(&value_path, version.as_bytes(), Some(stored.value_stat.version))?;
+                writer.add_set_data(&value_path, value.as_bytes(), Some(stored.value_stat.version))?;
             }
         }
     }

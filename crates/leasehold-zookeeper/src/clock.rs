@@ -32,10 +32,12 @@ const MAX_CLOCK_SKEW: Duration = Duration::from_mins(5);
 /// An estimate of the leader's clock, refreshed on demand.
 #[derive(Debug, Default)]
 pub(crate) struct Clock {
-    // A mutex would wake one request at a time, so under load its queue would never drain.
+    /// The latest reading. Every read of an entry needs it, so it is behind an `RwLock`: a mutex would wake
+    /// one request at a time, and under load its queue would never drain.
     leader_time: RwLock<Option<LeaderTime>>,
-    /// The time for fencing tokens, which is never behind the leader's clock.
-    server: ServerClock,
+    /// A second estimate, from which fencing tokens are derived. It is never behind the leader's clock,
+    /// whereas `leader_time` is never ahead of it.
+    token_clock: ServerClock,
 }
 
 /// A reading of the leader's clock.
@@ -55,7 +57,7 @@ pub(crate) struct LeaderTime {
 impl Clock {
     /// Returns the time for fencing tokens, in milliseconds since 1970, or `None` before the first reading.
     pub(crate) fn time(&self) -> Option<u64> {
-        self.server.time()
+        self.token_clock.time()
     }
 
     /// Returns a recent reading from the leader that committed transaction `zxid`, or from a later leader.
@@ -94,7 +96,7 @@ impl Clock {
                 },
             };
 
-            self.server.learn(modified_at(&stat), sent_at);
+            self.token_clock.learn(modified_at(&stat), sent_at);
             return Ok(*cache.insert(LeaderTime {
                 epoch,
                 epoch_start,
@@ -113,7 +115,7 @@ impl Clock {
         {
             leader_time.time = modified_at(stat);
             leader_time.received_at = BootClock.now();
-            self.server.learn(leader_time.time, sent_at);
+            self.token_clock.learn(leader_time.time, sent_at);
         }
     }
 }

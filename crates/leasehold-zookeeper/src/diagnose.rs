@@ -18,6 +18,7 @@ pub(crate) async fn findings(config: &Config) -> Result<Vec<Finding>, DriverErro
         .iter()
         .map(|member| member::status(member, config.tls.as_ref(), config.limits.response()));
     let answers = join_all(requests).await;
+    // If no member answers, there is nothing to diagnose, so fail with the first error.
     if let Some(Err(error)) = answers.first()
         && answers.iter().all(Result::is_err)
     {
@@ -48,22 +49,23 @@ fn check_member(member: &Host, answer: &io::Result<String>) -> Option<Finding> {
         }
     };
 
-    let finding = |severity, code, text: String| Some(Finding { severity, code, text });
+    let finding =
+        |severity, code, text: &str| Some(Finding { severity, code, text: format!("{member} {text}") });
     if status.contains("not currently serving") {
         let text = "accepts no requests, so no lease is granted or renewed. More than half of all members must be able \
                     to reach each other. Start the missing members, and check the network between them.";
-        return finding(Severity::Danger, "no-quorum", format!("{member} {text}"));
+        return finding(Severity::Danger, "no-quorum", text);
     }
 
     let line = |name: &str| status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
     let Some(version) = line("Zookeeper version:") else {
         let text = "does not show its state, so its version was not checked. Add `srvr` to its 4lw.commands.whitelist.";
-        return finding(Severity::Info, "blind", format!("{member} {text}"));
+        return finding(Severity::Info, "blind", text);
     };
     if parse_version(version)? < MIN_VERSION {
         let version = version.split(['-', ',']).next().unwrap_or_default();
-        let text = format!("{member} runs ZooKeeper {version}, but leasehold needs 3.6 or later. Update it.");
-        return finding(Severity::Danger, "old-version", text);
+        let text = format!("runs ZooKeeper {version}, but leasehold needs 3.6 or later. Update it.");
+        return finding(Severity::Danger, "old-version", &text);
     }
 
     if line("Mode:") != Some("standalone") {
@@ -71,7 +73,7 @@ fn check_member(member: &Host, answer: &io::Result<String>) -> Option<Finding> {
     }
     let text = "is the only member. While it is down, no lease is granted or renewed, and if its disk fails, all \
                 leases are lost. An ensemble of three tolerates the loss of one.";
-    finding(Severity::Info, "standalone", format!("{member} {text}"))
+    finding(Severity::Info, "standalone", text)
 }
 
 /// Parses the major and minor version from a text such as `3.9.3-c26634f, built on …`.

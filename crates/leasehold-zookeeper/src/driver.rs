@@ -128,6 +128,7 @@ impl ZooKeeperDriver {
         Ok(entries.collect())
     }
 
+    /// Reads the value node, the TTL node and, if `scope` asks for it, the attachment node of each key.
     async fn read_nodes(
         client: &Client,
         keys: &[&Key],
@@ -159,11 +160,11 @@ impl ZooKeeperDriver {
         };
         let mut stored = read?;
         // The error of an attempt whose answer was lost, and which may have made the change.
-        let mut unknown_outcome = None;
+        let mut lost_response = None;
         for _ in 0..MAX_SWAP_ATTEMPTS {
             let entry = stored.as_ref().and_then(|stored| stored.existing_entry(&swap.key));
             // Stop if the entry already decides the result: the condition fails, or a lost attempt succeeded.
-            if let Some(result) = swap.settle(&version, entry, unknown_outcome.as_ref()) {
+            if let Some(result) = swap.settle(&version, entry, lost_response.as_ref()) {
                 if let Some(stored) = &stored {
                     self.recent.remember(swap, stored);
                 }
@@ -172,21 +173,26 @@ impl ZooKeeperDriver {
 
             match self.apply(swap, stored.as_ref(), &version).await {
                 Ok(WriteOutcome::Applied) => {
-                    let extended_entry = if swap.write == Write::Extend { entry } else { None };
-                    return Ok(Swapped::Done(extended_entry.map_or(version, |entry| entry.version.clone())));
+                    let current_version = match entry {
+                        // An extension does not write the value, so the entry keeps its version.
+                        Some(entry) if swap.write == Write::Extend => entry.version.clone(),
+                        _ => version,
+                    };
+                    return Ok(Swapped::Done(current_version));
                 }
                 Ok(WriteOutcome::Conflict) => {}
-                Err(error) if error.is_unknown() && unknown_outcome.is_none() => {
-                    unknown_outcome = Some(error);
+                // Only the first lost response is retried. The next read may show whether it took effect.
+                Err(error) if error.is_unknown() && lost_response.is_none() => {
+                    lost_response = Some(error);
                 }
-                Err(error) => return Err(error.with_unknown(unknown_outcome.is_some())),
+                Err(error) => return Err(error.with_unknown(lost_response.is_some())),
             }
 
             let read = self.read(&[&swap.key], ReadScope::WithAttachment).await.pop().unwrap_or(Ok(None));
-            stored = read.map_err(|error| error.with_unknown(unknown_outcome.is_some()))?;
+            stored = read.map_err(|error| error.with_unknown(lost_response.is_some()))?;
         }
         // Every attempt lost a race, so report the entry as contended.
-        Err(DriverError::from(StoreErrorKind::Locked(Duration::ZERO)).with_unknown(unknown_outcome.is_some()))
+        Err(DriverError::from(StoreErrorKind::Locked(Duration::ZERO)).with_unknown(lost_response.is_some()))
     }
 
     /// Makes a change unless the entry has changed since it was read. Creates missing parent nodes for

@@ -18,7 +18,7 @@ use leasehold_core::{
     driver::{
         DriverError,
         link::{Limits, backoff, first_ok},
-        or_doubt,
+        or_doubt as on_late_response,
     },
 };
 use std::{
@@ -109,8 +109,9 @@ impl Link {
             return Ok(client);
         }
 
-        let opening = async {
+        let get_or_open = async {
             let _opening = self.opening.lock().await;
+            // Another caller may have opened a session during the wait for the lock.
             if let Some(client) = self.connected_client() {
                 return Ok(client);
             }
@@ -120,7 +121,7 @@ impl Link {
             Ok(client)
         };
 
-        match timeout(self.limits().connect(CALLER_ROUND_TRIPS), Box::pin(opening)).await {
+        match timeout(self.limits().connect(CALLER_ROUND_TRIPS), Box::pin(get_or_open)).await {
             Ok(client) => client,
             Err(_) => Err(self.diagnose_no_connection().await),
         }
@@ -185,6 +186,8 @@ impl Link {
         let attempt = || async {
             let attempts =
                 (first..first + member_count).map(|member| self.connect(member % member_count)).collect();
+            // The next member is tried after this delay, without giving up the previous one. If all fail, a
+            // rejected login is reported in preference to other errors.
             let hedge_delay = limits.renewal_patience();
             first_ok(hedge_delay, attempts, |error| *error == Error::AuthFailed)
                 .await
@@ -196,7 +199,7 @@ impl Link {
             _ => return Err(self.diagnose_no_connection().await),
         };
 
-        // The ensemble may have lost its data since the last session.
+        // Check the chroot for every session, because the ensemble may have lost its data since the last one.
         self.ensure_chroot(&client).await?;
         let client = client.chroot(&*self.config.chroot).map_err(|_| StoreErrorKind::Other)?;
         Ok(Session { client, member, password })
@@ -364,7 +367,7 @@ impl Link {
         self.is_idle.store(false, Relaxed);
         // After the hedge delay, keep waiting, but also start to open another session.
         let hedge_delay = limits.patience();
-        let hedged_request = or_doubt(Some(hedge_delay), limits.timed(request), || {
+        let hedged_request = on_late_response(Some(hedge_delay), limits.timed(request), || {
             self.replace_session_if_silent(response_count);
         });
         tokio::select! {

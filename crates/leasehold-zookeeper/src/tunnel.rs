@@ -121,6 +121,7 @@ async fn relay(mut client: TcpStream, member: impl AsyncRead + AsyncWrite) -> io
     // TLS is, may answer the login first, which the client cannot read. So the login waits until the first
     // answer has begun.
     let handshake = async {
+        // Forward one length-prefixed request, and then the first byte of its answer.
         let length = requests.read_u32().await?;
         to_member.write_u32(length).await?;
         copy(&mut (&mut requests).take(length.into()), &mut to_member).await?;
@@ -142,7 +143,7 @@ async fn forward_requests(
     let mut buffer = vec![0; BUFFER_BYTES];
     while let count @ 1.. = requests.read(&mut buffer).await? {
         // The client's socket holds the next request back until this one is acknowledged, which Linux would
-        // delay by 40 ms.
+        // delay by 40 ms. So acknowledge at once. The option is not permanent, and is set after each read.
         #[cfg(target_os = "linux")]
         requests.as_ref().set_quickack(true).ok();
         to_member.write_all(&buffer[..count]).await?;

@@ -19,8 +19,8 @@ pub struct InProcess(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     gates: Mutex<HashMap<Mark, Gate>>,
-    /// Notified when a request has ended.
-    ended: Notify,
+    /// Wakes the requests that wait for those with lower tokens.
+    request_ended: Notify,
 }
 
 /// The state of one mark: the highest accepted token, and the requests that are running.
@@ -88,7 +88,7 @@ impl Marks for InProcess {
             loop {
                 // The wait is registered before the gate is checked, so that no notification in between is
                 // missed.
-                let mut request_ended = std::pin::pin!(shared.ended.notified());
+                let mut request_ended = std::pin::pin!(shared.request_ended.notified());
                 request_ended.as_mut().enable();
                 match shared.with_gate(mark, |gate| gate.enter(fence)) {
                     Ok(Some(highest)) => {
@@ -110,6 +110,6 @@ impl Marks for InProcess {
 impl Drop for RequestGuard {
     fn drop(&mut self) {
         self.shared.with_gate(&self.mark, |gate| gate.leave(self.fence));
-        self.shared.ended.notify_waiters();
+        self.shared.request_ended.notify_waiters();
     }
 }

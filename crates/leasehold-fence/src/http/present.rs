@@ -78,7 +78,7 @@ pub fn stale(status: StatusCode, headers: &HeaderMap) -> Option<Stale> {
     let fence = |name| headers.get(name).and_then(|value| fence_headers::parse_token(value).ok());
     let presented = fence(TOKEN)?;
     let highest = fence(HIGHEST)?;
-    // The status cannot be required to be 409, because a refusal in gRPC has the status 200.
+    // Only invalid requests are excluded. Requiring 409 would miss refusals in gRPC, whose status is 200.
     let is_stale = presented < highest && status != StatusCode::BAD_REQUEST;
     if is_stale { Some(Stale { presented, highest }) } else { None }
 }

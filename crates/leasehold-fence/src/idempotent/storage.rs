@@ -64,7 +64,7 @@ mod file {
         writer: &impl Writer,
         write: impl FnOnce(Fenced, DetachedWriter) -> Result<T, FencedError> + Send + 'static,
     ) -> Result<T, FencedError> {
-        let order_guard = file.turn.clone().lock_owned().await;
+        let order_guard = file.write_order.clone().lock_owned().await;
         let (fence, trusted_for) = file.mark.present(writer)?;
         let file = file.clone();
         let task = move || {

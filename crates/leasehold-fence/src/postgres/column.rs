@@ -29,13 +29,13 @@ const DEFAULT_LOCK_TIMEOUT: &str = "30s";
 pub struct FenceColumn {
     table: String,
     /// The statement that raises the fencing token without waiting. It skips a row that is locked.
-    try_raise: String,
+    try_raise_sql: String,
     /// The statement that raises the token, and waits for a locked row.
-    raise: String,
+    raise_sql: String,
     /// The query that names the sessions which are writing to the table.
-    holder: String,
+    writers_sql: String,
     /// The query that reads a row's token, to explain a refusal.
-    select: String,
+    select_sql: String,
 }
 
 impl FenceColumn {
@@ -54,15 +54,15 @@ impl FenceColumn {
             "l.relation = '{table}'::regclass AND l.mode <> 'AccessShareLock' AND coalesce(a.datname, p.database) = current_database()"
         );
         Self {
-            try_raise: format!(
+            try_raise_sql: format!(
                 "{raise} AND EXISTS (SELECT FROM {table} WHERE {key} = $2 FOR NO KEY UPDATE SKIP LOCKED) RETURNING {SET_IDLE_TIMEOUT}"
             ),
-            raise: format!(
+            raise_sql: format!(
                 "{raise} AND (SELECT {}) RETURNING {RESTORE_WAIT}, {SET_IDLE_TIMEOUT}",
                 limit_wait(DEFAULT_LOCK_TIMEOUT)
             ),
-            holder: format!("SELECT {}", holders(&is_table_writer)),
-            select: format!("SELECT {fence} FROM {table} WHERE {key} = $1"),
+            writers_sql: format!("SELECT {}", holders(&is_table_writer)),
+            select_sql: format!("SELECT {fence} FROM {table} WHERE {key} = $1"),
             table: table.to_string(),
         }
     }
@@ -97,7 +97,7 @@ impl FenceColumn {
             (&i64::from(fence), Type::INT8),
         ];
 
-        let mut updated_rows = tx.query_typed(&self.try_raise, &params).await.map_err(refused)?;
+        let mut updated_rows = tx.query_typed(&self.try_raise_sql, &params).await.map_err(refused)?;
         if updated_rows.is_empty() {
             updated_rows = self.wait_and_raise(tx, &params).await?;
         }
@@ -106,7 +106,7 @@ impl FenceColumn {
         }
 
         // No row was updated. Read the row to find out why.
-        let rows = tx.query_typed(&self.select, &[(key, key_type)]).await.map_err(refused)?;
+        let rows = tx.query_typed(&self.select_sql, &[(key, key_type)]).await.map_err(refused)?;
         let Some(row) = rows.first() else {
             return Err(FencedError::failed(format!(
                 "there is no row with this key in {}, or row security hides it",
@@ -114,7 +114,8 @@ impl FenceColumn {
             )));
         };
 
-        // The fencing token is NULL here only if another program has reset it since the UPDATE.
+        // The fencing token is NULL here only if another program has reset it since the UPDATE. It is then
+        // read as 0, and reported as an invalid token.
         let stored = row.try_get::<_, Option<i64>>(0).map_err(refused)?.unwrap_or_default();
         let Ok(highest) = Fence::try_from(stored) else {
             return Err(FencedError::unreadable(
@@ -135,10 +136,11 @@ impl FenceColumn {
         params: &[(&(dyn ToSql + Sync), Type); 3],
     ) -> Result<Vec<Row>, FencedError> {
         // The holders of the lock are looked up first, because a wait that fails aborts the transaction.
-        let holder = tx.query_typed(&self.holder, &[]).await.map_err(refused)?;
-        tx.query_typed(&self.raise, params).await.map_err(|error| match error.code() {
+        let writer_rows = tx.query_typed(&self.writers_sql, &[]).await.map_err(refused)?;
+        tx.query_typed(&self.raise_sql, params).await.map_err(|error| match error.code() {
             Some(&SqlState::LOCK_NOT_AVAILABLE) => {
-                let writers = holder.first().and_then(|row| row.try_get(0).ok()).unwrap_or(UNKNOWN_HOLDER);
+                let writers =
+                    writer_rows.first().and_then(|row| row.try_get(0).ok()).unwrap_or(UNKNOWN_HOLDER);
                 refused_with(
                     error,
                     format!("; the row is locked, and {} was being written by {writers}", self.table),

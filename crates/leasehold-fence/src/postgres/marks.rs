@@ -2,6 +2,9 @@
 //!
 //! A *mark* is the highest fencing token that a resource has accepted for a lease. A *term* is the time for
 //! which one holder has the lease, under one token.
+//!
+//! `transaction::begin` sets a savepoint, by which `transaction::finish` detects work that has ended the
+//! transaction itself.
 
 use super::{
     HAS_RAISED_COLUMN, Identifier, SCHEMA,
@@ -133,11 +136,12 @@ impl Marks {
         let can_pipeline = trusted_for.is_some() && cache_entry.is_known();
         let work_result = if can_pipeline {
             transaction::begin(&tx, pin!(self.accept_pipelined(&tx, mark, writer, work))).await
-        } else if let Err(refusal) = self.raise_and_accept(&tx, mark, writer).await {
-            // The rollback is awaited, so that the client is ready again when the caller gets the error.
-            let _ = tx.rollback().await;
-            return Err(refusal);
         } else {
+            if let Err(refusal) = self.raise_and_accept(&tx, mark, writer).await {
+                // The rollback is awaited, so that the client is ready again when the caller gets the error.
+                let _ = tx.rollback().await;
+                return Err(refusal);
+            }
             cache_entry.remember();
             work(&tx).await.map_err(refused)
         };
@@ -230,11 +234,10 @@ impl Marks {
         let tx = begin.await.map_err(refused)?;
 
         let prefix = marks.prefix.as_str();
-        let (lowest, highest) = marks.tokens;
         let rows = tx
             .query_typed(
                 &retire_sql(&self.schema),
-                &[(&prefix, Type::TEXT), (&lowest, Type::INT8), (&highest, Type::INT8)],
+                &[(&prefix, Type::TEXT), (&marks.min_token, Type::INT8), (&marks.max_token, Type::INT8)],
             )
             .await
             .map_err(|error| {

@@ -79,7 +79,8 @@ pub struct SlotTransaction {
     id: SlotId,
     /// The quoted schema.
     schema: String,
-    keep: Duration,
+    /// How long the mark is kept.
+    retention: Duration,
     /// The isolation level, or `None` for the session's default.
     level: Option<IsolationLevel>,
 }
@@ -95,7 +96,7 @@ pub(crate) enum MarkOutcome {
 impl SlotTransaction {
     /// Creates the settings for one slot, with its mark in the schema `leasehold`.
     pub fn new(id: &SlotId) -> Self {
-        Self { id: id.clone(), schema: SCHEMA.to_owned(), keep: keep::DEFAULT, level: None }
+        Self { id: id.clone(), schema: SCHEMA.to_owned(), retention: keep::DEFAULT, level: None }
     }
 
     /// Stores the mark in another schema.
@@ -110,7 +111,7 @@ impl SlotTransaction {
     /// A run that is repeated later than this repeats the effect. Keep marks for longer than missed slots can
     /// be caught up.
     pub fn keep_for(mut self, keep: Duration) -> Self {
-        self.keep = keep::clamp(keep);
+        self.retention = keep::clamp(keep);
         self
     }
 
@@ -143,9 +144,9 @@ impl SlotTransaction {
     /// mode.
     ///
     /// # Errors
-    /// [`OnceError`]. After every error, the call can be repeated, on this client or, if its connection is
-    /// lost, on another one. This includes a commit whose answer was lost: the repetition waits for that
-    /// commit, and finds the mark.
+    /// [`OnceError`]. Unless `effect` has ended the transaction itself, the call can be repeated, on this
+    /// client or, if its connection is lost, on another one. This includes a commit whose answer was lost:
+    /// the repetition waits for that commit, and finds the mark.
     pub async fn run<T, E, F>(self, client: &mut Client, effect: F) -> Result<Committed, OnceError<E>>
     where
         F: AsyncFnOnce(&Transaction<'_>) -> Result<T, E>,
@@ -212,7 +213,7 @@ impl SlotTransaction {
     }
 
     async fn insert_mark(&self, tx: &Transaction<'_>) -> Result<MarkOutcome, Error> {
-        let Self { id, schema, keep, .. } = self;
+        let Self { id, schema, retention, .. } = self;
         // With explicit types, no statement is prepared. This matters behind a pooler, which may send the
         // next statement to another session.
         let rows = tx
@@ -221,7 +222,7 @@ impl SlotTransaction {
                 &[
                     (&id.schedule.as_str(), Type::TEXT),
                     (&id.slot.unix(), Type::INT8),
-                    (&keep.as_secs_f64(), Type::FLOAT8),
+                    (&retention.as_secs_f64(), Type::FLOAT8),
                 ],
             )
             .await?;

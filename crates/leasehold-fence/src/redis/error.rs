@@ -6,9 +6,10 @@ use leasehold_core::FencedError;
 
 /// The server's error, and what to do.
 #[derive(Debug, PartialEq, thiserror::Error)]
-#[error("{message}{advice}")]
+#[error("{said}{advice}")]
 pub(super) struct Refused {
-    message: String,
+    /// The server's message, without the position in the script.
+    said: String,
     advice: &'static str,
 }
 
@@ -75,17 +76,17 @@ impl Refused {
             _ if DENIED_IN_SCRIPT.iter().any(|text| message.contains(text)) => DENIED_ADVICE,
             _ => "",
         };
-        Self { message: message.to_owned(), advice }
+        Self { said: message.to_owned(), advice }
     }
 
     /// Whether this error of a whole request proves that the script did not run.
     fn is_before_execution(&self) -> bool {
         let is_denied = self.advice == DENIED_ADVICE;
-        is_denied || NEVER_RUN.iter().any(|prefix| self.message.starts_with(prefix))
+        is_denied || NEVER_RUN.iter().any(|prefix| self.said.starts_with(prefix))
     }
 
     pub(super) fn is_wrong_type(&self) -> bool {
-        self.message.starts_with("WRONGTYPE")
+        self.said.starts_with("WRONGTYPE")
     }
 }
 

@@ -31,7 +31,6 @@ pub async fn retire(
 ) -> Result<u64, FencedError> {
     let floors = floor_key(resource);
     let prefix = marks.prefix.as_str();
-    let (lowest, highest) = marks.tokens;
     let pattern = prefix_pattern(&format!("{floors}{prefix}"));
 
     let mut cursor = INITIAL_CURSOR.to_owned();
@@ -39,7 +38,7 @@ pub async fn retire(
     loop {
         let mut step = redis::cmd("EVAL");
         step.arg(include_str!("retire.lua")).arg(1).arg(&floors);
-        step.arg(&cursor).arg(&pattern).arg(prefix).arg(lowest).arg(highest);
+        step.arg(&cursor).arg(&pattern).arg(prefix).arg(marks.min_token).arg(marks.max_token);
         let answer = connection.req_packed_command(&step).await.and_then(Value::extract_error);
         let answer = answer.map_err(|error| match removed {
             0 => map_request_error(error),

@@ -87,13 +87,13 @@ pub fn retire(db: &mut Connection, marks: &Retirement) -> Result<u64, FencedErro
     tx.execute_batch(concat!(include_str!("fence_mark.sql"), include_str!("floor.sql")))
         .map_err(map_sqlite_error)?;
 
-    let (lowest, highest) = marks.tokens;
-    let selection = (marks.prefix.as_str(), lowest, highest);
-    let raise = format!(
+    let selection = (marks.prefix.as_str(), marks.min_token, marks.max_token);
+    // The floor, the highest removed token, keeps refusing lower tokens once the marks are gone.
+    let raise_floor = format!(
         "INSERT INTO main.leasehold_fence_floor SELECT ?1, max(fence) {SELECTED} GROUP BY ?1 \
          ON CONFLICT DO UPDATE SET fence = max(fence, excluded.fence)"
     );
-    tx.execute(&raise, selection).map_err(map_sqlite_error)?;
+    tx.execute(&raise_floor, selection).map_err(map_sqlite_error)?;
     let removed = tx.execute(&format!("DELETE {SELECTED}"), selection).map_err(map_sqlite_error)?;
     commit(tx).map(|()| removed as u64)
 }

@@ -80,14 +80,15 @@ where
 #[must_use = "nothing is done before `run`"]
 pub struct SlotTransaction {
     id: SlotId,
-    keep: Duration,
+    /// How long the mark is kept.
+    retention: Duration,
 }
 
 impl SlotTransaction {
     /// Creates the settings for one slot, with its mark in the table `leasehold_slot_mark`, which is created
     /// if it is missing.
     pub fn new(id: &SlotId) -> Self {
-        Self { id: id.clone(), keep: keep::DEFAULT }
+        Self { id: id.clone(), retention: keep::DEFAULT }
     }
 
     /// Sets how long to keep the mark: one day to a hundred years; other values are clamped. Default: 90
@@ -96,7 +97,7 @@ impl SlotTransaction {
     /// A run that is repeated later than this repeats the effect. Keep marks for longer than missed slots can
     /// be caught up.
     pub fn keep_for(mut self, keep: Duration) -> Self {
-        self.keep = keep::clamp(keep);
+        self.retention = keep::clamp(keep);
         self
     }
 
@@ -146,7 +147,7 @@ impl SlotTransaction {
         let inserted_rows = tx.execute(
             "INSERT INTO main.leasehold_slot_mark (schedule, slot, expires_at) VALUES (?1, ?2, datetime('now', ?3))
              ON CONFLICT DO NOTHING",
-            (self.id.schedule.as_str(), self.id.slot.to_string(), format!("+{} seconds", self.keep.as_secs())),
+            (self.id.schedule.as_str(), self.id.slot.to_string(), format!("+{} seconds", self.retention.as_secs())),
         )?;
         Ok(inserted_rows == 1)
     }

@@ -13,7 +13,7 @@ use tokio_postgres::error::SqlState;
 
 impl Database {
     /// Runs `work` in a transaction that holds the exclusive lock of `key`, for which it waits up to 30 s. It
-    /// is the lock of [`leasehold_postgres_locks::exclusive()`], and needs no marks.
+    /// is the lock of [`leasehold_postgres_locks::exclusive()`], and needs no installed tables.
     ///
     /// # Errors
     /// Like [`locked`](Self::locked).
@@ -24,7 +24,7 @@ impl Database {
         self.locked(&TransactionLock::exclusive(key), work).await
     }
 
-    /// Like [`exclusive`](Self::exclusive), for a shared lock or another wait. The transaction is always
+    /// Like [`exclusive`](Self::exclusive), for a shared lock or another timeout. The transaction is always
     /// `READ COMMITTED`, so `work` sees all that earlier holders committed.
     ///
     /// sqlx cannot cancel a statement, so [`TransactionLock::interrupt`] does not apply: a statement of

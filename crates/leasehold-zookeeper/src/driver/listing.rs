@@ -92,7 +92,8 @@ impl ZooKeeperDriver {
         let removals = expired_entries.into_iter().map(|(key, stored)| async move {
             // If another process has written an entry since, it stays. If a removal fails now, the next call
             // repeats it.
-            drop(self.apply(&Swap::delete(key, Condition::Always), Some(&stored), "").await);
+            let no_value = "";
+            drop(self.apply(&Swap::delete(key, Condition::Always), Some(&stored), no_value).await);
         });
         stream::iter(removals.collect::<Vec<_>>())
             .buffer_unordered(MAX_CONCURRENT_REQUESTS)
@@ -111,7 +112,8 @@ impl ZooKeeperDriver {
     }
 
     async fn remove_gate(&self, gate: &Key, cutoff_ms: u64) -> Result<(), DriverError> {
-        let reads = self.read(&[gate, &Key::new(Collection::Lease, &gate.group, "")], ReadScope::Entry).await;
+        let lease = Key::new(Collection::Lease, &gate.group, "");
+        let reads = self.read(&[gate, &lease], ReadScope::Entry).await;
         let entries = reads.into_iter().collect::<Result<Vec<_>, _>>()?;
         // The gate must still have its node, and its lease must be gone.
         let [Some(stored), None] = entries.as_slice() else { return Ok(()) };

@@ -26,7 +26,7 @@ struct CachedEntry {
 }
 
 /// Whether a swap renews a shared lease. Such a renewal rewrites the value, while that of an exclusive lease
-/// only extends the TTL.
+/// only extends the TTL. The swap alone looks like any other put, so [`is_renewal`] asks the calling task.
 fn is_shared_renewal(swap: &Swap) -> bool {
     matches!(swap.write, Write::Put(_))
         && swap.key.collection == Collection::Lease
@@ -43,7 +43,8 @@ impl RecentEntries {
         }
         let entries = lock(&self.0);
         let CachedEntry { stored, until } = entries.get(&swap.key)?;
-        (BootClock.now() < *until && swap.condition.holds(Some(&stored.entry))).then(|| stored.clone())
+        let is_fresh = BootClock.now() < *until;
+        if is_fresh && swap.condition.holds(Some(&stored.entry)) { Some(stored.clone()) } else { None }
     }
 
     /// Caches `stored` if `swap` renews a shared lease, but not beyond the expiry of the entry.
