@@ -71,7 +71,8 @@ pub(crate) fn observe(event: &Event) {
     let host_of = |replica: &str| (1..=world.replica_count()).find(|host| host_name(*host) == replica);
     let (moment, peer) = match &event.what {
         Happening::Acquired { trusted, .. } => {
-            // Rounding up to seconds keeps grants with different latencies from counting as different ttls.
+            // `trusted` is how long the holder may rely on the grant, which approximates the ttl. Rounding up
+            // to seconds keeps grants with different latencies from counting as different ttls.
             world.trap_state.borrow_mut().ttls.insert(Duration::from_secs(trusted.as_secs() + 1));
             return;
         }

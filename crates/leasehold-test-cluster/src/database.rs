@@ -77,6 +77,7 @@ impl Database {
             LOG.with_borrow_mut(|log| log.add_to_digest((request.verb as u8, &request.keys, request.bytes)));
             report_moments_before_request(&faults, host, request);
 
+            // If the request commits a message to an entity on another replica, a fault may target that one.
             lock(&owners).extend(request.keys.iter().map(|key| (key.clone(), host)));
             let receiver_host =
                 request.carries.receiver.as_ref().and_then(|key| lock(&owners).get(key).copied());
@@ -134,6 +135,7 @@ fn has_back_pressure(faults: &ActiveFaults, host: Host) -> bool {
 /// Reports the moments that occur before the database gets a request.
 fn report_moments_before_request(faults: &ActiveFaults, host: Host, request: &Request) {
     let has_changes = !request.keys.is_empty() || request.carries.checkpoint;
+    // `result` is the result of a task that has ended.
     if request.carries.result {
         aim::reach(Moment::TaskEnd);
     } else if request.verb == Verb::Commit && has_changes {
@@ -149,6 +151,7 @@ fn report_moments_before_request(faults: &ActiveFaults, host: Host, request: &Re
 fn report_moments_before_answer(request: &Request, receiver: Option<Host>, fate: &Fate) {
     let Fate { runs_after: Some(runs_after), failure: None, .. } = *fate else { return };
     let moments = [
+        // A receipt records that a call has taken effect.
         (request.carries.receipt, Moment::BeforeReply),
         (request.carries.checkpoint, Moment::AfterSave),
         (receiver.is_some(), Moment::BeforeDelivery),
@@ -169,7 +172,8 @@ const fn refusal(answers_after: Duration, failure: Failure) -> Fate {
     Fate { runs_after: None, answers_after, failure: Some(failure) }
 }
 
-/// Decides whether and when a request is executed, and what its sender is told.
+/// Decides whether and when a request is executed, and what its sender is told. Normally it is executed
+/// halfway through its round trip.
 fn decide_fate(faults: &ActiveFaults, host: Host, request: &Request, rng: &mut StdRng) -> Fate {
     let unanswered =
         |runs_after| Fate { runs_after, answers_after: RESPONSE_TIMEOUT, failure: Some(Failure::Unknown) };
@@ -197,10 +201,11 @@ fn decide_fate(faults: &ActiveFaults, host: Host, request: &Request, rng: &mut S
         return Fate { answers_after: duration, ..unanswered(Some(duration / 2)) };
     }
     if faults.has(host, |kind| kind == Kind::LossyDatabase) && rng.random_bool(LOSS_PROBABILITY) {
-        // The request is lost, or its answer is lost, or it runs after its sender has given up.
-        let late = duration + random_millis(rng, 1..=10_000);
-        let choices = [None, Some(duration), Some(late)];
-        let runs_after = choices[rng.random_range(0..3)];
+        let request_lost = None;
+        let answer_lost = Some(duration);
+        let executed_late = Some(duration + random_millis(rng, 1..=10_000));
+        let choices = [request_lost, answer_lost, executed_late];
+        let runs_after = choices[rng.random_range(0..choices.len())];
         return Fate { answers_after: duration, ..unanswered(runs_after) };
     }
     Fate { runs_after: Some(duration / 2), answers_after: duration, failure: None }

@@ -76,7 +76,7 @@ pub(crate) enum Kind {
         per_kib: Duration,
         statement_timeout: Option<Duration>,
     },
-    /// Commits are slow while reads stay fast, so uncommitted turns of entities pile up.
+    /// Commits are slow while reads stay fast, so uncommitted changes of entities pile up.
     SlowCommits {
         latency: Duration,
     },
@@ -114,8 +114,8 @@ pub(crate) enum Kind {
     },
     /// Only on PostgreSQL. A user's transaction locks the rows of an entity that is being written.
     LockedRows(LockedTable),
-    /// Only on PostgreSQL. Commits arrive a second time, and their owner rows must then refuse them. Late
-    /// commits of a former owner are too rare to test that refusal for each sort of change.
+    /// Only on PostgreSQL. Commits arrive a second time, and the database's fencing must refuse them. This
+    /// stands in for the late commits of a shard's former owner, which are too rare to cover that refusal.
     DuplicateCommits {
         after: Duration,
     },

@@ -54,10 +54,10 @@ impl Links {
     }
 
     /// Returns whether an attempt to connect gets no response at all.
-    fn drops_handshake(&self, dial: Dial) -> bool {
-        self.is_cut(dial.from, dial.to)
-            || self.is_cut(dial.to, dial.from)
-            || self.firewall(dial, Connection::New) == Verdict::Drop
+    fn drops_handshake(&self, endpoints: Endpoints) -> bool {
+        self.is_cut(endpoints.from, endpoints.to)
+            || self.is_cut(endpoints.to, endpoints.from)
+            || self.firewall(endpoints, ConnectionState::New) == Verdict::Drop
     }
 
     /// Returns the longer of the delays that `pick` finds at the two ends of a link. A host reaches itself
@@ -75,7 +75,7 @@ impl Links {
     }
 
     /// Returns how long a new connection takes, if a fault makes that slow.
-    fn slow_dial_time(&self, Dial { from, to }: Dial) -> Option<Duration> {
+    fn slow_dial_time(&self, Endpoints { from, to }: Endpoints) -> Option<Duration> {
         let pick = |kind| if let Kind::SlowConnections { takes } = kind { Some(takes) } else { None };
         self.delay(from, to, pick)
     }
@@ -92,11 +92,11 @@ impl Links {
     }
 
     /// Returns what the firewall of the dialled host does to a connection.
-    fn firewall(&self, Dial { from, to }: Dial, connection: Connection) -> Verdict {
+    fn firewall(&self, Endpoints { from, to }: Endpoints, state: ConnectionState) -> Verdict {
         let verdict = self.faults.find(to, |kind| {
             let Kind::Firewall { is_silent, stops_itself, breaks_connections } = kind else { return None };
             let stops_host = from != to || stops_itself;
-            let stops_connection = connection == Connection::New || breaks_connections;
+            let stops_connection = state == ConnectionState::New || breaks_connections;
             if !stops_host || !stops_connection {
                 return None;
             }
@@ -108,13 +108,13 @@ impl Links {
 
 /// The two ends of a connection. The host `from` has opened it.
 #[derive(Clone, Copy)]
-struct Dial {
+struct Endpoints {
     from: Host,
     to: Host,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Connection {
+enum ConnectionState {
     New,
     Open,
 }
@@ -148,12 +148,12 @@ impl Sockets for HostSockets {
         Box::pin(async move {
             // The last octet of an address is the number of its host.
             let [_, _, _, to] = address.map_err(io::Error::other)?.ip().octets();
-            let dial = Dial { from, to };
+            let endpoints = Endpoints { from, to };
 
-            while links.drops_handshake(dial) {
+            while links.drops_handshake(endpoints) {
                 sleep(RETRANSMIT_INTERVAL).await;
             }
-            let dial_delay = links.slow_dial_time(dial);
+            let dial_delay = links.slow_dial_time(endpoints);
             // The handshake normally takes one round trip.
             sleep(dial_delay.unwrap_or_else(|| 2 * links.latency(from, to))).await;
 
@@ -164,7 +164,7 @@ impl Sockets for HostSockets {
                     links: links.clone(),
                     local,
                     peer,
-                    dial,
+                    endpoints,
                     was_dialled_slowly: dial_delay.is_some(),
                     segment_tx,
                     segment_rx,
@@ -174,7 +174,7 @@ impl Sockets for HostSockets {
                 })
             };
 
-            if links.firewall(dial, Connection::New) != Verdict::Accept {
+            if links.firewall(endpoints, ConnectionState::New) != Verdict::Accept {
                 return Err(io::ErrorKind::ConnectionRefused.into());
             }
             let listener = lock(&links.listeners).get(&to).cloned();
@@ -197,7 +197,7 @@ struct SimulatedStream {
     links: Arc<Links>,
     local: Host,
     peer: Host,
-    dial: Dial,
+    endpoints: Endpoints,
     /// Whether the connection was opened under a `SlowConnections` fault, which resets all other connections.
     was_dialled_slowly: bool,
     /// `None` once this end has shut down writing.
@@ -227,10 +227,10 @@ impl AsyncRead for SimulatedStream {
 
         // Wait until the segment has arrived and the link lets it through.
         loop {
-            if !this.was_dialled_slowly && this.links.slow_dial_time(this.dial).is_some() {
+            if !this.was_dialled_slowly && this.links.slow_dial_time(this.endpoints).is_some() {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
             }
-            let verdict = this.links.firewall(this.dial, Connection::Open);
+            let verdict = this.links.firewall(this.endpoints, ConnectionState::Open);
             if verdict == Verdict::Reject {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
             }
@@ -264,6 +264,7 @@ impl AsyncWrite for SimulatedStream {
             LOG.with_borrow_mut(|log| log.add_to_digest(bytes));
             let now = Instant::now();
             let duration = links.transmission_time(*local, *peer, bytes.len());
+            // With limited bandwidth, the segment queues behind the earlier ones.
             *busy_until = if duration.is_zero() {
                 now
             } else {

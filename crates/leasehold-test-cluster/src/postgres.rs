@@ -47,6 +47,7 @@ use tokio::{
 };
 
 type Result<T> = std::result::Result<T, BoxError>;
+/// Work for the thread that talks to the server.
 type Command = Box<dyn for<'a> FnOnce(&'a mut Backend) -> LocalBoxFuture<'a, ()> + Send>;
 
 /// The names of the counters for rare states that only runs on PostgreSQL reach.
@@ -77,7 +78,8 @@ const CLAIM_DELAY_FACTOR: u32 = 10;
 /// The latest time in a run at which the tables are upgraded.
 const MAX_UPGRADE_DELAY_MILLIS: u64 = 90_000;
 
-/// Opens a storage on a new copy of the template. This is the PostgreSQL counterpart of `in_memory`.
+/// Opens a storage on a new copy of the template. Returns it with its simulated clock, and a function that
+/// runs raw SQL on it.
 pub(crate) fn open(
     template: &Template,
     seed: u64,
@@ -88,7 +90,7 @@ pub(crate) fn open(
     // Most workloads last long enough for the upgrade. The others run on the old tables throughout.
     let upgrade_after = random_millis(&mut StdRng::seed_from_u64(seed), 0..=MAX_UPGRADE_DELAY_MILLIS);
     let server = Server {
-        commands: start_backend(template.clone(), seed)?,
+        command_tx: start_backend(template.clone(), seed)?,
         faults,
         clock: clock.clone(),
         runtimes: BTreeMap::new(),
@@ -98,6 +100,7 @@ pub(crate) fn open(
         upgrade_at: if template.has_upgrade { Some(start + upgrade_after) } else { None },
     };
 
+    // The storage uses this driver only for the names of the tables. All requests go through `relay`.
     let model = server.call_backend(async |backend| backend.driver(CLIENT).await)?;
     let server = Arc::new(Mutex::new(server));
     let relay_server = server.clone();
@@ -139,7 +142,7 @@ async fn relay(server: Arc<Mutex<Server>>, job: Job) {
     let duration = lock(&server).run(job).unwrap_or_else(|error| fail_run(&error));
     if !duration.is_zero() {
         sleep(duration).await;
-        lock(&server).catch_up().unwrap_or_else(|error| fail_run(&error));
+        lock(&server).apply_due_changes().unwrap_or_else(|error| fail_run(&error));
     }
 }
 
@@ -151,7 +154,7 @@ fn fail_run(error: &BoxError) -> ! {
 
 /// The state of the server, as tracked on the thread of the run.
 struct Server {
-    commands: mpsc::Sender<Command>,
+    command_tx: mpsc::Sender<Command>,
     faults: ActiveFaults,
     clock: Arc<dyn WallClock>,
     /// For each host, the runtime of the process that owns the host's driver.
@@ -196,13 +199,13 @@ impl Server {
         let (result_tx, result_rx) = mpsc::channel();
         let command: Command =
             Box::new(move |backend| Box::pin(async move { _ = result_tx.send(work(backend).await) }));
-        self.commands.send(command).map_err(|_| "the thread of the database has ended")?;
+        self.command_tx.send(command).map_err(|_| "the thread of the database has ended")?;
         result_rx.recv()?
     }
 
     /// Applies the changes that have become due since the last request. Only a request can observe them, so
     /// they need no timer.
-    fn catch_up(&mut self) -> Result<()> {
+    fn apply_due_changes(&mut self) -> Result<()> {
         let now = self.clock.time();
         let is_over = |commit: &mut OpenCommit| {
             now >= commit.until
@@ -250,7 +253,7 @@ impl Server {
 
     /// Executes a request, and returns the simulated time that it takes.
     fn run(&mut self, job: Job) -> Result<Duration> {
-        self.catch_up()?;
+        self.apply_due_changes()?;
         let host = LOG.with_borrow(|log| log.host);
         let is_commit = job.verb == Verb::Commit;
         self.reconnect(host, is_commit)?;
@@ -262,6 +265,8 @@ impl Server {
             self.lock_rows(key)?;
         }
 
+        // Only one commit at a time is kept open. Only commits time out: any other request that needs the
+        // locks of a rival ends that rival.
         let rival = self.open_commit;
         let open_commit_fault =
             if is_commit && rival.is_none() { self.open_commit_fault(host) } else { None };
@@ -280,15 +285,7 @@ impl Server {
         }
 
         match (outcome, open_commit_fault) {
-            (RequestOutcome::Open, Some(OpenCommitFault { length, yields })) => {
-                self.open_commit =
-                    Some(OpenCommit { host, until: now + length, yields, blocks_driver: true });
-                aim::reach(Moment::OpenCommit);
-                if length > RESPONSE_TIMEOUT {
-                    count(OUTLASTS_SENDER);
-                }
-                Ok(length.min(RESPONSE_TIMEOUT))
-            }
+            (RequestOutcome::Open, Some(fault)) => Ok(self.on_open_commit(host, now, fault)),
             (RequestOutcome::Waited, _) => {
                 count(if is_commit { COMMIT_WAITS } else { OTHER_WAITS });
                 self.open_commit = None;
@@ -304,6 +301,18 @@ impl Server {
         }
     }
 
+    /// Records that `fault` keeps a commit open from `now` on. Returns how long its sender waits for it.
+    fn on_open_commit(&mut self, host: Host, now: SystemTime, fault: OpenCommitFault) -> Duration {
+        let OpenCommitFault { length, yields } = fault;
+        self.open_commit = Some(OpenCommit { host, until: now + length, yields, blocks_driver: true });
+        aim::reach(Moment::OpenCommit);
+        if length > RESPONSE_TIMEOUT {
+            count(OUTLASTS_SENDER);
+        }
+        length.min(RESPONSE_TIMEOUT)
+    }
+
+    /// Returns by how much a fault delays the answers to the queries of `host` for due work.
     fn search_delay(&self, host: Host) -> Duration {
         let lateness = |kind| if let Kind::LateSearches { by } = kind { Some(by) } else { None };
         self.faults.find(host, lateness).unwrap_or_default()
@@ -368,7 +377,7 @@ impl Server {
     /// Executes statements of the workload in one step. Unless they only select, the rival transactions are
     /// ended first, so that no statement waits for a lock.
     fn execute(&mut self, statements: &[&str]) -> Result<Option<i64>> {
-        self.catch_up()?;
+        self.apply_due_changes()?;
         let only_selects = statements.iter().all(|statement| statement.trim_start().starts_with("SELECT"));
         if !only_selects {
             // The statements may restore a backup, whose owner rows would accept the duplicates.

@@ -41,13 +41,13 @@ pub(crate) struct Failure {
 
 impl Failure {
     pub(crate) fn new(trial: Trial, outcome: Outcome, extent: Extent) -> Self {
-        Self { trial, original_fault_count: outcome.struck.len(), outcome, extent, warning: None }
+        Self { trial, original_fault_count: outcome.injected.len(), outcome, extent, warning: None }
     }
 
     /// Describes how many faults shrinking has left. The text is empty if it has removed none.
     fn shrinking_summary(&self) -> String {
         let original = self.original_fault_count;
-        let remaining = self.outcome.struck.len();
+        let remaining = self.outcome.injected.len();
         if remaining >= original {
             String::new()
         } else if remaining == 0 {

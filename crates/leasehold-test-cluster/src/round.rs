@@ -51,7 +51,8 @@ pub(crate) struct FaultSelection {
 #[derive(Clone, Copy)]
 enum Length {
     Fixed(Duration),
-    /// A multiple of one of the ttls that were observed in the run. `ttl_index` selects that ttl.
+    /// A multiple of one of the ttls that were observed in the run. They are unknown when the plan is made,
+    /// so `ttl_index` is a random number that is later reduced modulo their count.
     Ttls {
         ttl_index: usize,
         factor: f64,
@@ -60,7 +61,7 @@ enum Length {
 
 enum PlannedFault {
     /// This fault begins at the time of its step. Without a length, it lasts until the next round.
-    Timed(Fault, Option<Length>),
+    Timed { fault: Fault, length: Option<Length> },
     /// This fault begins `delay` after its moment.
     AtMoment { moment: Moment, delay: Duration, target: Target, kind: Kind, length: Length },
     /// All replicas are restarted gracefully, one after another.
@@ -76,7 +77,7 @@ struct Step {
 
 impl Step {
     const fn timed(at: Duration, fault: Fault, length: Option<Length>) -> Self {
-        Self { at, planned: PlannedFault::Timed(fault, length) }
+        Self { at, planned: PlannedFault::Timed { fault, length } }
     }
 
     fn all_at(at: Duration, faults: Vec<PlannedFault>) -> impl Iterator<Item = Self> {
@@ -134,9 +135,9 @@ impl FaultSelection {
 
         for _ in 0..rng.random_range(1..=6) {
             let fault = self.draw_fault(rng, world.replica_count());
-            let lasts = fault.may_last(&spared.hosts, spared.has_tiebreaker) && rng.random_bool(0.4);
+            let outlasts_round = fault.may_last(&spared.hosts, spared.has_tiebreaker) && rng.random_bool(0.4);
             start += random_millis(rng, 0..=2000);
-            let length = if lasts { None } else { Some(Length::draw(fault.kind, rng)) };
+            let length = if outlasts_round { None } else { Some(Length::draw(fault.kind, rng)) };
             plan.push(Step::timed(start, fault, length));
         }
 
@@ -223,29 +224,31 @@ fn plan_for_moment(moment: Moment, rng: &mut StdRng) -> Vec<PlannedFault> {
         Moment::BeforeCommit if rng.random_bool(0.25) => plan_unanswered_commit(moment, rng),
         Moment::BackPressure => plan_back_pressure(moment, rng),
         Moment::HandoffQuiescing if rng.random_bool(0.7) => plan_back_pressure(moment, rng),
-        // Let the next owner claim the shard while the commit of the former one is open.
-        Moment::OpenCommit => {
-            let open =
-                PlannedFault::Timed(Fault::long_open_commits(rng), Some(Length::Fixed(MOMENT_TIMEOUT)));
-            let TargetedFault { target, kind, length } = draw_targeted_fault(moment, rng);
-            vec![open, PlannedFault::at(moment, target, kind, length)]
-        }
-        _ => {
-            let TargetedFault { target, kind, length } = draw_targeted_fault(moment, rng);
-            let mut faults = vec![PlannedFault::at(moment, target, kind, length)];
-            // A message is late only if its receiver is not notified, and cannot find it by polling the
-            // database.
-            if target == Target::LinkToPeer {
-                faults.push(PlannedFault::at(
-                    moment,
-                    Target::Peer,
-                    Kind::DatabaseRefuses(Verb::SearchAlarms),
-                    length,
-                ));
-            }
-            faults
-        }
+        Moment::OpenCommit => plan_open_commit(moment, rng),
+        _ => plan_targeted_fault(moment, rng),
     }
+}
+
+/// Disrupts a replica while its commit is open, so that the next owner may take over its shard meanwhile.
+fn plan_open_commit(moment: Moment, rng: &mut StdRng) -> Vec<PlannedFault> {
+    let open_commits = Fault::long_open_commits(rng);
+    let TargetedFault { target, kind, length } = draw_targeted_fault(moment, rng);
+    vec![
+        PlannedFault::Timed { fault: open_commits, length: Some(Length::Fixed(MOMENT_TIMEOUT)) },
+        PlannedFault::at(moment, target, kind, length),
+    ]
+}
+
+/// Plans a random fault that begins at `moment`.
+fn plan_targeted_fault(moment: Moment, rng: &mut StdRng) -> Vec<PlannedFault> {
+    let TargetedFault { target, kind, length } = draw_targeted_fault(moment, rng);
+    let mut faults = vec![PlannedFault::at(moment, target, kind, length)];
+    // A cut link alone does not delay a message, because its receiver also polls the database for it.
+    if target == Target::LinkToPeer {
+        let no_polling = Kind::DatabaseRefuses(Verb::SearchAlarms);
+        faults.push(PlannedFault::at(moment, Target::Peer, no_polling, length));
+    }
+    faults
 }
 
 /// Pauses a lease holder, which delays the store's reply. An outage of the store then keeps later renewals
@@ -278,7 +281,7 @@ fn plan_back_pressure(moment: Moment, rng: &mut StdRng) -> Vec<PlannedFault> {
     let TargetedFault { target, kind, length } = draw_targeted_fault(moment, rng);
     let pressure = Fault { host: None, kind: Kind::BackPressure { latency } };
     vec![
-        PlannedFault::Timed(pressure, Some(Length::Fixed(MOMENT_TIMEOUT))),
+        PlannedFault::Timed { fault: pressure, length: Some(Length::Fixed(MOMENT_TIMEOUT)) },
         PlannedFault::AtMoment { moment, delay: random_millis(rng, 0..=2000), target, kind, length },
     ]
 }
@@ -353,7 +356,7 @@ impl PlannedFault {
     /// Starts the fault, and ends it after its length. A fault whose moment does not come in time is skipped.
     async fn run(self, world: &World, origin: Origin) {
         let length = match self {
-            Self::Timed(fault, length) => {
+            Self::Timed { fault, length } => {
                 world.begin_fault(origin, fault, None);
                 length
             }
@@ -369,6 +372,7 @@ impl PlannedFault {
                     trigger: trigger_tx,
                 });
                 let Ok(Ok(fault)) = timeout(MOMENT_TIMEOUT, trigger_rx).await else { return };
+                // Without a delay, the trap has already started the fault.
                 if is_delayed {
                     sleep(delay).await;
                     world.begin_fault(origin, fault, Some(moment));
@@ -398,7 +402,8 @@ async fn rolling_restart(world: &World, origin: Origin) {
     }
 }
 
-/// Chooses one or two replicas of each program that the lasting faults must leave working.
+/// Chooses one or two replicas of each program that the lasting faults must leave working. The replicas of
+/// a program are those that one call of `Cluster::start` has added.
 fn choose_spared(world: &World, rng: &mut StdRng) -> Spared {
     let machines = world.machines.borrow();
     let program_of = |host: Host| machines[usize::from(host) - 1].program;

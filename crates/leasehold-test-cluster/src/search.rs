@@ -77,7 +77,7 @@ fn search_erased<'a>(
     test: &Test<'_>,
 ) -> Findings {
     assert!(!seeds.is_empty(), "the range {seeds:?} has no seed");
-    // The closure runs only in the parent process.
+    // In the subprocess of a trial, `serve` takes over. It returns `None` in the parent, which searches.
     let findings = subprocess::serve(test).unwrap_or_else(|| {
         // Parse the watchdog's time limit now, so that an invalid value panics once, and not in each trial.
         watchdog::hang_timeout();
@@ -99,19 +99,12 @@ fn search_erased<'a>(
 fn run_single_trial(trial: Trial, test: &Test<'_>) -> Findings {
     let reporter = Reporter::new();
     let is_debugged = std::env::var_os(DEBUG_VARIABLE).is_some_and(|value| !value.is_empty() && value != "0");
-    let outcome = if is_debugged && replay::is_available() {
-        subprocess::run_here(&trial, test)
-    } else if replay::is_available() {
-        Launcher::new().run(&trial)
+    let outcome = if replay::is_available() {
+        if is_debugged { subprocess::run_here(&trial, test) } else { Launcher::new().run(&trial) }
+    } else if is_debugged {
+        subprocess::on_new_thread(|| simulation::run(&trial, &Arc::default(), test))
     } else {
-        let run = || {
-            if is_debugged {
-                simulation::run(&trial, &Arc::default(), test)
-            } else {
-                run_in_shared_process(&trial, Extent::All, &reporter, test)
-            }
-        };
-        subprocess::on_new_thread(run)
+        subprocess::on_new_thread(|| run_in_shared_process(&trial, Extent::All, &reporter, test))
     };
 
     let mut findings = Findings::default();
@@ -204,6 +197,7 @@ fn run_until_failure(
     let queue = Mutex::new(Some(trials));
     let outcomes = Mutex::new(Vec::new());
     let work = || {
+        // The closure releases the lock on the queue before the trial runs.
         for trial in std::iter::from_fn(|| lock(&queue).as_mut()?.next()) {
             let outcome = run(&trial);
             if outcome.failure.is_some() {
@@ -253,14 +247,14 @@ fn repeat_and_shrink(mut failure: Failure, run: impl Fn(&Trial) -> Outcome) -> F
 fn shrink(mut trial: Trial, mut outcome: Outcome, run: impl Fn(&Trial) -> Outcome) -> (Trial, Outcome) {
     let original_signature = failure_signature(&outcome);
     let mut runs = 0;
-    let mut chunk_size = outcome.struck.len();
+    let mut chunk_size = outcome.injected.len();
     while chunk_size > 0 {
-        let faults_before: Vec<_> = outcome.struck.iter().copied().collect();
+        let faults_before: Vec<_> = outcome.injected.iter().copied().collect();
         // The last faults are left out first: those after the cause can go without any effect on it.
         for chunk in faults_before.rchunks(chunk_size) {
             let kept: BTreeSet<_> =
-                outcome.struck.iter().copied().filter(|fault| !chunk.contains(fault)).collect();
-            if kept.len() < outcome.struck.len() && runs < MAX_SHRINKING_RUNS {
+                outcome.injected.iter().copied().filter(|fault| !chunk.contains(fault)).collect();
+            if kept.len() < outcome.injected.len() && runs < MAX_SHRINKING_RUNS {
                 runs += 1;
                 let candidate = Trial { kept: Some(kept), ..trial.clone() };
                 let candidate_outcome = run(&candidate);
@@ -271,11 +265,11 @@ fn shrink(mut trial: Trial, mut outcome: Outcome, run: impl Fn(&Trial) -> Outcom
             }
         }
 
-        let has_shrunk = outcome.struck.len() < faults_before.len();
+        let has_shrunk = outcome.injected.len() < faults_before.len();
         if chunk_size == 1 && !has_shrunk {
             break;
         }
-        chunk_size = chunk_size.div_ceil(2).min(outcome.struck.len());
+        chunk_size = chunk_size.div_ceil(2).min(outcome.injected.len());
     }
     (trial, outcome)
 }
@@ -290,13 +284,13 @@ fn failure_signature(outcome: &Outcome) -> Option<String> {
 #[test]
 fn shrinking_keeps_the_faults_that_a_failure_needs_and_takes_no_other_failure_for_it() {
     let run = |trial: &Trial| {
-        let struck = trial.kept.clone().unwrap_or_else(|| (0..30).collect());
-        let failure = match (struck.contains(&4), struck.contains(&21)) {
-            (true, true) => Some(format!("{} items are missing", struck.len())),
+        let injected = trial.kept.clone().unwrap_or_else(|| (0..30).collect());
+        let failure = match (injected.contains(&4), injected.contains(&21)) {
+            (true, true) => Some(format!("{} items are missing", injected.len())),
             (true, false) => Some("another one".into()),
             _ => None,
         };
-        Outcome { struck, failure, ..Outcome::default() }
+        Outcome { injected, failure, ..Outcome::default() }
     };
     let whole = Trial { seed: 7, kept: None, postgres: None };
     assert_eq!(shrink(whole.clone(), run(&whole), run).0.to_string(), "7:4,21");
@@ -305,7 +299,7 @@ fn shrinking_keeps_the_faults_that_a_failure_needs_and_takes_no_other_failure_fo
 #[test]
 fn a_failure_that_passes_when_it_is_repeated_is_not_shrunk() {
     let outcome =
-        Outcome { struck: (0..30).collect(), failure: Some("by chance".into()), ..Outcome::default() };
+        Outcome { injected: (0..30).collect(), failure: Some("by chance".into()), ..Outcome::default() };
     let whole = Trial { seed: 7, kept: None, postgres: None };
     let run = |trial: &Trial| {
         assert_eq!(*trial, whole);

@@ -55,7 +55,7 @@ pub(crate) fn run(trial: &Trial, journal: &Arc<Journal>, test: &Test<'_>) -> Out
     };
     Outcome {
         faults: wiring.world.fault_count.get(),
-        struck: wiring.world.injected_faults.take(),
+        injected: wiring.world.injected_faults.take(),
         lines: if failure.is_some() { journal.lines() } else { Vec::new() },
         failure,
         has_hung: false,

@@ -53,6 +53,7 @@ thread_local! {
 /// What the parent asks a child to run.
 #[derive(Serialize, Deserialize)]
 struct Request {
+    /// The findings of the test's earlier searches, which the child does not repeat.
     earlier: Vec<Findings>,
     trial: Trial,
     detail: Detail,
@@ -60,7 +61,7 @@ struct Request {
 
 /// Launches the child processes for one seed search of the calling test.
 pub(crate) struct Launcher {
-    test: String,
+    test_name: String,
     earlier: Vec<Findings>,
     reporter: Reporter,
 }
@@ -77,7 +78,7 @@ impl Launcher {
     /// Creates a launcher. Must be called on the test's thread, whose name identifies the test.
     pub(crate) fn new() -> Self {
         Self {
-            test: thread::current().name().unwrap_or_default().into(),
+            test_name: thread::current().name().unwrap_or_default().into(),
             earlier: EARLIER_FINDINGS.with_borrow(Clone::clone),
             reporter: Reporter::new(),
         }
@@ -87,7 +88,8 @@ impl Launcher {
     pub(crate) fn run(&self, trial: &Trial) -> Outcome {
         match self.launch(trial, Detail::Lines) {
             Ok(ChildExit::Reported(outcome)) => outcome,
-            // Rerun with turns recorded, to find out which host was running when the process died.
+            // Rerun with each time slice (turn) recorded, to find out which simulated host was running when
+            // the process died. The rerun counts only if its digest shows that it logged the same lines.
             Ok(ChildExit::Died(first)) => match self.launch(trial, Detail::LinesAndTurns) {
                 Ok(ChildExit::Died(second)) if second.digest == first.digest => second,
                 _ => first,
@@ -103,7 +105,7 @@ impl Launcher {
 
         let (socket, [stdout, stderr]) = platform::output_socket()?;
         let child = Command::new(std::env::current_exe()?)
-            .args(["--exact", &self.test, "--include-ignored", "--nocapture", "--quiet"])
+            .args(["--exact", &self.test_name, "--include-ignored", "--nocapture", "--quiet"])
             .env(TRIAL_DIR_VARIABLE, dir.path())
             .stdin(Stdio::piped())
             .stdout(stdout)
@@ -132,7 +134,7 @@ impl Launcher {
             let message = if status.success() {
                 format!(
                     "with `exact_replay!`, call `run` on the thread of a `#[test]`, and not on {:?}",
-                    self.test
+                    self.test_name
                 )
             } else {
                 format!("{failure}, before the call of `run`:\n{output}")
@@ -248,9 +250,11 @@ pub(crate) fn serve(test: &Test<'_>) -> Option<Findings> {
         let result = fs::write(dir.join(OUTCOME_FILE), json);
         std::process::exit(i32::from(result.is_err()))
     };
-    report_and_exit(on_new_thread(|| {
+    // If the trial hangs, the watchdog reports that from its own thread.
+    let outcome = on_new_thread(|| {
         watchdog::watch(&journal, report_and_exit, || run_deterministically(trial, &journal, test))
-    }));
+    });
+    report_and_exit(outcome);
     unreachable!("the process has ended")
 }
 

@@ -41,7 +41,8 @@ pub(crate) struct Outcome {
     /// How many planned faults have come due.
     pub(crate) faults: u64,
     /// The numbers of the planned faults that were injected.
-    pub(crate) struck: BTreeSet<u32>,
+    #[serde(rename = "struck")]
+    pub(crate) injected: BTreeSet<u32>,
     /// Why the run has failed, or `None` if it has passed.
     pub(crate) failure: Option<String>,
     /// Whether the watchdog has ended the run.
@@ -69,7 +70,7 @@ impl Outcome {
         lines.hash(&mut hasher);
         Self {
             faults: injected.len() as u64,
-            struck: injected,
+            injected,
             failure: Some(failure),
             lines,
             ended_at: journal.turn().map_or(last_line_at, |turn| turn.at),

@@ -31,8 +31,7 @@ use tonic::{Request, Response, Status, service::Routes};
 #[derive(Debug)]
 pub struct Collector {
     address: SocketAddr,
-    /// Everything that the collector has received.
-    taken: SharedRecords,
+    records: SharedRecords,
 }
 
 /// The received data, shared between the test and the request handlers.
@@ -64,7 +63,7 @@ impl Collector {
             runtime
                 .block_on(async { axum::serve(tokio::net::TcpListener::from_std(listener)?, router).await })
         })?;
-        Ok(Self { address, taken: records })
+        Ok(Self { address, records })
     }
 
     /// Returns the collector's URL, which serves both gRPC and HTTP.
@@ -76,20 +75,20 @@ impl Collector {
     /// Returns the received spans, in the order of their arrival.
     #[must_use]
     pub fn spans(&self) -> Vec<Span> {
-        self.taken.with(|records| records.spans.clone())
+        self.records.with(|records| records.spans.clone())
     }
 
     /// Returns the received metric points, in the order of their arrival. A later point of a series replaces
     /// the earlier one.
     #[must_use]
     pub fn points(&self) -> Vec<Point> {
-        self.taken.with(|records| records.points.clone())
+        self.records.with(|records| records.points.clone())
     }
 
     /// Returns whether the text occurs anywhere in the received data.
     #[must_use]
     pub fn has_seen(&self, text: &str) -> bool {
-        self.taken.with(|records| records.raw.windows(text.len()).any(|part| part == text.as_bytes()))
+        self.records.with(|records| records.raw.windows(text.len()).any(|part| part == text.as_bytes()))
     }
 
     /// Waits until the spans satisfy a condition, and returns them. `what` names it in the panic message.
@@ -109,8 +108,8 @@ impl SharedRecords {
 
     /// Returns a router for both OTLP/gRPC and OTLP/HTTP.
     fn router(&self) -> Router {
-        let mut routes = Routes::new(TraceServiceServer::new(self.clone()));
-        routes = routes.add_service(MetricsServiceServer::new(self.clone()));
+        let routes = Routes::new(TraceServiceServer::new(self.clone()))
+            .add_service(MetricsServiceServer::new(self.clone()));
 
         let trace_records = self.clone();
         let handle_traces = move |body: Bytes| async move {

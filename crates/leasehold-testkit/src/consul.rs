@@ -36,13 +36,13 @@ pub struct Consul {
     in_memory: bool,
     tls: bool,
     /// `None` unless the server is part of a [`ConsulCluster`].
-    peers: Option<Peers>,
+    gossip_ports: Option<GossipPorts>,
 }
 
 /// The gossip ports of this server and of all servers in its cluster.
 #[derive(Debug, Clone, Copy)]
-struct Peers {
-    port: u16,
+struct GossipPorts {
+    local: u16,
     all: [u16; 3],
 }
 
@@ -122,7 +122,7 @@ impl Consul {
         // Another program may take a free port before the server binds it. The server then exits, and is
         // started again.
         let any_port = || free_port().unwrap_or_default();
-        let gossip = self.peers.map_or_else(any_port, |peers| peers.port);
+        let gossip = self.gossip_ports.map_or_else(any_port, |ports| ports.local);
         let (http, https) =
             if self.tls { (DISABLED_PORT, i32::from(port)) } else { (i32::from(port), DISABLED_PORT) };
         let mut config = json!({
@@ -145,7 +145,7 @@ impl Consul {
             // The shortest election timeouts that Consul allows.
             set("performance", json!({ "raft_multiplier": 1 }));
         }
-        if let Some(Peers { all, .. }) = self.peers {
+        if let Some(GossipPorts { all, .. }) = self.gossip_ports {
             set("bootstrap_expect", all.len().into());
             set("retry_join", all.map(|port| format!("127.0.0.1:{port}")).to_vec().into());
         }

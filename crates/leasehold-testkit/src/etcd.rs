@@ -40,8 +40,28 @@ pub struct Etcd {
     args: Vec<String>,
     password: Option<String>,
     tls: bool,
-    /// For a member of a cluster: its name, its peer port, and the list of all members.
-    peers: Option<(String, u16, String)>,
+    /// `None` unless the server is part of an [`EtcdCluster`].
+    membership: Option<Membership>,
+}
+
+/// The identity of a server within its cluster.
+#[derive(Debug, Clone)]
+struct Membership {
+    name: String,
+    peer_port: u16,
+    /// All members, as `NAME=PEER_URL` separated by commas.
+    initial_cluster: String,
+}
+
+impl Membership {
+    /// Returns the only member of a cluster. No peer connects to it, so it can listen on any port.
+    fn standalone() -> Self {
+        Self {
+            name: "default".to_owned(),
+            peer_port: 0,
+            initial_cluster: "default=http://127.0.0.1:0".to_owned(),
+        }
+    }
 }
 
 impl Etcd {
@@ -105,10 +125,8 @@ impl Etcd {
     fn args(&self, dir: &Path, port: u16) -> Vec<OsString> {
         let scheme = if self.tls { "https" } else { "http" };
         let client_url = format!("{scheme}://127.0.0.1:{port}");
-        let (name, peer_port, initial_cluster) = self.peers.clone().unwrap_or_else(|| {
-            // A single member needs no peer port.
-            ("default".to_owned(), 0, "default=http://127.0.0.1:0".to_owned())
-        });
+        let Membership { name, peer_port, initial_cluster } =
+            self.membership.clone().unwrap_or_else(Membership::standalone);
         let peer_url = format!("http://127.0.0.1:{peer_port}");
 
         let mut args = vec![

@@ -37,8 +37,7 @@ const ADMIN_TOKEN: &str = "admin-token";
 #[derive(Debug)]
 pub struct KubeApiServer {
     server: Server,
-    /// The path of the administrator's kubeconfig.
-    admin: PathBuf,
+    admin_kubeconfig: PathBuf,
     _etcd: EtcdServer,
 }
 
@@ -59,8 +58,8 @@ impl KubeApiServer {
         let server =
             Server::start(Recipe::new(program, ready, move |dir, port| args(etcd_addr, dir, port))).await?;
 
-        let mut server = Self { server, admin: PathBuf::new(), _etcd: etcd };
-        server.admin = server.kubeconfig(server.addr(), ADMIN_TOKEN);
+        let mut server = Self { server, admin_kubeconfig: PathBuf::new(), _etcd: etcd };
+        server.admin_kubeconfig = server.kubeconfig(server.addr(), ADMIN_TOKEN);
         server.retry_until_ok(|| server.kubectl(&["get", "--raw=/readyz"])).await?;
         // The namespace `default` appears shortly after the server is ready, so this may need retries.
         server
@@ -92,6 +91,8 @@ impl KubeApiServer {
         let path = self.dir().join(format!("{}-{token}.yaml", addr.port()));
         // An existing file is not rewritten, because a client may be reading it.
         if !path.exists() {
+            // The template is shared with the fake server, which uses plain HTTP. Replace its URL with an
+            // HTTPS one, followed by the authority to trust. `json!` quotes the path.
             let cluster =
                 format!("\"https://{addr}\", certificate-authority: {}", json!(self.certificates().ca));
             let text = include_str!("kubernetes/kubeconfig.yaml").replace("TOKEN", token);
@@ -103,7 +104,7 @@ impl KubeApiServer {
     /// Returns the kubeconfig of an administrator, who may do everything.
     #[must_use]
     pub fn admin_kubeconfig(&self) -> &Path {
-        &self.admin
+        &self.admin_kubeconfig
     }
 
     /// Runs `kubectl` as the administrator, and returns its output.
@@ -112,7 +113,11 @@ impl KubeApiServer {
     /// If it fails. The error contains its output.
     pub fn kubectl(&self, words: &[&str]) -> io::Result<String> {
         let mut kubectl = Command::new(needs::program("kubernetes", "kubectl"));
-        kubectl.current_dir(self.dir()).env("HOME", self.dir()).arg("--kubeconfig").arg(&self.admin);
+        kubectl
+            .current_dir(self.dir())
+            .env("HOME", self.dir())
+            .arg("--kubeconfig")
+            .arg(&self.admin_kubeconfig);
         output(kubectl.arg("--request-timeout=20s").args(words))
     }
 
@@ -168,7 +173,7 @@ impl KubeApiServer {
     /// If it cannot be started.
     pub fn rival(&self, lease: &str, duration: Duration) -> io::Result<Process> {
         let mut command = Command::new(needs::program("kubernetes", "kube-controller-manager"));
-        command.current_dir(self.dir()).arg("--kubeconfig").arg(&self.admin);
+        command.current_dir(self.dir()).arg("--kubeconfig").arg(&self.admin_kubeconfig);
         command.args(["--secure-port=0", "--controllers=ttl", "--vmodule=leaderelection=4"]);
         command.args(["--leader-elect-resource-namespace=default", "--leader-elect-retry-period=250ms"]);
         command.arg(format!("--leader-elect-resource-name={lease}"));

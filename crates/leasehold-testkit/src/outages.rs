@@ -6,6 +6,8 @@
 //! out by itself whether a change with a lost answer was made, also pass the words that identify the requests
 //! that acquire, renew and release the lease `feed`.
 //!
+//! Where a check takes `store` and `other`, they are two independent clients of the same server.
+//!
 //! Each function leaves its lease free, so they can also run one after another on one server.
 //!
 //! The store's timeouts must fire while the server is paused, so they cannot be very long. A healthy request
@@ -139,8 +141,8 @@ pub async fn standstill(
     let mut watch = retry(async || store.watch(Scope::All).await).await;
 
     pause();
-    let rival = request("feed", "b");
-    let (renewed, acquired) = tokio::join!(renew(store, &claim), other.acquire(&rival));
+    let rival_request = request("feed", "b");
+    let (renewed, acquired) = tokio::join!(renew(store, &claim), other.acquire(&rival_request));
     resume();
     assert!(matches!(renewed, Renew::Unknown(_) | Renew::Refused(_)), "{renewed:?}");
     assert!(matches!(acquired, Acquire::Unknown(_) | Acquire::Refused(_)), "{acquired:?}");

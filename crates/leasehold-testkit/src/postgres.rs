@@ -57,13 +57,12 @@ const SMALL_WAL_SEGMENT_MIB: u32 = 1;
 pub struct Postgres {
     flavour: Flavour,
     /// Additional lines of `postgresql.conf`.
-    lines: Vec<String>,
+    config_lines: Vec<String>,
     /// Additional lines of `pg_hba.conf`.
     hba: Vec<String>,
     password: Option<String>,
     tls: bool,
-    /// Whether commits are synced to disk.
-    is_forced: bool,
+    fsync: bool,
     /// The server to replicate from, if this one is a standby.
     primary: Option<Primary>,
 }
@@ -93,7 +92,7 @@ impl Postgres {
     /// Adds a setting, such as `max_connections` and `20`.
     #[must_use]
     pub fn config(mut self, name: &str, value: &str) -> Self {
-        self.lines.push(format!("{name} = '{}'", value.replace('\'', "''")));
+        self.config_lines.push(format!("{name} = '{}'", value.replace('\'', "''")));
         self
     }
 
@@ -101,7 +100,7 @@ impl Postgres {
     /// checkpoints.
     #[must_use]
     pub fn fsync(self) -> Self {
-        Self { is_forced: true, ..self }.config("fsync", "on").config("full_page_writes", "on")
+        Self { fsync: true, ..self }.config("fsync", "on").config("full_page_writes", "on")
     }
 
     /// Requires this password from TCP clients.
@@ -175,7 +174,7 @@ impl Postgres {
     fn create_data_dir(&self, programs: &flavour::Programs, dir: &Path, data: &Path) -> io::Result<()> {
         match &self.primary {
             Some(primary) => programs.base_backup(&primary.dir, primary.port, data)?,
-            None if self.is_forced => home::create(programs, data, DEFAULT_WAL_SEGMENT_MIB)?,
+            None if self.fsync => home::create(programs, data, DEFAULT_WAL_SEGMENT_MIB)?,
             None => home::create(programs, data, SMALL_WAL_SEGMENT_MIB)?,
         }
 
@@ -203,7 +202,8 @@ impl Postgres {
             ]);
         }
 
-        lines.extend(self.lines.iter().cloned());
+        // The last line for a setting wins, so the test's own lines override the defaults above.
+        lines.extend(self.config_lines.iter().cloned());
         home::append(&data.join("postgresql.conf"), &lines)?;
         home::replace(&data.join("pg_hba.conf"), &self.hba_lines())
     }

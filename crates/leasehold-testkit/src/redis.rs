@@ -36,11 +36,11 @@ pub struct Redis {
     /// Additional lines of `redis.conf`.
     lines: Vec<String>,
     password: Option<String>,
-    socket: bool,
+    has_socket: bool,
     tls: bool,
     /// Whether the server runs as a sentinel, and so holds no data.
-    sentinel: bool,
-    cluster: bool,
+    is_sentinel: bool,
+    is_cluster_node: bool,
 }
 
 impl Redis {
@@ -80,7 +80,7 @@ impl Redis {
     /// Also listens on a Unix socket, at [`RedisServer::socket`].
     #[must_use]
     pub const fn socket(mut self) -> Self {
-        self.socket = true;
+        self.has_socket = true;
         self
     }
 
@@ -110,7 +110,7 @@ impl Redis {
     /// service.
     #[must_use]
     pub fn cluster_node(mut self) -> Self {
-        self.cluster = true;
+        self.is_cluster_node = true;
         self.config("cluster-enabled", "yes")
             .config("cluster-node-timeout", "60000")
             .config("cluster-require-full-coverage", "no")
@@ -121,13 +121,13 @@ impl Redis {
     /// # Errors
     /// [`StartError`] if the server did not start.
     pub async fn start(self) -> Result<RedisServer, StartError> {
-        let socket = self.socket;
+        let has_socket = self.has_socket;
         let tls = self.tls;
         let password = self.password.clone();
-        let ready = Ready::Line(if self.sentinel { "+monitor" } else { "Ready to accept connections" });
+        let ready = Ready::Line(if self.is_sentinel { "+monitor" } else { "Ready to accept connections" });
         let recipe = Recipe::new(self.flavour.program(), ready, move |dir, port| self.args(dir, port));
         let server = Server::start(recipe).await?;
-        Ok(RedisServer { server, socket, tls, password })
+        Ok(RedisServer { server, has_socket, tls, password })
     }
 
     /// Returns the server's arguments. The configuration is written once, so later changes by the server or a
@@ -139,7 +139,7 @@ impl Redis {
             fs::write(&path, config_text).expect("the server's directory takes its configuration");
         }
         let mut args = vec![path.into_os_string()];
-        if self.sentinel {
+        if self.is_sentinel {
             args.push("--sentinel".into());
         }
         args
@@ -153,7 +153,7 @@ impl Redis {
             "protected-mode no".to_owned(),
             "daemonize no".to_owned(),
         ];
-        if !self.sentinel {
+        if !self.is_sentinel {
             lines.push("save \"\"".to_owned());
             // Sync a new replica at once. By default, the primary waits five seconds for more replicas.
             lines.push("repl-diskless-sync-delay 0".to_owned());
@@ -171,12 +171,12 @@ impl Redis {
             lines.push(format!("port {port}"));
         }
 
-        if self.cluster {
+        if self.is_cluster_node {
             // Choose the bus port, because the default of 10,000 above the client port may be unusable. If no
             // port is free, 0 selects that default, and a failed start is retried.
             lines.push(format!("cluster-port {}", free_port().unwrap_or(0)));
         }
-        if self.socket {
+        if self.has_socket {
             lines.push(format!("unixsocket {}", dir.join("redis.sock").display()));
         }
         lines.extend(self.lines.iter().cloned());
@@ -188,7 +188,7 @@ impl Redis {
 #[derive(Debug)]
 pub struct RedisServer {
     server: Server,
-    socket: bool,
+    has_socket: bool,
     tls: bool,
     password: Option<String>,
 }
@@ -214,7 +214,7 @@ impl RedisServer {
     /// Returns the path of the server's Unix socket, if it has one.
     #[must_use]
     pub fn socket(&self) -> Option<PathBuf> {
-        self.socket.then(|| self.dir().join("redis.sock"))
+        self.has_socket.then(|| self.dir().join("redis.sock"))
     }
 
     /// Runs a command on a connection of its own, and waits for the answer.

@@ -16,7 +16,7 @@ mod moto;
 mod request;
 
 use crate::server::{Server, StartError};
-use ignoring::Ignoring;
+use ignoring::HeaderFilter;
 use std::{io, net::SocketAddr, ops::Deref};
 
 /// A policy that also allows unsigned requests.
@@ -38,7 +38,7 @@ pub struct Keys {
 pub struct S3 {
     server: Server,
     /// The proxy that drops a header, if the server was started with [`Self::ignoring`].
-    front: Option<Ignoring>,
+    proxy: Option<HeaderFilter>,
     /// Whether the server is the simulator moto, and not MinIO.
     is_moto: bool,
 }
@@ -60,7 +60,7 @@ impl S3 {
     pub async fn start() -> Result<Self, StartError> {
         let is_moto = moto::should_replace_minio();
         let server = if is_moto { moto::start().await? } else { minio::start().await? };
-        let s3 = Self { server, front: None, is_moto };
+        let s3 = Self { server, proxy: None, is_moto };
         // Create the bucket, and open it to unsigned requests.
         s3.ask("PUT", "", "")?;
         s3.ask("PUT", "?policy", PUBLIC_POLICY)?;
@@ -73,14 +73,14 @@ impl S3 {
     /// # Errors
     /// As [`Self::start`].
     pub async fn ignoring(header: &str) -> Result<Self, StartError> {
-        let server = Self::start().await?;
-        Ok(Self { front: Some(Ignoring::start(server.addr(), header)?), ..server })
+        let s3 = Self::start().await?;
+        Ok(Self { proxy: Some(HeaderFilter::start(s3.addr(), header)?), ..s3 })
     }
 
     /// Returns the address to which clients connect.
     #[must_use]
     pub fn addr(&self) -> SocketAddr {
-        self.front.as_ref().map_or_else(|| self.server.addr(), |front| front.addr)
+        self.proxy.as_ref().map_or_else(|| self.server.addr(), |proxy| proxy.addr)
     }
 
     /// Returns the address of a store in the bucket.

@@ -27,7 +27,8 @@ const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// How a request interacts with other transactions.
 #[derive(Clone, Copy)]
 pub(super) struct LockPolicy {
-    /// Whether the request stops just before its end, if it has written an owner row.
+    /// Whether the request stops just before its end, if it has written an owner row. Such a row records
+    /// which replica owns a shard, and its table has the trigger.
     pub(super) stays_open: bool,
     pub(super) wait: LockWait,
 }
@@ -114,7 +115,8 @@ impl Backend {
 
         let url = template.url_of(&name);
         let control = connect(&url).await?;
-        // Each seed has 2^24 random numbers of its own.
+        // The database derives its random numbers from the sequence `simulation.draws`. Give each seed its
+        // own range of 2^24 values.
         let first_draw = (seed & 0xffff_ffff) << 24;
         let prepare =
             format!("SET search_path = leasehold_entity; SELECT setval('simulation.draws', {first_draw})");

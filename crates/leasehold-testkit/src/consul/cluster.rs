@@ -1,6 +1,6 @@
 //! A cluster of three Consul servers, for tests of failovers.
 
-use super::{Consul, ConsulServer, Peers};
+use super::{Consul, ConsulServer, GossipPorts};
 use crate::server::{StartError, free_port};
 use futures_util::future::try_join_all;
 
@@ -18,7 +18,8 @@ impl ConsulCluster {
     /// [`StartError`] if a server did not start.
     pub async fn start() -> Result<Self, StartError> {
         let ports = [free_port()?, free_port()?, free_port()?];
-        let server = |port| Consul { peers: Some(Peers { port, all: ports }), ..Consul::new() };
+        let server =
+            |port| Consul { gossip_ports: Some(GossipPorts { local: port, all: ports }), ..Consul::new() };
         // The servers start concurrently, because none serves before the others run.
         let servers = try_join_all(ports.map(|port| server(port).start())).await?;
         Ok(Self { servers })

@@ -1,6 +1,6 @@
 //! A cluster of three etcd members, for tests of failovers.
 
-use super::{Etcd, EtcdServer};
+use super::{Etcd, EtcdServer, Membership};
 use crate::server::{StartError, free_port};
 use futures_util::future::try_join_all;
 
@@ -20,8 +20,14 @@ impl EtcdCluster {
         let ports = [free_port()?, free_port()?, free_port()?];
         let peer_urls: Vec<_> = ports.iter().map(|port| format!("m{port}=http://127.0.0.1:{port}")).collect();
         let initial_cluster = peer_urls.join(",");
-        let member =
-            |port| Etcd { peers: Some((format!("m{port}"), port, initial_cluster.clone())), ..Etcd::new() };
+        let member = |port: u16| {
+            let membership = Membership {
+                name: format!("m{port}"),
+                peer_port: port,
+                initial_cluster: initial_cluster.clone(),
+            };
+            Etcd { membership: Some(membership), ..Etcd::new() }
+        };
         // The members start concurrently, because none serves before the others run.
         let members = try_join_all(ports.map(|port| member(port).start())).await?;
         Ok(Self { members })

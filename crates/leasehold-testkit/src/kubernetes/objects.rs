@@ -22,7 +22,7 @@ const API_VERSION: &str = "coordination.k8s.io/v1";
 /// All leases of the one namespace.
 #[derive(Debug, Default)]
 pub(super) struct Objects {
-    all: Mutex<State>,
+    state: Mutex<State>,
     /// Wakes the watches after each change.
     changed: watch::Sender<()>,
 }
@@ -34,7 +34,7 @@ struct State {
     version: u64,
     history: Vec<Arc<Change>>,
     /// Changes up to this version are no longer available to watches.
-    forgotten: u64,
+    compacted_version: u64,
 }
 
 /// One change of an object. `before` is `None` for a creation, and `after` for a deletion.
@@ -61,24 +61,24 @@ pub(super) enum UpdateOutcome {
 
 impl Objects {
     pub(super) fn get(&self, name: &str) -> ApiResult<Value> {
-        lock(&self.all).objects.get(name).cloned().ok_or_else(|| Refusal::not_found(name))
+        lock(&self.state).objects.get(name).cloned().ok_or_else(|| Refusal::not_found(name))
     }
 
     /// Returns the selected objects, and the version of that list.
     pub(super) fn list(&self, selector: &Selector) -> (u64, Vec<Value>) {
-        let state = lock(&self.all);
+        let state = lock(&self.state);
         (state.version, state.objects.values().filter(|object| selector.selects(object)).cloned().collect())
     }
 
     /// Creates an object. `manager` is the client's name, for `managedFields`.
     pub(super) fn create(&self, mut object: Value, manager: &str, mode: CreateMode) -> ApiResult<Value> {
         let name = object_name(&object);
-        if !object["metadata"]["resourceVersion"].as_str().unwrap_or_default().is_empty() {
+        if !text(&object["metadata"]["resourceVersion"]).is_empty() {
             return Err(Refusal::internal("resourceVersion should not be set on objects to be created"));
         }
         rules::check(&object)?;
 
-        let mut state = lock(&self.all);
+        let mut state = lock(&self.state);
         if state.objects.contains_key(&name) {
             return Err(Refusal::already_exists(&name));
         }
@@ -103,8 +103,8 @@ impl Objects {
         }
         rules::check(&object)?;
 
-        let mut state = lock(&self.all);
-        let metadata_field = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
+        let mut state = lock(&self.state);
+        let metadata_field = |field: &str| text(&object["metadata"][field]).to_owned();
         let version = metadata_field("resourceVersion");
         let uid = metadata_field("uid");
         let Some(before) = state.objects.get(name) else {
@@ -142,7 +142,7 @@ impl Objects {
 
     /// Deletes an object if it meets the preconditions in `options`, and returns a `Status` object.
     pub(super) fn delete(&self, name: &str, options: &Value) -> ApiResult<Value> {
-        let mut state = lock(&self.all);
+        let mut state = lock(&self.state);
         let before = state.objects.get(name).ok_or_else(|| Refusal::not_found(name))?;
         for (field, title) in [("uid", "UID"), ("resourceVersion", "ResourceVersion")] {
             let expected = &options["preconditions"][field];
@@ -152,33 +152,35 @@ impl Objects {
             }
         }
 
-        let details = json!({ "name": name, "group": "coordination.k8s.io", "kind": "leases", "uid": before["metadata"]["uid"] });
-        let before = state.objects.remove(name);
-        self.record_change(&mut state, before, None);
-        Ok(
-            json!({ "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details }),
-        )
+        let details = json!({
+            "name": name, "group": "coordination.k8s.io", "kind": "leases", "uid": before["metadata"]["uid"],
+        });
+        let removed = state.objects.remove(name);
+        self.record_change(&mut state, removed, None);
+        Ok(json!({
+            "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details,
+        }))
     }
 
-    /// Returns the changes after a version.
-    pub(super) fn since(&self, version: u64) -> ApiResult<Vec<Arc<Change>>> {
-        let state = lock(&self.all);
-        if version < state.forgotten {
-            return Err(Refusal::version_expired(version, state.forgotten));
+    /// Returns the changes after a version. Fails if some of them have been discarded.
+    pub(super) fn changes_since(&self, version: u64) -> ApiResult<Vec<Arc<Change>>> {
+        let state = lock(&self.state);
+        if version < state.compacted_version {
+            return Err(Refusal::version_expired(version, state.compacted_version));
         }
         Ok(state.history.iter().filter(|change| change.version > version).cloned().collect())
     }
 
-    pub(super) fn changes(&self) -> watch::Receiver<()> {
+    pub(super) fn subscribe(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
 
     /// Discards the history, so that every watch fails and its client must list again.
     pub(super) fn forget_history(&self) {
-        let mut state = lock(&self.all);
+        let mut state = lock(&self.state);
         // Skip a version, so that even a watch that is up to date counts as too old.
         state.version += 1;
-        state.forgotten = state.version;
+        state.compacted_version = state.version;
         state.history.clear();
         drop(state);
         self.changed.send_replace(());
@@ -203,6 +205,7 @@ fn object_name(object: &Value) -> String {
     text(&object["metadata"]["name"]).to_owned()
 }
 
+/// Returns a JSON string, or the empty string for a missing value or another type.
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }

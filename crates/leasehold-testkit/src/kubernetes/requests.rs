@@ -29,37 +29,36 @@ const DEFAULT_WATCH_TIMEOUT_SECS: u64 = 1_800;
 /// the server.
 #[derive(Debug, Default)]
 pub(super) struct Gate {
-    /// The verbs that the user may use. `None` allows every verb.
-    allowed: Mutex<Option<BTreeSet<String>>>,
+    /// `None` allows every verb.
+    allowed_verbs: Mutex<Option<BTreeSet<String>>>,
     /// The number of requests for each verb, including the forbidden ones.
-    asked: Mutex<BTreeMap<String, u64>>,
-    /// While this is true, the server is paused and requests wait.
-    is_closed: watch::Sender<bool>,
+    request_counts: Mutex<BTreeMap<String, u64>>,
+    is_paused: watch::Sender<bool>,
 }
 
 impl Gate {
     pub(super) fn allow(&self, verbs: &[&str]) {
         let verbs = verbs.iter().map(|verb| (*verb).to_owned()).collect();
-        *lock(&self.allowed) = Some(verbs);
+        *lock(&self.allowed_verbs) = Some(verbs);
     }
 
     pub(super) fn request_counts(&self) -> BTreeMap<String, u64> {
-        lock(&self.asked).clone()
+        lock(&self.request_counts).clone()
     }
 
     pub(super) fn set_paused(&self, is_paused: bool) {
-        self.is_closed.send_replace(is_paused);
+        self.is_paused.send_replace(is_paused);
     }
 
     fn allows(&self, verb: &str) -> bool {
-        let allowed = lock(&self.allowed);
+        let allowed = lock(&self.allowed_verbs);
         allowed.as_ref().is_none_or(|allowed| allowed.contains(verb))
     }
 
     /// Counts a request, and refuses it unless its verb is allowed. `name` is empty for a request on the
     /// whole collection.
     fn count_and_authorize(&self, verb: &str, namespace: &str, name: &str) -> ApiResult<()> {
-        *lock(&self.asked).entry(verb.to_owned()).or_default() += 1;
+        *lock(&self.request_counts).entry(verb.to_owned()).or_default() += 1;
         if self.allows(verb) { Ok(()) } else { Err(Refusal::forbidden(verb, namespace, name)) }
     }
 }
@@ -84,7 +83,7 @@ async fn handle_request(
     body: String,
 ) -> Response {
     // Hold the request while the server is paused. The wait cannot fail, because `server` owns the sender.
-    let _ = server.gate.is_closed.subscribe().wait_for(|is_paused| !is_paused).await;
+    let _ = server.gate.is_paused.subscribe().wait_for(|is_paused| !is_paused).await;
 
     let token = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
     if token.and_then(|value| value.strip_prefix("Bearer ")) != Some(super::KubernetesServer::TOKEN) {
@@ -204,11 +203,12 @@ impl Server {
         if namespace != "default" {
             items.clear();
         }
-        let next = paginate(&mut items, parameters);
+        let continue_token = paginate(&mut items, parameters);
 
         let list = json!({
             "kind": "LeaseList", "apiVersion": "coordination.k8s.io/v1",
-            "metadata": { "resourceVersion": version.to_string(), "continue": next }, "items": items,
+            "metadata": { "resourceVersion": version.to_string(), "continue": continue_token },
+            "items": items,
         });
         Ok(Json(list).into_response())
     }

@@ -27,15 +27,16 @@ pub(super) struct Watch {
 impl Watch {
     /// Returns the body of the response as a stream, with one or more lines in each item.
     pub(super) fn lines(self) -> impl Stream<Item = Result<String, Infallible>> + Send {
-        let changes = self.objects.changes();
+        let changes = self.objects.subscribe();
         let deadline = Instant::now() + self.timeout;
         // The state is `None` after an error event, which must be the last item.
         stream::unfold(Some((self, changes, deadline)), async |state| {
             let (mut watch, mut changes, deadline) = state?;
 
             loop {
+                // Clear the notification before reading, so that any later change ends the wait below.
                 changes.borrow_and_update();
-                let history = match watch.objects.since(watch.version) {
+                let history = match watch.objects.changes_since(watch.version) {
                     Ok(history) => history,
                     // Like the real server, report an expired version as an event, and end the stream.
                     Err(refusal) => return Some((Ok(line("ERROR", &refusal.into_value())), None)),

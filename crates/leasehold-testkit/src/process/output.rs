@@ -35,11 +35,11 @@ pub struct Lines {
 
 #[derive(Debug)]
 struct Output {
-    received: Mutex<Buffer>,
-    /// Wakes blocking readers when the buffer may have changed.
-    for_threads: Condvar,
-    /// Wakes async readers when the buffer may have changed.
-    for_tasks: Notify,
+    buffer: Mutex<Buffer>,
+    /// Notified when the buffer may have changed.
+    blocking_readers: Condvar,
+    /// Notified when the buffer may have changed.
+    async_readers: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -48,7 +48,7 @@ struct Buffer {
     pipe: Option<Arc<OwnedFd>>,
     bytes: Vec<u8>,
     /// Where each complete line ends in `bytes`.
-    ends: Vec<usize>,
+    line_ends: Vec<usize>,
 }
 
 impl Lines {
@@ -56,8 +56,9 @@ impl Lines {
     /// never blocks the process. Without a pipe, the output is empty and has already ended.
     pub(super) fn capture(pipe: Option<impl Into<OwnedFd>>) -> io::Result<Self> {
         let pipe: Option<Arc<OwnedFd>> = pipe.map(|pipe| Arc::new(pipe.into()));
-        let received = Mutex::new(Buffer { pipe: pipe.clone(), ..Buffer::default() });
-        let output = Arc::new(Output { received, for_threads: Condvar::new(), for_tasks: Notify::new() });
+        let buffer = Mutex::new(Buffer { pipe: pipe.clone(), ..Buffer::default() });
+        let output =
+            Arc::new(Output { buffer, blocking_readers: Condvar::new(), async_readers: Notify::new() });
 
         if let Some(pipe) = pipe {
             ioctl_fionbio(&pipe, true)?;
@@ -75,7 +76,7 @@ impl Lines {
     pub async fn next_line(&mut self) -> Option<String> {
         loop {
             // Register before checking the buffer, so that a line that arrives in between is not missed.
-            let changed = self.output.for_tasks.notified();
+            let changed = self.output.async_readers.notified();
             {
                 let buffer = self.output.lock();
                 if let Some(line) = buffer.line(self.position) {
@@ -151,7 +152,7 @@ impl Lines {
 
 impl Output {
     fn lock(&self) -> MutexGuard<'_, Buffer> {
-        lock(&self.received)
+        lock(&self.buffer)
     }
 
     /// Moves the contents of the pipe into the buffer. Readers call this too, so that what they see does not
@@ -168,16 +169,16 @@ impl Output {
             }
         }
 
-        self.for_threads.notify_all();
-        self.for_tasks.notify_waiters();
+        self.blocking_readers.notify_all();
+        self.async_readers.notify_waiters();
         buffer
     }
 
     /// Blocks until the number of lines is `enough`, the output has ended, or the time is up.
     fn wait(&self, within: Duration, enough: impl Fn(usize) -> bool) -> MutexGuard<'_, Buffer> {
-        let should_wait = |buffer: &mut Buffer| !buffer.is_closed() && !enough(buffer.ends.len());
+        let should_wait = |buffer: &mut Buffer| !buffer.is_closed() && !enough(buffer.line_ends.len());
         let (buffer, wait_result) = self
-            .for_threads
+            .blocking_readers
             .wait_timeout_while(self.lock(), within, should_wait)
             .unwrap_or_else(PoisonError::into_inner);
         if !wait_result.timed_out() {
@@ -198,7 +199,7 @@ impl Buffer {
     fn append(&mut self, bytes: &[u8]) {
         for (index, byte) in bytes.iter().enumerate() {
             if *byte == b'\n' {
-                self.ends.push(self.bytes.len() + index + 1);
+                self.line_ends.push(self.bytes.len() + index + 1);
             }
         }
         self.bytes.extend_from_slice(bytes);
@@ -208,14 +209,14 @@ impl Buffer {
     fn close(&mut self) {
         self.pipe = None;
         if self.bytes.last().is_some_and(|last| *last != b'\n') {
-            self.ends.push(self.bytes.len());
+            self.line_ends.push(self.bytes.len());
         }
     }
 
     /// Returns the line with this zero-based number, or `None` if it is not complete yet.
     fn line(&self, number: usize) -> Option<String> {
-        let end = *self.ends.get(number)?;
-        let start = number.checked_sub(1).map_or(0, |before| self.ends[before]);
+        let end = *self.line_ends.get(number)?;
+        let start = number.checked_sub(1).map_or(0, |before| self.line_ends[before]);
         Some(String::from_utf8_lossy(&self.bytes[start..end]).trim_end_matches(['\n', '\r']).to_owned())
     }
 }

@@ -147,26 +147,7 @@ impl Cluster {
         self.nodes[to].cli(&["CLUSTER", "SETSLOT", &slot_arg, "IMPORTING", &source_id]);
         self.nodes[from].cli(&["CLUSTER", "SETSLOT", &slot_arg, "MIGRATING", &target_id]);
 
-        let addr = self.nodes[to].addr();
-        loop {
-            let keys = self.nodes[from].cli(&["CLUSTER", "GETKEYSINSLOT", &slot_arg, KEYS_PER_BATCH]).text();
-            if keys.is_empty() {
-                break;
-            }
-            for key in keys.lines() {
-                let host = addr.ip().to_string();
-                let port = addr.port().to_string();
-                self.nodes[from].cli(&[
-                    "MIGRATE",
-                    &host,
-                    &port,
-                    key,
-                    DATABASE,
-                    MIGRATE_TIMEOUT_MS,
-                    "REPLACE",
-                ]);
-            }
-        }
+        migrate_keys(&slot_arg, &self.nodes[from], &self.nodes[to]);
 
         for index in [to, from] {
             self.nodes[index].cli(&["CLUSTER", "SETSLOT", &slot_arg, "NODE", &target_id]);
@@ -189,6 +170,21 @@ impl Cluster {
         };
         eventually("the nodes of the Cluster find each other", async || self.nodes.iter().all(is_ready))
             .await;
+    }
+}
+
+/// Moves all keys of a slot that is being migrated.
+fn migrate_keys(slot: &str, source: &RedisServer, target: &RedisServer) {
+    let host = target.addr().ip().to_string();
+    let port = target.addr().port().to_string();
+    loop {
+        let keys = source.cli(&["CLUSTER", "GETKEYSINSLOT", slot, KEYS_PER_BATCH]).text();
+        if keys.is_empty() {
+            break;
+        }
+        for key in keys.lines() {
+            source.cli(&["MIGRATE", &host, &port, key, DATABASE, MIGRATE_TIMEOUT_MS, "REPLACE"]);
+        }
     }
 }
 

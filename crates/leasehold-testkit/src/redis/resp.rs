@@ -37,6 +37,14 @@ impl Reply {
             other => other.text().parse().ok(),
         }
     }
+
+    /// Returns the value that follows a name, in an answer that lists names and values.
+    #[must_use]
+    pub fn field(&self, name: &str) -> Option<String> {
+        let Self::Array(items) = self else { return None };
+        let index = items.iter().position(|reply| reply.text() == name)?;
+        Some(items.get(index + 1)?.text())
+    }
 }
 
 impl fmt::Display for Reply {

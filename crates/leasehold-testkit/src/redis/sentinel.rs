@@ -1,6 +1,6 @@
 //! A Redis primary with replicas and sentinels, for tests of failovers.
 
-use super::{Certificates, Redis, RedisServer, Reply, free_port};
+use super::{Certificates, Redis, RedisServer, free_port};
 use crate::{server::StartError, steps::eventually};
 use std::net::SocketAddr;
 use tempfile::TempDir;
@@ -115,20 +115,12 @@ impl Sentinels {
             sentinel_builders.push(with_tls(Redis::new())?);
         }
 
+        // With TLS, the replicas and the sentinels must reach the primary at its TLS port.
         if let Some(port) = tls.as_ref().and_then(|tls| tls.ports.first()) {
             primary.set_port(*port);
         }
-        for replica in &servers[1..] {
-            replica.cli(&["REPLICAOF", &primary.ip().to_string(), &primary.port().to_string()]);
-            // Write the setting to the configuration file, so that it survives a restart.
-            replica.cli(&["CONFIG", "REWRITE"]);
-        }
-        // Wait for the replicas first. A sentinel looks for them at its start, and then only every 10 s.
-        eventually("the replicas follow", async || {
-            let acknowledgements = servers[0].cli(&["WAIT", &REPLICAS.to_string(), "1"]).number();
-            acknowledgements == Some(i64::from(REPLICAS))
-        })
-        .await;
+        // The replicas must follow first: a sentinel looks for them at its start, and then only every 10 s.
+        Self::start_replication(&servers, primary).await;
 
         let mut sentinels = Vec::new();
         for builder in sentinel_builders {
@@ -143,6 +135,21 @@ impl Sentinels {
         Ok(deployment)
     }
 
+    /// Makes the other servers replicas of the first, which listens at `primary`. Waits until they follow it.
+    async fn start_replication(servers: &[RedisServer], primary: SocketAddr) {
+        for replica in &servers[1..] {
+            replica.cli(&["REPLICAOF", &primary.ip().to_string(), &primary.port().to_string()]);
+            // Write the setting to the configuration file, so that it survives a restart.
+            replica.cli(&["CONFIG", "REWRITE"]);
+        }
+        eventually("the replicas follow", async || {
+            // `WAIT` blocks for at most 1 ms here, and returns how many replicas are up to date.
+            let acknowledgements = servers[0].cli(&["WAIT", &REPLICAS.to_string(), "1"]).number();
+            acknowledgements == Some(i64::from(REPLICAS))
+        })
+        .await;
+    }
+
     async fn start_sentinel(
         builder: Redis,
         primary: SocketAddr,
@@ -153,7 +160,7 @@ impl Sentinels {
             .config("sentinel", &format!("monitor {name} {} {} {QUORUM}", primary.ip(), primary.port()))
             .config("sentinel", &format!("down-after-milliseconds {name} {}", timeouts.down_after_ms))
             .config("sentinel", &format!("failover-timeout {name} {}", timeouts.failover_ms));
-        builder.sentinel = true;
+        builder.is_sentinel = true;
         let sentinel = builder.start().await?;
         // By default, a stall of 2 s puts a sentinel into TILT mode, where it does nothing for 30 s. Raise
         // that threshold to ten minutes. An error reply is ignored, because Redis 6.2 lacks the setting.
@@ -235,15 +242,5 @@ impl Sentinels {
             self.servers[index].try_cli(&["ROLE"]).is_ok_and(|role| role.text().starts_with("master"))
         })
         .await;
-    }
-}
-
-impl Reply {
-    /// Returns the value that follows a name, in an answer that lists names and values.
-    #[must_use]
-    pub fn field(&self, name: &str) -> Option<String> {
-        let Self::Array(items) = self else { return None };
-        let index = items.iter().position(|reply| reply.text() == name)?;
-        Some(items.get(index + 1)?.text())
     }
 }

@@ -15,21 +15,21 @@ use std::{
 
 /// A running proxy. It has its own threads, so that it serves while the test blocks.
 #[derive(Debug)]
-pub(super) struct Ignoring {
+pub(super) struct HeaderFilter {
     pub(super) addr: SocketAddr,
     /// Set on drop, to stop the thread that accepts connections.
-    is_over: Arc<AtomicBool>,
+    should_stop: Arc<AtomicBool>,
 }
 
-impl Ignoring {
+impl HeaderFilter {
     pub(super) fn start(server: SocketAddr, header: &str) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        let proxy = Self { addr: listener.local_addr()?, is_over: Arc::default() };
+        let proxy = Self { addr: listener.local_addr()?, should_stop: Arc::default() };
         let header = header.to_owned();
-        let is_over = proxy.is_over.clone();
+        let should_stop = proxy.should_stop.clone();
         thread::spawn(move || {
             for connection in listener.incoming() {
-                if is_over.load(Ordering::SeqCst) {
+                if should_stop.load(Ordering::SeqCst) {
                     break;
                 }
                 let Ok(client) = connection else { continue };
@@ -41,9 +41,9 @@ impl Ignoring {
     }
 }
 
-impl Drop for Ignoring {
+impl Drop for HeaderFilter {
     fn drop(&mut self) {
-        self.is_over.store(true, Ordering::SeqCst);
+        self.should_stop.store(true, Ordering::SeqCst);
         // Connect once, so that the thread returns from `accept` and sees the flag.
         TcpStream::connect(self.addr).ok();
     }
