@@ -42,10 +42,7 @@ impl Aws {
 
         let is_signed =
             config.is_signed && !from_env(Key::SkipSignature).is_some_and(|value| is_true(&value));
-        let has_keys = from_env(Key::AccessKeyId).is_some() || from_env(Key::SecretAccessKey).is_some();
-        let has_web_identity =
-            from_env(Key::WebIdentityTokenFile).is_some() && from_env(Key::RoleArn).is_some();
-        let has_credentials = has_keys || has_web_identity;
+        let has_credentials = names_credentials(&env_settings);
 
         // An unreadable profile is an error only if the address names it, or if it must supply the
         // credentials.
@@ -58,11 +55,8 @@ impl Aws {
 
         let region = resolve_region(config, &env_settings, &profile)?;
 
-        let mut endpoint =
-            config.endpoint.clone().or_else(|| from_env(Key::S3Endpoint)).or_else(|| from_env(Key::Endpoint));
-        if endpoint.is_none() && !is_enabled(&profile, "ignore_configured_endpoint_urls") {
-            endpoint = profile_endpoint(&profile, config, source.is_some())?;
-        }
+        let profile_has_credentials = source.is_some();
+        let mut endpoint = resolve_endpoint(config, &env_settings, &profile, profile_has_credentials)?;
 
         // Amazon's FIPS and dual-stack endpoints apply only if no endpoint is configured.
         let variant = endpoint_variant(&profile);
@@ -124,6 +118,30 @@ fn read_setting(profile: &Profile, name: &str) -> Option<String> {
 
 fn is_enabled(profile: &Profile, name: &str) -> bool {
     read_setting(profile, name).is_some_and(|value| is_true(&value))
+}
+
+/// Whether the environment names access keys or a web identity.
+fn names_credentials(env_settings: &AmazonS3Builder) -> bool {
+    let is_set = |key| env_settings.get_config_value(&key).is_some();
+    let has_keys = is_set(Key::AccessKeyId) || is_set(Key::SecretAccessKey);
+    let has_web_identity = is_set(Key::WebIdentityTokenFile) && is_set(Key::RoleArn);
+    has_keys || has_web_identity
+}
+
+/// Returns the configured endpoint, or `None` to use Amazon's.
+fn resolve_endpoint(
+    config: &Config,
+    env_settings: &AmazonS3Builder,
+    profile: &Profile,
+    profile_has_credentials: bool,
+) -> Result<Option<String>, StoreErrorKind> {
+    let from_env = |key| env_settings.get_config_value(&key);
+    let endpoint =
+        config.endpoint.clone().or_else(|| from_env(Key::S3Endpoint)).or_else(|| from_env(Key::Endpoint));
+    if endpoint.is_some() || is_enabled(profile, "ignore_configured_endpoint_urls") {
+        return Ok(endpoint);
+    }
+    profile_endpoint(profile, config, profile_has_credentials)
 }
 
 fn resolve_region(

@@ -36,17 +36,17 @@ pub(crate) struct Bucket {
     store: Arc<dyn ObjectStore>,
     /// The client for conditional writes. Each is sent once, because the answer to a repetition says nothing
     /// about the first attempt.
-    once: Arc<dyn ObjectStore>,
+    store_without_retries: Arc<dyn ObjectStore>,
     pub(crate) paths: Paths,
     pub(crate) address: String,
     /// The HTTP transport, which learns the service's time from its answers. `None` if the user supplied the
     /// client.
     pub(crate) wire: Option<Wire>,
     /// The documents that earlier listings have read.
-    pub(crate) read: DocumentCache,
+    pub(crate) cache: DocumentCache,
     /// Whether the service refuses keys that are not valid file names. Probed when the first such key is
     /// used.
-    has_file_names: OnceCell<bool>,
+    requires_file_names: OnceCell<bool>,
 }
 
 /// The result of reading an object.
@@ -54,8 +54,7 @@ pub(crate) struct Bucket {
 pub(crate) enum Lookup {
     /// The object still has the revision that the caller knows.
     Unchanged,
-    /// The object does not exist.
-    Nothing,
+    Missing,
     /// A tombstone, with its text.
     Tombstone(Revision, Box<str>),
     Document(Document),
@@ -65,7 +64,7 @@ impl Lookup {
     pub(crate) fn document(self) -> Option<Document> {
         match self {
             Self::Document(document) => Some(document),
-            Self::Unchanged | Self::Nothing | Self::Tombstone(..) => None,
+            Self::Unchanged | Self::Missing | Self::Tombstone(..) => None,
         }
     }
 }
@@ -73,7 +72,7 @@ impl Lookup {
 impl Bucket {
     pub(crate) fn new(
         store: Arc<dyn ObjectStore>,
-        once: Arc<dyn ObjectStore>,
+        store_without_retries: Arc<dyn ObjectStore>,
         config: &Config,
         wire: Option<Wire>,
     ) -> Self {
@@ -81,12 +80,12 @@ impl Bucket {
         let address = config.address();
         Self {
             store,
-            once,
+            store_without_retries,
             paths,
             address,
             wire,
-            read: DocumentCache::default(),
-            has_file_names: OnceCell::new(),
+            cache: DocumentCache::default(),
+            requires_file_names: OnceCell::new(),
         }
     }
 
@@ -96,8 +95,8 @@ impl Bucket {
     }
 
     /// Whether the service announced that it will delete our objects.
-    pub(crate) fn expires(&self) -> bool {
-        self.wire.as_ref().is_some_and(Wire::expires)
+    pub(crate) fn has_expiration_rule(&self) -> bool {
+        self.wire.as_ref().is_some_and(Wire::has_expiration_rule)
     }
 
     /// Reads an entry's object. The body is not transferred if the object still has `known_revision`.
@@ -112,7 +111,7 @@ impl Bucket {
             match self.store.get_opts(&path, GetOptions { if_none_match, ..GetOptions::default() }).await {
                 Ok(object) => object,
                 Err(Error::NotModified { .. }) => return Ok(Lookup::Unchanged),
-                Err(error) if is_missing(&error) => return Ok(Lookup::Nothing),
+                Err(error) if is_missing(&error) => return Ok(Lookup::Missing),
                 Err(error) => return Err(failure(&error).with_unknown(false)),
             };
 
@@ -128,7 +127,7 @@ impl Bucket {
     }
 
     /// Reads an object as plain text, with its revision. Returns `None` if it does not exist.
-    pub(crate) async fn text(&self, path: &Path) -> Result<Option<(Revision, String)>, DriverError> {
+    pub(crate) async fn read_text(&self, path: &Path) -> Result<Option<(Revision, String)>, DriverError> {
         let read = async {
             let object = self.store.get(path).await?;
             let revision = revision_of(&object.meta);
@@ -148,7 +147,7 @@ impl Bucket {
         body: impl Into<PutPayload>,
         mode: PutMode,
     ) -> Result<Option<Revision>, DriverError> {
-        put(&*self.once, &self.to_service_path(path).await?, body.into(), mode).await
+        put(&*self.store_without_retries, &self.to_service_path(path).await?, body.into(), mode).await
     }
 
     /// Writes an object as [`Self::put`] does, but lets the client retry.
@@ -195,7 +194,7 @@ impl Bucket {
     }
 
     /// Returns the ETag of an object, without reading its content.
-    pub(crate) async fn tag(&self, path: &Path) -> Result<Option<String>, DriverError> {
+    pub(crate) async fn etag(&self, path: &Path) -> Result<Option<String>, DriverError> {
         match self.store.head(&self.to_service_path(path).await?).await {
             Ok(object) => Ok(object.e_tag),
             Err(error) if is_missing(&error) => Ok(None),

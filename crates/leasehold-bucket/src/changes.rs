@@ -18,31 +18,31 @@ const CHANNEL_CAPACITY: usize = 64;
 #[derive(Debug)]
 pub struct BucketChanges {
     bucket: Arc<Bucket>,
-    watched: Arc<Mutex<WatchSet>>,
+    watch_set: Arc<Mutex<WatchSet>>,
     changes: mpsc::Receiver<Result<Change, DriverError>>,
     /// Stops the polling task when the subscription is dropped.
-    _looking: AbortOnDrop,
+    _poller: AbortOnDrop,
 }
 
 impl BucketChanges {
     pub(crate) fn of(bucket: Arc<Bucket>, period: Duration) -> Self {
-        let watched = Arc::<Mutex<WatchSet>>::default();
+        let watch_set = Arc::<Mutex<WatchSet>>::default();
         let (changes_tx, changes) = mpsc::channel(CHANNEL_CAPACITY);
         // Polling runs in a task of its own, because the caller stops waiting for a change whenever it
         // handles another event.
-        let poller = tokio::spawn(run_polls(bucket.clone(), watched.clone(), period, changes_tx));
-        Self { bucket, watched, changes, _looking: poller.into() }
+        let poller = tokio::spawn(run_polls(bucket.clone(), watch_set.clone(), period, changes_tx));
+        Self { bucket, watch_set, changes, _poller: poller.into() }
     }
 }
 
 impl Changes for BucketChanges {
     async fn update(&mut self, add: &[Topic], remove: &[Topic]) -> Result<(), DriverError> {
-        let mut watched = self.watched.lock().await;
+        let mut watch_set = self.watch_set.lock().await;
         for topic in add {
-            watched.add(&self.bucket, topic).await?;
+            watch_set.add(&self.bucket, topic).await?;
         }
         for topic in remove {
-            watched.remove(topic);
+            watch_set.remove(topic);
         }
         Ok(())
     }
@@ -58,7 +58,7 @@ impl Changes for BucketChanges {
 /// Polls once in each `period`, and sends the changes. Ends after an error, or when the receiver is dropped.
 async fn run_polls(
     bucket: Arc<Bucket>,
-    watched: Arc<Mutex<WatchSet>>,
+    watch_set: Arc<Mutex<WatchSet>>,
     period: Duration,
     changes_tx: mpsc::Sender<Result<Change, DriverError>>,
 ) {
@@ -68,7 +68,7 @@ async fn run_polls(
     ticks.tick().await;
     loop {
         ticks.tick().await;
-        let result = watched.lock().await.poll(&bucket).await;
+        let result = watch_set.lock().await.poll(&bucket).await;
         let changes = match result {
             Ok(changes) => changes,
             Err(error) => {

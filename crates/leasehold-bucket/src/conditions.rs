@@ -14,7 +14,7 @@ use object_store::{PutMode, UpdateVersion, path::Path};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The contents of the probe object: before the races, and with their result.
+// The contents of the probe object: before the races, and with their result.
 const UNTESTED: &str = "whether writes are compared";
 const ATOMIC: &str = "conditional writes are atomic";
 const NOT_ATOMIC: &str = "conditional writes are not atomic";
@@ -47,7 +47,7 @@ pub(crate) async fn verify(bucket: &Bucket) -> Result<(), DriverError> {
     let path = bucket.paths.probe();
     check_false_conditions(bucket, &path).await?;
 
-    let is_safe = match bucket.text(&path).await? {
+    let is_safe = match bucket.read_text(&path).await? {
         Some((_, verdict)) if verdict == ATOMIC => true,
         Some((_, verdict)) if verdict == NOT_ATOMIC => false,
         untested => race_and_record(bucket, &path, untested.map(|(revision, _)| revision)).await?,
@@ -77,7 +77,7 @@ async fn race_and_record(
     // read the result back.
     let mode = revision.map_or(PutMode::Create, |revision| PutMode::Update(condition(&revision)));
     _ = put_probe(bucket, path, ATOMIC, mode).await;
-    Ok(bucket.text(path).await?.is_none_or(|(_, verdict)| verdict != NOT_ATOMIC))
+    Ok(bucket.read_text(path).await?.is_none_or(|(_, verdict)| verdict != NOT_ATOMIC))
 }
 
 /// Races writes that could each succeed alone. `false` is certain; `true` only means that no race had two
@@ -127,7 +127,8 @@ async fn race_writes(bucket: &Bucket, path: &Path, mode: PutMode) -> Result<Vec<
         match answer {
             Ok(Some(first)) => {
                 let others: Vec<_> = answers.take_until(sleep(STRAGGLER_TIMEOUT)).collect().await;
-                return Ok(others.into_iter().flatten().flatten().chain([first]).collect());
+                let other_winners = others.into_iter().filter_map(|result| result.ok().flatten());
+                return Ok(other_winners.chain([first]).collect());
             }
             Ok(None) => {}
             Err(error) if failures + 1 == WRITERS => return Err(error),

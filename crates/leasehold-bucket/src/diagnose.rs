@@ -20,7 +20,7 @@ pub(crate) async fn findings(bucket: &Bucket, config: &Config) -> Result<Vec<Fin
         }
         Err(error) => return Err(error),
     }
-    if bucket.expires() {
+    if bucket.has_expiration_rule() {
         let text = "A lifecycle rule of the bucket deletes objects below the store's prefix. This \
                     loses notes for the next holder, and the record of which slots of a schedule were \
                     run. Exclude the prefix from the rule.";

@@ -149,8 +149,8 @@ impl Documents for BucketDocuments {
         self.bucket.time()
     }
 
-    /// Includes the time limit of a request, because the time may be ahead by the duration of the request
-    /// that returned it.
+    /// Includes the time limit of a request, because the estimate of the service's time may be ahead by as
+    /// long as the request took from which it was learned.
     fn clock_skew(&self) -> Duration {
         MAX_CLOCK_SKEW + self.config.limits.request()
     }
@@ -285,8 +285,9 @@ impl BucketDocuments {
         // Credential services get their own transport, because a transport takes the time of each answer for
         // the bucket's time.
         let credentials_wire = Wire::new(config.limits.clone(), aws.tls.clone());
-        let keys = RefreshingProvider::new(wire.clone(), move || aws.credentials(credentials_wire.clone()));
-        let builder = builder.with_credentials(Arc::new(keys.map_err(|error| config_error(&error))?));
+        let provider =
+            RefreshingProvider::new(wire.clone(), move || aws.credentials(credentials_wire.clone()));
+        let builder = builder.with_credentials(Arc::new(provider.map_err(|error| config_error(&error))?));
 
         let store = builder.clone().build().map_err(|error| config_error(&error))?;
         let no_retries = RetryConfig { max_retries: 0, ..RetryConfig::default() };

@@ -49,10 +49,9 @@ impl Bucket {
             .filter_map(|meta| Some((self.key_of(collection, meta)?, meta)))
             .filter(|(key, _)| selection.covers(&key.group))
             .collect();
-        let cache = &self.read;
-        let (mut documents, changed_keys) = cache.split_unchanged(selected_objects);
+        let (mut documents, changed_keys) = self.cache.split_unchanged(selected_objects);
         let fresh_documents = self.read_all(changed_keys.into_iter()).await?;
-        cache.remember(&fresh_documents);
+        self.cache.remember(&fresh_documents);
         documents.extend(fresh_documents);
         Ok(documents)
     }

@@ -16,24 +16,23 @@ const MAX_CONCURRENT_REQUESTS: usize = 64;
 
 #[derive(Debug, Default)]
 pub(crate) struct WatchSet {
-    /// Whether every lease is watched.
-    all: bool,
+    watches_all_leases: bool,
     /// The leases that are watched by name, each with its last seen revision, if it had one.
     leases: BTreeMap<Key, Option<Revision>>,
     /// The ETag of each watched lease in the last listing.
-    listed: BTreeMap<Key, String>,
+    listed_etags: BTreeMap<Key, String>,
     /// The last seen ETag of the notification, for each replica whose messages are watched.
     notifications: BTreeMap<Arc<str>, Option<String>>,
 }
 
 impl WatchSet {
-    /// Starts to watch a topic. A lease that is watched by name is reported at the first poll, whatever its
-    /// state.
+    /// Starts to watch a topic. A lease that is watched by name is reported at the first poll if it exists,
+    /// even if it has not changed.
     pub(crate) async fn add(&mut self, bucket: &Bucket, topic: &Topic) -> Result<(), DriverError> {
         match topic {
-            Topic::Leases if !self.all => {
-                self.listed = list_lease_etags(bucket).await?;
-                self.all = true;
+            Topic::Leases if !self.watches_all_leases => {
+                self.listed_etags = list_lease_etags(bucket).await?;
+                self.watches_all_leases = true;
             }
             Topic::Lease(name) => _ = self.leases.entry(Key::lease(name)).or_default(),
             Topic::Messages(replica) => _ = self.notifications.entry(replica.as_str().into()).or_default(),
@@ -45,7 +44,7 @@ impl WatchSet {
 
     pub(crate) fn remove(&mut self, topic: &Topic) {
         match topic {
-            Topic::Leases => self.all = false,
+            Topic::Leases => self.watches_all_leases = false,
             Topic::Lease(name) => _ = self.leases.remove(&Key::lease(name)),
             Topic::Messages(replica) => _ = self.notifications.remove(replica.as_str()),
             Topic::Session(_) => {}
@@ -54,15 +53,15 @@ impl WatchSet {
 
     /// Returns the changes since the last poll.
     pub(crate) async fn poll(&mut self, bucket: &Bucket) -> Result<Vec<Change>, DriverError> {
-        let mut changes = if self.all || self.leases.len() >= MIN_LEASES_TO_LIST {
-            self.poll_all(bucket).await?
+        let mut changes = if self.watches_all_leases || self.leases.len() >= MIN_LEASES_TO_LIST {
+            self.poll_by_listing(bucket).await?
         } else {
-            self.listed.clear();
+            self.listed_etags.clear();
             self.poll_each(bucket).await?
         };
 
         for (replica, last_etag) in &mut self.notifications {
-            let etag = bucket.tag(&bucket.paths.notification(replica)).await?;
+            let etag = bucket.etag(&bucket.paths.notification(replica)).await?;
             if etag != *last_etag {
                 // The notification was read before the messages, so a later message causes another poll.
                 let messages = bucket.documents(Collection::Message, Selection::Group(replica)).await?;
@@ -88,13 +87,13 @@ impl WatchSet {
     }
 
     /// Polls with one listing, and then reads the leases whose ETag has changed.
-    async fn poll_all(&mut self, bucket: &Bucket) -> Result<Vec<Change>, DriverError> {
+    async fn poll_by_listing(&mut self, bucket: &Bucket) -> Result<Vec<Change>, DriverError> {
         let mut etags = list_lease_etags(bucket).await?;
-        etags.retain(|key, _| self.all || self.leases.contains_key(key));
-        let removed_keys = self.listed.keys().filter(|key| !etags.contains_key(key)).cloned();
+        etags.retain(|key, _| self.watches_all_leases || self.leases.contains_key(key));
+        let removed_keys = self.listed_etags.keys().filter(|key| !etags.contains_key(key)).cloned();
         let mut changes: Vec<_> = removed_keys.map(Change::Removed).collect();
 
-        let changed_leases = etags.iter().filter(|(key, tag)| self.listed.get(key) != Some(tag));
+        let changed_leases = etags.iter().filter(|(key, tag)| self.listed_etags.get(key) != Some(tag));
         let documents = bucket.read_all(changed_leases.map(|(key, _)| key.clone())).await?;
         // A document that cannot be parsed is reported as removed, as in `poll_one`.
         changes.extend(documents.into_iter().map(|(key, result)| match result {
@@ -102,7 +101,7 @@ impl WatchSet {
             Err(_) => Change::Removed(key),
         }));
 
-        self.listed = etags;
+        self.listed_etags = etags;
         Ok(changes)
     }
 }
@@ -119,7 +118,7 @@ async fn poll_one(
             *last_revision = Some(document.revision.clone());
             Ok(Some(Change::Written(key.clone(), document)))
         }
-        Ok(Lookup::Nothing | Lookup::Tombstone(..)) => {
+        Ok(Lookup::Missing | Lookup::Tombstone(..)) => {
             Ok(last_revision.take().map(|_| Change::Removed(key.clone())))
         }
         // One unparsable document must not end the subscription, so it is reported as removed. The

@@ -49,7 +49,9 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The HTTP client of a store. Clones share its state.
 #[derive(Debug, Clone)]
-pub(crate) struct Wire(Arc<Shared>);
+pub(crate) struct Wire {
+    shared: Arc<Shared>,
+}
 
 #[derive(Debug)]
 struct Shared {
@@ -58,7 +60,7 @@ struct Shared {
     clock: ServerClock,
     limits: Limits,
     /// Whether the service announced that it will delete one of our objects.
-    expires: AtomicBool,
+    has_expiration_rule: AtomicBool,
     /// How often the service has rejected the access keys.
     refusals: AtomicU64,
 }
@@ -69,33 +71,34 @@ struct Silence(Duration);
 
 impl Wire {
     pub(crate) fn new(limits: Limits, tls: TlsClient) -> Self {
-        Self(Arc::new(Shared {
+        let shared = Arc::new(Shared {
             tls,
             pool: Pool::default(),
             clock: ServerClock::default(),
             limits,
-            expires: AtomicBool::new(false),
+            has_expiration_rule: AtomicBool::new(false),
             refusals: AtomicU64::new(0),
-        }))
+        });
+        Self { shared }
     }
 
     pub(crate) fn limits(&self) -> &Limits {
-        &self.0.limits
+        &self.shared.limits
     }
 
     /// Returns how often the service has refused the keys.
     pub(crate) fn refusals(&self) -> u64 {
-        self.0.refusals.load(Ordering::Relaxed)
+        self.shared.refusals.load(Ordering::Relaxed)
     }
 
     /// See [`Driver::time`](leasehold_core::driver::Driver::time).
     pub(crate) fn time(&self) -> Option<u64> {
-        self.0.clock.time()
+        self.shared.clock.time()
     }
 
     /// Whether a lifecycle rule of the bucket deletes our objects, as far as the service has announced it.
-    pub(crate) fn expires(&self) -> bool {
-        self.0.expires.load(Ordering::Relaxed)
+    pub(crate) fn has_expiration_rule(&self) -> bool {
+        self.shared.has_expiration_rule.load(Ordering::Relaxed)
     }
 }
 
@@ -162,7 +165,7 @@ impl Shared {
             self.clock.learn_seconds(time, sent_at);
         }
         if answer.headers().contains_key("x-amz-expiration") {
-            self.expires.store(true, Ordering::Relaxed);
+            self.has_expiration_rule.store(true, Ordering::Relaxed);
         }
         if refuses_keys(&answer) {
             self.refusals.fetch_add(1, Ordering::Relaxed);
@@ -197,7 +200,7 @@ impl HttpConnector for Wire {
 
 impl HttpService for Wire {
     fn call<'a: 'c, 'c>(&'a self, request: HttpRequest) -> BoxFuture<'c, Result<HttpResponse, HttpError>> {
-        Box::pin(self.0.send(request))
+        Box::pin(self.shared.send(request))
     }
 }
 
@@ -229,7 +232,7 @@ mod tests {
     #[tokio::test]
     async fn the_service_tells_its_time_and_whether_it_removes_objects() {
         let wire = Wire::new(Limits::default(), TlsClient::default());
-        assert_eq!((wire.time(), wire.expires()), (None, false));
+        assert_eq!((wire.time(), wire.has_expiration_rule()), (None, false));
         for (answer, expected) in [
             ("200 OK\r\nDate: Sun, 06 Nov 1994 08:49:37 GMT", 784_111_777_000),
             (
@@ -241,7 +244,7 @@ mod tests {
             // The answer may be from the end of that second, but never from before it.
             assert!(wire.time().is_some_and(|time| time >= expected), "{:?}", wire.time());
         }
-        assert!(wire.expires());
+        assert!(wire.has_expiration_rule());
         let elsewhere =
             ask(&wire, "301 Moved Permanently\r\nx-amz-bucket-region: eu-west-1").await.unwrap_err();
         assert!(elsewhere.to_string().contains("region=eu-west-1"), "{elsewhere}");

@@ -79,12 +79,10 @@ async fn get_json<T: DeserializeOwned>(link: &Link, target: &str) -> Result<T, D
 
 fn check_servers(leader: &str, servers: usize) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let mut add =
-        |severity, code, text: &str| findings.push(Finding { severity, code, text: text.to_owned() });
     if leader.is_empty() {
         let text = "The servers have no leader, so no lease is granted or renewed. More than half of them must be able \
                     to reach each other. Start the missing servers, and check the network between them.";
-        add(Severity::Danger, "no-leader", text);
+        findings.push(Finding { severity: Severity::Danger, code: "no-leader", text: text.to_owned() });
     }
 
     let text = match servers {
@@ -98,7 +96,7 @@ fn check_servers(leader: &str, servers: usize) -> Vec<Finding> {
         }
         _ => return findings,
     };
-    add(Severity::Info, "standalone", text);
+    findings.push(Finding { severity: Severity::Info, code: "standalone", text: text.to_owned() });
     findings
 }
 
@@ -107,16 +105,20 @@ fn check_agent(agent: &Host, settings: Option<&Settings>, servers: usize) -> Vec
     let mut findings = Vec::new();
     let mut add = |severity, code, text: String| findings.push(Finding { severity, code, text });
     let Some(settings) = settings else {
-        let text =
-            "shows its settings only to tokens with the permission `agent:read`, so they were not checked.";
-        add(Severity::Info, "blind", format!("{agent} {text}"));
+        let text = format!(
+            "{agent} shows its settings only to tokens with the permission `agent:read`, so they were not \
+             checked."
+        );
+        add(Severity::Info, "blind", text);
         return findings;
     };
 
     if settings.is_in_memory {
-        let text = "runs with -dev and keeps all data in memory. After a restart, a lease that is still held can be \
-                    granted to another replica. Use -data-dir instead.";
-        add(Severity::Danger, "no-persistence", format!("{agent} {text}"));
+        let text = format!(
+            "{agent} runs with -dev and keeps all data in memory. After a restart, a lease that is still \
+             held can be granted to another replica. Use -data-dir instead."
+        );
+        add(Severity::Danger, "no-persistence", text);
     }
 
     let is_local_single_server = agent.is_loopback() && servers == 1;
@@ -129,22 +131,23 @@ fn check_agent(agent: &Host, settings: Option<&Settings>, servers: usize) -> Vec
     if let Some(connection_limit) = settings.connection_limit
         && (1..MIN_CONNECTION_LIMIT).contains(&connection_limit)
     {
-        let text = "connections from one host, and each process here may need 10. Further connections are refused, and \
-                    leases can be lost. Raise `limits.http_max_conns_per_client`.";
-        add(
-            Severity::Warning,
-            "few-connections",
-            format!("{agent} accepts at most {connection_limit} {text}"),
+        let text = format!(
+            "{agent} accepts at most {connection_limit} connections from one host, and each process here \
+             may need 10. Further connections are refused, and leases can be lost. Raise \
+             `limits.http_max_conns_per_client`."
         );
+        add(Severity::Warning, "few-connections", text);
     }
 
     if let Some(rate_limit) = settings.rate_limit
         && !settings.is_server
         && (0.0..MIN_RATE_LIMIT).contains(&rate_limit)
     {
-        let text = "requests a second to the servers, and each renewal is one. Further requests are refused, and \
-                    leases can be lost. Raise `limits.rpc_rate`.";
-        add(Severity::Warning, "rate-limit", format!("{agent} forwards at most {rate_limit} {text}"));
+        let text = format!(
+            "{agent} forwards at most {rate_limit} requests a second to the servers, and each renewal is \
+             one. Further requests are refused, and leases can be lost. Raise `limits.rpc_rate`."
+        );
+        add(Severity::Warning, "rate-limit", text);
     }
     findings
 }

@@ -144,7 +144,7 @@ impl Connect for ConsulDocuments {
 
         // Checks that this is an agent, that the cluster has a leader, and that the token is accepted, and
         // reads the time. A list would not do, because it only omits keys that the token may not read.
-        let folder = client.keys.folder();
+        let folder = client.keys.message_folder();
         let result = client.read(&format!("kv/{folder}?consistent")).await;
         if result.map_err(|error| error.with_unknown(false))?.is_empty() {
             // Create the key that keeps the folder of messages from being empty. A blocking query on an empty

@@ -3,7 +3,7 @@
 //! ```text
 //! leasehold/lease/LEASE          a lease
 //! leasehold/candidate/LEASE/ID   one item of a group
-//! leasehold/message/             an empty key; see `Keys::folder`
+//! leasehold/message/             an empty key; see `Keys::message_folder`
 //! ```
 //!
 //! In names, everything except ASCII letters, digits, `-`, `_`, and dots after the first character is
@@ -35,7 +35,7 @@ impl Keys {
 
     /// Returns the prefix of messages. The store keeps an empty key at this path, because a blocking query
     /// on a prefix without keys returns whenever any key of the cluster changes.
-    pub(crate) fn folder(&self) -> String {
+    pub(crate) fn message_folder(&self) -> String {
         self.prefix_of_selection(Collection::Message, Selection::Prefix(""))
     }
 
@@ -45,7 +45,7 @@ impl Keys {
         Some(match topic {
             Topic::Leases => self.prefix_of_selection(Collection::Lease, Selection::Prefix("")),
             Topic::Lease(name) => self.path(&Key::lease(name)),
-            Topic::Messages(_) => self.folder(),
+            Topic::Messages(_) => self.message_folder(),
             Topic::Session(_) => return None,
         })
     }

@@ -29,13 +29,14 @@ impl KvClient {
     /// linearizable only if the query contains `consistent`.
     pub(crate) async fn read(&self, target: &str) -> Result<Vec<Pair>, DriverError> {
         let answer = self.link.call(&Method::GET, target, Bytes::new()).await?;
-        pairs::pairs(&answer).map(|(pairs, _)| pairs)
+        let (items, _index) = pairs::parse_list(&answer)?;
+        Ok(items)
     }
 
     /// Runs a transaction. Returns the key's index, or `None` if the condition did not hold.
     pub(crate) async fn change(&self, transaction: Transaction<'_>) -> Result<Option<u64>, DriverError> {
         let body = transaction.to_json(self.link.namespace()).into();
         let answer = self.link.call(&Method::PUT, "txn", body).await?;
-        pairs::outcome(&answer)
+        pairs::parse_transaction(&answer)
     }
 }

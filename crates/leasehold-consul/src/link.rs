@@ -137,14 +137,14 @@ impl Link {
         Box::pin(answer).await.unwrap_or_else(|| Err(Failure::timeout(limits.request())))
     }
 
-    /// Sends a request that the agent may answer later, within `wait`, when something changes.
-    pub(crate) async fn wait(
+    /// Sends a request that the agent may answer later, within `max_wait`, when something changes.
+    pub(crate) async fn blocking_query(
         &self,
         connections: &Arc<Connections>,
         target: &str,
-        wait: Duration,
+        max_wait: Duration,
     ) -> Result<Answer, Failure> {
-        let time_limit = wait + self.limits().request();
+        let time_limit = max_wait + self.limits().request();
         let result = timeout(time_limit, self.send(connections, &Method::GET, target, Bytes::new())).await;
         result.unwrap_or_else(|_| {
             // The connection may be dead, so make later requests open new ones.

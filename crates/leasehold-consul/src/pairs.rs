@@ -37,12 +37,12 @@ pub(crate) struct Transaction<'a> {
 #[derive(Debug, Serialize)]
 struct Operation<'a> {
     #[serde(rename = "KV")]
-    kv: Step<'a>,
+    kv: KvOperation<'a>,
 }
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Step<'a> {
+struct KvOperation<'a> {
     verb: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     namespace: Option<&'a str>,
@@ -54,9 +54,9 @@ struct Step<'a> {
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Outcome {
+struct TransactionResponse {
     results: Option<Vec<OperationResult>>,
-    errors: Option<Vec<Refusal>>,
+    errors: Option<Vec<OperationError>>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -67,7 +67,7 @@ struct OperationResult {
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Refusal {
+struct OperationError {
     what: String,
 }
 
@@ -94,7 +94,7 @@ impl<'a> Transaction<'a> {
     pub(crate) fn to_json(&self, namespace: Option<&str>) -> Vec<u8> {
         let Self { verbs, key, index, ref value } = *self;
         let value = value.as_deref();
-        let operation = |&verb| Operation { kv: Step { verb, namespace, key, index, value } };
+        let operation = |&verb| Operation { kv: KvOperation { verb, namespace, key, index, value } };
         serde_json::to_vec(&verbs.iter().map(operation).collect::<Vec<_>>()).unwrap_or_default()
     }
 }
@@ -102,28 +102,24 @@ impl<'a> Transaction<'a> {
 /// Consul's errors if a document has another index, or no longer exists.
 const STALE_INDEX_ERRORS: [&str; 3] = ["index is stale", "failed index check", "failed to check index"];
 
-/// Returns the index of the written document; `None` if the document had another index than expected.
-pub(crate) fn outcome(answer: &Answer) -> Result<Option<u64>, DriverError> {
+/// Parses the answer to a [`Transaction`] into the key's modify index, which is 0 if the answer has none.
+/// Returns `None` if the condition did not hold.
+pub(crate) fn parse_transaction(answer: &Answer) -> Result<Option<u64>, DriverError> {
     if !matches!(answer.status, StatusCode::OK | StatusCode::CONFLICT) {
         return Err(Failure::from_response(answer.status, &answer.body).into());
     }
-    let Ok(outcome) = serde_json::from_slice::<Outcome>(&answer.body) else {
+    let Ok(response) = serde_json::from_slice::<TransactionResponse>(&answer.body) else {
         return Err(not_consul_error().with_unknown(true));
     };
 
-    match outcome.errors.and_then(|errors| errors.into_iter().next()) {
-        Some(refusal) if STALE_INDEX_ERRORS.iter().any(|stale| refusal.what.contains(stale)) => Ok(None),
-        Some(refusal) => Err(Failure::from_response(answer.status, refusal.what.as_bytes()).into()),
+    match response.errors.and_then(|errors| errors.into_iter().next()) {
+        Some(error) if STALE_INDEX_ERRORS.iter().any(|stale| error.what.contains(stale)) => Ok(None),
+        Some(error) => Err(Failure::from_response(answer.status, error.what.as_bytes()).into()),
         None => {
-            let result = outcome.results.and_then(|results| results.into_iter().next());
+            let result = response.results.and_then(|results| results.into_iter().next());
             Ok(Some(result.and_then(|result| result.kv).map_or(0, |pair| pair.modify_index)))
         }
     }
-}
-
-/// Returns the documents of an answer, and the index of the whole answer.
-pub(crate) fn pairs(answer: &Answer) -> Result<(Vec<Pair>, u64), DriverError> {
-    parse_list(answer)
 }
 
 /// Parses an answer into its items and its `X-Consul-Index`. Consul reports an empty list with status 404.
@@ -148,7 +144,7 @@ fn not_consul_error() -> DriverError {
 impl Pair {
     /// Returns a hash that identifies the pair's state. The index alone is not enough, because it repeats
     /// after a snapshot was restored.
-    pub(crate) fn state(&self) -> u64 {
+    pub(crate) fn fingerprint(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         (self.modify_index, &self.value).hash(&mut hasher);
         hasher.finish()

@@ -63,7 +63,7 @@ impl Config {
     }
 
     /// Returns the settings for a connection to a member, with the current certificates.
-    pub(crate) fn endpoint(&self, member: &Host) -> Result<Route, StoreErrorKind> {
+    pub(crate) fn route(&self, member: &Host) -> Result<Route, StoreErrorKind> {
         let mut route = Route::new(member, self.tls.clone())?;
         route.endpoint = route
             .endpoint

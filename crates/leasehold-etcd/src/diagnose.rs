@@ -22,7 +22,8 @@ struct KnownBug {
 
 /// Known bugs of etcd that can end leases. Only the first match is reported, so the worst comes first.
 ///
-/// Later releases only narrow the race of a paused leader, so the driver [avoids it](crate::epoch) on all.
+/// The fix for [`STALE_LEADER`] is incomplete, so the driver [guards against it](crate::epoch) on every
+/// release.
 const KNOWN_BUGS: &[KnownBug] = &[
     KnownBug { release_line: (3, 5), fixed_in: 3, severity: Severity::Danger, description: DIVERGED_DATA },
     KnownBug { release_line: (3, 4), fixed_in: 31, severity: Severity::Warning, description: STALE_LEADER },
@@ -64,7 +65,7 @@ pub(crate) async fn findings(link: &Link, config: &Config) -> Result<Vec<Finding
     Ok(findings)
 }
 
-/// Logs the findings above `Info`, in the background, when a store is opened.
+/// Checks the members in the background, and logs the findings above `Info`. Runs when a store is opened.
 pub(crate) fn warn(link: Arc<Link>, config: &Config) {
     let config = config.clone();
     tokio::spawn(async move {
@@ -109,9 +110,11 @@ fn check_member(member: &Host, status: &StatusResponse) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut add = |severity, code, text: String| findings.push(Finding { severity, code, text });
     if status.leader == 0 {
-        let text = "has no leader, so no lease is granted or renewed. More than half of all members must be able to \
-                    reach each other. Start the missing members, and check the network between them.";
-        add(Severity::Danger, "no-leader", format!("{member} {text}"));
+        let text = format!(
+            "{member} has no leader, so no lease is granted or renewed. More than half of all members must \
+             be able to reach each other. Start the missing members, and check the network between them."
+        );
+        add(Severity::Danger, "no-leader", text);
     }
 
     let has_alarm = |name: &str| status.errors.iter().any(|error| error.contains(name));

@@ -5,13 +5,16 @@
 //! conditional write of one entry, and a *claim* is an entry that records who holds a lock. A write first
 //! gets an etcd lease from [`Leases`], and then attaches the entry to it. An etcd lease from before a raft
 //! election [may be revoked early](crate::epoch), so after an election its entry moves to a new one.
+//!
+//! A *permanent* entry, such as a claim, keeps its value after it has expired. An *attachment* is a blob that
+//! is stored with an entry, such as the note that a holder leaves for the next one.
 
 use crate::{
     config::{Config, MIN_TTL},
     diagnose, entry,
     error::Failure,
     keys::{Keys, Part},
-    leases::{Grant, Leases, Source},
+    leases::{Grant, Leases, Source, WriteId},
     link::Link,
     prefetch::Prefetch,
     rpc::{Compare, KeyValue, LeaseRevoke, NO_LEASE, Operation, Range, RangeResponse, Txn, TxnResponse},
@@ -47,12 +50,25 @@ pub struct EtcdDriver {
     capabilities: Capabilities,
 }
 
-/// The result of the steps that come before the transaction that claims a free entry.
-enum ClaimPreparation {
-    /// The result of [`Leases::lease_for`].
-    Lease((Grant, Source)),
+/// The result of the requests that precede the transaction of a put.
+enum Preparation {
+    /// No request was needed.
+    Skipped,
+    /// The etcd lease for the first attempt.
+    Lease(Grant, Source),
     /// The condition of the swap does not hold. Contains the entry as it was read, if it exists.
     Conflict(Option<Entry>),
+}
+
+/// What one attempt of a put was sent with.
+#[derive(Clone, Copy)]
+struct Attempt {
+    lease: Grant,
+    source: Source,
+    /// The ttl of `lease`; `None` for a release, which needs no etcd lease.
+    lease_ttl: Option<Duration>,
+    /// The result of [`Leases::begin_write`].
+    write: Option<WriteId>,
 }
 
 impl EtcdDriver {
@@ -69,7 +85,7 @@ impl EtcdDriver {
     /// Returns the etcd lease of an entry, if it is live and has this version.
     fn lease_of(&self, key: &Key, version: &Version, kvs: &[KeyValue]) -> Option<i64> {
         find_key(kvs, &self.keys.value(key)).filter(|value| value.value == version.as_bytes())?;
-        find_key(kvs, &self.keys.lease_key(key)).map(|timed| timed.lease)
+        find_key(kvs, &self.keys.lease_key(key)).map(|kv| kv.lease)
     }
 
     /// Builds an entry from its keys. If their etcd lease has ended, they are read again, because another
@@ -141,22 +157,11 @@ impl EtcdDriver {
     async fn put(&self, swap: &Swap, text: &str) -> Result<Swapped, DriverError> {
         let key = &swap.key;
         let started_at = BootClock.now();
-        let is_free = matches!(swap.condition, Condition::Absent | Condition::Unchanged { live: false, .. });
-        let mut prepared = None;
-        if let Some(ttl) = swap.ttl
-            && is_free
-            && key.collection != Collection::Message
-        {
-            // Boxed, so that the future of a renewal does not reserve space for these two requests.
-            match Box::pin(self.prepare_claim(swap, ttl)).await? {
-                ClaimPreparation::Lease(lease) => prepared = Some(lease),
-                ClaimPreparation::Conflict(entry) => return Ok(Swapped::Conflict(entry)),
-            }
-        } else if let Some(ttl) = swap.ttl
-            && is_renewal()
-        {
-            prepared = Some(Box::pin(self.lease_for_renewal(key, ttl)).await.map_err(read_error)?);
-        }
+        let mut prepared = match self.prepare_put(swap).await? {
+            Preparation::Skipped => None,
+            Preparation::Lease(lease, source) => Some((lease, source)),
+            Preparation::Conflict(entry) => return Ok(Swapped::Conflict(entry)),
+        };
         let version = entry::write(text, swap.ttl);
         let mut lease_ttl = swap.ttl;
         loop {
@@ -186,18 +191,9 @@ impl EtcdDriver {
                 continue;
             }
             let swapped = self.outcome(swap, version, answer).await?;
-            if matches!(source, Source::Spare | Source::New)
-                && let Some(ttl) = lease_ttl
-            {
-                match &swapped {
-                    Swapped::Done(_) => self.leases.remember(key, lease, ttl),
-                    _ => self.leases.give_back(lease, source, ttl),
-                }
-            }
-            if let (Swapped::Done(_), None, Some(write)) = (&swapped, swap.ttl, write) {
-                self.leases.on_released(key, write);
-            }
-            // The etcd lease of a message is never kept alive, so no leader ends it early.
+            self.update_lease_cache(swap, &swapped, Attempt { lease, source, lease_ttl, write });
+            // After an election, the former leader may revoke the etcd lease early, so move the entry. That
+            // affects only etcd leases that are kept alive, which those of messages never are.
             if let (Swapped::Done(version), Some(ttl)) = (&swapped, lease_ttl)
                 && key.collection != Collection::Message
                 && !self.leases.is_current(lease)
@@ -205,6 +201,44 @@ impl EtcdDriver {
                 return Box::pin(self.confirm_after_election(key, version, ttl)).await;
             }
             return Ok(swapped);
+        }
+    }
+
+    /// Gets the etcd lease for a put that claims a free entry, or that renews one.
+    async fn prepare_put(&self, swap: &Swap) -> Result<Preparation, DriverError> {
+        let Some(ttl) = swap.ttl else { return Ok(Preparation::Skipped) };
+        let is_free = matches!(swap.condition, Condition::Absent | Condition::Unchanged { live: false, .. });
+        // Both futures are boxed, so that those of other writes do not reserve space for their requests.
+        if is_free && swap.key.collection != Collection::Message {
+            Box::pin(self.prepare_claim(swap, ttl)).await
+        } else if is_renewal() {
+            let (lease, source) =
+                Box::pin(self.lease_for_renewal(&swap.key, ttl)).await.map_err(read_error)?;
+            Ok(Preparation::Lease(lease, source))
+        } else {
+            Ok(Preparation::Skipped)
+        }
+    }
+
+    /// Records which etcd lease an entry uses after a put, and gives up the one that it does not need.
+    fn update_lease_cache(&self, swap: &Swap, swapped: &Swapped, attempt: Attempt) {
+        let Attempt { lease, source, lease_ttl, write } = attempt;
+        let is_done = matches!(swapped, Swapped::Done(_));
+        if matches!(source, Source::Spare | Source::New)
+            && let Some(ttl) = lease_ttl
+        {
+            if is_done {
+                self.leases.remember(&swap.key, lease, ttl);
+            } else {
+                self.leases.give_back(lease, source, ttl);
+            }
+        }
+        let is_release = swap.ttl.is_none();
+        if is_done
+            && is_release
+            && let Some(write) = write
+        {
+            self.leases.on_released(&swap.key, write);
         }
     }
 
@@ -247,7 +281,7 @@ impl EtcdDriver {
     /// Creating an etcd lease is a write of the whole cluster, so the read comes first if the caller only
     /// guesses that the entry is missing or has expired. If the caller has seen a release, both share a round
     /// trip.
-    async fn prepare_claim(&self, swap: &Swap, ttl: Duration) -> Result<ClaimPreparation, DriverError> {
+    async fn prepare_claim(&self, swap: &Swap, ttl: Duration) -> Result<Preparation, DriverError> {
         let key = &swap.key;
         let is_released =
             matches!(&swap.condition, Condition::Unchanged { version, .. } if entry::is_released(version));
@@ -263,13 +297,13 @@ impl EtcdDriver {
             if let Some(Ok((lease, source))) = early_lease {
                 self.leases.give_back(lease, source, ttl);
             }
-            return found.map(ClaimPreparation::Conflict);
+            return found.map(Preparation::Conflict);
         }
         let lease = match early_lease {
             Some(lease) => lease,
             None => self.leases.lease_for(key, ttl).await,
         };
-        lease.map(ClaimPreparation::Lease).map_err(read_error)
+        lease.map(|(grant, source)| Preparation::Lease(grant, source)).map_err(read_error)
     }
 
     /// Returns the operations that write an entry and its attachment. A permanent entry must outlive its
@@ -316,27 +350,27 @@ impl EtcdDriver {
     /// move to a new etcd lease: after an election, for another ttl, or because another process has extended
     /// it.
     async fn extend(&self, key: &Key, version: &Version, ttl: Duration) -> Result<Swapped, DriverError> {
-        let mut kept = self.leases.extend(key, ttl).await?;
+        let mut extended_lease = self.leases.extend(key, ttl).await?;
         // A raft election has used up much of the holder's time, so the entry is moved without reading it
         // first.
         if let Some(outdated) = self.leases.outdated(key) {
             if self.move_to_new_lease(key, version, outdated, ttl).await? {
                 return Ok(Swapped::Done(version.clone()));
             }
-            kept = self.leases.extend(key, ttl).await?;
+            extended_lease = self.leases.extend(key, ttl).await?;
         }
         // Each repetition means that another request has changed or moved the entry.
         loop {
-            let kvs = self.range(key).await.map_err(|error| error.with_unknown(kept.is_some()))?;
+            let kvs = self.range(key).await.map_err(|error| error.with_unknown(extended_lease.is_some()))?;
             let Some(attached_id) = self.lease_of(key, version, &kvs) else {
                 return self.to_entry(key, &kvs).await.map(Swapped::Conflict);
             };
             let is_extended =
-                kept.is_some_and(|lease| lease.id == attached_id && self.leases.is_current(lease));
+                extended_lease.is_some_and(|lease| lease.id == attached_id && self.leases.is_current(lease));
             if is_extended || self.move_to_new_lease(key, version, attached_id, ttl).await? {
                 return Ok(Swapped::Done(version.clone()));
             }
-            kept = self.leases.extend(key, ttl).await?;
+            extended_lease = self.leases.extend(key, ttl).await?;
         }
     }
 
@@ -387,7 +421,8 @@ impl EtcdDriver {
                 self.leases.keep_alive(lease, ttl).await?
                     && read_lease_id().await.map_err(|error| error.with_unknown(true))? == Some(lease)
             }
-            // The value stays, so the claim will look expired. A note or a reservation must wait for space.
+            // End the entry by deleting only the key that has its etcd lease. The value of a claim stays, so
+            // it looks expired instead of released. A change for which that is not enough fails.
             (Write::Put(_), None, Attachment::Keep | Attachment::Delete) | (Write::Delete, ..) => {
                 let keeps_note = swap.attachment == Attachment::Keep && self.attachment(key).await?.is_some();
                 let deletes_permanent = swap.write == Write::Delete && key.collection.is_permanent();
@@ -396,7 +431,7 @@ impl EtcdDriver {
                 }
                 match self.transact(swap, vec![Operation::delete(self.keys.lease_key(key))]).await {
                     Ok(answer) => answer.succeeded,
-                    // An old server allows no transaction at all.
+                    // An old server refuses every transaction while it is full, so revoke the etcd lease.
                     Err(failure) if failure.is_full() && unused_lease == Some(lease) => {
                         self.link.call(LeaseRevoke { id: lease }).await.map(|()| true)?
                     }
@@ -435,8 +470,8 @@ impl EtcdDriver {
         let is_full = failure.is_full();
         let error = DriverError::from(failure);
         let Ok(entry) = self.read(&swap.key).await else { return Err(error) };
-        // A full cluster has finished with the request, so an unchanged entry is proof. After any other
-        // failure, the request may still arrive.
+        // A full cluster has finished with the request, so an unchanged entry proves that it had no effect.
+        // After any other failure, the request may still arrive.
         let is_refused = is_full && swap.condition != Condition::Always;
         swap.settle(&version, entry.as_ref(), Some(&error))
             .unwrap_or_else(|| Err(error.with_unknown(!is_refused)))
@@ -525,7 +560,7 @@ impl Driver for EtcdDriver {
     }
 
     fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {
-        // A held lease has two keys.
+        // The limit counts keys, and a live permanent entry has two: its value and its time key.
         let first = Range {
             limit: 2 * PAGE as i64,
             ..self.keys.range_of_selection(collection, Selection::Prefix(prefix))

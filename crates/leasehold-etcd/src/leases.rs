@@ -26,12 +26,13 @@ use std::{
 };
 
 /// The cache keeps at least this many etcd leases. Above this number, it removes those that have ended.
-const MIN_CACHE_LIMIT: usize = 1_024;
+const MIN_PRUNE_THRESHOLD: usize = 1_024;
 /// Messages that are sent within this period share an etcd lease, and so live longer by up to this time.
 const SHARING_PERIOD: Duration = Duration::from_secs(10);
 /// An etcd lease with at most this ttl becomes a spare after a release. A longer one is revoked.
 const MAX_REUSED_TTL_SECS: i64 = 60;
-/// An etcd lease stays retired for its ttl and this time, which outlasts each answer that could cache it.
+/// How long beyond its ttl an etcd lease stays retired. This outlasts any request in flight whose answer
+/// could put the lease back into the cache.
 const RETIREMENT_MARGIN: Duration = Duration::from_secs(120);
 /// How long a release waits for the revocation.
 const REVOKE_TIMEOUT: Duration = Duration::from_millis(250);
@@ -42,7 +43,7 @@ const SUB_SECOND_TTL: Duration = Duration::from_millis(500);
 pub(crate) struct Leases {
     link: Arc<Link>,
     // A std mutex, because it is never held across an await.
-    granted: Mutex<LeaseCache>,
+    cache: Mutex<LeaseCache>,
     /// The [retired](Self::retire) etcd leases, and until when each is remembered.
     retired: Mutex<HashMap<i64, Moment>>,
 }
@@ -51,10 +52,11 @@ pub(crate) struct Leases {
 struct LeaseCache {
     by_entry: HashMap<Key, CachedLease>,
     spares: Spares<Grant>,
-    /// Numbers the writes of all entries, because an etcd lease can return to an entry as a spare.
+    /// Numbers the writes of all entries. A count for each cached lease would repeat its numbers when an etcd
+    /// lease returns to the same entry as a spare.
     writes: u64,
     /// The size of `by_entry` at which expired leases are removed.
-    limit: usize,
+    prune_threshold: usize,
 }
 
 /// Where the etcd lease for a write comes from.
@@ -85,10 +87,9 @@ pub(crate) struct Grant {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CachedLease {
     grant: Grant,
-    /// The ttl, in whole seconds.
-    seconds: i64,
+    ttl_secs: i64,
     /// When the lease ends, unless it was kept alive since.
-    until: Moment,
+    expires_at: Moment,
     /// The number of the last write of the entry that has begun since the lease was cached.
     last_write: Option<u64>,
 }
@@ -101,7 +102,7 @@ pub(crate) struct WriteId {
 }
 
 /// Converts a ttl to etcd's whole seconds. Rounds up, so that no entry lives shorter than requested.
-fn seconds(ttl: Duration) -> i64 {
+fn ceil_secs(ttl: Duration) -> i64 {
     i64::try_from(ttl.as_nanos().div_ceil(1_000_000_000)).unwrap_or(i64::MAX)
 }
 
@@ -115,7 +116,7 @@ fn cache_key(key: &Key) -> Key {
 
 impl Leases {
     pub(crate) fn new(link: Arc<Link>) -> Self {
-        Self { link, granted: Mutex::default(), retired: Mutex::default() }
+        Self { link, cache: Mutex::default(), retired: Mutex::default() }
     }
 
     /// Returns an etcd lease for an entry that is about to be written, and its source. A spare or a
@@ -170,7 +171,7 @@ impl Leases {
 
     /// Returns the etcd lease of an entry, if it is no longer [current](Self::is_current).
     pub(crate) fn outdated(&self, key: &Key) -> Option<i64> {
-        let grant = lock(&self.granted).by_entry.get(key)?.grant;
+        let grant = lock(&self.cache).by_entry.get(key)?.grant;
         if self.is_current(grant) { None } else { Some(grant.id) }
     }
 
@@ -181,26 +182,26 @@ impl Leases {
     }
 
     fn take_spare(&self, ttl: Duration) -> Option<Grant> {
-        let spare = lock(&self.granted).spares.take(BootClock.now(), seconds(ttl));
+        let spare = lock(&self.cache).spares.take(BootClock.now(), ceil_secs(ttl));
         spare.filter(|grant| self.is_reusable(*grant))
     }
 
-    /// Forgets the etcd lease of a candidacy that is about to be removed. Returns it if it can become a
-    /// [spare](Self::add_spare) once the removal is confirmed.
+    /// Forgets the etcd lease of a candidate (an entry in the queue for a lock) that is about to be removed.
+    /// Returns it if it can become a [spare](Self::add_spare) once the removal is confirmed.
     pub(crate) fn take_for_withdrawal(&self, key: &Key) -> Option<CachedLease> {
-        // Only the first write is known to be over. A refresh may still arrive, and the next user of the etcd
-        // lease would keep its entry alive.
-        lock(&self.granted).by_entry.remove(key).filter(|lease| lease.last_write.is_none())
+        // Reuse the lease only if the entry was written just once. A later write may still be in flight, and
+        // recreate the entry. The next user of the etcd lease would then keep that entry alive.
+        lock(&self.cache).by_entry.remove(key).filter(|lease| lease.last_write.is_none())
     }
 
     pub(crate) fn add_spare(&self, lease: CachedLease) {
-        lock(&self.granted).spares.add(BootClock.now(), lease.seconds, lease.grant, lease.until);
+        lock(&self.cache).spares.add(BootClock.now(), lease.ttl_secs, lease.grant, lease.expires_at);
     }
 
     /// Keeps the cached etcd lease of an entry alive, and returns it. Returns `None` if there is none with
     /// this ttl, or if it has ended or is not [current](Self::is_current).
     pub(crate) async fn extend(&self, key: &Key, ttl: Duration) -> Result<Option<Grant>, Failure> {
-        let Some(lease) = self.get_cached(key).filter(|lease| lease.seconds == seconds(ttl)) else {
+        let Some(lease) = self.get_cached(key).filter(|lease| lease.ttl_secs == ceil_secs(ttl)) else {
             return Ok(None);
         };
         if !self.keep_alive(lease.grant.id, ttl).await? {
@@ -210,10 +211,10 @@ impl Leases {
             return Ok(None);
         }
         // A release may have taken the lease in the meantime, to revoke or to reuse it.
-        let mut granted = lock(&self.granted);
-        match granted.by_entry.get_mut(key) {
+        let mut cache = lock(&self.cache);
+        match cache.by_entry.get_mut(key) {
             Some(cached) if cached.grant == lease.grant => {
-                cached.until = BootClock.now().after(ttl);
+                cached.expires_at = BootClock.now().after(ttl);
                 Ok(Some(cached.grant))
             }
             _ => Ok(None),
@@ -224,13 +225,13 @@ impl Leases {
     pub(crate) async fn keep_alive(&self, id: i64, ttl: Duration) -> Result<bool, Failure> {
         let response =
             self.link.call_with_failover(LeaseKeepAlive { id }, Some(renewal_patience(ttl))).await?;
-        Ok(response.ttl >= seconds(ttl))
+        Ok(response.ttl >= ceil_secs(ttl))
     }
 
     /// Requests a new etcd lease.
     pub(crate) async fn grant(&self, ttl: Duration) -> Result<Grant, Failure> {
         let epoch = self.link.epoch();
-        let id = self.link.call(LeaseGrant { ttl: seconds(ttl) }).await?.id;
+        let id = self.link.call(LeaseGrant { ttl: ceil_secs(ttl) }).await?.id;
         Ok(Grant { id, epoch, dials: self.link.dials() })
     }
 
@@ -246,25 +247,26 @@ impl Leases {
 
     /// Returns the cached etcd lease of an entry, unless it has expired or is not current.
     fn get_cached(&self, key: &Key) -> Option<CachedLease> {
-        let lease = lock(&self.granted).by_entry.get(&cache_key(key)).copied();
-        lease.filter(|lease| BootClock.now() < lease.until && self.is_current(lease.grant))
+        let lease = lock(&self.cache).by_entry.get(&cache_key(key)).copied();
+        lease.filter(|lease| BootClock.now() < lease.expires_at && self.is_current(lease.grant))
     }
 
     /// Records that an entry now uses this etcd lease.
     pub(crate) fn remember(&self, key: &Key, grant: Grant, ttl: Duration) {
         let now = BootClock.now();
-        let mut granted = lock(&self.granted);
-        if granted.by_entry.len() >= granted.limit.max(MIN_CACHE_LIMIT) {
-            granted.by_entry.retain(|_, lease| now < lease.until);
-            // Raising the limit keeps later calls from scanning a cache that has only live leases.
-            granted.limit = granted.by_entry.len() * 2;
+        let mut cache = lock(&self.cache);
+        if cache.by_entry.len() >= cache.prune_threshold.max(MIN_PRUNE_THRESHOLD) {
+            cache.by_entry.retain(|_, lease| now < lease.expires_at);
+            // Raising the threshold keeps later calls from scanning a cache that has only live leases.
+            cache.prune_threshold = cache.by_entry.len() * 2;
         }
-        let lease = CachedLease { grant, seconds: seconds(ttl), until: now.after(ttl), last_write: None };
-        granted.by_entry.insert(cache_key(key), lease);
+        let lease =
+            CachedLease { grant, ttl_secs: ceil_secs(ttl), expires_at: now.after(ttl), last_write: None };
+        cache.by_entry.insert(cache_key(key), lease);
     }
 
-    /// Whether [`lease_for`](Self::lease_for) could prolong a claim, such as one whose grant was never
-    /// answered. Such a claim must expire after its ttl.
+    /// Whether the entry may still be attached to its cached etcd lease, as after an acquisition whose answer
+    /// was lost. Such an entry must expire after its ttl, but [`lease_for`](Self::lease_for) would extend it.
     pub(crate) fn may_be_attached(&self, key: &Key) -> bool {
         self.get_cached(key).is_some()
     }
@@ -272,10 +274,10 @@ impl Leases {
     /// Records that a write of the entry is about to be sent. Returns `None` if the entry has no cached etcd
     /// lease.
     pub(crate) fn begin_write(&self, key: &Key) -> Option<WriteId> {
-        let mut granted = lock(&self.granted);
-        granted.writes += 1;
-        let number = granted.writes;
-        let lease = granted.by_entry.get_mut(key)?;
+        let mut cache = lock(&self.cache);
+        cache.writes += 1;
+        let number = cache.writes;
+        let lease = cache.by_entry.get_mut(key)?;
         lease.last_write = Some(number);
         Some(WriteId { lease: lease.grant.id, number })
     }
@@ -283,24 +285,24 @@ impl Leases {
     /// Makes a spare of the etcd lease that `write` has detached, unless a later write was sent before its
     /// answer came. Earlier writes cannot attach it any more, because they require an earlier version.
     pub(crate) fn on_released(&self, key: &Key, write: WriteId) {
-        let mut granted = lock(&self.granted);
-        if let Some(&lease) = granted.by_entry.get(key)
+        let mut cache = lock(&self.cache);
+        if let Some(&lease) = cache.by_entry.get(key)
             && lease.last_write == Some(write.number)
         {
-            granted.by_entry.remove(key);
-            drop(granted);
+            cache.by_entry.remove(key);
+            drop(cache);
             self.add_spare(lease);
         }
     }
 
     pub(crate) fn forget(&self, key: &Key) {
-        lock(&self.granted).by_entry.remove(&cache_key(key));
+        lock(&self.cache).by_entry.remove(&cache_key(key));
     }
 
     /// Revokes the etcd lease of an entry if it is `id`, and returns whether it did. It is not used again, so
     /// this ends no later claim.
     pub(crate) async fn revoke_if_cached(&self, key: &Key, id: i64) -> Result<bool, Failure> {
-        if lock(&self.granted).by_entry.remove(key).is_none_or(|lease| lease.grant.id != id) {
+        if lock(&self.cache).by_entry.remove(key).is_none_or(|lease| lease.grant.id != id) {
             return Ok(false);
         }
         self.link.call(LeaseRevoke { id }).await.map(|()| true)
@@ -312,7 +314,7 @@ impl Leases {
             Source::New => self.revoke(grant.id),
             Source::Spare => {
                 let now = BootClock.now();
-                lock(&self.granted).spares.add(now, seconds(ttl), grant, now.after(ttl));
+                lock(&self.cache).spares.add(now, ceil_secs(ttl), grant, now.after(ttl));
             }
             Source::Cached | Source::Unowned => {}
         }
@@ -324,22 +326,22 @@ impl Leases {
         tokio::spawn(async move { link.call(LeaseRevoke { id }).await });
     }
 
-    /// Takes the long etcd lease that a change will leave unused. It is not used again, so revoking it ends
-    /// no later claim.
+    /// Removes the etcd lease that `swap` will detach from the cache, if its ttl is too long for a spare.
+    /// Returns its id, for the caller to revoke. That ends no later claim, because no write can use it again.
     pub(crate) fn take_unused(&self, swap: &Swap) -> Option<i64> {
-        let may_end = matches!(
+        let may_detach = matches!(
             (&swap.write, &swap.condition),
             (Write::Delete, _) | (Write::Put(_), Condition::Unchanged { live: true, .. })
         );
-        let mut granted = lock(&self.granted);
-        let cached_ttl_secs = granted.by_entry.get(&swap.key)?.seconds;
-        let becomes_unused = may_end
+        let mut cache = lock(&self.cache);
+        let cached_ttl_secs = cache.by_entry.get(&swap.key)?.ttl_secs;
+        let becomes_unused = may_detach
             && cached_ttl_secs > MAX_REUSED_TTL_SECS
-            && swap.ttl.map(seconds) != Some(cached_ttl_secs);
+            && swap.ttl.map(ceil_secs) != Some(cached_ttl_secs);
         if !becomes_unused {
             return None;
         }
-        granted.by_entry.remove(&swap.key).map(|lease| lease.grant.id)
+        cache.by_entry.remove(&swap.key).map(|lease| lease.grant.id)
     }
 
     /// Revokes an etcd lease and waits briefly for the answer, because the process may be about to exit.
@@ -349,8 +351,8 @@ impl Leases {
 
     /// Returns the remaining time of an existing entry.
     pub(crate) async fn time_to_live(&self, id: i64) -> Result<Liveness, Failure> {
-        let left = self.link.call(LeaseTimeToLive { id }).await?;
-        Ok(match u64::try_from(left.ttl.min(left.granted)) {
+        let response = self.link.call(LeaseTimeToLive { id }).await?;
+        Ok(match u64::try_from(response.ttl.min(response.granted)) {
             // The server rounds down, so less than a second remains, or the lease is about to be removed.
             Ok(0) => Liveness::Live(SUB_SECOND_TTL),
             Ok(secs) => Liveness::Live(Duration::from_secs(secs)),

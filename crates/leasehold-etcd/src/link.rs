@@ -3,6 +3,9 @@
 //! Any member can serve the whole cluster, so all requests share a connection to the first one that answers.
 //! A connection that fails or answers late is marked *unhealthy*, and later requests go to the next member.
 //! It becomes healthy again if it answers before another connection has replaced it.
+//!
+//! To *hedge* a request is to send it on a second connection while the first has not answered. The delay
+//! before that is [`Limits::patience`], or [`Limits::renewal_patience`] for the urgent renewal of a lease.
 
 use crate::{
     config::Config,
@@ -89,7 +92,7 @@ impl Link {
     pub(crate) fn new(config: &Config) -> Result<Self, StoreErrorKind> {
         // Report invalid hosts and certificates now, and not at the first request.
         for member in &config.members {
-            config.endpoint(member)?;
+            config.route(member)?;
         }
         Ok(Self {
             config: config.clone(),
@@ -139,6 +142,10 @@ impl Link {
         self.call_with_retries(request, failover_after).await
     }
 
+    fn healthy_connection(&self) -> Option<Connection> {
+        self.connection.borrow().clone().filter(|connection| self.is_healthy(connection))
+    }
+
     fn unhealthy_connection(&self) -> Option<Connection> {
         self.connection.borrow().as_ref().filter(|connection| !self.is_healthy(connection)).cloned()
     }
@@ -154,21 +161,24 @@ impl Link {
         // Use the cached token, because a login on an unresponsive connection would hold up all requests.
         let token = self.token.current().and_then(|token| Token::clone(&token));
         let limits = self.limits();
-        let answer = unary(&connection.channel, request.clone(), token);
+        let pending_call = unary(&connection.channel, request.clone(), token);
 
         let on_unhealthy = async {
-            // A member with a stalled disk answers some requests quickly, so the next one gets a head start.
+            // A member with a stalled disk still answers some requests quickly. Hold its answer back for a
+            // moment, so that the next member can win and replace it.
             let head_start = sleep(limits.renewal_patience());
-            let answer = with_timeout(limits.for_caller(limits.request()), answer).await?;
+            let answer = with_timeout(limits.for_caller(limits.request()), pending_call).await?;
             self.on_success::<R>(&answer);
             head_start.await;
-            self.on_answer(connection);
+            self.restore_health(connection);
             Ok::<_, Failure>(answer)
         };
         let answer = either_ok(self.call_with_retries(request, failover_after), on_unhealthy).await;
+        // The failure describes only one of the two attempts. The other may have been carried out.
         answer.map_err(|failure| failure.with_no_effect(false))
     }
 
+    /// Records that the auth token was accepted, and the raft term of the answer.
     fn on_success<R: Request>(&self, answer: &R::Response) {
         self.token.accepted();
         if let Some(header) = R::header(answer) {
@@ -190,7 +200,7 @@ impl Link {
         let mut had_no_effect = true;
         loop {
             let connection = self.connect().await.map_err(|failure| failure.with_no_effect(had_no_effect))?;
-            let token = self.token(&connection).await;
+            let token = self.token(&connection.channel).await;
             let sent_at = Instant::now();
             let answer = match &token {
                 Ok(token) => Box::pin(self.send(&connection, &request, token, failover_after)).await,
@@ -200,7 +210,9 @@ impl Link {
                 return answer.inspect(|answer| self.on_success::<R>(answer));
             };
 
-            had_no_effect &= token.is_err() || failure.had_no_effect();
+            // If the login failed, the request was not even sent.
+            let attempt_had_no_effect = token.is_err() || failure.had_no_effect();
+            had_no_effect &= attempt_had_no_effect;
             if failure.is_throttled() && throttled_retries < MAX_THROTTLED_RETRIES {
                 throttled_retries += 1;
                 let pauses = pauses.get_or_insert_with(|| backoff(MIN_THROTTLED_DELAY, MAX_THROTTLED_DELAY));
@@ -211,8 +223,7 @@ impl Link {
             // After a long silence, `send` has already tried the other members.
             let limits = self.limits();
             let was_hedged = sent_at.elapsed() > limits.request() / 2 && limits.patience() < limits.request();
-            let may_repeat =
-                token.is_err() || failure.had_no_effect() || (request.is_repeatable() && !was_hedged);
+            let may_repeat = attempt_had_no_effect || (request.is_repeatable() && !was_hedged);
             let can_recover = self.try_recover(&connection, &token.ok().flatten(), &failure);
             if !can_recover || !may_repeat || retries_left == 0 {
                 return Err(failure.with_no_effect(had_no_effect));
@@ -247,7 +258,7 @@ impl Link {
                 let delay = failover_after.unwrap_or_else(|| limits.patience());
                 or_doubt(Some(delay), answer, || self.mark_unhealthy(&connection))
                     .await
-                    .inspect(|_| self.on_answer(&connection))
+                    .inspect(|_| self.restore_health(&connection))
             }
         };
 
@@ -258,19 +269,18 @@ impl Link {
     /// Asks each member separately: the connected one over the shared connection, the others over new ones.
     pub(crate) async fn call_each<R: Request>(&self, request: R) -> Vec<Result<R::Response, Failure>> {
         let members = &self.config.members;
-        let latest =
-            self.connection.borrow().clone().filter(|shared_connection| self.is_healthy(shared_connection));
+        let latest = self.healthy_connection();
         let answers = members.iter().enumerate().map(async |(index, member)| {
             let shared_connection = latest.as_ref().filter(|latest| latest.number % members.len() == index);
             if let Some(connection) = shared_connection
-                && let Ok(token) = self.token(connection).await
+                && let Ok(token) = self.token(&connection.channel).await
                 && let Ok(answer) = self.call_on_channel(&connection.channel, request.clone(), token).await
             {
                 return Ok(answer);
             }
 
             let channel = self.connect_to(member).await?;
-            let token = self.token(&Connection { channel: channel.clone(), number: 0 }).await?;
+            let token = self.token(&channel).await?;
             self.call_on_channel(&channel, request.clone(), token).await
         });
         futures_util::future::join_all(answers).await
@@ -283,7 +293,7 @@ impl Link {
         connection: &Connection,
         requests: mpsc::UnboundedReceiver<Watch>,
     ) -> Result<Streaming<WatchResponse>, Failure> {
-        let token = self.token(connection).await?;
+        let token = self.token(&connection.channel).await?;
         let mut request = request_with_token(into_stream(requests), token.clone());
         // Without this, a member that is cut off from the others would stay silent forever.
         request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
@@ -323,8 +333,7 @@ impl Link {
     async fn reconnect(&self) -> Result<Connection, Failure> {
         let failed_rounds = self.failed_rounds.load(Ordering::Acquire);
         let mut history = self.attempts.lock().await;
-        if let Some(connection) = self.connection.borrow().clone().filter(|current| self.is_healthy(current))
-        {
+        if let Some(connection) = self.healthy_connection() {
             return Ok(connection);
         }
 
@@ -364,14 +373,14 @@ impl Link {
     }
 
     async fn connect_to(&self, member: &Host) -> Result<Channel, Failure> {
-        let endpoint = self.config.endpoint(member).map_err(|kind| Failure::unsent(&kind))?;
+        let route = self.config.route(member).map_err(|kind| Failure::unsent(&kind))?;
         let dials = self.dials.clone();
         let on_dial = move || {
             dials.fetch_add(1, Ordering::Release);
         };
         // The endpoint's own time limit covers only TCP. A member that hangs accepts the connection, but
         // never answers the TLS handshake.
-        match timeout(self.limits().connect(HANDSHAKE_ROUND_TRIPS), endpoint.connect(on_dial)).await {
+        match timeout(self.limits().connect(HANDSHAKE_ROUND_TRIPS), route.connect(on_dial)).await {
             Ok(result) => result.map_err(|error| Failure::unsent(&error)),
             Err(_) => Err(Failure::unsent(&io::Error::from(io::ErrorKind::TimedOut))),
         }
@@ -383,7 +392,7 @@ impl Link {
     }
 
     /// Takes an unhealthy connection back into use after it has answered, unless another has replaced it.
-    fn on_answer(&self, connection: &Connection) {
+    fn restore_health(&self, connection: &Connection) {
         if self.is_healthy(connection) {
             return;
         }
@@ -420,11 +429,12 @@ impl Link {
         self.token.refused(|_| true);
     }
 
-    async fn token(&self, connection: &Connection) -> Result<Token, Failure> {
+    /// Returns the cached auth token, or logs in over `channel`.
+    async fn token(&self, channel: &Channel) -> Result<Token, Failure> {
         let Some((user, password)) = &self.config.login else { return Ok(None) };
         let load = || {
             let login = Authenticate { name: user.clone(), password: password.reveal().as_ref().to_owned() };
-            log_in(connection.channel.clone(), login, self.limits().request())
+            log_in(channel.clone(), login, self.limits().request())
         };
         Ok(Token::clone(&*self.token.get(load).await?))
     }

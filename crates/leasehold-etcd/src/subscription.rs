@@ -27,8 +27,8 @@ pub struct EtcdSubscription {
     topics: BTreeMap<Topic, i64>,
     last_watch_id: i64,
     stream: Option<Stream>,
-    /// Whether a stream has ended, and the resulting gap has not been reported yet.
-    is_lost: bool,
+    /// Whether a stream has ended, and [`Event::Missed`] has not been queued for it yet.
+    has_unreported_gap: bool,
     /// The events that `next` has not returned yet.
     events: VecDeque<Event>,
 }
@@ -46,7 +46,7 @@ impl EtcdSubscription {
     pub(crate) fn new(link: Arc<Link>, keys: Keys) -> Self {
         let topics = BTreeMap::new();
         let events = VecDeque::new();
-        Self { link, keys, topics, last_watch_id: 0, stream: None, is_lost: false, events }
+        Self { link, keys, topics, last_watch_id: 0, stream: None, has_unreported_gap: false, events }
     }
 
     /// Starts the watches that are not running. If the future is dropped, the next call does it.
@@ -55,7 +55,7 @@ impl EtcdSubscription {
             self.open().await?;
         }
         self.wait_until_started().await?;
-        if self.stream.is_some() && std::mem::take(&mut self.is_lost) {
+        if self.stream.is_some() && std::mem::take(&mut self.has_unreported_gap) {
             self.events.push_back(Event::Missed);
         }
         Ok(())
@@ -77,14 +77,13 @@ impl EtcdSubscription {
     /// Returns when all watches have started.
     async fn wait_until_started(&mut self) -> Result<(), DriverError> {
         let limit = self.link.limits().request();
-        let link = self.link.clone();
         while let Some(stream) = self.stream.as_ref().filter(|stream| !stream.pending.is_empty()) {
             let connection = stream.connection.clone();
             let has_response = timeout(limit, self.receive()).await.unwrap_or(Ok(false))?;
             if has_response {
                 continue;
             }
-            link.mark_unhealthy(&connection);
+            self.link.mark_unhealthy(&connection);
             self.on_lost();
             return Err(Failure::timeout(limit).into());
         }
@@ -94,7 +93,7 @@ impl EtcdSubscription {
     /// Drops the stream. The next [`Self::start`] opens a new one, and reports that events were missed.
     fn on_lost(&mut self) {
         self.stream = None;
-        self.is_lost = true;
+        self.has_unreported_gap = true;
     }
 
     /// Reads the next response. Returns whether there was one; if not, the stream is lost. This is cancel
@@ -123,6 +122,9 @@ impl EtcdSubscription {
     }
 
     /// Converts and queues the events of one response. The events of a transaction always arrive together.
+    ///
+    /// A written value becomes [`Event::Changed`]. An expiry, a removal or an unparsable value becomes
+    /// [`Event::Touched`], after which the subscriber must read the entry itself.
     fn queue_events(&mut self, events: Vec<WatchEvent>) {
         let mut expired_keys = Vec::new();
         let mut last_write = None;
@@ -197,7 +199,7 @@ impl Subscription for EtcdSubscription {
             }
             match &self.stream {
                 None if self.topics.is_empty() => std::future::pending().await,
-                Some(_) if !self.is_lost => {
+                Some(_) if !self.has_unreported_gap => {
                     // If the stream is lost here, the next iteration opens a new one.
                     self.receive().await?;
                 }

@@ -3,7 +3,7 @@
 use crate::{
     error::failure,
     link::Link,
-    object::{self, COLLECTION},
+    object::{self, COLLECTION_LABEL},
 };
 use futures_util::{
     FutureExt, StreamExt,
@@ -36,8 +36,8 @@ pub struct KubernetesChanges {
     /// The resource version up to which all changes were reported. `None`: some changes were missed.
     version: Option<String>,
     watch: Option<Watch>,
-    /// The next watch, while it starts. It is a task, because its time limit also runs while the caller does
-    /// other work.
+    /// At most one task, which starts the next watch. A plain future would make no progress while the caller
+    /// does other work, and could time out because of that.
     next_watch: JoinSet<Result<Watch, DriverError>>,
 }
 
@@ -73,7 +73,7 @@ impl Watch {
             .map(|collection| collection.as_str())
             .collect();
         let params = &WatchParams::default()
-            .labels(&format!("{COLLECTION} notin ({})", unwatched_collections.join(",")))
+            .labels(&format!("{COLLECTION_LABEL} notin ({})", unwatched_collections.join(",")))
             .timeout(WATCH_TIMEOUT_SECS);
 
         let start = &*version;
@@ -176,7 +176,7 @@ impl Changes for KubernetesChanges {
                 }
                 Some(Ok(WatchEvent::Error(status))) => return Err(failure(&Error::Api(status.boxed()))),
                 Some(Err(error)) => return Err(failure(&error)),
-                // The time limit of the watch is over.
+                // The server has ended the watch at its time limit. The next iteration starts another.
                 None if BootClock.now().since(watch.started_at) >= MIN_WATCH_DURATION => {
                     self.watch = None;
                     None

@@ -3,7 +3,7 @@
 mod access;
 mod address;
 
-pub(crate) use access::access;
+pub(crate) use access::load_client_config;
 
 use leasehold_core::{StoreErrorKind, driver::link::Limits};
 use std::{fmt, path::PathBuf};

@@ -42,7 +42,7 @@ pub(crate) async fn findings(link: &Arc<Link>) -> Result<Vec<Finding>, DriverErr
         findings.push(finding(Severity::Danger, "old-version", text));
     }
 
-    if link.access().accept_invalid_certs {
+    if link.client_config().accept_invalid_certs {
         findings.push(Finding::unverified_server("insecure-skip-tls-verify in the kubeconfig"));
     }
 
@@ -83,7 +83,7 @@ async fn missing_rights(link: &Arc<Link>) -> Result<Option<Finding>, DriverError
     let text = format!(
         "This user may not {} leases in namespace {}, so some requests are refused. Give the user a Role with the verbs {}.",
         missing.join(", "),
-        link.access().default_namespace,
+        link.client_config().default_namespace,
         VERBS.join(", "),
     );
     Ok(Some(Finding { severity: Severity::Danger, code: "missing-rights", text }))
@@ -93,7 +93,7 @@ async fn missing_rights(link: &Arc<Link>) -> Result<Option<Finding>, DriverError
 async fn missing_verbs(link: &Arc<Link>) -> Result<Vec<&'static str>, DriverError> {
     let reviews: Api<SelfSubjectAccessReview> =
         Api::all(link.client().await.map_err(|error| failure(&error))?);
-    let namespace = &link.access().default_namespace;
+    let namespace = &link.client_config().default_namespace;
     let checks = VERBS.map(async |verb| {
         let attributes = ResourceAttributes {
             group: Some("coordination.k8s.io".into()),

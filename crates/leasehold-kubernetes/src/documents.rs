@@ -5,11 +5,11 @@
 
 use crate::{
     changes::KubernetesChanges,
-    config::{Config, access},
+    config::{Config, load_client_config},
     diagnose, error,
     link::{Link, post_params},
     names,
-    object::{self, COLLECTION, GROUP},
+    object::{self, COLLECTION_LABEL, GROUP_LABEL},
 };
 use futures_util::TryStreamExt;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -58,13 +58,13 @@ pub struct KubernetesDocuments {
 
 impl KubernetesDocuments {
     fn namespace(&self) -> &str {
-        &self.link.access().default_namespace
+        &self.link.client_config().default_namespace
     }
 
     fn list_pages<'a>(&'a self, collection: Collection, selection: Selection<'a>) -> Pages<'a, Document> {
-        let mut labels = format!("{COLLECTION}={}", collection.as_str());
+        let mut labels = format!("{COLLECTION_LABEL}={}", collection.as_str());
         if let Selection::Group(group) = selection {
-            labels = format!("{labels},{GROUP}={}", names::group_label(group));
+            labels = format!("{labels},{GROUP_LABEL}={}", names::group_label(group));
         }
         pages_by_cursor(ListParams::default().labels(&labels).limit(PAGE as u32), move |params| {
             self.read_page(params, selection)
@@ -259,14 +259,14 @@ impl Connect for KubernetesDocuments {
     }
 
     async fn connect(config: &Config) -> Result<Self, DriverError> {
-        let client_config = access(config).await?;
+        let client_config = load_client_config(config).await?;
         let address =
             Config { namespace: Some(client_config.default_namespace.clone()), ..config.clone() }.to_string();
         let link = Arc::new(Link::new(config, client_config));
         diagnose::check_namespace(&link).await?;
 
         let mut capabilities = Capabilities::new(Self::KIND, Reach::Network, Durability::PowerLoss);
-        capabilities.server = server_url(&link.access().cluster_url);
+        capabilities.server = server_url(&link.client_config().cluster_url);
         capabilities.min_ttl = MIN_TTL;
         capabilities.max_note = MAX_NOTE_BYTES;
         capabilities.wake_up = WAKE_UP_DELAY;

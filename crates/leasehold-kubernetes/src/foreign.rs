@@ -43,7 +43,8 @@ pub(crate) fn read(
     let holder = spec.holder_identity.as_deref().unwrap_or_default();
     let acquired_at_micros = spec.acquire_time.as_ref().map_or(0, |time| time.0.as_microsecond());
 
-    // Replay the latest foreign term as an acquisition, and skip one fencing token for each term before it.
+    // Replay the latest foreign term as an acquisition. Its fencing token will be above `floor`, which skips
+    // one token for each foreign term before it.
     if !holder.is_empty() || foreign_terms > 0 {
         let last_token = lease.fence.map_or(0, Fence::get) + foreign_terms.saturating_sub(1);
         let request = AcquireRequest {
@@ -55,22 +56,24 @@ pub(crate) fn read(
             crash_witness: false,
             trace: TraceContext::NONE,
         };
-        let since = u64::try_from(acquired_at_micros / 1_000).ok().filter(|since| *since > 0);
-        if let Decision::Write(next, _) = lease.acquire(Liveness::Expired, since, &request) {
+        // A time of 0 stands for a spec without `acquireTime`.
+        let acquired_at_ms = u64::try_from(acquired_at_micros / 1_000).ok().filter(|millis| *millis > 0);
+        if let Decision::Write(next, _) = lease.acquire(Liveness::Expired, acquired_at_ms, &request) {
             lease = next.lease;
         }
     }
     if holder.is_empty() {
+        // The other client has released the lease, so its term has ended too.
         lease = lease.settled(Liveness::Expired);
     }
 
-    let duration = u64::try_from(spec.lease_duration_seconds.unwrap_or(0)).unwrap_or(0);
+    let duration_secs = u64::try_from(spec.lease_duration_seconds.unwrap_or(0)).unwrap_or(0);
     let version = our_write.map_or("", |our_write| &*our_write.content.version);
     Ok(Content {
         value: lease.to_text(),
         // The version stays the same as long as this client holds the lease.
         version: format!("{version}/{transitions}/{acquired_at_micros}/{holder}").into(),
-        ttl: (!holder.is_empty()).then(|| Duration::from_secs(duration)),
+        ttl: (!holder.is_empty()).then(|| Duration::from_secs(duration_secs)),
         writes: 0,
         written,
         place: 0,

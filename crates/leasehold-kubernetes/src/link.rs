@@ -2,7 +2,7 @@
 
 use crate::{
     client,
-    config::{Config, access},
+    config::{Config, load_client_config},
     error::{self, NoCredentials},
     plugin,
 };
@@ -35,15 +35,16 @@ pub(crate) fn post_params() -> PostParams {
 pub(crate) struct Link {
     config: Config,
     /// kube's configuration as it was loaded when the store was opened.
-    access: kube::Config,
+    client_config: kube::Config,
     clock: Arc<ServerClock>,
     login: Credentials<Login, NoCredentials>,
+    /// How many HTTP clients have been built.
     generation: AtomicU64,
 }
 
 /// Credentials, and the connections that use them.
 struct Login {
-    access: kube::Config,
+    client_config: kube::Config,
     pool: Pool<Client>,
 }
 
@@ -75,18 +76,18 @@ impl<T> Reply for Answer<T> {
 }
 
 impl Link {
-    pub(crate) fn new(config: &Config, access: kube::Config) -> Self {
+    pub(crate) fn new(config: &Config, client_config: kube::Config) -> Self {
         Self {
             config: config.clone(),
-            access,
+            client_config,
             clock: Arc::default(),
             login: Credentials::default(),
             generation: AtomicU64::new(0),
         }
     }
 
-    pub(crate) const fn access(&self) -> &kube::Config {
-        &self.access
+    pub(crate) const fn client_config(&self) -> &kube::Config {
+        &self.client_config
     }
 
     pub(crate) const fn limits(&self) -> &Limits {
@@ -112,7 +113,7 @@ impl Link {
         self.send(Hedging::Allowed, request).await
     }
 
-    /// Sends a change. It is repeated only after a refusal.
+    /// Sends a write. It is repeated only if the server has rejected it, so it takes effect at most once.
     pub(crate) async fn change<T: Send, F: Future<Output = kube::Result<T>> + Send>(
         &self,
         request: impl FnOnce(Api<Lease>) -> F + Clone + Send + Sync,
@@ -129,7 +130,8 @@ impl Link {
         let is_repeatable = hedging == Hedging::Allowed;
         let mut is_retry = false;
         let attempt = |client: Arc<Client>| {
-            let answer = request(Api::namespaced(Client::clone(&client), &self.access.default_namespace));
+            let answer =
+                request(Api::namespaced(Client::clone(&client), &self.client_config.default_namespace));
             // Boxed, because the client's futures are large.
             Box::pin(async move {
                 match answer.await {
@@ -168,12 +170,12 @@ impl Link {
     }
 
     async fn login(&self) -> kube::Result<Arc<Login>> {
-        let load = || log_in(self.config.clone(), self.access.clone(), self.generation() == 0);
+        let load = || log_in(self.config.clone(), self.client_config.clone(), self.generation() == 0);
         self.login.get(load).await.map_err(|error| Error::Service(error.into()))
     }
 
     fn connect(&self, login: &Login) -> kube::Result<Client> {
-        let client = client::build(&login.access, self.clock.clone())?;
+        let client = client::build(&login.client_config, self.clock.clone())?;
         self.generation.fetch_add(1, Ordering::Relaxed);
         Ok(client)
     }
@@ -189,15 +191,12 @@ async fn log_in(
     // The kubeconfig may be gone, or its current context may be another cluster by now. In both cases, keep
     // the original configuration, so that the store never moves to other leases.
     if !is_first
-        && let Ok(new_config) = access(&config).await
+        && let Ok(new_config) = load_client_config(&config).await
         && new_config.cluster_url == client_config.cluster_url
         && new_config.default_namespace == client_config.default_namespace
     {
         client_config = new_config;
     }
     let lifetime = plugin::resolve(&mut client_config.auth_info, is_first).await.map_err(NoCredentials)?;
-    Ok((
-        Login { access: client_config, pool: Pool::default() },
-        lifetime.unwrap_or(DEFAULT_CREDENTIAL_LIFETIME),
-    ))
+    Ok((Login { client_config, pool: Pool::default() }, lifetime.unwrap_or(DEFAULT_CREDENTIAL_LIFETIME)))
 }

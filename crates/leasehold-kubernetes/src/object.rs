@@ -16,9 +16,9 @@ use leasehold_core::{
 use std::collections::BTreeMap;
 
 /// The label with the collection of an object.
-pub(crate) const COLLECTION: &str = "leasehold/collection";
+pub(crate) const COLLECTION_LABEL: &str = "leasehold/collection";
 /// The label with a hash of the entry's group, for label selectors.
-pub(crate) const GROUP: &str = "leasehold/group";
+pub(crate) const GROUP_LABEL: &str = "leasehold/group";
 /// The annotation with the text of the entry, readable for people.
 const VALUE: &str = "leasehold/value";
 /// The annotation with the rest of the document, such as its version and ttl.
@@ -44,8 +44,8 @@ pub(crate) fn build(key: &Key, content: &Content, revision: Option<&Revision>) -
     let metadata = &mut object.metadata;
     metadata.name = Some(names::name(key));
     let labels = metadata.labels.get_or_insert_default();
-    labels.insert(COLLECTION.into(), key.collection.as_str().into());
-    labels.insert(GROUP.into(), names::group_label(&key.group));
+    labels.insert(COLLECTION_LABEL.into(), key.collection.as_str().into());
+    labels.insert(GROUP_LABEL.into(), names::group_label(&key.group));
 
     let annotations = metadata.annotations.get_or_insert_default();
     let state = Content { value: "".into(), ..content.clone() }.to_json();
@@ -68,14 +68,16 @@ pub(crate) fn build(key: &Key, content: &Content, revision: Option<&Revision>) -
     Ok(object)
 }
 
-/// Reads an object as a document, or returns what is wrong with it. The revision is the object without our
-/// own parts, so that the next write keeps those of other programs. Without a stored key, the key is that of
-/// the object's name.
+/// Parses an object into its key, and its document or a description of what is wrong with it. Without the
+/// annotation [`NAME`], the key is derived from the object's name.
+///
+/// The document's revision is the JSON of the object without leasehold's annotations. [`build`] starts from
+/// it, so that the next write keeps what other programs have added.
 pub(crate) fn read(mut object: Lease) -> (Key, Result<Document, String>) {
     let annotations = take_annotations(&mut object);
 
     let name = object.metadata.name.as_deref().unwrap_or_default();
-    let label = object.metadata.labels.as_ref().and_then(|labels| labels.get(COLLECTION));
+    let label = object.metadata.labels.as_ref().and_then(|labels| labels.get(COLLECTION_LABEL));
     let collection = label.and_then(|name| Collection::named(name));
     let key = Key::new(
         collection.unwrap_or(Collection::Lease),

@@ -18,11 +18,11 @@ const RELEASED_DURATION_SECS: u128 = 1;
 
 /// Builds the spec of a lease, with the fields that client-go sets. `before` is the previous spec.
 pub(crate) fn of(content: &Content, before: Option<&LeaseSpec>) -> LeaseSpec {
-    // If our own text cannot be read, there is no holder. This does not happen, because leasehold has just
-    // written it.
+    // Parsing cannot fail, because leasehold has just produced this text.
     let lease = Lease::from_text(&content.value).unwrap_or_default();
     let (holder, since) = match &lease.owner {
         Owner::Holder(holder) => (holder.replica.as_str(), holder.since),
+        // A lease that is reserved for a successor must look held to other clients.
         Owner::Successor(successor) => (successor.as_str(), None),
         Owner::Nobody => ("", None),
     };
@@ -62,9 +62,11 @@ pub(crate) fn of(content: &Content, before: Option<&LeaseSpec>) -> LeaseSpec {
     }
 }
 
-/// Returns the earliest time for the next renewal. client-go notices a renewal only if the time differs, and
-/// the clock may go back, because another server may answer. The step is small enough that renewals at the
-/// usual rate, three in a ttl, do not run ahead of the clock.
+/// Returns the lowest `renewTime` for the next write, in milliseconds since 1970: one step after `before`.
+///
+/// client-go notices a renewal only if `renewTime` changes. The clock alone does not ensure that, because it
+/// can go back when another API server answers. The step is small enough that renewals at the usual rate,
+/// three per ttl, do not run ahead of the clock.
 fn earliest_renew_time(before: Option<&MicroTime>, ttl: Option<Duration>) -> Option<u64> {
     let step = (ttl? / 3).min(RENEW_TIME_RESOLUTION).as_millis();
     let before = u64::try_from(before?.0.as_millisecond()).ok()?;

@@ -32,7 +32,7 @@ impl Bucket {
         if !path.as_ref().split('/').any(is_invalid_file_name) {
             return Ok(path.clone());
         }
-        let requires_file_names = *self.has_file_names.get_or_try_init(|| self.probe()).await?;
+        let requires_file_names = *self.requires_file_names.get_or_try_init(|| self.probe()).await?;
         if !requires_file_names {
             return Ok(path.clone());
         }

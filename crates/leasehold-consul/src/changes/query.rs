@@ -39,10 +39,10 @@ pub(super) struct Query {
     pub(super) collection: Collection,
     /// The prefix of the keys that the query covers.
     path_prefix: String,
-    /// The index of the last answer.
+    /// The `X-Consul-Index` of the last answer. The next query waits until the index exceeds it.
     index: u64,
-    /// The documents of the last answer, each with its [`Pair::state`].
-    states: HashMap<Key, u64>,
+    /// The documents of the last answer, each with its [`Pair::fingerprint`].
+    fingerprints: HashMap<Key, u64>,
     /// When the last query was sent.
     last_sent_at: Moment,
     /// How long after `last_sent_at` the next query may start.
@@ -71,7 +71,7 @@ impl Query {
             collection,
             path_prefix,
             index: 0,
-            states: HashMap::new(),
+            fingerprints: HashMap::new(),
             last_sent_at: BootClock.now(),
             interval: MIN_INTERVAL,
             pending: None,
@@ -175,7 +175,7 @@ impl Query {
             sleep(interval.saturating_sub(BootClock.now().since(last_sent_at))).await;
             let sent_at = BootClock.now();
             // Consul waits longer than requested by up to one sixteenth.
-            (sent_at, client.link.wait(&query_connections, &target, MAX_WAIT + MAX_WAIT / 16).await)
+            (sent_at, client.link.blocking_query(&query_connections, &target, MAX_WAIT + MAX_WAIT / 16).await)
         });
         Ok(PendingQuery { connections, answer })
     }
@@ -187,20 +187,20 @@ impl Query {
         topics: &BTreeSet<Topic>,
         answer: &Answer,
     ) -> Result<Vec<Change>, DriverError> {
-        let (pairs, index) = pairs::pairs(answer)?;
+        let (pairs, index) = pairs::parse_list::<Pair>(answer)?;
         let is_subscribed = |key: &Key| topics.iter().any(|topic| topic.covers(key));
 
         let mut changes = Vec::new();
-        let mut states = HashMap::with_capacity(pairs.len());
+        let mut fingerprints = HashMap::with_capacity(pairs.len());
         for pair in &pairs {
             let Some(key) = client.keys.read(&pair.key) else { continue };
-            let old_state = self.states.remove(&key);
-            if old_state != Some(pair.state()) && is_subscribed(&key) {
+            let old_fingerprint = self.fingerprints.remove(&key);
+            if old_fingerprint != Some(pair.fingerprint()) && is_subscribed(&key) {
                 changes.extend(to_change(client, pair));
             }
-            states.insert(key, pair.state());
+            fingerprints.insert(key, pair.fingerprint());
         }
-        let removed_keys = std::mem::replace(&mut self.states, states).into_keys();
+        let removed_keys = std::mem::replace(&mut self.fingerprints, fingerprints).into_keys();
         changes.extend(removed_keys.filter(is_subscribed).map(Change::Removed));
 
         // The index decreases after a snapshot was restored, and when Consul forgets removed keys. The next

@@ -77,7 +77,7 @@ mod tests {
             let config = parse(address).unwrap();
             assert_eq!(config.address(), shown);
             assert!(!format!("{config:?} {:?}", config.login).contains("canary"), "{address}");
-            assert!(config.members.iter().all(|member| config.endpoint(member).is_ok()), "{address}");
+            assert!(config.members.iter().all(|member| config.route(member).is_ok()), "{address}");
         }
         let config = parse("etcd://u%40x:c%61nary@h?timeout=2s&response_timeout=50ms").unwrap();
         assert_eq!(config.login, Some(("u@x".into(), Secret::new("canary"))));

@@ -18,7 +18,7 @@ const HTTPS_PORT: u16 = 443;
 
 /// Loads the client configuration as `kubectl` does: from the kubeconfig, or in a pod without one from its
 /// service account.
-pub(crate) async fn access(config: &Config) -> Result<kube::Config, StoreErrorKind> {
+pub(crate) async fn load_client_config(config: &Config) -> Result<kube::Config, StoreErrorKind> {
     let is_explicit = config.kubeconfig.is_some() || config.context.is_some();
     let may_use_pod = !is_explicit && variable("KUBERNETES_SERVICE_HOST").is_some();
     let kubeconfig = load_kubeconfig(config, may_use_pod).or_else(refuse_kubeconfig)?;
