@@ -4,12 +4,13 @@
 //! Each stream has one batch in flight. No timer collects a batch: the next one has what has arrived in the
 //! meantime.
 //!
-//! This layer knows neither shards nor keys. An [`Owner`] reserves [memory](room) for a [`change`], and
+//! This layer knows neither shards nor keys. An [`Owner`] reserves [memory](budget) for a [`change`], and
 //! submits it. The [`queue`] chooses the changes of the next batch, within a [`limit`]. The [`batcher`]
 //! commits them, and calls each sender back when its change has ended. The [`reader`] batches reads with a
 //! queue of its own. Both report to [`health`], as do the jobs of [`upkeep`].
 
 mod batcher;
+pub(crate) mod budget;
 mod change;
 mod destinations;
 pub(crate) mod health;
@@ -17,24 +18,23 @@ pub(crate) mod limit;
 mod owner;
 mod queue;
 mod reader;
-pub(crate) mod room;
 pub(crate) mod upkeep;
 
-pub(crate) use change::{Lineage, Rejection, Writes};
+pub(crate) use change::{Lineage, Rejection, RowChange, Writes};
 pub(crate) use destinations::Receiver;
 pub(crate) use owner::{Owner, ShardHandles, new_sequence};
 
 use crate::database::{Database, Swept};
+use budget::MemoryBudget;
 use change::Change;
 use destinations::{Destinations, count_backlogs};
 use health::Health;
 use reader::ReadRequest;
-use room::MemoryBudget;
 use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedSender;
 
 /// The memory budget for all uncommitted changes: four full batches of 1,024 times 4 KiB. A single
-/// [`room::Party`] may use half of it, so it can fill one batch while another is in flight.
+/// [`budget::Party`] may use half of it, so it can fill one batch while another is in flight.
 const UNCOMMITTED_BYTES: usize = 16 << 20;
 
 /// The class of a key's work, for fair scheduling. Queues serve the classes in rotation, so that a backlog in
@@ -107,9 +107,7 @@ impl Backend {
 
     /// Uses up the budget of uncommitted changes, for the test cluster. Each party can then have only one
     /// small change uncommitted.
-    pub(crate) fn fill_room(&self) -> room::Reservation {
-        // The numbers of real owners start at 1, so this is charged to none of them.
-        const NO_OWNER: u64 = 0;
-        self.uncommitted.charge(room::Party::new(NO_OWNER, WorkClass::Call, 0), UNCOMMITTED_BYTES)
+    pub(crate) fn fill_room(&self) -> budget::Reservation {
+        self.uncommitted.charge(budget::Party::new(budget::NO_OWNER, WorkClass::Call, 0), UNCOMMITTED_BYTES)
     }
 }

@@ -59,11 +59,23 @@ pub(crate) const SLOTS: u32 = 4096;
 /// leases issues if it has lost its data.
 pub(crate) static PROCESS: LazyLock<String> = LazyLock::new(|| AttemptId::random().to_hex());
 
-/// Returns `[name, shard_count]` of the group that serves a kind, or `None` if the kind has no group.
-pub(crate) async fn group_of(database: &dyn Database, kind: &str) -> Result<Option<[String; 2]>, Fault> {
+/// The group that serves a kind, as the table `assignment` has it.
+pub(crate) struct AssignedGroup {
+    /// During a [renaming](rename), this begins with a mark, and is not the name of any real group.
+    pub(crate) name: String,
+    pub(crate) shard_count: u32,
+}
+
+/// Returns the group that serves a kind, or `None` if the kind has no group.
+pub(crate) async fn group_of(database: &dyn Database, kind: &str) -> Result<Option<AssignedGroup>, Fault> {
     const FIND: &str = "SELECT group_name, CAST(shards AS text) FROM @assignment WHERE kind = $1";
     let rows = database.query(FIND, &[kind]).await?;
-    Ok(Columns::read_all(rows, |row| [row.get(), row.get()])?.pop())
+    let mut groups = Columns::read_all(rows, |row| AssignedGroup {
+        name: row.get(),
+        // An invalid count must not look like a database failure. It becomes 0, which `Layout::new` rejects.
+        shard_count: row.get::<String>().parse().unwrap_or_default(),
+    })?;
+    Ok(groups.pop())
 }
 
 /// Sends a request that needs no table and no right, to learn whether the database answers.
@@ -339,7 +351,7 @@ pub(crate) struct OwnerRow {
 
 impl OwnerRow {
     /// Whether the term of the part has claimed this row.
-    pub(crate) fn is_of(&self, part: &Part) -> bool {
+    pub(crate) fn is_claimed_by(&self, part: &Part) -> bool {
         self.fence == part.fence && self.process == *PROCESS
     }
 }
@@ -374,7 +386,7 @@ pub(crate) struct Receipt {
 pub(crate) struct Read {
     pub(crate) kind: Arc<str>,
     pub(crate) key: Arc<str>,
-    pub(crate) of: Table,
+    pub(crate) table: Table,
     /// The maximum number of bytes to return, for which the reader has reserved memory. In a page, it applies
     /// separately to the messages, the timers and each type of task.
     pub(crate) allowance: usize,
@@ -382,8 +394,8 @@ pub(crate) struct Read {
 
 impl Read {
     /// Asks for a value of any size.
-    pub(crate) const fn whole(kind: Arc<str>, key: Arc<str>, of: Table) -> Self {
-        Self { kind, key, of, allowance: usize::MAX }
+    pub(crate) const fn whole(kind: Arc<str>, key: Arc<str>, table: Table) -> Self {
+        Self { kind, key, table, allowance: usize::MAX }
     }
 }
 
@@ -393,8 +405,8 @@ pub(crate) enum Table {
     State,
     /// The receipt of the call with this id.
     Receipt(Arc<str>),
-    /// The receipt of a user's id with the mark of release 0.1.6. The answer can also be the packed receipt
-    /// of another entity.
+    /// A receipt under the prefixed id that release 0.1.6 may have used; see `key/call_id.rs`. Such ids are
+    /// also looked up regardless of the key, so the answer may belong to another entity.
     MarkedReceipt(Arc<str>),
     /// The key's alarm, which is found only if it is due.
     Alarm,
@@ -440,7 +452,7 @@ pub(crate) struct Mark {
 pub(crate) struct AlarmSearch {
     pub(crate) kind: Arc<str>,
     /// How many shards the group has.
-    pub(crate) count: u32,
+    pub(crate) shard_count: u32,
     /// The shards that are searched.
     pub(crate) shards: Vec<i64>,
     /// The keys whose alarms are being handled.
@@ -469,8 +481,8 @@ pub(crate) fn millis(duration: Duration) -> i64 {
     duration.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(i64::MAX)
 }
 
-/// The difference of two times of the database. It is negative if that clock has stepped back, and then
-/// counts as zero.
+/// Converts the difference of two database timestamps. A negative one, after the database's clock has stepped
+/// back, counts as zero.
 fn duration_of(millis: i64) -> Duration {
     Duration::from_millis(millis.try_into().unwrap_or(0))
 }

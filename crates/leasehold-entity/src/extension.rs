@@ -216,7 +216,8 @@ impl Database for InterceptedDatabase {
     }
 
     fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Record>>> {
-        let states = reads.iter().filter(|read| matches!(read.of, Table::State) && &*read.kind != CHECKPOINT);
+        let states =
+            reads.iter().filter(|read| matches!(read.table, Table::State) && &*read.kind != CHECKPOINT);
         let keys = states.map(|read| read.key.clone()).collect();
         let request = Request { verb: Verb::Read, keys, bytes: 0, carries: Carries::default() };
         apply_fate((self.decide)(&request), Box::pin(async move { self.inner().read(reads).await }))

@@ -14,7 +14,7 @@
 //!
 //! * A *row* is a stored message, timer, task or alarm.
 //! * A *page* is the due rows of a key that one read returns, and a *ticket* lets the key read one.
-//! * The *allowance* of a read is how many bytes it may return. *Room* is memory that is reserved in advance.
+//! * The *allowance* of a read is how many bytes it may return.
 //! * A *receipt* is the stored reply of a call, which answers its retries.
 //! * A call is *parked* while its caller has too many unread replies.
 //! * A *lineage* is a chain of changes that build on each other: if one is rejected, so are all later ones.
@@ -39,7 +39,7 @@ pub(crate) use call_id::CallId;
 pub(crate) use common::Common;
 
 use crate::{
-    commit::{Lineage, WorkClass, room::Reservation},
+    commit::{Lineage, WorkClass, budget::Reservation},
     lock,
     shard::{self, PageTicket, Shard},
 };
@@ -89,10 +89,11 @@ struct ActiveKey {
     reservation: Option<Reservation>,
     /// Whether a turn has used that reservation. If so, the key releases it when other keys wait for memory.
     has_had_turn: bool,
-    /// The ticket and the room for a page that is still to be read.
+    /// The ticket and the reserved memory for a page that is still to be read.
     ticket: Option<Box<(PageTicket, Reservation)>>,
     has_driver: bool,
-    /// The channel exists while the machine recovers a row. It is closed after that, which wakes the driver.
+    /// Set while the failure of a row whose commit was rejected is being stored. The channel is then closed,
+    /// which wakes the driver.
     recovery: Option<watch::Receiver<()>>,
     /// A long sleep of the driver ends when this sender is dropped.
     wake: Option<oneshot::Sender<()>>,
@@ -163,7 +164,7 @@ impl Keys {
         self.shard.owner.term.spawn(async move { driver.run().await });
     }
 
-    /// Changes an active key, and passivates it if that leaves it idle.
+    /// Changes an active key, and moves its state to the cache if that leaves it idle.
     fn update<T>(&self, key: &Arc<str>, change: impl FnOnce(&mut ActiveKey) -> T) -> T {
         self.update_with(key, |active, _| change(active))
     }

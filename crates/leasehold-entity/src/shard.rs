@@ -19,7 +19,7 @@ mod search;
 mod task_runs;
 
 pub(crate) use assignment::{Applicant, Takeover};
-pub(crate) use due::{FIRST_ALLOWANCE, NO_OWNER, PageRequest, PageTicket, active_key_bytes};
+pub(crate) use due::{FIRST_ALLOWANCE, PageRequest, PageTicket, active_key_bytes};
 pub(crate) use kind::{Kind, Services, Settings};
 pub(crate) use places::{RunningTask, TaskPlace};
 pub(crate) use probation::{CrashCounts, MAX_CRASHES, Probation, Step, Suspect, Suspects};
@@ -27,7 +27,7 @@ pub(crate) use search::LONGEST_PAUSE;
 
 use crate::{
     StorageError,
-    commit::{Owner, ShardHandles, room::Reservation},
+    commit::{Owner, ShardHandles, budget::Reservation},
     lock,
 };
 use due::Source;
@@ -49,9 +49,9 @@ const CLAIM_WITHIN: Duration = Duration::from_secs(10);
 /// gives subscribers a *gap*: the notice that events may be missing.
 const VERIFY_WITHIN: Duration = Duration::from_secs(1);
 
-/// The keys of a shard.
+/// The interface to the layer above, which runs the handlers of a shard's keys.
 pub(crate) trait Keys: Send + Sync {
-    /// Lets a key read a page of its due rows, within the room of `reservation`.
+    /// Lets a key read a page of its due rows, using the memory of `reservation`.
     fn open(self: Arc<Self>, ticket: PageTicket, reservation: Reservation);
 }
 

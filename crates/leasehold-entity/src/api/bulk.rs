@@ -12,7 +12,7 @@ use super::{
 use crate::{
     Checkpoint, Entity, Storage, StorageError, TARGET,
     database::{
-        CHECKPOINT, Fault,
+        AssignedGroup, CHECKPOINT, Fault,
         bulk::has_waiting,
         group_of,
         messages::{Message, MessageSearch, Position},
@@ -189,8 +189,8 @@ impl Storage {
 }
 
 /// Fails unless the database has the kind, and is not renaming it. `group` is the kind's row of `assignment`.
-fn require_kind(kind: &str, group: Option<[String; 2]>) -> Result<(), StorageError> {
-    let Some([name, _shard_count]) = group else {
+fn require_kind(kind: &str, group: Option<AssignedGroup>) -> Result<(), StorageError> {
+    let Some(AssignedGroup { name, .. }) = group else {
         let why =
             format!("this database has no entities of the kind `{kind}`: serve it before you send to it");
         return Err(StorageError::Config(why));
@@ -433,7 +433,7 @@ async fn reason_to_pause(
     // once, so a long mailbox costs no more than a short one.
     let search = MessageSearch {
         kind: kind.into(),
-        count: 1,
+        shard_count: 1,
         shards: vec![0],
         after: Position::default(),
         except: Vec::new(),
@@ -446,7 +446,7 @@ async fn reason_to_pause(
         )));
     }
     // Only the next receivers count, so a stuck key stops nothing once the send has passed it.
-    let keys = mailboxes.iter().map(|((_slot, key), _is_due)| &**key);
+    let keys = mailboxes.iter().map(|mailbox| mailbox.position.key.as_str());
     let slots: BTreeSet<_> = keys.filter(|key| receivers.contains(*key)).map(slot_of).collect();
     if !slots.is_empty() && has_waiting(database, kind, sender, &slots, PAGE).await? {
         return Ok(Some(format!(

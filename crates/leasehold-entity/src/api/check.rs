@@ -2,7 +2,7 @@
 //! the rows when it starts, and [`Check`] reads all of them on request.
 
 use super::{
-    mismatch::{Finding, MAX_MISMATCHES, Mismatches},
+    mismatch::{Confidence, Finding, MAX_MISMATCHES, Mismatches},
     reading::{
         dropped_of_message, dropped_of_state, first_text, is_plain_enum, needs_upgrade, read_message,
         read_state, shown_variant, unregistered_task,
@@ -173,7 +173,7 @@ impl<E: Entity> Check<E> {
             let mut rows = samples::list_rows(database, E::KIND, after, LISTED_ROWS).await?;
             let last_of_full_list = rows.get(LISTED_ROWS - 1).map(|row| row.id);
             // Skip the rows that no handler of this kind will read, such as dead letters.
-            rows.retain(|row| row.is_wanted);
+            rows.retain(|row| row.needs_check);
             for batch in rows.chunks(READ_ROWS) {
                 for row in samples::read_rows(database, E::KIND, batch).await? {
                     report.messages += 1;
@@ -268,13 +268,13 @@ async fn compare_sample(
     comparer: &Comparer,
     mismatches: &Mismatches,
 ) -> Result<Vec<Finding>, Fault> {
-    let mut reasons = Vec::new();
+    let mut blocking_findings = Vec::new();
     let states = sample_states(database, comparer.kind).await?;
     if !states.is_empty() {
         for (_, state) in samples::read_states(database, comparer.kind, &states).await? {
             for finding in (comparer.compare_state)(&state) {
                 mismatches.log(&finding);
-                reasons.push(finding);
+                blocking_findings.push(finding);
             }
         }
     }
@@ -289,12 +289,12 @@ async fn compare_sample(
             // from starting.
             let is_from_sql = row.version.is_none();
             if !is_from_sql {
-                reasons.extend(findings);
+                blocking_findings.extend(findings);
             }
         }
     }
-    reasons.retain(|finding| !finding.is_guess);
-    Ok(reasons)
+    blocking_findings.retain(|finding| finding.confidence == Confidence::Certain);
+    Ok(blocking_findings)
 }
 
 /// Picks states from the first and the last [`LISTED_ROWS`] keys, spread over their versions.
@@ -310,7 +310,7 @@ async fn sample_states(database: &dyn Database, kind: &str) -> Result<Vec<Stored
 /// Picks waiting messages, timers and tasks, spread over their task types, versions and variants.
 async fn sample_rows(database: &dyn Database, comparer: &Comparer) -> Result<Vec<WaitingRow>, Fault> {
     let mut rows = samples::list_first_rows(database, comparer.kind, LISTED_ROWS).await?;
-    rows.retain(|row| row.is_wanted);
+    rows.retain(|row| row.needs_check);
     rows.sort_by_key(|row| row.id);
     rows.dedup_by_key(|row| row.id);
     let is_plain_enum = (comparer.is_plain_enum)();
@@ -381,7 +381,7 @@ fn findings_of(
         Ok(Err(why)) => why,
         Err(_) => format!("this program panics when it reads a stored {stored}"),
     };
-    vec![Finding { stored, name: name(), description, is_guess: false }]
+    vec![Finding { stored, name: name(), description, confidence: Confidence::Certain }]
 }
 
 impl fmt::Display for CheckReport {

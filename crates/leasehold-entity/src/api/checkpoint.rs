@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     Entity, MAX_JSON_BYTES, Storage, StorageError, TARGET, check_name,
-    commit::{Lineage, Owner, WorkClass, Writes},
+    commit::{Lineage, Owner, RowChange, WorkClass, Writes},
     database::{CHECKPOINT, Read, Record, State, Table, retry_pauses},
     shard::lease_store::{LeaseStore, Scope},
 };
@@ -257,6 +257,7 @@ async fn keep_confirming(owner: Weak<Owner>) {
     loop {
         sleep(CONFIRM_EVERY).await;
         let Some(owner) = owner.upgrade() else { return };
+        // After the first claim, another one writes nothing, and only checks the owner row.
         if owner.claim().await.is_err() {
             return;
         }
@@ -413,7 +414,8 @@ impl Checkpoint {
         let outbox = std::mem::take(&mut self.outbox);
         let mail = outbox.finish().map_err(StorageError::Invalid)?.map(Arc::from);
         let lineage = self.lineage.clone().unwrap_or_else(|| self.owner.lineage());
-        let writes = Writes { state: Some(state.clone()), mail, ..Writes::default() };
+        let change = state.clone().map_or(RowChange::Delete, RowChange::Set);
+        let writes = Writes { state: change, mail, ..Writes::default() };
         self.owner.commit_in(reservation, &lineage, writes).await?;
         self.saved = state;
         Ok(())

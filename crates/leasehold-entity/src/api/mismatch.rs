@@ -23,9 +23,16 @@ pub(super) struct Finding {
     pub(super) name: String,
     /// A sentence for logs and errors.
     pub(super) description: String,
-    /// Whether the finding may be a false positive, because the user's code can use a value in ways that the
+    pub(super) confidence: Confidence,
+}
+
+/// Whether a value that seems to be dropped is really lost.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Confidence {
+    Certain,
+    /// The finding may be a false positive, because the user's code can use a value in ways that the
     /// comparison cannot detect. Such a finding never keeps a replica from starting.
-    pub(super) is_guess: bool,
+    Guess,
 }
 
 /// How a value that the program can read fits its type.
@@ -40,13 +47,13 @@ pub(super) struct Comparison {
 
 impl Finding {
     /// Creates the finding for a value that would be lost at `path`. An empty path is the root value.
-    pub(super) fn dropped(stored: &'static str, path: String, is_guess: bool) -> Self {
+    pub(super) fn dropped(stored: &'static str, path: String, confidence: Confidence) -> Self {
         let description = if path.is_empty() {
             format!("this program would drop the variant of a stored {stored}")
         } else {
             format!("this program would drop `{path}` from a stored {stored}")
         };
-        Self { stored, name: path, description, is_guess }
+        Self { stored, name: path, description, confidence }
     }
 }
 

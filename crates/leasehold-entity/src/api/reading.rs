@@ -7,7 +7,7 @@ use super::{
     dropped::{self, Dropped, Program, is_like_name},
     inspect,
     json::parse,
-    mismatch::{Comparison, Finding},
+    mismatch::{Comparison, Confidence, Finding},
     refused::{ParsedRow, read_row},
 };
 use crate::{Entity, Task, database::State, error::with_causes};
@@ -146,21 +146,12 @@ fn dropped_of<T: Serialize + DeserializeOwned>(
     to_comparison(stored, dropped::find(json, &written, &program), Confidence::Certain)
 }
 
-/// Whether a value that seems to be dropped is really lost.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Confidence {
-    Certain,
-    Guess,
-}
-
 fn to_comparison(stored: &'static str, dropped: Dropped, field_confidence: Confidence) -> Comparison {
     let Dropped { fields, variants, blanks, has_removed } = dropped;
-    let finding = |path: String, confidence: Confidence| {
-        Finding::dropped(stored, path, confidence == Confidence::Guess)
-    };
-    let field_findings = fields.into_iter().map(|path| finding(path, field_confidence));
+
+    let field_findings = fields.into_iter().map(|path| Finding::dropped(stored, path, field_confidence));
     // A deserializer that shortens or rounds a string looks like `#[serde(other)]`, so these are always
     // guesses.
-    let variant_findings = variants.into_iter().map(|path| finding(path, Confidence::Guess));
+    let variant_findings = variants.into_iter().map(|path| Finding::dropped(stored, path, Confidence::Guess));
     Comparison { findings: field_findings.chain(variant_findings).collect(), blanks, has_removed }
 }

@@ -27,6 +27,7 @@ use crate::{
     },
     error::{truncate_error, turn_error, with_causes},
     key::{
+        CallId,
         handler::{
             AlarmChange, Failure, Input, Outcome, RunContext, Runner, StateChange, TaskCode, TaskError,
             TaskOutput, Trigger, Unreadable, Value,
@@ -39,7 +40,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use leasehold::{extension::panic_text, store::WallClock};
 use leasehold_service::{
     Protocol, Reason,
-    extension::{KeyedCall, variant},
+    extension::{HeldReply, KeyedCall, variant},
 };
 use std::{any::TypeId, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
@@ -207,8 +208,8 @@ struct LoadedState<E> {
 }
 
 impl<E: Entity> LoadedState<E> {
-    /// Uses the cached value, or else parses `stored`, from which it removes the kept fields that the program
-    /// refuses.
+    /// Uses the cached value, or else parses `stored`, from which it removes the preserved fields that make
+    /// it [unreadable](super::refused).
     fn new(
         cached: Option<Value>,
         stored: Option<&mut State>,
@@ -225,7 +226,7 @@ impl<E: Entity> LoadedState<E> {
     }
 
     /// Returns the JSON of the loaded value, which later shows whether the handler has changed it. The stored
-    /// JSON may be that of an older version, and each hash map has an order of its own.
+    /// JSON cannot always serve for that: it may be of an older version, or list a hash map in another order.
     fn json(&self, stored: Option<&State>) -> Option<Bytes> {
         if self.is_exact {
             return stored.map(|stored| stored.json.clone());
@@ -291,42 +292,55 @@ fn admit_message<E: Entity>(row: &Message, mismatches: &Mismatches) -> Result<E:
     Ok(message)
 }
 
+/// What a turn takes from its [`Trigger`]. For an alarm, all fields are `None`.
+struct ParsedTrigger<'a, P> {
+    request: Option<P>,
+    /// Receives the handler's reply, if the request is a call that has one.
+    held_reply: Option<HeldReply>,
+    call_id: Option<CallId>,
+    /// The stored message, timer or task result.
+    row: Option<&'a Message>,
+}
+
+fn parse_trigger<'a, E: Entity>(
+    trigger: Trigger<'a>,
+    mismatches: &Mismatches,
+) -> Result<ParsedTrigger<'a, E::Protocol>, Failure> {
+    match trigger {
+        Trigger::Call(call, id) => {
+            let (request, held_reply) = call.request::<E::Protocol>()?;
+            Ok(ParsedTrigger { request: Some(request), held_reply, call_id: Some(id.clone()), row: None })
+        }
+        Trigger::Row(row) if row.is_alarm() => {
+            Ok(ParsedTrigger { request: None, held_reply: None, call_id: None, row: None })
+        }
+        Trigger::Row(row) => {
+            let request = admit_message::<E>(row, mismatches)?;
+            Ok(ParsedTrigger { request: Some(request), held_reply: None, call_id: None, row: Some(row) })
+        }
+    }
+}
+
 /// Runs one turn: reads the request and the state, calls the handler, and returns what is to be committed.
 async fn run_turn<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outcome, Failure> {
     let Input { owner, lineage, mut stored, value, is_compared, trigger } = input;
-    let is_to_all = matches!(trigger, Trigger::Row(row) if is_sent_to_all(row));
-    if is_to_all && stored.is_none() {
-        // The entity was deleted after the send had found it.
+    let is_broadcast = matches!(trigger, Trigger::Row(row) if is_sent_to_all(row));
+    if is_broadcast && stored.is_none() {
+        // The entity was deleted after `send_to_all` had listed it. Skip the handler, so that it stays
+        // deleted.
         return Ok(Outcome::default());
     }
-    // An alarm has no request, reply, call id or message row.
-    let mut request = None;
-    let mut held_reply = None;
-    let mut call_id = None;
-    let mut row = None;
-    match trigger {
-        Trigger::Call(call, id) => {
-            let (call_request, reply_to_call) = call.request()?;
-            request = Some(call_request);
-            held_reply = reply_to_call;
-            call_id = Some(id.clone());
-        }
-        Trigger::Row(due) if due.is_alarm() => {}
-        Trigger::Row(due) => {
-            request = Some(admit_message::<E>(due, &setup.mismatches)?);
-            row = Some(due);
-        }
-    }
+    let ParsedTrigger { request, held_reply, call_id, row } = parse_trigger::<E>(trigger, &setup.mismatches)?;
     let loaded = LoadedState::<E>::new(value, stored.as_mut(), &setup.mismatches)
         .map_err(|why| unreadable(Unreadable::State, why))?;
     let mut baseline = Baseline { json: loaded.json(stored.as_ref()), row: PreviousRow::default() };
     let mut entity = loaded.entity;
-    let needs_comparison = !is_compared || is_to_all;
+    let needs_comparison = !is_compared || is_broadcast;
     if needs_comparison && let Some(stored) = &stored {
         let is_outdated = baseline.compare(stored, &entity, &setup.mismatches)?;
         // Only `send_to_all` forces an outdated row to be rewritten. Any other turn that changes nothing
         // leaves it as it is, so that the former program can still read it after a rollback.
-        if is_to_all && is_outdated {
+        if is_broadcast && is_outdated {
             baseline.json = None;
         }
     }
@@ -350,6 +364,7 @@ async fn run_turn<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<
         return Err(turn_error(why).into());
     }
     let mut mail = outbox.finish().map_err(turn_error)?;
+    // An erasure also cancels all timers, so it always has mail.
     if erases && let Some(mail) = &mut mail {
         let call_id = turn.call_id.as_ref().map(|id| id.stored().clone());
         mail.erasure = Some(Erasure { slot: slot_of(&turn.lineage.key), call_id, keep: KEEP_RECEIPT });
@@ -360,16 +375,7 @@ async fn run_turn<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<
         None => Bytes::from_static(b"null"),
     };
     let has_blanks = !baseline.row.blanks.is_empty();
-    let mut outcome = Outcome {
-        state: StateChange::Keep,
-        value: None,
-        has_blanks,
-        alarm,
-        mail,
-        events,
-        entry: None,
-        reply,
-    };
+    let mut outcome = Outcome { has_blanks, alarm, mail, events, reply, ..Outcome::default() };
     if deletes {
         outcome.state = StateChange::Delete;
     } else {

@@ -52,8 +52,8 @@ const REJECT_CAUSE_AFTER: Duration = Duration::from_secs(5);
 /// How long a change must fail before it is rejected if no other key is written, so that nothing shows it to
 /// be the cause.
 const REJECT_ANYWAY_AFTER: Duration = Duration::from_mins(1);
-/// The pause between attempts while all keys fail. Each key pauses only for itself, so many keys would leave
-/// the database no rest.
+/// The pause between attempts while all keys fail. Each key backs off on its own, so without this pause, many
+/// keys together would retry continuously.
 const WIDESPREAD_PAUSE: Duration = Duration::from_millis(250);
 
 /// Spawns the batcher under supervision, and returns the channel on which it receives changes.
@@ -439,8 +439,9 @@ impl<'a> Batcher<'a> {
             if let Some(unwritten) = unwritten_parts.iter_mut().find(|unwritten| unwritten.index == index) {
                 // The empty part was not written, and the owner row shows why.
                 let row = unwritten.owner_row.take();
-                let has_part_in_doubt =
-                    row.as_ref().is_some_and(|row| row.is_of(part) && row.sequence == in_doubt.sequence);
+                let has_part_in_doubt = row
+                    .as_ref()
+                    .is_some_and(|row| row.is_claimed_by(part) && row.sequence == in_doubt.sequence);
                 if has_part_in_doubt && !in_doubt.is_written {
                     // The part in doubt was written, but may not have reached the database's standbys. Send
                     // one more empty part before confirming it: a successful write waits for them.

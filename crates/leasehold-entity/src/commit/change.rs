@@ -4,7 +4,7 @@
 //! Each change belongs to an [`Owner`], the holder of its shard or checkpoint. A batch merges the changes of
 //! one owner into a *part*. A part is *in doubt* while it is unknown whether the database has written it.
 
-use super::{Owner, WorkClass, queue::Item, room::Reservation};
+use super::{Owner, WorkClass, budget::Reservation, queue::Item};
 use crate::{
     StorageError,
     database::{Alarm, FaultKind, Receipt, State, history::NewEntry, messages::Mail},
@@ -49,7 +49,7 @@ pub(crate) struct Rejection {
 impl Rejection {
     /// Whether the database has refused what was written. Another transaction's lock or a full disk is not
     /// the handler's failure.
-    pub(crate) fn is_of_content(&self) -> bool {
+    pub(crate) fn is_caused_by_content(&self) -> bool {
         self.fault == FaultKind::Rejected
     }
 
@@ -81,13 +81,34 @@ impl Lineage {
     }
 }
 
+/// What a change does to one row.
+#[derive(Default)]
+pub(crate) enum RowChange<T> {
+    #[default]
+    Keep,
+    Set(T),
+    Delete,
+}
+
+impl<T> RowChange<T> {
+    /// Whether the row is set or deleted.
+    pub(crate) const fn is_write(&self) -> bool {
+        !matches!(self, Self::Keep)
+    }
+
+    pub(crate) const fn new_value(&self) -> Option<&T> {
+        match self {
+            Self::Set(value) => Some(value),
+            Self::Keep | Self::Delete => None,
+        }
+    }
+}
+
 /// What one turn writes. If that is nothing, its commit only confirms that the term still owns the rows.
 #[derive(Default)]
 pub(crate) struct Writes {
-    /// `None` leaves the state unchanged, `Some(None)` deletes it, and `Some(Some(_))` replaces it.
-    pub(crate) state: Option<Option<State>>,
-    /// `None` leaves the alarm unchanged, `Some(None)` cancels it, and `Some(Some(_))` sets it.
-    pub(crate) alarm: Option<Option<Alarm>>,
+    pub(crate) state: RowChange<State>,
+    pub(crate) alarm: RowChange<Alarm>,
     /// The reply to store, so that a repeated call does not run again.
     pub(crate) receipt: Option<Receipt>,
     /// The changes to messages, timers and tasks.
@@ -99,9 +120,17 @@ pub(crate) struct Writes {
 }
 
 impl Writes {
+    const fn has_rows(&self) -> bool {
+        self.state.is_write()
+            || self.alarm.is_write()
+            || self.receipt.is_some()
+            || self.mail.is_some()
+            || self.entry.is_some()
+    }
+
     /// The memory that is charged for these writes, which is at least [`CHANGE_BYTES`].
     pub(super) fn bytes(&self) -> usize {
-        let state = self.state.as_ref().and_then(Option::as_ref).map_or(0, |state| state.json.len());
+        let state = self.state.new_value().map_or(0, |state| state.json.len());
         let mail = self.mail.as_deref().map_or(0, Mail::bytes);
         let entry = self.entry.as_deref().map_or(0, NewEntry::bytes);
         (state + mail + entry + self.held_bytes).max(CHANGE_BYTES)
@@ -228,10 +257,7 @@ impl Item for Change {
     }
 
     fn size(&self) -> usize {
-        match self.writes {
-            Writes { state: None, alarm: None, receipt: None, mail: None, entry: None, .. } => 0,
-            _ => self.writes.bytes().div_ceil(CHANGE_BYTES),
-        }
+        if self.writes.has_rows() { self.writes.bytes().div_ceil(CHANGE_BYTES) } else { 0 }
     }
 
     fn is_blocked(&self) -> bool {

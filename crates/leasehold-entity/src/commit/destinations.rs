@@ -184,9 +184,8 @@ impl Backend {
 
     /// Reads and remembers the group of a kind. Returns false if the database has none.
     async fn find_group(&self, kind: &str) -> Result<bool, Fault> {
-        let Some([name, shard_count]) = group_of(&*self.database, kind).await? else { return Ok(false) };
-        let Ok(shard_count) = shard_count.parse() else { return Ok(false) };
-        let Ok(group) = Layout::new(name, shard_count) else { return Ok(false) };
+        let Some(row) = group_of(&*self.database, kind).await? else { return Ok(false) };
+        let Ok(group) = Layout::new(row.name, row.shard_count) else { return Ok(false) };
         self.destinations.set_group(kind, group);
         Ok(true)
     }
@@ -230,7 +229,7 @@ impl Backend {
             if let Some(reporter) = served.last()
                 && let Ok(group) = LeaseName::from_stored(&*wait.group)
             {
-                reporter.report_unserved(&group, wait.of_turn.max(wait.of_task));
+                reporter.report_unserved(&group, wait.turn_wait.max(wait.task_wait));
             }
         }
         Ok(())

@@ -274,7 +274,7 @@ impl Check {
     }
 
     /// Records the error of a request, or with `None` its success.
-    pub(crate) fn record(&self, failure: Option<&str>) {
+    fn record(&self, failure: Option<&str>) {
         let mut checks = lock(&self.health.checks);
         let Some(evidence) = checks.get_mut(&self.number) else { return };
         if let Some(why) = failure {

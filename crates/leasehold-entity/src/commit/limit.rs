@@ -91,9 +91,9 @@ impl Limit {
         }
     }
 
-    /// Asks for as many rows as the limit allows; `count_rows` finds their number in the answer. After a failure,
-    /// this asks for a single row, and returns the error only if that fails too. The caller records that
-    /// error.
+    /// Asks for as many rows as the limit allows; `count_rows` finds their number in the answer. After a
+    /// failure, this asks for a single row, and returns the error only if that fails too. The caller records
+    /// that error.
     pub(crate) async fn page<'a, T>(
         &mut self,
         check: &Check,

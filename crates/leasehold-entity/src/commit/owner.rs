@@ -10,10 +10,10 @@
 
 use super::{
     Backend, Lineage, WorkClass, Writes,
+    budget::{Party, Reservation},
     change::{CHANGE_BYTES, Change, Completion},
     health::RUNTIME_ENDED,
     queue::Item,
-    room::{Party, Reservation},
 };
 use crate::{
     StorageError, TARGET,
@@ -225,7 +225,8 @@ impl Owner {
         for key_changes in changes.chunk_by(|a, b| a.key() == b.key()) {
             merge_key_changes(&mut part, key_changes);
         }
-        // Any other part keeps the previous number, and so only checks the owner row.
+        // A part with nothing to write keeps the previous number. The database then only checks its owner
+        // row.
         if part.is_claim() || part.has_rows() {
             part.sequence = new_sequence();
         }
@@ -263,7 +264,7 @@ impl Owner {
                 part.kind
             )));
         };
-        let is_same_term = row.is_of(part);
+        let is_same_term = row.is_claimed_by(part);
         if is_same_term && row.sequence == part.sequence {
             // An earlier attempt has written the part.
             Ok(())
@@ -300,7 +301,7 @@ impl Owner {
         // the owner row is read too, and must be at least as new as the last commit.
         let committed = (self.stored_fence(), self.last_sequence.load(SeqCst));
         let read =
-            |(of, allowance)| Read { kind: self.kind.clone(), key: lineage.key.clone(), of, allowance };
+            |(table, allowance)| Read { kind: self.kind.clone(), key: lineage.key.clone(), table, allowance };
         let owner_row = Read::whole(self.kind.clone(), self.row.clone(), Table::Owner);
         let reads = tables.into_iter().map(read).chain([owner_row]).collect();
         let mut results = self.backend.read(lineage, reads).await;
@@ -324,11 +325,11 @@ fn merge_key_changes(part: &mut Part, changes: &[Change]) {
     let key = &changes[0].lineage.key;
     let writes = || changes.iter().map(|change| &change.writes);
     // Only the last state and the last alarm of a key are written.
-    if let Some(state) = writes().rev().find_map(|turn| turn.state.clone()) {
-        part.states.push((key.clone(), state));
+    if let Some(turn) = writes().rfind(|turn| turn.state.is_write()) {
+        part.states.push((key.clone(), turn.state.new_value().cloned()));
     }
-    if let Some(alarm) = writes().rev().find_map(|turn| turn.alarm) {
-        part.alarms.push((key.clone(), alarm));
+    if let Some(turn) = writes().rfind(|turn| turn.alarm.is_write()) {
+        part.alarms.push((key.clone(), turn.alarm.new_value().copied()));
     }
 
     // Leave out the history entries from before the last erasure. The database appends entries after it

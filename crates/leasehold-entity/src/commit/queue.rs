@@ -317,7 +317,7 @@ impl<'a, T: Item> Queue<'a, T> {
     }
 
     /// Takes a batch from the isolated keys that are ready. They are all of one kind, so that a failing kind
-    /// fails no other.
+    /// cannot fail the items of another.
     fn next_isolated(&mut self) -> Vec<T> {
         let now = Instant::now();
         let Some(kind) = self.next_isolated_kind(now) else { return Vec::new() };
@@ -583,7 +583,7 @@ fn total_size(items: &[impl Item]) -> usize {
     items.iter().map(Item::size).sum()
 }
 
-/// Named lanes that take turns, by deficit round robin: after an item of size n, a lane passes n − 1 turns.
+/// Named lanes that take turns, by deficit round robin: after an item of size n, a lane skips n − 1 turns.
 /// So each lane gets the same share of the size, whether its items are large or small. The content of a lane
 /// is its items, or further lanes.
 #[derive(Default)]

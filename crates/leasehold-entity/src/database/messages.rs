@@ -20,7 +20,7 @@ pub(crate) const PAGE_BYTES: u32 = 64 << 10;
 /// The assumed overhead of a row in addition to its body, in memory and in the database.
 pub(crate) const ROW_BYTES: usize = 256;
 /// A key is full with this many waiting messages, and never counts with more towards the limit of its kind.
-pub(crate) const MAX_WAITING_OF_KEY: u32 = 10_000;
+pub(crate) const MAX_WAITING_PER_KEY: u32 = 10_000;
 /// The count of a kind's messages stops here.
 pub(crate) const MAX_COUNTED: u32 = 2_000_000;
 
@@ -164,8 +164,7 @@ impl Rows {
     }
 }
 
-/// The type of a due row. The table tells that by which of its columns are NULL, and only [`RowType::of`]
-/// knows how.
+/// The type of a due row. It is not stored: [`RowType::of`] derives it from which columns are NULL.
 #[derive(Default)]
 pub(crate) enum RowType {
     #[default]
@@ -184,7 +183,7 @@ pub(crate) enum RowType {
         name: Arc<str>,
     },
     /// The row of the key in the table of alarms.
-    SetAlarm,
+    Alarm,
     /// An alarm that had become a dead letter, and so has a row in this table. That has the empty name, which
     /// no user can give.
     RevivedAlarm,
@@ -207,7 +206,7 @@ impl RowType {
 /// A row that is due.
 #[derive(Default)]
 pub(crate) struct Message {
-    /// The id of the row, or 0 for a set alarm, which has none.
+    /// The id of the row, or 0 for a row of the alarm table, which has none.
     pub(crate) id: i64,
     pub(crate) row_type: RowType,
     /// The kind and the key of the sender.
@@ -220,13 +219,13 @@ pub(crate) struct Message {
     pub(crate) failures: i64,
     /// How long the row had been due when it was read.
     pub(crate) late: Duration,
-    /// When the row was sent. `None` for a set alarm.
+    /// When the row was sent. `None` for a row of the alarm table.
     pub(crate) sent_at: Option<SystemTime>,
 }
 
 impl Message {
     pub(crate) fn alarm(late: Duration, failures: i64) -> Self {
-        Self { row_type: RowType::SetAlarm, late, failures, ..Self::default() }
+        Self { row_type: RowType::Alarm, late, failures, ..Self::default() }
     }
 
     /// Whether the row waits in the mailbox of its key.
@@ -235,12 +234,12 @@ impl Message {
     }
 
     /// Whether the row is in the table of alarms.
-    pub(crate) const fn is_set_alarm(&self) -> bool {
-        matches!(self.row_type, RowType::SetAlarm)
+    pub(crate) const fn is_in_alarm_table(&self) -> bool {
+        matches!(self.row_type, RowType::Alarm)
     }
 
     pub(crate) const fn is_alarm(&self) -> bool {
-        matches!(self.row_type, RowType::SetAlarm | RowType::RevivedAlarm)
+        matches!(self.row_type, RowType::Alarm | RowType::RevivedAlarm)
     }
 
     /// The kind of a task that has no result yet.
@@ -256,7 +255,7 @@ impl Message {
         match &self.row_type {
             RowType::Message => None,
             RowType::Timer { name } | RowType::Task { name, .. } | RowType::Result { name } => Some(name),
-            RowType::SetAlarm | RowType::RevivedAlarm => Some(""),
+            RowType::Alarm | RowType::RevivedAlarm => Some(""),
         }
     }
 
@@ -267,7 +266,7 @@ impl Message {
             RowType::Timer { .. } => "timer",
             RowType::Task { .. } => "task",
             RowType::Result { .. } => "result",
-            RowType::SetAlarm | RowType::RevivedAlarm => "alarm",
+            RowType::Alarm | RowType::RevivedAlarm => "alarm",
         }
     }
 
@@ -295,18 +294,22 @@ pub(crate) struct PageRead {
     pub(crate) running: Vec<i64>,
 }
 
-/// The position of a mailbox in the order of the search: its slot and its key.
-pub(crate) type Position = (u32, String);
+/// The position of a mailbox in the order of the search. The default precedes all mailboxes.
+#[derive(Clone, Default)]
+pub(crate) struct Position {
+    pub(crate) slot: u32,
+    pub(crate) key: String,
+}
 
 /// The arguments of a search for keys with messages or due timers.
 pub(crate) struct MessageSearch {
     pub(crate) kind: Arc<str>,
     /// The total number of shards, of which only `shards` are searched.
-    pub(crate) count: u32,
+    pub(crate) shard_count: u32,
     pub(crate) shards: Vec<i64>,
     /// The search visits each mailbox after this position once.
     pub(crate) after: Position,
-    /// The keys whose timers are of no interest.
+    /// The keys whose timers the search skips.
     pub(crate) except: Vec<String>,
     /// The search finds up to this many mailboxes, and as many timers.
     pub(crate) limit: u32,
@@ -316,7 +319,7 @@ pub(crate) struct MessageSearch {
 pub(crate) struct TaskSearch {
     pub(crate) kind: Arc<str>,
     /// The total number of shards, of which only `shards` are searched.
-    pub(crate) count: u32,
+    pub(crate) shard_count: u32,
     pub(crate) shards: Vec<i64>,
     pub(crate) except: KnownTasks,
     pub(crate) limit: u32,
@@ -333,11 +336,18 @@ pub(crate) struct KnownTasks {
     pub(crate) of_keys: Vec<(String, String)>,
 }
 
+/// A mailbox that a search has found.
+pub(crate) struct Mailbox {
+    pub(crate) position: Position,
+    /// Whether its first message is due. If not, that message is waiting for a retry.
+    pub(crate) is_due: bool,
+}
+
 /// The result of a [`MessageSearch`].
 #[derive(Default)]
 pub(crate) struct Found {
-    /// The mailboxes in their order, each with whether its first message is due.
-    pub(crate) mailboxes: Vec<(Position, bool)>,
+    /// The mailboxes in their order.
+    pub(crate) mailboxes: Vec<Mailbox>,
     /// The key of each due timer.
     pub(crate) timers: Vec<String>,
 }
@@ -352,6 +362,6 @@ pub(crate) struct Backlog {
     pub(crate) dead: i64,
     /// How long the oldest message or due timer has waited.
     pub(crate) oldest: Duration,
-    /// The keys that have reached [`MAX_WAITING_OF_KEY`].
+    /// The keys that have reached [`MAX_WAITING_PER_KEY`].
     pub(crate) full_keys: Vec<String>,
 }

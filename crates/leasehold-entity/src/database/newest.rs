@@ -9,14 +9,14 @@ pub(crate) struct NewestSearch<'a> {
     /// The type of the receiving entities.
     pub(crate) kind: &'a str,
     /// The total number of shards.
-    pub(crate) count: u32,
+    pub(crate) shard_count: u32,
     /// The shards to search, which are those that this replica leads.
     pub(crate) shards: &'a [i64],
     /// Only higher ids are read.
     pub(crate) above: i64,
     /// The maximum number of consecutive messages of one transaction to return, so that a bulk insert does
     /// not crowd out the other senders.
-    pub(crate) of_transaction: u32,
+    pub(crate) max_per_transaction: u32,
     pub(crate) limit: usize,
 }
 
@@ -51,10 +51,10 @@ pub(crate) async fn keys(
         WHERE of_newer IS NULL OR of_newer <> own LIMIT (SELECT CAST($6 AS bigint))";
     let values: [&str; 6] = [
         search.kind,
-        &search.count.to_string(),
+        &search.shard_count.to_string(),
         &json!(search.shards).to_string(),
         &search.above.to_string(),
-        &search.of_transaction.to_string(),
+        &search.max_per_transaction.to_string(),
         &search.limit.to_string(),
     ];
     Columns::read_all(database.query(NEWEST, &values).await?, |row| (row.get(), row.get()))

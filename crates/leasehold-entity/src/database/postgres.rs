@@ -72,7 +72,7 @@ const MAX_ATTEMPTS: usize = 10;
 /// longest limit that a connection allows.
 const INSTALL_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// How long the cheaper check is left out after it has failed.
+/// How long the cheap check is left out after it has failed.
 const THOROUGH_CHECK_PERIOD: Duration = Duration::from_mins(1);
 
 pub(crate) struct Postgres {
@@ -84,7 +84,7 @@ pub(crate) struct Postgres {
     reads: Session,
     /// The session for all requests that no call waits for.
     background: Session,
-    /// Until this time, calls skip the cheaper check of the tables.
+    /// Until this time, calls skip the cheap check of the tables.
     thorough_until: Mutex<Instant>,
     clock: Arc<DatabaseClock>,
     functions: Functions,
@@ -346,7 +346,7 @@ impl Postgres {
             return Err(Fault { kind, ..self.table_fault(table, why) }.into());
         }
         // The outer join yields a row of NULLs if the function returns none. The first column is a `bigint`
-        // or a `json_text`, depending on the function.
+        // or a `text`, depending on the function.
         let is_empty = matches!(first.try_get::<_, Option<i64>>(0), Ok(None))
             || matches!(first.try_get::<_, Option<&str>>(0), Ok(None));
         if is_empty {
@@ -440,9 +440,9 @@ impl Database for Postgres {
 
     fn due(&self, search: AlarmSearch) -> Answer<'_, Vec<(String, u32)>> {
         Box::pin(async move {
-            let AlarmSearch { kind, count, shards, except, limit } = search;
+            let AlarmSearch { kind, shard_count, shards, except, limit } = search;
             let values: [&(dyn ToSql + Sync); 5] =
-                [&&*kind, &i64::from(count), &shards, &except, &i64::from(limit)];
+                [&&*kind, &i64::from(shard_count), &shards, &except, &i64::from(limit)];
             let rows = self.call(&self.background, &self.functions.due_alarms, &values).await?;
             rows.iter().map(|row| Ok((get(row, 0)?, get::<i64>(row, 1)? as u32))).collect()
         })
@@ -450,13 +450,14 @@ impl Database for Postgres {
 
     fn search(&self, search: MessageSearch) -> Answer<'_, Found> {
         Box::pin(async move {
-            let MessageSearch { kind, count, shards, after: (after_slot, after_key), except, limit } = search;
+            let MessageSearch { kind, shard_count, shards, after, except, limit } = search;
             // Only the replicas of release 0.1.5 pass `running` and `full_keys`.
             let running = None::<Vec<i64>>;
             let full_keys = None::<Vec<&str>>;
             #[rustfmt::skip]
             let values: [&(dyn ToSql + Sync); 9] = [
-                &&*kind, &i64::from(count), &shards, &i64::from(after_slot), &after_key, &except, &running, &full_keys, &i64::from(limit),
+                &&*kind, &i64::from(shard_count), &shards, &i64::from(after.slot), &after.key,
+                &except, &running, &full_keys, &i64::from(limit),
             ];
             let rows = self.call(&self.background, &self.functions.due_messages, &values).await?;
             messages::parse_due_work(&rows)
@@ -465,11 +466,11 @@ impl Database for Postgres {
 
     fn due_tasks(&self, search: TaskSearch) -> Answer<'_, Vec<(String, String)>> {
         Box::pin(async move {
-            let TaskSearch { kind, count, shards, except, limit } = search;
+            let TaskSearch { kind, shard_count, shards, except, limit } = search;
             let (types, keys): (Vec<_>, Vec<_>) = except.of_keys.into_iter().unzip();
             let values: [&(dyn ToSql + Sync); 8] = [
                 &&*kind,
-                &i64::from(count),
+                &i64::from(shard_count),
                 &shards,
                 &except.running,
                 &except.types,
@@ -487,8 +488,8 @@ impl Database for Postgres {
             let columns =
                 marks.iter().map(|mark| (&*mark.kind, &*mark.work, mark.crashes, mark.interruptions));
             let (kinds, works, crashes, interruptions): (Vec<_>, Vec<_>, Vec<_>, Vec<_>) = columns.collect();
-            // Use the session for reads, so that a slow search does not prolong the time for which work is
-            // marked.
+            // Any crash is blamed on the work while its mark is set. So use the session for reads, where no
+            // slow search delays the write that clears the mark.
             self.call(&self.reads, &self.functions.mark, &[&kinds, &works, &crashes, &interruptions])
                 .await
                 .map(drop)

@@ -343,7 +343,7 @@ impl Database for Sqlite {
 
     fn due(&self, search: AlarmSearch) -> Answer<'_, Vec<(String, u32)>> {
         self.transaction(Access::Read, move |db, now| {
-            let AlarmSearch { kind, count, shards, except, limit } = search;
+            let AlarmSearch { kind, shard_count, shards, except, limit } = search;
             let shards: HashSet<_> = shards.into_iter().collect();
             let except: HashSet<_> = except.into_iter().collect();
             let sql =
@@ -351,7 +351,7 @@ impl Database for Sqlite {
             let mut due = prepare(db, sql)?;
             let rows = due.query_map(params![&*kind, now], |row| Ok((row.get(0)?, row.get(1)?)))?;
             let is_match = |(key, slot): &(String, u32)| {
-                shards.contains(&i64::from(slot % count)) && !except.contains(key)
+                shards.contains(&i64::from(slot % shard_count)) && !except.contains(key)
             };
             // Errors pass the filter, so that `collect` returns them.
             rows.filter(|row| row.as_ref().map_or(true, is_match)).take(limit as usize).collect()
@@ -502,7 +502,7 @@ fn record_first_failure(db: &Connection, kind: &str, key: &str, now: i64) -> rus
 /// Answers one read. Returns `None` if its row does not exist, or its alarm is not due.
 fn read_record(
     db: &Connection,
-    Read { kind, key, of, allowance }: &Read,
+    Read { kind, key, table, allowance }: &Read,
     now: i64,
 ) -> rusqlite::Result<Option<Record>> {
     // The JSON is read as bytes, so that a damaged text fails only its own key.
@@ -514,7 +514,7 @@ fn read_record(
             record(Bytes::copy_from_slice(json))
         })
     };
-    match of {
+    match table {
         Table::State => {
             let sql = "SELECT state, version FROM leasehold_entity_state WHERE kind = ? AND key = ?";
             query_optional(db, sql, [&**kind, key], |row| {

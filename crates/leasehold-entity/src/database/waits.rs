@@ -11,9 +11,9 @@ pub(crate) struct Wait {
     pub(crate) group: String,
     /// The longest wait of a message, timer or alarm. Only one mailbox is looked at, so other messages may be
     /// older.
-    pub(crate) of_turn: Duration,
+    pub(crate) turn_wait: Duration,
     /// The longest wait of a due task, which may be running.
-    pub(crate) of_task: Duration,
+    pub(crate) task_wait: Duration,
 }
 
 /// Reads the waits of all kinds, with four index lookups for each.
@@ -38,6 +38,6 @@ pub(crate) async fn of_all_kinds(database: &dyn Database) -> Result<Vec<Wait>, F
         let alarm_wait = next_wait();
         let timer_wait = next_wait();
         let task_wait = next_wait();
-        Wait { kind, group, of_turn: message_wait.max(alarm_wait).max(timer_wait), of_task: task_wait }
+        Wait { kind, group, turn_wait: message_wait.max(alarm_wait).max(timer_wait), task_wait }
     })
 }

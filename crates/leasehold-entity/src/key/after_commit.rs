@@ -264,5 +264,5 @@ pub(super) fn log_suspect(shard: &Shard, row: &Message, counts: CrashCounts) {
 
 /// The id of a row for the log. A row of the alarm table has none that an operator could use.
 const fn logged_id(row: &Message) -> Option<i64> {
-    if row.is_set_alarm() { None } else { Some(row.id) }
+    if row.is_in_alarm_table() { None } else { Some(row.id) }
 }

@@ -6,7 +6,7 @@
 //! never used, and age out.
 
 use super::{handler::Value, machine::IdleKey};
-use crate::{commit::room::MemoryBudget, shard::Settings};
+use crate::{commit::budget::MemoryBudget, shard::Settings};
 use hashlink::LinkedHashMap;
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;

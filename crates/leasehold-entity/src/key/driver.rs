@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     TARGET,
-    commit::{Lineage, room::Reservation},
+    commit::{Lineage, budget::Reservation},
     database::messages::{Message, trace_text},
     error::turn_error,
     shard::{Shard, Suspect},
@@ -81,7 +81,7 @@ impl Driver {
     }
 
     pub(super) async fn run(&mut self) {
-        let mut pauses = None;
+        let mut parked_backoff = None;
         loop {
             let next = self.keys.next(&self.lineage.key);
             if !matches!(next, Next::Stop) {
@@ -97,7 +97,7 @@ impl Driver {
                 Next::AwaitRecovery => Box::pin(self.await_recovery()).await,
                 Next::Restart => self.restart(),
                 Next::Pause => {
-                    let time = pauses.get_or_insert_with(room::parked_pauses).next_delay();
+                    let time = parked_backoff.get_or_insert_with(room::parked_pauses).next_delay();
                     Box::pin(self.pause(time)).await;
                 }
                 Next::Stop => return,
@@ -108,7 +108,8 @@ impl Driver {
     }
 
     async fn await_submissions(&self) {
-        // The machine learns of a rejection anyway, and the term ends with any other error.
+        // The error needs no handling: the commit's callback tells the machine of a rejection, and any other
+        // error ends the term.
         let _ = self.wait(pin!(self.settle()), || None).await;
     }
 

@@ -6,7 +6,7 @@
 
 use super::CallId;
 use crate::{
-    commit::{Lineage, Owner},
+    commit::{Lineage, Owner, RowChange},
     database::{
         State,
         history::NewEntry,
@@ -54,8 +54,8 @@ pub(crate) struct Input<'a> {
     pub(crate) stored: Option<State>,
     /// The value of `stored`, if that was read before.
     pub(crate) value: Option<Value>,
-    /// Whether an earlier turn has compared `stored` with the program, or has written it, and has found no
-    /// blank field to keep.
+    /// Whether the turn can skip the search of `stored` for fields that the user's type lacks, because an
+    /// earlier turn has found none to preserve.
     pub(crate) is_compared: bool,
     pub(crate) trigger: Trigger<'a>,
 }
@@ -69,13 +69,7 @@ pub(crate) enum Trigger<'a> {
 }
 
 /// What a turn does to the stored state.
-#[derive(Default)]
-pub(crate) enum StateChange {
-    #[default]
-    Keep,
-    Set(State),
-    Delete,
-}
+pub(crate) type StateChange = RowChange<State>;
 
 /// What a turn does to the entity's alarm.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -108,7 +102,7 @@ pub(crate) struct Outcome {
 impl Outcome {
     pub(crate) const fn has_effect(&self) -> bool {
         let has_recorded = matches!(&self.entry, Some(entry) if entry.recorded.is_some());
-        !matches!(self.state, StateChange::Keep)
+        self.state.is_write()
             || !matches!(self.alarm, AlarmChange::Keep)
             || self.mail.is_some()
             || !self.events.is_empty()

@@ -5,7 +5,7 @@
 //! dropped at any point. Two further transitions write, and both only move the row of a turn:
 //! [`Key::submit_precaution`] before that turn, and [`Key::submit_recovery`] after its rejection. The other
 //! methods choose the next work, take in what the database has, or forget what can be read again. The [parent
-//! module](super) explains room, pages and allowances.
+//! module](super) explains pages and allowances.
 //!
 //! ```text
 //! a turn       next ─► needed_reads, learn ─┬──────────────────────────────────────┬─► begin ─► submit ─► end
@@ -56,8 +56,8 @@ use std::{
 };
 use submission::may_have_receipt;
 
-/// A receipt of up to this size needs no room of its own, so those of all queued calls are read together.
-/// Most replies are far smaller, and a thousand such receipts take only a megabyte.
+/// A receipt of up to this size needs no reservation of its own, so those of all queued calls are read
+/// together. Most replies are far smaller, and a thousand such receipts take only a megabyte.
 const SMALL_RECEIPT: usize = 1 << 10;
 
 /// The state machine of one key. `C` is the type of its calls, which the tests replace.
@@ -68,8 +68,8 @@ pub(super) struct Key<C> {
     /// The parsed form of `state`. A turn takes it, so that the changes of a failed handler cannot remain in
     /// it.
     value: Option<Value>,
-    /// Whether a turn has compared `state` with the program, and has found no blank field to keep. Later
-    /// turns need not do so again.
+    /// Whether a turn has searched `state` for fields that the user's type lacks, and has found none to
+    /// preserve. Later turns then skip that search.
     is_compared: bool,
     keeps_history: bool,
     /// The head of the history, with the entries of all submitted turns. `None` while it is unknown.
@@ -78,7 +78,7 @@ pub(super) struct Key<C> {
     state_allowance: usize,
     /// What is known of the receipts of queued calls, by their ids: the text, or that there is none.
     receipts: HashMap<Arc<str>, Option<Bytes>>,
-    /// The size of the present call's receipt, if that is not small.
+    /// The size of the current call's receipt if it exceeds [`SMALL_RECEIPT`], and otherwise 0.
     large_receipt_bytes: usize,
     calls: VecDeque<C>,
     page: Option<Page>,
@@ -285,8 +285,8 @@ impl<C: QueuedCall> Key<C> {
         // A crash before the commit of the dead letter must find the verdict still there.
         submission.keeps_mark = origin == Origin::SetAside;
         self.number_entry(&mut submission.writes);
-        if let Some(new_state) = &submission.writes.state {
-            self.state = KnownState::from(new_state.clone());
+        if submission.writes.state.is_write() {
+            self.state = KnownState::from(submission.writes.state.new_value().cloned());
             self.value = value;
         } else if may_await_repair && !self.has_uncommitted_state() {
             // The next turn reads the state again, so that a repair of it is found at once.
@@ -316,8 +316,8 @@ impl<C: QueuedCall> Key<C> {
         self.calls.push_front(call);
     }
 
-    /// Takes back a row that lacks room. It comes again at once, in the next page, and so do all others of
-    /// its page.
+    /// Takes back a row for which no memory is available. It comes again at once, in the next page, and so do
+    /// all others of its page.
     pub(super) fn put_back_row(&mut self, row: &Message) {
         self.drop_turn();
         self.page.as_mut().expect("a row comes from a page").put_back(row);
@@ -370,8 +370,8 @@ impl<C: QueuedCall> Key<C> {
     fn add_uncommitted(&mut self, origin: Origin, writes: &Writes) {
         let commit = PendingCommit {
             origin,
-            sets_state: writes.state.is_some(),
-            sets_alarm: writes.alarm.is_some(),
+            sets_state: writes.state.is_write(),
+            sets_alarm: writes.alarm.is_write(),
             receipt: writes.receipt.clone(),
             mail: writes.mail.clone(),
         };
@@ -408,7 +408,7 @@ impl<C: QueuedCall> Key<C> {
         verdict
     }
 
-    /// Puts the chosen row off before its turn. What this returns must be committed and [ended](Self::end)
+    /// Postpones the chosen row before its turn. What this returns must be committed and [ended](Self::end)
     /// like a turn.
     pub(super) fn submit_precaution(
         &mut self,
@@ -465,7 +465,7 @@ impl<C: QueuedCall> Key<C> {
     ) -> Option<Writes> {
         assert_eq!(self.rejection_state, RejectionState::NeedsRecovery, "no row is to be recovered");
         self.rejection_state = RejectionState::AwaitsRecovery;
-        if !rejection.is_of_content() {
+        if !rejection.is_caused_by_content() {
             return None;
         }
         Some(row::failure(&self.name, row, &rejection.why, settings.max_failures, new_id))
@@ -656,7 +656,7 @@ impl<C: QueuedCall> Key<C> {
         self.head = idle.head;
     }
 
-    /// Forgets the state and the page, so that they need no room. Returns the state if the database has it.
+    /// Forgets the state and the page, to free their memory. Returns the state if the database has it.
     pub(super) fn unload(&mut self) -> Option<(IdleKey, Option<Value>)> {
         assert!(self.is_settled(), "a state that is not committed would be cached");
         assert_ne!(self.stage, Stage::Begun, "a handler has the state");
@@ -714,7 +714,8 @@ impl<C: QueuedCall> Key<C> {
         for (stored, id) in unknown {
             let allowance = if stored == current_id { current_allowance } else { SMALL_RECEIPT };
             needed_reads.push((Table::Receipt(stored.clone()), allowance));
-            // The marked id comes second, so that its answer can correct the first.
+            // Release 0.1.6 may have stored the receipt under another id. That read comes second, so that
+            // `learn` lets its result replace a miss of the first.
             if let Some(marked) = id.marked() {
                 needed_reads.push((Table::MarkedReceipt(marked), allowance));
             }
@@ -759,7 +760,7 @@ impl<C: QueuedCall> Key<C> {
     }
 
     /// Records that a receipt exceeded its allowance. It is read again when its call has its turn, and has
-    /// room for it.
+    /// reserved memory for it.
     fn expect_receipt(&mut self, call: Option<&C>, id: &str, bytes: usize) {
         self.receipts.remove(id);
         if call.is_some_and(|call| &**call.id().stored() == id) {

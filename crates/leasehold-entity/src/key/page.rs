@@ -156,7 +156,7 @@ impl Page {
 
     /// Leaves the row that was popped last, and all others, to the next page.
     pub(super) fn put_back(&mut self, row: &Message) {
-        if row.is_set_alarm() {
+        if row.is_in_alarm_table() {
             self.leftover.has_alarm = true;
         } else {
             self.leftover.has_rows = true;

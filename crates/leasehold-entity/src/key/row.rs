@@ -7,7 +7,7 @@
 
 use super::handler::Unreadable;
 use crate::{
-    commit::Writes,
+    commit::{RowChange, Writes},
     database::{
         Alarm, Receipt,
         messages::{ALARM_ERROR, Due, Mail, Message, NewMessage, RowType, Update},
@@ -131,7 +131,7 @@ pub(super) fn unreadable_pause(row: &Message, now: SystemTime) -> Duration {
     }
 }
 
-/// The time since a row was sent. A set alarm has none.
+/// The time since a row was sent. A row of the alarm table has none.
 fn age(row: &Message, now: SystemTime) -> Option<Duration> {
     row.sent_at.map(|sent_at| now.duration_since(sent_at).unwrap_or_default())
 }
@@ -146,14 +146,14 @@ pub(super) fn postpone(
 ) -> Writes {
     // A message or alarm gets a count of at least one. With zero, the message would count as due despite its
     // pause, and the alarm would not be shown as failing.
-    let min_failures = if row.is_message() || row.is_set_alarm() { 1 } else { 0 };
+    let min_failures = if row.is_message() || row.is_in_alarm_table() { 1 } else { 0 };
     let failures = row.failures.max(min_failures);
     pause_row(key, row, failures, error, pause, new_id)
 }
 
 /// Returns the writes that make a row a dead letter.
 pub(super) fn dead_letter(kind: &'static str, key: &str, row: &Message, error: &str) -> Writes {
-    if !row.is_set_alarm() {
+    if !row.is_in_alarm_table() {
         return update_row(row, row.failures.saturating_add(1), error, None);
     }
     // The alarm table cannot hold dead letters. So the alarm is deleted, and replaced by a message that is
@@ -171,7 +171,7 @@ pub(super) fn dead_letter(kind: &'static str, key: &str, row: &Message, error: &
         due: Due::Never,
     };
     let mail = Mail { cancelled: vec![name], sent: vec![letter], ..Mail::default() };
-    Writes { alarm: Some(None), mail: Some(mail.into()), ..Writes::default() }
+    Writes { alarm: RowChange::Delete, mail: Some(mail.into()), ..Writes::default() }
 }
 
 /// Returns the writes that store a row's failure count and error, and make it due again after `pause`.
@@ -183,7 +183,7 @@ fn pause_row(
     pause: Duration,
     new_id: impl FnOnce() -> AttemptId,
 ) -> Writes {
-    if !row.is_set_alarm() {
+    if !row.is_in_alarm_table() {
         return update_row(row, failures, error, Some(pause));
     }
     // A new column for the error would break the writes of release 0.1.5, so the error is stored as a
@@ -194,7 +194,7 @@ fn pause_row(
         keep: KEEP_ALARM_ERROR,
     };
     let alarm = Alarm { slot: slot_of(key), delay: pause, failures };
-    Writes { alarm: Some(Some(alarm)), receipt: Some(receipt), ..Writes::default() }
+    Writes { alarm: RowChange::Set(alarm), receipt: Some(receipt), ..Writes::default() }
 }
 
 /// Changes a row of the table of messages. Without a pause, it becomes a dead letter.

@@ -28,8 +28,8 @@ use std::{pin::pin, sync::Arc, task::Poll, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{Span, field::Empty};
 
-/// How long a result that is not committed delays a handoff. A shard that leaves waits as long for any change
-/// that fails.
+/// How long an uncommitted result may delay the handoff of its shard. The batcher allows a failing change the
+/// same time.
 const COMMIT_WITHIN: Duration = Duration::from_secs(2);
 
 /// One run of a task. It commits beside the machine of its key, which may be idle meanwhile: it writes only
@@ -240,7 +240,7 @@ impl TaskRun {
         loop {
             let lineage = self.new_lineage();
             let outcome = self.keys.shard.owner.commit(&lineage, writes()).await;
-            if lineage.rejection.get().is_none_or(Rejection::is_of_content) {
+            if lineage.rejection.get().is_none_or(Rejection::is_caused_by_content) {
                 return outcome;
             }
             sleep(REJECTED_PAUSE).await;

@@ -16,7 +16,8 @@ use crate::{
         },
         history::{Cursor, Head, NewEntry},
         messages::{
-            Due, KnownTasks, Mail, MessageSearch, NewMessage, PAGE_ROWS, PageRead, TaskSearch, Update,
+            Due, KnownTasks, Mail, MessageSearch, NewMessage, PAGE_ROWS, PageRead, Position, TaskSearch,
+            Update,
         },
         newest::{self, NewestSearch},
         retention::{self, Direction, ExpiryStep},
@@ -311,7 +312,7 @@ impl<'a, O: Observer> Requests<'a, O> {
             let kind = Arc::<str>::from(kind);
             let alarms = AlarmSearch {
                 kind: kind.clone(),
-                count: 1,
+                shard_count: 1,
                 shards: vec![0],
                 except: vec!["a".into()],
                 limit: LIMIT,
@@ -320,10 +321,16 @@ impl<'a, O: Observer> Requests<'a, O> {
             self.check("search for alarms", LOOKUP).await;
 
             // The search must step over the mailbox of the hot key.
-            let after = (slot_of(HOT), String::new());
+            let after = Position { slot: slot_of(HOT), key: String::new() };
             let except = vec!["a".into()];
-            let messages =
-                MessageSearch { kind: kind.clone(), count: 1, shards: vec![0], after, except, limit: LIMIT };
+            let messages = MessageSearch {
+                kind: kind.clone(),
+                shard_count: 1,
+                shards: vec![0],
+                after,
+                except,
+                limit: LIMIT,
+            };
             ok(self.database.search(messages).await);
             self.check("search for messages and timers", LOOKUP).await;
 
@@ -334,7 +341,7 @@ impl<'a, O: Observer> Requests<'a, O> {
             };
             ok(self
                 .database
-                .due_tasks(TaskSearch { kind, count: 1, shards: vec![0], except, limit: LIMIT })
+                .due_tasks(TaskSearch { kind, shard_count: 1, shards: vec![0], except, limit: LIMIT })
                 .await);
             self.check("search for tasks", LOOKUP).await;
         }
@@ -458,7 +465,8 @@ impl<'a, O: Observer> Requests<'a, O> {
         let highest = ok(newest::highest_id(&*self.database).await);
         for kind in ["k", "idle"] {
             let above = highest - i64::from(LIMIT);
-            let search = NewestSearch { kind, count: 1, shards: &[0], above, of_transaction: 1, limit };
+            let search =
+                NewestSearch { kind, shard_count: 1, shards: &[0], above, max_per_transaction: 1, limit };
             ok(newest::keys(&*self.database, search).await);
             self.check("search for the newest messages", LOOKUP).await;
         }

@@ -44,8 +44,9 @@ use tokio::time::sleep;
 /// How often a kind is checked. An idle replica and its subscribers learn of a replacement or a restore only
 /// after this time.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
-/// A group with members loses its kind only if this many checks in a row find it less fit. A new member is in
-/// quarantine for a moment, and the groups do not recover from a common outage at the same time.
+/// A group with members loses its kind only if this many checks in a row find it less fit. One check would
+/// not do: a new member counts as unfit for a moment, and the groups do not recover from a common outage at
+/// the same time.
 const CHECKS_TO_TAKE_BACK: u32 = 3;
 /// Replaces [`CHECKS_TO_TAKE_BACK`] for a replacing group that was unfit when it last had work. Both groups
 /// may have one fault that only work shows, and the kind would swing between them. But the group may have
@@ -66,10 +67,11 @@ enum Assignment {
 impl Assignment {
     async fn read(database: &dyn Database, kind: &str, this_group: &Layout) -> Result<Self, Fault> {
         let assignment = match group_of(database, kind).await? {
-            Some([group, count]) => Self::of(kind, &group, count.parse().unwrap_or_default(), this_group),
+            Some(group) => Self::of(kind, &group.name, group.shard_count, this_group),
             None => Self::Missing,
         };
-        // Earlier releases could give a group two kinds. Such a kind goes on working.
+        // Earlier releases could give a group two kinds. So a kind that this group already has skips the
+        // check below, and goes on working.
         if matches!(assignment, Self::ThisGroup | Self::Blocked(_)) {
             return Ok(assignment);
         }
@@ -145,10 +147,10 @@ impl Kind {
         Ok(retirement)
     }
 
-    /// Builds the refusal that redirects a caller to the group `present`.
-    fn refusal_for(&self, present: &Layout) -> Reason {
+    /// Builds the refusal that redirects a caller to `serving_group`.
+    fn refusal_for(&self, serving_group: &Layout) -> Reason {
         let remark = format!(" for the entities of the kind `{}`", self.name);
-        successor::refusal(present, self.layout.name(), &remark)
+        successor::refusal(serving_group, self.layout.name(), &remark)
     }
 
     /// Retires the kind if the database is unusable, and the store names a successor group. Returns whether
@@ -157,10 +159,10 @@ impl Kind {
         if self.backend.health.unfit.borrow().is_none() {
             return false;
         }
-        let Ok(Some(present)) = successor::read(self.node.store_handle(), &self.layout).await else {
+        let Ok(Some(serving_group)) = successor::read(self.node.store_handle(), &self.layout).await else {
             return false;
         };
-        let reason = self.refusal_for(&present);
+        let reason = self.refusal_for(&serving_group);
         *lock(&self.retirement) = Some(reason.clone());
         self.update_shards(Some(&reason));
         true
@@ -180,9 +182,9 @@ impl Kind {
 
     /// Adds the replicas of the rival groups to this replica's reachability checks. Otherwise nobody would
     /// check the only replica of a group.
-    async fn update_rival_peers(&self, present: Option<&Layout>, formers: &FormerGroups) {
-        let rivals: Vec<_> = match present {
-            Some(present) if *present != self.layout => vec![present.clone()],
+    async fn update_rival_peers(&self, serving_group: Option<&Layout>, formers: &FormerGroups) {
+        let rivals: Vec<_> = match serving_group {
+            Some(serving_group) if *serving_group != self.layout => vec![serving_group.clone()],
             _ => self.settings.former_groups().into_iter().chain(formers.rivals().cloned()).collect(),
         };
         let mut replicas = Vec::new();
@@ -197,8 +199,8 @@ impl Kind {
         self.settings.replacing.iter().any(|name| name == other.name().as_str())
     }
 
-    /// Takes the kind from the group `present` if this group replaces it, and is ready for the kind.
-    async fn take_over_if_due(&self, takeover_policy: &mut TakeoverPolicy, present: &Layout) {
+    /// Takes the kind from `serving_group` if this group replaces it, and is ready for the kind.
+    async fn take_over_if_due(&self, takeover_policy: &mut TakeoverPolicy, serving_group: &Layout) {
         if self.settings.replacing.is_empty() {
             return;
         }
@@ -206,14 +208,20 @@ impl Kind {
         if !is_group_fit {
             takeover_policy.on_unfit();
         }
-        let from = present.name().as_str();
-        let has_kind = *present == self.layout;
+        let from = serving_group.name().as_str();
+        let has_kind = *serving_group == self.layout;
         let is_ready = is_group_fit && !self.network_health.is_unproven();
-        if takeover_policy.on_check(has_kind, is_ready) && self.replaces(present) {
+        if takeover_policy.on_check(has_kind, is_ready) && self.replaces(serving_group) {
             tracing::info!(target: TARGET, kind = &*self.name, group = %self.layout.name(), from, "this group is now fit to serve, and takes its entities");
             // After a failure, the next check tries again.
             let _ = self.backend.database.assign(&self.name, &self.layout, Some(from)).await;
         }
+    }
+
+    /// How many consecutive checks must find `other` less fit before this group takes the kind from it.
+    fn checks_to_take_back(&self, other: &Layout, takeover_policy: &TakeoverPolicy) -> u32 {
+        let has_failed_before = takeover_policy.has_lost_by_fault() && self.replaces(other);
+        if has_failed_before { CHECKS_AFTER_OWN_FAULT } else { CHECKS_TO_TAKE_BACK }
     }
 
     /// Assigns the kind to this group again. Returns whether the database has answered; the next check finds
@@ -226,8 +234,9 @@ impl Kind {
         self.backend.database.assign(&self.name, &self.layout, Some(other.name().as_str())).await.is_ok()
     }
 
-    /// Applies the kind's retirement to the shards that this replica leads. A term that is retired stays so.
-    /// It ends if its callers are to be told something else, and the next one begins anew.
+    /// Applies the kind's retirement to the shards that this replica leads. A shard's retirement cannot be
+    /// changed or undone. If it no longer applies, the shard's term is ended, so that the next term starts
+    /// afresh.
     fn update_shards(&self, retirement: Option<&Reason>) {
         for shard in self.led_shards() {
             match (shard.outlet.retirement(), retirement) {
@@ -283,19 +292,18 @@ pub(super) async fn follow(kind: Weak<Kind>, takeover: Takeover, check: Check) {
         verify_subscribed(&shards).await;
 
         // The group that serves the kind now, if callers can use it.
-        let present = match (&assignment, &retirement) {
+        let serving_group = match (&assignment, &retirement) {
             (Assignment::ThisGroup, None) => Some(&kind.layout),
             (Assignment::Other(other), Some(Reason::Layout(_))) => Some(other),
             _ => None,
         };
-        if let Some(other) = present
+        if let Some(other) = serving_group
             && *other != kind.layout
             && let Some(fitness) = kind.lower_fitness_of(other).await
         {
             formers.add_rival(other);
             less_fit_streak = previous_streak + 1;
-            let has_failed = takeover_policy.has_lost_by_fault() && kind.replaces(other);
-            let required_streak = if has_failed { CHECKS_AFTER_OWN_FAULT } else { CHECKS_TO_TAKE_BACK };
+            let required_streak = kind.checks_to_take_back(other, &takeover_policy);
             let should_take_back = fitness == Fitness::Absent || less_fit_streak >= required_streak;
             if should_take_back && kind.take_back_from(other).await {
                 // Check again at once, because calls are waiting.
@@ -303,14 +311,14 @@ pub(super) async fn follow(kind: Weak<Kind>, takeover: Takeover, check: Check) {
                 continue;
             }
         }
-        if let Some(present) = present {
-            kind.take_over_if_due(&mut takeover_policy, present).await;
+        if let Some(serving_group) = serving_group {
+            kind.take_over_if_due(&mut takeover_policy, serving_group).await;
         }
-        if present == Some(&kind.layout) {
+        if serving_group == Some(&kind.layout) {
             formers.find_rivals(&kind).await;
         }
-        formers.announce_successor(present, &kind).await;
-        kind.update_rival_peers(present, &formers).await;
+        formers.announce_successor(serving_group, &kind).await;
+        kind.update_rival_peers(serving_group, &formers).await;
         rename_detector.check_if_due(&kind).await;
     }
 }

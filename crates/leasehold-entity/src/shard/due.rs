@@ -1,35 +1,35 @@
 //! Decides which keys of a kind read their due work next: their messages, timers, tasks and alarms.
 //!
 //! That work waits in the database, and there can be more than fits into memory. So a key reads it one *page*
-//! at a time, and only when it has reserved memory (*room*) in the [`MemoryBudget`] for that page and for its
+//! at a time, and only when it has reserved memory in the [`MemoryBudget`] for that page and for its
 //! state. This file keeps the keys that wait for their turn to do so.
 //!
 //! ```text
-//!         wake            room is granted          the ticket is dropped
+//!         wake            memory is granted        the ticket is dropped
 //! absent ──────► waiting ─────────────────► open ─────────────────────────► absent
 //!                   ▲                         │
 //!                   └─────────────────────────┘ the same, if it was woken while open
 //! ```
 //!
-//! 1. A key is *woken* by a commit of this process, by a hint of another, by a free place for a task, or by a
-//!    search. It joins the end of the [`Line`] for that [class](WorkClass) of work. A key that is woken for
-//!    several classes waits in several lines, with one [`PageRequest`].
-//! 2. [`dispatch`] serves all lines side by side. It takes room for the first key of a line, removes that key
-//!    from its lines, and hands a [`PageTicket`] to the shard of the key.
+//! 1. A key is *woken* by a commit of this process, by a notification from another, by a free [`TaskPlace`],
+//!    or by a search. It joins the end of the [`Line`] for that [class](WorkClass) of work. A key that is
+//!    woken for several classes waits in several lines, with one [`PageRequest`].
+//! 2. [`dispatch`] serves all lines side by side. It reserves memory for the first key of a line, removes
+//!    that key from its lines, and hands a [`PageTicket`] to the shard of the key.
 //! 3. The key is *open* while the ticket lives: it reads its page, runs the turns, and waits for their
 //!    commits. An open key is in no line, because a second page would have the same rows again. If it is
 //!    woken, that is only noted.
 //! 4. When the ticket is dropped, a key that was woken meanwhile goes to the end of its lines. A key that has
 //!    more than one page wakes itself, so keys with backlogs take turns.
 //!
-//! A wake-up is advisory, and may be lost, as when a line is full. The page is what counts, and the
-//! searches find the rest.
+//! A wake-up is advisory, and may be lost, as when a line is full. No work is lost with it: the rows stay in
+//! the database, where a later search finds them.
 
 use super::{Keys, Kind, TaskPlace};
 use crate::{
     commit::{
         WorkClass,
-        room::{LARGE, MemoryBudget, Party},
+        budget::{LARGE, MemoryBudget, NO_OWNER, Party},
     },
     database::slot_of,
     lock,
@@ -42,15 +42,13 @@ use std::{
 };
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SetOnce, futures::Notified};
 
-/// The bytes that a read may bring while their size is unknown. It is small, so that many keys fit into the
-/// room. For more, the key takes more room, and reads again.
+/// The byte limit of a read whose size is unknown. It is small, so that many keys fit into the memory budget.
+/// If a row is larger, its key reserves more memory, and reads again.
 pub(crate) const FIRST_ALLOWANCE: usize = 16 << 10;
-/// The owner of a [`Party`] that all shards of a kind share. The numbers of real owners begin at 1.
-pub(crate) const NO_OWNER: u64 = 0;
 /// How many open keys of a line wait for the database at once. More would only lengthen its queues.
 const MAX_CONCURRENT_PAGES: usize = 512;
-/// How many keys may wait in the small line of a class. A waiting key takes no room, so only this bounds the
-/// memory of a backlog.
+/// How many keys may wait in the small line of a class. A waiting key reserves nothing, so only this bounds
+/// the memory of a backlog.
 pub(super) const MAX_WAITING: usize = 8 << 10;
 /// The classes of stored work. They say how it was found: `Announced` is new work and tasks with a place, and
 /// the others are backlogs that a search has found. Calls do not wait here.
@@ -135,7 +133,7 @@ impl PageRequest {
         self.allowance() * parts
     }
 
-    /// The room that the key must get before it is opened.
+    /// The memory that the key must get before it is opened.
     fn memory_needed(&self) -> usize {
         active_key_bytes(self.state_bytes.max(FIRST_ALLOWANCE)) + self.memory_for_page()
     }
@@ -251,7 +249,7 @@ pub(crate) struct PageTicket {
 
 impl PageTicket {
     /// Releases the permit, and so lets the next key of the line begin, because this one waits for something
-    /// other than the database. It stays open, and keeps its room.
+    /// other than the database. It stays open, and keeps its reservation.
     pub(crate) fn release_permit(&self) {
         *lock(&self.permit) = None;
     }
@@ -319,7 +317,7 @@ impl DueKeys {
         self.key_queued[line.index()].notify_one();
     }
 
-    /// The room that the first key of a line needs. `None` if the line is empty.
+    /// The memory that the first key of a line needs. `None` if the line is empty.
     fn memory_for_first(&self, line: Line) -> Option<usize> {
         let state = lock(&self.state);
         let first = state.lines[line.index()].front()?;

@@ -11,7 +11,7 @@ use super::{
     search, task_runs,
 };
 use crate::{
-    commit::{Backend, Receiver, WorkClass, room::MemoryBudget},
+    commit::{Backend, Receiver, WorkClass, budget::MemoryBudget},
     database::messages::{Backlog, Message},
     lock,
 };

@@ -8,7 +8,7 @@
 //!
 //! 1. The process marks the binding as contested, and waits.
 //! 2. Running replicas of the bound store *object*: they raise a counter in the row, and announce the id
-//! again.
+//!    again.
 //! 3. If the id now appears in the process's store, it is the same store.
 //! 4. Otherwise the process takes the binding over only if nobody has objected, and the addresses are equal.
 
@@ -265,7 +265,8 @@ impl LeaseStore {
     }
 }
 
-/// Objects to contests, and keeps the ids in the store. Others report the failures of the store.
+/// Objects to contests, and refreshes the ids in the store's roster. A failed refresh is not logged, because
+/// the store's other users report its failures.
 async fn defend(weak: Weak<LeaseStore>, check: Check) {
     let mut upkeep = Upkeep::new(check);
     let mut announced_at = Instant::now();

@@ -65,10 +65,10 @@ impl Newest {
         let above = resume_at.max(highest - MAX_DEPTH);
         let search = NewestSearch {
             kind: &kind.name,
-            count: kind.layout.count(),
+            shard_count: kind.layout.count(),
             shards,
             above,
-            of_transaction: MAX_PER_TRANSACTION,
+            max_per_transaction: MAX_PER_TRANSACTION,
             limit,
         };
         let found = newest::keys(database, search).await?;

@@ -192,7 +192,7 @@ impl Suspects {
         if !needs_mark && listed.is_empty() {
             return None;
         }
-        let work = if row.is_set_alarm() { name_of_alarm(key) } else { row.id.to_string() };
+        let work = if row.is_in_alarm_table() { name_of_alarm(key) } else { row.id.to_string() };
         let is_outdated = listed.get(&*work).is_some_and(|entry| snapshot.is_of_earlier_alarm(entry, row));
         if is_outdated && let Some(outdated) = listed.remove(&*work) {
             snapshot.probation.delete_mark(outdated.mark);
@@ -213,7 +213,7 @@ impl MarkSnapshot {
     /// their mark. One that has become due since the mark is another alarm, unless it has only paused after a
     /// failure. Other rows have ids, which tell them apart.
     fn is_of_earlier_alarm(&self, listed: &ListedMark, row: &Message) -> bool {
-        row.is_set_alarm() && row.failures == 0 && row.late < listed.age + self.began.elapsed()
+        row.is_in_alarm_table() && row.failures == 0 && row.late < listed.age + self.began.elapsed()
     }
 }
 

@@ -150,7 +150,7 @@ impl Search {
         match limit.page(check, query, count).await {
             Ok(page) => Some(page),
             Err(fault) => {
-                check.record(Some(&fault.why));
+                check.record_failure(&fault.why);
                 None
             }
         }
@@ -160,7 +160,7 @@ impl Search {
         let query = |limit| {
             kind.backend.database.due(AlarmSearch {
                 kind: kind.name.clone(),
-                count: kind.layout.count(),
+                shard_count: kind.layout.count(),
                 shards: shards.clone(),
                 except: kind.due.known(WorkClass::Alarm),
                 limit,
@@ -178,7 +178,7 @@ impl Search {
         let query = |limit| {
             kind.backend.database.due_tasks(TaskSearch {
                 kind: kind.name.clone(),
-                count: kind.layout.count(),
+                shard_count: kind.layout.count(),
                 shards: shards.clone(),
                 except: kind.places.known(),
                 limit,
@@ -198,7 +198,7 @@ impl Search {
         let query = |limit| {
             kind.backend.database.search(MessageSearch {
                 kind: kind.name.clone(),
-                count: kind.layout.count(),
+                shard_count: kind.layout.count(),
                 shards: shards.clone(),
                 after: self.after.clone(),
                 except: kind.due.known(WorkClass::Timer),
@@ -210,7 +210,8 @@ impl Search {
         let Found { mailboxes, timers } =
             Self::fetch_page(&mut self.limit, &self.check, query, count).await?.answer;
 
-        // The limit can change within the search, so the smaller value counts.
+        // A short page ends the round through the mailboxes. `fetch_page` may have changed the limit, so the
+        // page counts as short only if it is below both the old and the new one.
         let is_round_complete = mailboxes.len() < first_limit.min(self.limit.get());
         let mut unfinished_classes = Vec::new();
         if !is_round_complete {
@@ -225,13 +226,13 @@ impl Search {
         let do_all_fit = kind.due.waiting(WorkClass::Mailbox) + mailboxes.len() <= MAX_WAITING;
         if do_all_fit {
             self.after = match mailboxes.last() {
-                Some((position, _is_due)) if !is_round_complete => position.clone(),
+                Some(last) if !is_round_complete => last.position.clone(),
                 _ => Position::default(),
             };
         }
 
-        let due_mailboxes = mailboxes.into_iter().filter(|(_, is_due)| *is_due);
-        let keys = due_mailboxes.map(|((_slot, key), _)| key).collect();
+        let due_mailboxes = mailboxes.into_iter().filter(|mailbox| mailbox.is_due);
+        let keys = due_mailboxes.map(|mailbox| mailbox.position.key).collect();
         self.wake(kind, WorkClass::Mailbox, keys);
         self.wake(kind, WorkClass::Timer, timers);
 

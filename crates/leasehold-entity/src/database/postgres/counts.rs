@@ -10,7 +10,7 @@ use super::{Postgres, messages, schema_fault};
 use crate::database::{
     Database, Fault, SLOTS,
     columns::Columns,
-    messages::{Backlog, MAX_COUNTED, MAX_WAITING_OF_KEY},
+    messages::{Backlog, MAX_COUNTED, MAX_WAITING_PER_KEY},
 };
 use std::time::Duration;
 use tokio_postgres::types::ToSql;
@@ -46,7 +46,7 @@ impl Postgres {
 
     /// Counts up to `limit` messages of all slots, in one statement.
     async fn count_up_to(&self, kind: &str, limit: i64) -> Result<Backlog, Fault> {
-        let values: [&(dyn ToSql + Sync); 3] = [&kind, &i64::from(MAX_WAITING_OF_KEY), &limit];
+        let values: [&(dyn ToSql + Sync); 3] = [&kind, &i64::from(MAX_WAITING_PER_KEY), &limit];
         let rows = self.call(&self.background, &self.functions.count_messages, &values).await?;
         messages::parse_backlog(rows.first().ok_or_else(|| schema_fault("no row"))?)
     }
@@ -58,7 +58,7 @@ impl Postgres {
         let last_slot = first_slot + SLOTS_PER_PART - 1;
         let values: [&str; 5] = [
             kind,
-            &MAX_WAITING_OF_KEY.to_string(),
+            &MAX_WAITING_PER_KEY.to_string(),
             &limit.to_string(),
             &first_slot.to_string(),
             &last_slot.to_string(),

@@ -37,7 +37,8 @@ pub(crate) fn schema_of(lease_schema: &Schema) -> String {
     format!("{lease_schema}_entity")
 }
 
-/// The script that creates or upgrades the entities' schema. `lease_schema` names the schema of the lease store.
+/// The script that creates or upgrades the entities' schema. `lease_schema` names the schema of the lease
+/// store.
 pub(crate) fn install_sql(lease_schema: &str) -> Result<String, StorageError> {
     let name = schema_of(&Schema::new(lease_schema).map_err(config_error)?);
     let parts = [

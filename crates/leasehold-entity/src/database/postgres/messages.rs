@@ -3,7 +3,7 @@
 use super::{get, json_text};
 use crate::database::{
     Fault, Part, duration_of, history,
-    messages::{Backlog, Due, Found, Mail, Message, NewMessage, RowType, Update},
+    messages::{Backlog, Due, Found, Mail, Mailbox, Message, NewMessage, Position, RowType, Update},
     millis,
 };
 use bytes::Bytes;
@@ -188,7 +188,7 @@ pub(super) fn parse_due_work(rows: &[Row]) -> Result<Found, Fault> {
         let key: String = get(row, 0)?;
         if let Some(slot) = slot {
             let is_due = get(row, 2)?;
-            due_work.mailboxes.push(((slot as u32, key), is_due));
+            due_work.mailboxes.push(Mailbox { position: Position { slot: slot as u32, key }, is_due });
         } else {
             due_work.timers.push(key);
         }

@@ -30,7 +30,7 @@ impl<'a> KeyArguments<'a> {
     fn new(reads: &'a [Read]) -> Self {
         let mut keys = Self::default();
         for read in reads {
-            let (table, id) = match &read.of {
+            let (table, id) = match &read.table {
                 Table::State => ("s", ""),
                 Table::Receipt(id) | Table::MarkedReceipt(id) => ("r", &**id),
                 Table::Alarm => ("a", ""),
@@ -70,7 +70,7 @@ impl<'a> PageArguments<'a> {
     fn new(reads: &'a [Read]) -> Self {
         let mut pages = Self::default();
         for (position, read) in (1..).zip(reads) {
-            let Table::Page(page) = &read.of else { continue };
+            let Table::Page(page) = &read.table else { continue };
             pages.positions.push(position);
             pages.slots.push(page.slot.into());
             for (task_type, limit) in &page.tasks {
@@ -109,13 +109,13 @@ impl Postgres {
             values.extend(pages.values());
             &self.functions.read_messages
         };
-        let has_history = reads.iter().any(|read| matches!(read.of, Table::History));
+        let has_history = reads.iter().any(|read| matches!(read.table, Table::History));
         let function = if has_history { &variants.with_history } else { &variants.plain };
 
         let mut results: Vec<_> = reads.iter().map(|_| None).collect();
         for row in self.call(&self.reads, function, &values).await? {
             let index = batch_index(&row, reads.len())?;
-            results[index] = Some(parse_record(&row, &reads[index].of, results[index].take())?);
+            results[index] = Some(parse_record(&row, &reads[index].table, results[index].take())?);
         }
         Ok(results)
     }

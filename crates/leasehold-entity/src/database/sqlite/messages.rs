@@ -10,8 +10,9 @@ use super::{execute, prepare, query_optional};
 use crate::database::{
     duration_of,
     messages::{
-        Backlog, Due, Erasure, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, Mail, Message, MessageSearch,
-        PAGE_BYTES, PAGE_ROWS, PageRead, ROW_BYTES, RowType, Rows, TaskSearch, Update,
+        Backlog, Due, Erasure, Found, MAX_COUNTED, MAX_WAITING_PER_KEY, Mail, Mailbox, Message,
+        MessageSearch, PAGE_BYTES, PAGE_ROWS, PageRead, Position, ROW_BYTES, RowType, Rows, TaskSearch,
+        Update,
     },
     millis,
 };
@@ -142,7 +143,7 @@ struct PageQuery<'a> {
     /// The value of the index column between the kind and the key: the slot for a mailbox, and otherwise a
     /// [`NamedRows`].
     selector: u32,
-    /// If set, only tasks of this type are returned.
+    /// If set and not empty, only tasks of this type are returned.
     task_type: Option<&'a str>,
     max_rows: u32,
 }
@@ -204,7 +205,8 @@ pub(super) fn read(
             if !is_due {
                 break;
             }
-            let is_of_type = query.task_type.is_none() || message.task_kind() == query.task_type;
+            let is_of_type =
+                query.task_type.is_none_or(str::is_empty) || message.task_kind() == query.task_type;
             if !is_of_type || page.running.contains(&message.id) {
                 continue;
             }
@@ -240,10 +242,10 @@ fn parse_message(row: &Row<'_>, late: Duration) -> Result<Message> {
 
 /// Finds the mailboxes and the due timers in the searched shards.
 pub(super) fn search(db: &Connection, search: MessageSearch, now: i64) -> Result<Found> {
-    let MessageSearch { kind, count, shards, mut after, except, limit } = search;
+    let MessageSearch { kind, shard_count, shards, mut after, except, limit } = search;
     let shards: HashSet<_> = shards.into_iter().collect();
     let mut due_work = Found::default();
-    let is_searched = |slot: u32| shards.contains(&i64::from(slot % count));
+    let is_searched = |slot: u32| shards.contains(&i64::from(slot % shard_count));
 
     // Seek to the next mailbox. No key contains a NUL, so appending one gives the lowest string after the
     // previous key. With a plain `>`, SQLite would step through all messages of that key.
@@ -253,17 +255,16 @@ pub(super) fn search(db: &Connection, search: MessageSearch, now: i64) -> Result
         "kind = ? AND (slot, key) >= (?, ? || char(0)) AND name IS NULL AND due_at IS NOT NULL ORDER BY slot, key, id LIMIT 1"
     );
     while due_work.mailboxes.len() < limit as usize {
-        let (after_slot, after_key) = &after;
-        let mailbox = query_optional(db, next_mailbox, params![now, &*kind, after_slot, after_key], |row| {
+        let mailbox = query_optional(db, next_mailbox, params![now, &*kind, after.slot, after.key], |row| {
             <(u32, String, bool)>::try_from(row)
         })?;
         let Some((slot, key, is_due)) = mailbox else { break };
         if is_searched(slot) {
-            after = (slot, key);
-            due_work.mailboxes.push((after.clone(), is_due));
+            after = Position { slot, key };
+            due_work.mailboxes.push(Mailbox { position: after.clone(), is_due });
         } else {
             // The whole slot belongs to another replica.
-            after = (slot + 1, String::new());
+            after = Position { slot: slot + 1, key: String::new() };
         }
     }
 
@@ -277,13 +278,13 @@ pub(super) fn search(db: &Connection, search: MessageSearch, now: i64) -> Result
 
 /// Returns the key and the type of the oldest due tasks in the searched shards.
 pub(super) fn due_tasks(db: &Connection, search: &TaskSearch, now: i64) -> Result<Vec<(String, String)>> {
-    let TaskSearch { kind, count, shards, except, limit } = search;
+    let TaskSearch { kind, shard_count, shards, except, limit } = search;
     let shards: HashSet<_> = shards.iter().collect();
     let running: HashSet<_> = except.running.iter().collect();
     let of_keys: HashSet<_> = except.of_keys.iter().map(|(task, key)| (task, key)).collect();
     let is_match = |DueRow { key, slot, id, task }: &DueRow| {
         let is_known = running.contains(id) || except.types.contains(task) || of_keys.contains(&(task, key));
-        shards.contains(&i64::from(slot % count)) && !is_known
+        shards.contains(&i64::from(slot % shard_count)) && !is_known
     };
     let tasks = select_due_rows(db, kind, NamedRows::Tasks, now, *limit, is_match)?;
     Ok(tasks.into_iter().map(|row| (row.key, row.task)).collect())
@@ -338,8 +339,8 @@ pub(super) fn count(db: &Connection, kind: &str, now: i64) -> Result<Backlog> {
     {
         let (key, count, id): (String, i64, i64) = row.try_into()?;
         backlog.waiting += count;
-        backlog.admitted += count.min(MAX_WAITING_OF_KEY.into());
-        if count >= MAX_WAITING_OF_KEY.into() {
+        backlog.admitted += count.min(MAX_WAITING_PER_KEY.into());
+        if count >= MAX_WAITING_PER_KEY.into() {
             backlog.full_keys.push(key);
         }
         first_id = first_id.min(id);

@@ -13,7 +13,7 @@ pub(crate) struct WaitingRow {
     pub(crate) id: i64,
     /// Whether the row should be checked. That excludes rows of other kinds, dead letters and revived alarms,
     /// because no handler of this kind reads their bodies.
-    pub(crate) is_wanted: bool,
+    pub(crate) needs_check: bool,
     pub(crate) key: String,
     /// The kind of a task that has no result yet.
     pub(crate) task: Option<String>,
@@ -99,7 +99,7 @@ pub(crate) async fn list_first_rows(
 }
 
 /// Lists the rows after the id `after`, without their bodies. No index has all rows of one kind, so this
-/// returns those of other kinds too, with `is_wanted` unset.
+/// returns those of other kinds too, with `needs_check` unset.
 pub(crate) async fn list_rows(
     database: &dyn Database,
     kind: &str,
@@ -122,7 +122,7 @@ pub(crate) async fn read_rows(
     const READ: &str = select_rows!("body", " FROM @message WHERE id = @each($2)");
     let ids: Vec<_> = listed.iter().map(|row| row.id).collect();
     let mut rows = parse_rows(database.query(READ, &[kind, &json!(ids).to_string()]).await?)?;
-    rows.retain(|row| row.is_wanted);
+    rows.retain(|row| row.needs_check);
     rows.sort_by_key(|row| row.id);
     Ok(rows)
 }
@@ -130,7 +130,7 @@ pub(crate) async fn read_rows(
 fn parse_rows(rows: Vec<Vec<String>>) -> Result<Vec<WaitingRow>, Fault> {
     Columns::read_all(rows, |row| WaitingRow {
         id: row.get(),
-        is_wanted: row.get::<i64>() == 1,
+        needs_check: row.get::<i64>() == 1,
         key: row.get(),
         task: row.optional(),
         version: row.optional(),

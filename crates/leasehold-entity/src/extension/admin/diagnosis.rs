@@ -134,9 +134,9 @@ impl Admin {
         // reported.
         let waits = waits::of_all_kinds(&*self.database).await.unwrap_or_default();
         let mut findings = Vec::new();
-        for wait in waits.iter().filter(|wait| wait.of_turn > LONG_WAIT) {
+        for wait in waits.iter().filter(|wait| wait.turn_wait > LONG_WAIT) {
             let waits::Wait { kind, group, .. } = wait;
-            let minutes = wait.of_turn.as_secs() / 60;
+            let minutes = wait.turn_wait.as_secs() / 60;
             let text = format!(
                 "Work of the kind `{kind}` has waited for {minutes} minutes. Check that a replica serves it, in the group \
                 `{group}`. `leasehold entity stuck` lists its keys."

@@ -8,7 +8,7 @@ use super::{Admin, Error, Result};
 use crate::{
     check_name,
     database::{
-        CHECKPOINT, group_of,
+        AssignedGroup, CHECKPOINT, group_of,
         rename::{Renaming, unfinished_command},
     },
 };
@@ -24,18 +24,13 @@ pub struct Renamed {
     pub messages: usize,
 }
 
-/// A kind's row in the table `assignment`.
-struct Assignment {
-    /// The name of the group. During a renaming, it begins with the mark.
-    group: String,
-    shard_count: u32,
-}
-
 impl Admin {
     /// Fails if the group of a kind has replicas in this store, or is unknown there. A kind that is being
-    /// renamed passes, because they cannot serve it.
+    /// renamed passes, because no replica can serve it.
     pub async fn need_unserved(&self, kind: &str, store: &StoreHandle) -> Result<()> {
-        let Some(Assignment { group, shard_count }) = self.assignment(kind).await? else { return Ok(()) };
+        let Some(AssignedGroup { name: group, shard_count }) = self.assignment(kind).await? else {
+            return Ok(());
+        };
         if unfinished_command(&group).is_some() {
             return Ok(());
         }
@@ -69,7 +64,7 @@ impl Admin {
         }
         let renaming = Renaming { database: &*self.database, old, new };
         if self.assignment(old).await?.is_none()
-            && let Some(Assignment { group, .. }) = self.assignment(new).await?
+            && let Some(AssignedGroup { name: group, .. }) = self.assignment(new).await?
             && unfinished_command(&group).is_none()
         {
             // An earlier run has finished, so only late messages can be left.
@@ -82,10 +77,8 @@ impl Admin {
         })
     }
 
-    async fn assignment(&self, kind: &str) -> Result<Option<Assignment>> {
-        let row = group_of(&*self.database, kind).await.map_err(super::read_error)?;
-        // An unreadable count becomes 0, which `Layout::new` rejects.
-        Ok(row.map(|[group, shards]| Assignment { group, shard_count: shards.parse().unwrap_or_default() }))
+    async fn assignment(&self, kind: &str) -> Result<Option<AssignedGroup>> {
+        group_of(&*self.database, kind).await.map_err(super::read_error)
     }
 
     /// Marks the new name and then the old one, and returns the group of the kind.
@@ -95,7 +88,7 @@ impl Admin {
         // Loop until the mark is read back. A replica can assign the kind to another group at any time before
         // that, and `mark_old_name` then has no effect.
         loop {
-            let Some(Assignment { group, shard_count }) = self.assignment(old).await? else {
+            let Some(AssignedGroup { name: group, shard_count }) = self.assignment(old).await? else {
                 renaming.release(new).await?;
                 return Err(Error::Usage(format!(
                     "{} has no entities of the kind `{old}`; `leasehold entity kinds` lists those that it has",
@@ -116,7 +109,7 @@ impl Admin {
             if !has_states {
                 renaming.reserve_new_name().await?;
             }
-            let is_reserved = self.assignment(new).await?.is_some_and(|row| row.group == renaming.mark());
+            let is_reserved = self.assignment(new).await?.is_some_and(|row| row.name == renaming.mark());
             if !is_reserved {
                 return Err(Error::Usage(format!(
                     "the kind `{new}` exists already, and kinds cannot be merged: choose another name, or first rename `{new}`"

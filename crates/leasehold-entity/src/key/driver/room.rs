@@ -1,4 +1,4 @@
-//! Prepares a turn before its handler runs: reserves memory (*room*) for the key, reads its state and
+//! Prepares a turn before its handler runs: reserves memory for the key, reads its state and
 //! receipts, and gets a permit for each poll of the handler.
 //!
 //! Each condition is checked again after a wait, because it may have changed meanwhile.
@@ -11,11 +11,11 @@ use super::{Driver, Work};
 use crate::{
     commit::{
         WorkClass,
-        room::{Party, Reservation},
+        budget::{NO_OWNER, Party, Reservation},
     },
     database::{Record, Table},
     key::{ActiveKey, machine::Ending, pacer::Lane},
-    shard::{NO_OWNER, Step, Suspect},
+    shard::{Step, Suspect},
 };
 use bytes::Bytes;
 use leasehold::store::{backoff::Backoff, driver::link::backoff};
@@ -23,7 +23,7 @@ use leasehold_service::Reason;
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 use tokio::time::sleep;
 
-/// The first pause of a parked call. A caller that reads its replies has made room after about this time.
+/// The first pause of a parked call. A caller that reads its replies has caught up after about this time.
 const SHORTEST_PARKED_PAUSE: Duration = Duration::from_millis(5);
 /// The longest pause of a parked call. A caller that reads nothing wakes each of its keys five times a
 /// second, and waits no longer than this when it reads again.
@@ -31,7 +31,7 @@ const LONGEST_PARKED_PAUSE: Duration = Duration::from_millis(200);
 
 /// The permission to poll a handler once. One poll is called a *step*.
 pub(super) struct PollPermit {
-    /// The room for the commit of the turn, if this is its last step.
+    /// The memory for the commit of the turn, if this is its last step.
     pub(super) reservation: Reservation,
     /// While this lives, a crash counts against the suspect.
     _step: Option<Step>,
@@ -75,7 +75,7 @@ pub(super) fn is_parked(work: &Work) -> bool {
 
 impl Driver {
     /// Waits for all that a turn needs before its first step. Returns `None` if the call is parked, or the
-    /// row lacks room.
+    /// memory for a row is not available.
     pub(super) async fn prepare(
         &self,
         work: &Work,
@@ -108,8 +108,8 @@ impl Driver {
         let lane = self.keys.common.first_steps.lane(state_bytes);
         let health = &self.shard().kind.backend.health;
         loop {
-            // A call waits out an outage here. It has not begun, so it can be told the cause, and that it has
-            // had no effect.
+            // A call waits out an outage here. Its handler has not run yet, so if it times out, its caller
+            // can be told the cause, and that the call has had no effect.
             health.until_up().await;
             let permit = self.acquire_permit(state_bytes, lane, suspect).await;
             if health.is_down() {
@@ -122,7 +122,7 @@ impl Driver {
         }
     }
 
-    /// Takes the room for a turn if that is free, and says what else the key needs.
+    /// Reserves the memory for a turn if that is free, and says what else the key needs.
     fn need(&self, active: &mut ActiveKey, work: &Work) -> Need {
         let class = match (work, &self.page) {
             (Work::Row(_), Some(page)) => page.ticket.class,
@@ -181,12 +181,14 @@ impl Driver {
     pub(super) fn try_reserve(&self, active: &mut ActiveKey, class: WorkClass, extra_bytes: usize) -> bool {
         self.keys.load(active);
         let bytes = active.machine.memory_needed() + extra_bytes;
-        let is_yielding = active.has_had_turn && self.page.is_none();
+        let may_yield = active.has_had_turn && self.page.is_none();
         if let Some(reservation) = &active.reservation
             && reservation.bytes() >= bytes
-            && !(is_yielding && reservation.is_wanted())
         {
-            return true;
+            let must_yield = may_yield && reservation.has_waiters();
+            if !must_yield {
+                return true;
+            }
         }
         let Some(reservation) = self.shard().kind.budget.try_take(Party::new(NO_OWNER, class, bytes), bytes)
         else {
@@ -206,7 +208,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Moves the state to the cache. Returns the room that the key needs to go on.
+    /// Moves the state to the cache. Returns the bytes that the key needs to go on.
     pub(super) async fn release_memory(&self) -> Result<usize, Reason> {
         if !self.update(|active| active.machine.is_settled()) {
             self.settle().await?;
@@ -255,11 +257,11 @@ impl ActiveKey {
     }
 
     /// Whether others are waiting for memory that this key holds.
-    pub(super) fn is_memory_wanted(&self) -> bool {
-        self.reservation.as_ref().is_some_and(Reservation::is_wanted)
+    pub(super) fn has_memory_waiters(&self) -> bool {
+        self.reservation.as_ref().is_some_and(Reservation::has_waiters)
     }
 
-    /// Takes more room if a turn has made the state larger.
+    /// Grows the reservation if a turn has made the state larger.
     pub(super) fn grow_reservation(&mut self) {
         if let Some(reservation) = &mut self.reservation {
             reservation.resize(reservation.bytes().max(self.machine.memory_needed()));

@@ -55,7 +55,8 @@ impl Driver {
         if let Poll::Ready(value) = poll_fn(|cx| Poll::Ready(future.as_mut().poll(cx))).await {
             return Ok(value);
         }
-        // A busy handler can use up the task's budget in each poll, and the timers would then never fire.
+        // A busy handler can use up the task's budget in each poll, and the timers would then never fire. So
+        // they are exempt from that budget.
         let shedding = Box::pin(tokio::task::unconstrained(self.shed_until(give_up)));
         match select(future, shedding).await {
             Either::Left((value, _)) => Ok(value),
@@ -66,7 +67,7 @@ impl Driver {
     /// Sleeps for at most `time`, or until the key has new work. First releases the key's memory if others
     /// wait for it.
     pub(super) async fn pause(&self, time: Duration) {
-        if self.update(|active| active.machine.is_settled() && active.is_memory_wanted()) {
+        if self.update(|active| active.machine.is_settled() && active.has_memory_waiters()) {
             self.update(|active| self.keys.unload(active));
         }
         let (next_check, new_work) = self.shed(time);
@@ -90,7 +91,7 @@ impl Driver {
             }
             let has_new_work = timeout_at(next_check, new_work).await.is_ok();
             if has_new_work {
-                // A flood of calls must not cost a check for each.
+                // Delay the next check, so that a flood of calls does not cause one for each call.
                 sleep_until(next_check.min(now + SHORTEST_SHED_PAUSE)).await;
             }
         }
@@ -101,7 +102,8 @@ impl Driver {
     fn shed(&self, pause: Duration) -> (Instant, oneshot::Receiver<()>) {
         let now = Instant::now();
         let (wake, new_work) = oneshot::channel();
-        // The refusal of a call with a short timeout must not be late too.
+        // Check again when the first call becomes late, so that even a call with a short timeout is refused
+        // before its deadline.
         let check_time_for = |timing| self.latest_start(timing, now).max(now + URGENT_SHED_PAUSE);
         let mut next_check = now + pause;
         if let Some(timing) = self.preparing {
@@ -186,7 +188,7 @@ impl Driver {
 
     /// Whether a parked call holds up the key's other callers, or keeps memory that others wait for.
     fn blocks_others(&self, work: &Work) -> bool {
-        is_parked(work) && self.update(|active| active.has_ready_call() || active.is_memory_wanted())
+        is_parked(work) && self.update(|active| active.has_ready_call() || active.has_memory_waiters())
     }
 
     /// The reason for refusing a late call: the database's error if there is one, and otherwise overload.

@@ -5,12 +5,12 @@
 //! alarm). A *receipt* is the stored reply of a call, which answers its retries.
 
 use crate::{
-    commit::Writes,
+    commit::{RowChange, Writes},
     database::{Alarm, Receipt, messages::Message, slot_of},
     error::turn_error,
     key::{
         CallId,
-        handler::{AlarmChange, Outcome, StateChange, Unreadable, Value},
+        handler::{AlarmChange, Outcome, Unreadable, Value},
         receipt::{self, KEEP_RECEIPT},
         row,
     },
@@ -131,7 +131,7 @@ pub(super) fn of_row(
 
 /// Adds the deletion of the handled row to `outcome`.
 fn remove_row(row: &Message, outcome: &mut Outcome) {
-    if row.is_set_alarm() {
+    if row.is_in_alarm_table() {
         // The alarm that has fired is removed, unless the turn has replaced it.
         if outcome.alarm == AlarmChange::Keep {
             outcome.alarm = AlarmChange::Cancel;
@@ -146,17 +146,12 @@ fn remove_row(row: &Message, outcome: &mut Outcome) {
 
 fn with_effects(key: &str, outcome: Outcome, receipt: Option<Receipt>) -> (Submission, Option<Value>) {
     let Outcome { state, value, alarm, mail, events, entry, reply, has_blanks: _ } = outcome;
-    // In `Writes`, the outer option says whether to write at all, and an inner `None` deletes.
     let writes = Writes {
-        state: match state {
-            StateChange::Keep => None,
-            StateChange::Set(new) => Some(Some(new)),
-            StateChange::Delete => Some(None),
-        },
+        state,
         alarm: match alarm {
-            AlarmChange::Keep => None,
-            AlarmChange::Set(delay) => Some(Some(Alarm { slot: slot_of(key), delay, failures: 0 })),
-            AlarmChange::Cancel => Some(None),
+            AlarmChange::Keep => RowChange::Keep,
+            AlarmChange::Set(delay) => RowChange::Set(Alarm { slot: slot_of(key), delay, failures: 0 }),
+            AlarmChange::Cancel => RowChange::Delete,
         },
         receipt,
         mail: mail.map(Arc::from),

@@ -371,7 +371,7 @@ fn a_suspect_runs_at_once_unless_its_crashes_or_its_unexplained_interruptions_ar
         let turn = world.next().unwrap();
         let waiting = world.advance(turn, &Act::Add);
         assert_eq!(usize::from(waiting.is_some()), precautions);
-        assert_eq!(world.submitted[0].writes.state.is_some(), precautions == 0);
+        assert_eq!(world.submitted[0].writes.state.is_write(), precautions == 0);
     }
 }
 

@@ -47,11 +47,11 @@ impl FormerGroups {
         self.rivals.values()
     }
 
-    /// Announces `present` as the successor of each former group. `present` is the group that has the kind,
-    /// if callers can use it. A step that fails is tried again by the next call.
-    pub(super) async fn announce_successor(&mut self, present: Option<&Layout>, kind: &Kind) {
-        self.announced.retain(|_, announcement| Some(&announcement.successor) == present);
-        let Some(present) = present else { return };
+    /// Announces `serving_group` as the successor of each former group. `serving_group` is the group that has
+    /// the kind, if callers can use it. A step that fails is tried again by the next call.
+    pub(super) async fn announce_successor(&mut self, serving_group: Option<&Layout>, kind: &Kind) {
+        self.announced.retain(|_, announcement| Some(&announcement.successor) == serving_group);
+        let Some(serving_group) = serving_group else { return };
         self.forget_empty_rivals(kind).await;
         for name in kind.settings.replacing.iter().chain(self.rivals.keys()) {
             let Ok(kinds) = kinds_of(&*kind.backend.database, name).await else { continue };
@@ -64,9 +64,9 @@ impl FormerGroups {
                 continue;
             }
             let Ok(former) = Layout::new(name, UNKNOWN_SHARD_COUNT) else { continue };
-            if let Ok(entry) = successor::announce(&kind.node, &former, present).await {
+            if let Ok(entry) = successor::announce(&kind.node, &former, serving_group).await {
                 self.announced
-                    .insert(name.clone(), Announcement { successor: present.clone(), _entry: entry });
+                    .insert(name.clone(), Announcement { successor: serving_group.clone(), _entry: entry });
             }
         }
     }

@@ -3,7 +3,7 @@
 //! The state is the list of the *items* whose turns have taken effect, such as `call a` or `message 1`.
 
 use crate::{
-    commit::Writes,
+    commit::{RowChange, Writes},
     database::{
         Record, State, Table,
         history::Head,
@@ -52,8 +52,7 @@ pub(super) fn item_of_row(row: &Message) -> String {
 impl Row {
     fn message(&self, id: i64) -> Message {
         let task = self.is_task.then(String::new);
-        let row_type =
-            if id == ALARM { RowType::SetAlarm } else { RowType::of(self.name.clone(), task, None) };
+        let row_type = if id == ALARM { RowType::Alarm } else { RowType::of(self.name.clone(), task, None) };
         Message {
             id,
             row_type,
@@ -132,7 +131,8 @@ impl Tables {
 
     /// Applies a commit. `item` is that of the turn, or of the row that is moved.
     pub(super) fn commit(&mut self, item: &str, writes: Writes) {
-        if let Some(state) = writes.state {
+        if writes.state.is_write() {
+            let state = writes.state.new_value().cloned();
             let mut items = self.items();
             assert!(!items.iter().any(|known| known == item), "I15, I22: {item} takes effect twice");
             items.push(item.to_owned());
@@ -143,15 +143,15 @@ impl Tables {
         }
         if item.starts_with("alarm") {
             assert_eq!(self.item_of(ALARM).as_deref(), Some(item), "I17: the alarm was replaced");
-            assert!(writes.alarm.is_some(), "I17: the alarm stays as it was");
+            assert!(writes.alarm.is_write(), "I17: the alarm stays as it was");
         }
         match writes.alarm {
-            Some(Some(alarm)) if alarm.failures == 0 => self.set_alarm(),
-            Some(Some(alarm)) => self.pause(ALARM, alarm.failures),
-            Some(None) => {
+            RowChange::Set(alarm) if alarm.failures == 0 => self.set_alarm(),
+            RowChange::Set(alarm) => self.pause(ALARM, alarm.failures),
+            RowChange::Delete => {
                 self.rows.remove(&ALARM);
             }
-            None => {}
+            RowChange::Keep => {}
         }
         if let Some(mail) = &writes.mail {
             self.commit_mail(item, mail);

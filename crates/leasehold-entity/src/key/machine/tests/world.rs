@@ -475,7 +475,7 @@ impl World {
             return self.end_rejected(sender);
         }
         let follow_up = self.key.end(CommitResult::Committed);
-        let has_effect = writes.state.is_some();
+        let has_effect = writes.state.is_write();
         assert!(
             !has_effect || !self.promised.contains_key(&item),
             "I15: {item} takes effect after its answer"

@@ -23,6 +23,8 @@ use tokio::sync::oneshot;
 
 /// Requests for more bytes than this are a party of their own, so that small ones do not wait behind them.
 pub(crate) const LARGE: usize = 128 << 10;
+/// The owner of a [`Party`] that belongs to no particular shard. The numbers of real owners begin at 1.
+pub(crate) const NO_OWNER: u64 = 0;
 
 /// A soft limit on bytes, and the accounts of the parties that share it.
 pub(crate) struct MemoryBudget {
@@ -202,17 +204,17 @@ impl Reservation {
     /// Whether the budget has been overdrawn since this was granted, and its party has other reservations to
     /// go on with.
     pub(crate) fn is_overdrawn(&self) -> bool {
-        let has_others = || {
+        let has_other_reservations = || {
             lock(&self.budget.accounts)
                 .parties
                 .get(&self.party)
                 .is_some_and(|account| account.held > self.bytes)
         };
-        self.budget.held() > self.budget.size && has_others()
+        self.budget.held() > self.budget.size && has_other_reservations()
     }
 
     /// Whether other requests of the reservation's party wait.
-    pub(crate) fn is_wanted(&self) -> bool {
+    pub(crate) fn has_waiters(&self) -> bool {
         lock(&self.budget.accounts).parties.get(&self.party).is_some_and(|account| !account.queue.is_empty())
     }
 
@@ -264,33 +266,33 @@ mod tests {
         Party::new(owner, WorkClass::Call, 0)
     }
 
-    fn take_all(room: &Arc<MemoryBudget>, party: Party) -> Vec<Reservation> {
-        std::iter::from_fn(|| room.try_take(party, 1)).collect()
+    fn take_all(budget: &Arc<MemoryBudget>, party: Party) -> Vec<Reservation> {
+        std::iter::from_fn(|| budget.try_take(party, 1)).collect()
     }
 
     #[test]
     fn each_party_gets_half_of_what_the_others_have_left_and_a_small_one_at_least_one_share() {
-        let room = MemoryBudget::new(8);
-        let held: Vec<_> = (0..6).map(|owner| take_all(&room, party(owner))).collect();
+        let budget = MemoryBudget::new(8);
+        let held: Vec<_> = (0..6).map(|owner| take_all(&budget, party(owner))).collect();
         assert_eq!(held.iter().map(Vec::len).collect::<Vec<_>>(), [4, 2, 1, 1, 1, 1]);
-        assert!(room.try_take(Party::new(9, WorkClass::Call, LARGE + 1), LARGE + 1).is_none());
+        assert!(budget.try_take(Party::new(9, WorkClass::Call, LARGE + 1), LARGE + 1).is_none());
         drop(held);
-        assert_eq!((room.held(), lock(&room.accounts).parties.len()), (0, 0));
+        assert_eq!((budget.held(), lock(&budget.accounts).parties.len()), (0, 0));
     }
 
     #[test]
     fn what_is_given_back_goes_to_the_party_that_holds_the_least_and_passes_over_those_who_have_left() {
-        let room = MemoryBudget::new(16);
-        let mut rich = take_all(&room, party(0));
-        let _poor = take_all(&room, party(1));
+        let budget = MemoryBudget::new(16);
+        let mut rich = take_all(&budget, party(0));
+        let _poor = take_all(&budget, party(1));
         let [mut of_rich, mut gone, mut of_poor] =
-            [0, 1, 1].map(|owner| Box::pin(room.take(party(owner), 1)));
+            [0, 1, 1].map(|owner| Box::pin(budget.take(party(owner), 1)));
         assert!(
             [&mut of_rich, &mut gone, &mut of_poor]
                 .into_iter()
                 .all(|reservation| reservation.now_or_never().is_none())
         );
-        assert!(rich[0].is_wanted());
+        assert!(rich[0].has_waiters());
         drop((gone, rich.pop()));
         let granted = of_poor.now_or_never();
         assert!(granted.is_some() && of_rich.now_or_never().is_none());
