@@ -24,7 +24,8 @@ pub(crate) struct Database {
     /// How long the present request waits for other processes.
     pub(crate) busy_wait: BusyWait,
     connection: Option<OpenConnection>,
-    /// How often the file was opened. Progress in an earlier file is meaningless.
+    /// Counts the connections opened. Each may be to a new file, so row numbers are comparable only within
+    /// one generation.
     generation: u64,
     /// Opened at the first write of an ephemeral entry.
     session: Option<Session>,
@@ -154,7 +155,8 @@ impl Database {
         let answers = entries.swap_all(swaps)?;
         let ended_sessions = entries.ended_sessions();
         if busy_wait.has_lost_a_caller() {
-            // Rolls back, because an acquired lease would have no holder.
+            // Dropping `tx` rolls the batch back. Otherwise a caller that has given up could acquire a lease
+            // that nobody uses or releases.
             return Ok(BatchOutcome::Cancelled);
         }
         tx.commit().map_err(Fault::Commit)?;
@@ -166,8 +168,8 @@ impl Database {
         Ok(BatchOutcome::Answered(answers))
     }
 
-    /// Removes the files of ended sessions that no entry needs as proof any more. If this fails, it is tried
-    /// again later.
+    /// Removes the files of ended sessions that no unexpired entry names. Errors are ignored, because the
+    /// next `open` tries again.
     fn remove_unused_sessions(&mut self, ended_sessions: &[SessionId]) {
         // The process has ended, so no entry can start to need its file after the check.
         for session in ended_sessions {

@@ -200,8 +200,8 @@ impl<'c> Entries<'c> {
                 listing.push(ListedRow::unreadable(key, error));
                 continue;
             }
-            if listing.len() >= min_entries && listing.last().is_some_and(|last| last.key.group != key.group)
-            {
+            let is_page_full = listing.len() >= min_entries;
+            if is_page_full && listing.last().is_some_and(|last| last.key.group != key.group) {
                 next = Some(name.into_owned());
                 break;
             }
@@ -293,31 +293,43 @@ impl<'c> Entries<'c> {
                 self.delete(key)?;
                 Ok(Swapped::Done(DELETED_VERSION.to_string().into()))
             }
-            Write::Put(value) => {
-                if existing.is_none() && !key.collection.is_permanent() {
-                    self.conn.prepare_cached(PURGE)?.execute([nanos(self.now)])?;
-                }
-                let created = existing.as_ref().map(|stored| stored.created);
-                // For NULL, SQLite assigns a new number, which makes subscriptions see the write.
-                let number = match &existing {
-                    Some(stored) if !key.collection.is_watched() => Some(stored.number),
-                    _ => None,
-                };
-                let session = if swap.ephemeral { self.own_session.as_deref() } else { None };
-                let (collection, name, item) = key_params(key);
-                let params = (number, created, collection, name, item, &**value, boot, until, session);
-                let version: i64 = self.conn.prepare_cached(PUT)?.query_row(params, |row| row.get(0))?;
-                match &swap.attachment {
-                    Attachment::Put(bytes) => {
-                        self.conn.prepare_cached(ATTACH)?.execute((collection, name, item, &**bytes))?;
-                    }
-                    Attachment::Keep if existing.is_some() => {}
-                    // A new entry must not inherit the attachment of an earlier one with the same key.
-                    Attachment::Keep | Attachment::Delete => self.detach(key)?,
-                }
-                Ok(Swapped::Done(version.to_string().into()))
-            }
+            Write::Put(value) => self.put(swap, value, existing.as_ref(), boot, until).map(Swapped::Done),
         }
+    }
+
+    /// Inserts or replaces an entry that expires at `until` on the clock of `boot`. Returns its new version.
+    fn put(
+        &self,
+        swap: &Swap,
+        value: &str,
+        existing: Option<&StoredEntry>,
+        boot: Option<&str>,
+        until: Option<i64>,
+    ) -> Result<Version, Fault> {
+        let key = &swap.key;
+        // Purging whenever a temporary entry is added keeps the expired ones from piling up.
+        if existing.is_none() && !key.collection.is_permanent() {
+            self.conn.prepare_cached(PURGE)?.execute([nanos(self.now)])?;
+        }
+        let created = existing.map(|stored| stored.created);
+        // For NULL, SQLite assigns a new number, which makes subscriptions see the write.
+        let number = match existing {
+            Some(stored) if !key.collection.is_watched() => Some(stored.number),
+            _ => None,
+        };
+        let session = if swap.ephemeral { self.own_session.as_deref() } else { None };
+        let (collection, name, item) = key_params(key);
+        let params = (number, created, collection, name, item, value, boot, until, session);
+        let version: i64 = self.conn.prepare_cached(PUT)?.query_row(params, |row| row.get(0))?;
+        match &swap.attachment {
+            Attachment::Put(bytes) => {
+                self.conn.prepare_cached(ATTACH)?.execute((collection, name, item, &**bytes))?;
+            }
+            Attachment::Keep if existing.is_some() => {}
+            // A new entry must not inherit the attachment of an earlier one with the same key.
+            Attachment::Keep | Attachment::Delete => self.detach(key)?,
+        }
+        Ok(version.to_string().into())
     }
 
     /// Deletes an entry and its attachment.
@@ -354,12 +366,14 @@ impl<'c> Entries<'c> {
         Ok(statement.raw_execute()? == 1)
     }
 
-    /// When an entry that is written now expires. A time beyond the longest ttl would be taken for damage.
+    /// When an entry that is written now expires. The ttl is capped, because [`Self::liveness`] reports a
+    /// later expiry as corrupt.
     fn expiry(&self, ttl: Duration) -> i64 {
         nanos(self.now.after(ttl.min(MAX_TTL)))
     }
 
-    /// Whether an entry still needs the proof that this session has ended.
+    /// Whether an unexpired entry names this session. If so, the session's file must stay, because only that
+    /// unlocked file shows that the entry is orphaned.
     pub(crate) fn references_session(&self, session: &SessionId) -> Result<bool, Fault> {
         let mut count = self.conn.prepare_cached(COUNT_OF_SESSION)?;
         let entries: i64 =
@@ -378,25 +392,20 @@ impl<'c> Entries<'c> {
     }
 
     fn read_row(&self, key: &Key, row: &Row<'_>) -> Result<StoredEntry, StoreErrorKind> {
-        let read = || -> rusqlite::Result<_> {
-            let boot: Option<Arc<str>> = row.get(column::BOOT)?;
-            let until: Option<i64> = row.get(column::UNTIL)?;
-            let version = row.get::<_, i64>(column::VERSION)?.to_string().into();
-            // The liveness is a placeholder, and is computed below.
-            let entry = Entry {
-                version,
-                value: row.get(column::VALUE)?,
-                liveness: Liveness::Expired,
-                session: row.get(column::SESSION)?,
-            };
-            let stored =
-                StoredEntry { number: row.get(column::NUMBER)?, created: row.get(column::CREATED)?, entry };
-            Ok((stored, boot, until))
-        };
-        let (mut stored, boot, until) = read().map_err(|error| corrupt_error(key, error.to_string()))?;
-        let liveness = self.liveness(boot.as_deref(), until, stored.entry.session.as_ref());
-        stored.entry.liveness = liveness.map_err(|problem| corrupt_error(key, problem))?;
-        Ok(stored)
+        let unreadable = |error: rusqlite::Error| corrupt_error(key, error.to_string());
+        let boot: Option<Arc<str>> = row.get(column::BOOT).map_err(unreadable)?;
+        let until: Option<i64> = row.get(column::UNTIL).map_err(unreadable)?;
+        let version: i64 = row.get(column::VERSION).map_err(unreadable)?;
+        let value = row.get(column::VALUE).map_err(unreadable)?;
+        let session: Option<SessionId> = row.get(column::SESSION).map_err(unreadable)?;
+        let number = row.get(column::NUMBER).map_err(unreadable)?;
+        let created = row.get(column::CREATED).map_err(unreadable)?;
+
+        let liveness = self
+            .liveness(boot.as_deref(), until, session.as_ref())
+            .map_err(|problem| corrupt_error(key, problem))?;
+        let entry = Entry { version: version.to_string().into(), value, liveness, session };
+        Ok(StoredEntry { number, created, entry })
     }
 
     /// Decides whether a row is live. The error describes a value that no correct writer stores.

@@ -76,7 +76,7 @@ impl Fault {
         let ownership = if kind == StoreErrorKind::Denied { platform::describe_owners(db) } else { None };
         let error = DriverError::refused(kind).with_unknown(is_unknown);
         match ownership {
-            Some(ownership) => error.because(AccessDenied { fault: self, ownership }),
+            Some(ownership) => error.because(NotOurs { fault: self, whose: ownership }),
             None => error.because(self),
         }
     }
@@ -84,10 +84,10 @@ impl Fault {
 
 /// A fault with a description of who owns the file, so that the user can fix the permissions.
 #[derive(Debug, thiserror::Error)]
-#[error("{fault}; {ownership}")]
-struct AccessDenied {
+#[error("{fault}; {whose}")]
+struct NotOurs {
     fault: Fault,
-    ownership: String,
+    whose: String,
 }
 
 /// Moves the fault of a single entry into the inner result, so that the rest of a batch is still answered.

@@ -55,6 +55,7 @@ fn open_and_configure(
         tx.execute_batch(SCHEMA)?;
         tx.commit()?;
     }
+    // Another program may have changed the journal mode of an existing file.
     enable_wal(&conn, busy_wait)?;
 
     configure(&conn)?;
@@ -92,6 +93,8 @@ fn is_blank(files: &Files) -> Result<bool, Fault> {
 
 /// Prevents two processes from creating the schema at the same time. Closing the file releases the lock.
 fn lock_creation(files: &Files, busy_wait: &BusyWait) -> Result<File, Fault> {
+    // The wake file, which otherwise notifies subscribers, serves as the lock. Opening and closing the
+    // database itself would release SQLite's locks in this process.
     let file = files.open_beside(&files.wake)?;
     loop {
         match file.try_lock() {
@@ -116,8 +119,8 @@ fn make_file(files: &Files) -> Result<(), Fault> {
     files.make_db()
 }
 
-/// Waits for other processes' locks as long as the request allows. SQLite's own busy handler sleeps up to
-/// 100 ms at a time.
+/// Makes the connection wait for other processes' locks as long as the request allows. This replaces SQLite's
+/// own busy handler, which sleeps up to 100 ms at a time and cannot be cancelled.
 pub(crate) fn set_busy_handler(conn: &mut Connection, busy_wait: &BusyWait) -> Result<(), Fault> {
     let busy_wait = busy_wait.clone();
     Ok(conn.busy_handler(Some(move |_| busy_wait.wait()))?)

@@ -18,11 +18,11 @@ use std::{
 pub(crate) struct SharedBootId {
     pub(crate) id: Arc<str>,
     // The file with the id, whose shared lock shows that the store is open. It is opened close-on-exec.
-    _open: File,
+    _locked_file: File,
 }
 
 impl SharedBootId {
-    /// Reads the id that the other processes use. If there are none, it becomes `kernel_id`, the kernel's id.
+    /// Reads the id that the other processes use. If no other has the store open, stores `kernel_id` first.
     pub(crate) fn find(files: &Files, kernel_id: &str, busy_wait: &BusyWait) -> Result<Self, Fault> {
         let path = &files.boot;
         let mut file = files.open_beside(path)?;
@@ -42,7 +42,7 @@ impl SharedBootId {
                 let id = read_id(&mut file).map_err(Fault::file(path))?;
                 // An empty file means that a writer has not completed, so unlock it and start over.
                 if !id.is_empty() {
-                    return Ok(Self { id: id.into(), _open: file });
+                    return Ok(Self { id: id.into(), _locked_file: file });
                 }
                 platform::unlock(&file).map_err(Fault::file(path))?;
             }

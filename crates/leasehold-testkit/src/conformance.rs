@@ -34,7 +34,8 @@
 //!   holder's process.
 //! * [`run_all`] runs all cases in one test, so that they can share a server.
 //!
-//! No case depends on the speed of the machine: a claim that must hold has a ttl of ten minutes.
+//! No case depends on the speed of the machine: a lease that must stay held has a ttl of at least half an
+//! hour, or the longest that the store allows.
 //!
 //! Two cases cannot run on every subject: rule 8 needs a way to damage a record, and the age of messages
 //! needs simulated time. [`run_all`] then fails. The other runners write `not run: CASE: REASON` to
@@ -146,7 +147,7 @@ impl std::fmt::Debug for Case {
 /// Defines `CASES` from the list in the module `cases`.
 macro_rules! registry {
     ($($group:ident::$case:ident)*) => {
-        /// Every case, in the order of the rules.
+        /// Every case, grouped by topic.
         pub const CASES: &[Case] = &[$(Case {
             name: stringify!($case),
             run: |subject| Box::pin($group::$case(subject)),

@@ -88,8 +88,9 @@ impl Holder {
     }
 }
 
-/// Freezes a cluster's leader for longer than a TTL, while 16 leases are held and a rival tries to acquire
-/// them. The lease names begin with `prefix`. Returns the number of terms that survived; the others expired.
+/// Freezes the leader among the store's servers for longer than a ttl, by calling `pause` and then `resume`.
+/// Meanwhile 16 leases are held, and a rival tries to acquire them. The lease names begin with `prefix`.
+/// Returns the number of terms that survived; the others expired.
 ///
 /// # Panics
 /// If the store ends a term that its holder trusts.
@@ -126,6 +127,7 @@ pub async fn frozen_leader(
         sleep(TTL / 2).await;
     };
 
+    // A term leaves the set when it expires, so those that remain at the end have survived.
     let mut freeze = Box::pin(freeze);
     loop {
         tokio::select! {

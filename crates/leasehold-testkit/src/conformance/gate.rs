@@ -1,8 +1,9 @@
 //! Conformance cases for gates. A gate is a lock on a resource, at which the store refuses stale fencing
 //! tokens on the resource's behalf.
 //!
-//! `admit` only checks a token (a *fence*) against the highest accepted one, the *mark*. `hold_gate` also
-//! locks the gate until its guard is dropped, and `share_gate` lets in all callers with the same token.
+//! `admit` checks a token (a *fence*) against the highest accepted one, the *mark*, and raises the mark to
+//! it. `hold_gate` also locks the gate until its guard is dropped, and `share_gate` lets in all callers with
+//! the same token.
 //!
 //! Invariants such as I1 are listed in `docs/invariants.md`.
 

@@ -86,7 +86,6 @@ pub(super) async fn of_all_who_claim_a_slot_at_once_one_gets_it(s: Subject) {
             }
         });
         let claimed: Vec<Begun> = join_all(claims).await.into_iter().flatten().collect();
-        assert!(claimed.iter().filter(|begun| begun.slot == now).count() <= usize::from(RACERS));
         let first_attempts: Vec<_> =
             claimed.iter().filter(|begun| begun.slot == now && begun.attempt == 1).collect();
         assert_eq!(first_attempts.len(), 1, "round {round}: {claimed:?}");

@@ -33,8 +33,8 @@ pub struct Subject {
     pub store: SharedStore,
     /// A second handle of the same store, with its own connection, as another process would have.
     pub other: SharedStore,
-    /// The TTL of ordinary claims. The suite uses this value for claims whose expiry it waits for in real
-    /// time, and a longer TTL for all other claims.
+    /// The ttl of ordinary claims. The suite lengthens it before each case, and keeps the configured value
+    /// only for claims whose expiry it waits for in real time.
     pub ttl: Duration,
     /// How long a case waits for a message, a watch event or an open gate, in real time. It should be far
     /// above what the store needs, since it only turns a hang into a failure.
@@ -116,8 +116,12 @@ impl Subject {
     pub(super) fn with_long_ttl(mut self) -> Self {
         let max_ttl = self.store.capabilities().max_ttl;
         // Waiting costs nothing in simulated time, so there the short ttl is lengthened too.
-        self.short_ttl =
-            if self.is_real() { self.ttl } else { self.ttl.max(TTL.min(max_ttl / LONG_TTL_FACTOR)) };
+        self.short_ttl = if self.is_real() {
+            self.ttl
+        } else {
+            let stall_proof_ttl = TTL.min(max_ttl / LONG_TTL_FACTOR);
+            self.ttl.max(stall_proof_ttl)
+        };
         self.ttl = (self.short_ttl.max(TTL) * LONG_TTL_FACTOR).min(max_ttl);
         self
     }

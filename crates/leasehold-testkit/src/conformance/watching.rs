@@ -90,9 +90,11 @@ pub(super) async fn rule_07_a_live_watch_follows_names_that_come_and_go(s: Subje
     let _ = s.win("one", "b").await;
     let unwatched = s.win("four", "b").await.claim;
     let watched = s.win("two", "b").await.claim;
-    // A store that polls may report again that `two` is vacant.
-    let is_new = |seen: &LeaseRecord| seen.name != lease("two") || seen.claim().is_some();
-    let seen = wait_for_state(&s, &mut watch, |seen| seen.name != lease("three") && is_new(seen)).await;
+    // A store that polls may repeat what it has reported: that `three` is held, or that `two` is vacant.
+    let is_repeat = |seen: &LeaseRecord| {
+        seen.name == lease("three") || (seen.name == lease("two") && seen.claim().is_none())
+    };
+    let seen = wait_for_state(&s, &mut watch, |seen| !is_repeat(seen)).await;
     assert_eq!(seen.claim(), Some(&watched), "and not {unwatched}");
 }
 

@@ -98,15 +98,16 @@ impl Faults {
         lock(&self.plan).on_job_end = Some(is_lost);
     }
 
-    /// Sets a hook for the test cluster. It is called before each grant is answered. If it returns `true`,
-    /// the answer is delayed by a millisecond.
+    /// Sets a hook for the test cluster. It is called before `acquire` or `share` returns a grant, but not
+    /// for the grants of `acquire_new` and `release_and_acquire`. If it returns `true`, the answer is delayed
+    /// by a millisecond.
     #[doc(hidden)]
     pub fn on_grant(&self, is_late: fn() -> bool) {
         lock(&self.plan).on_grant = Some(is_late);
     }
 
     /// Delays the answer to a granted request if the `on_grant` hook asks for it.
-    pub(super) async fn before_answer(&self, answer: Option<&Acquire>) {
+    pub(super) async fn delay_grant_if_hooked(&self, answer: Option<&Acquire>) {
         let hook = lock(&self.plan).on_grant;
         if matches!(answer, Some(Acquire::Granted(_))) && hook.is_some_and(|is_late| is_late()) {
             tokio::time::sleep(std::time::Duration::from_millis(1)).await;
@@ -146,7 +147,8 @@ impl Faults {
         lock(&self.plan).injected
     }
 
-    /// Returns whether `verb` has no planned fault, or only the permanent fault that `other` has too.
+    /// Returns whether a request of `verb` can be merged into one of `other` without escaping a fault: `verb`
+    /// has no script, and either no permanent fault or the same one as `other`.
     pub(super) fn is_covered_by(&self, verb: Verb, other: Verb) -> bool {
         let plan = lock(&self.plan);
         plan.scripts.get(&verb).is_none_or(VecDeque::is_empty)

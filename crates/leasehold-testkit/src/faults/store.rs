@@ -156,6 +156,7 @@ impl FaultyStore {
         Outcome { answer, fault }
     }
 
+    /// Returns `None` only if the wrapped store declines an [`AcquireMethod::NewLeaseOnly`] request.
     async fn acquire_with_fault(&self, request: &AcquireRequest, method: AcquireMethod) -> Option<Acquire> {
         let on_failure = |failure| Some(acquire_failed(failure));
         let store = self.store.clone();
@@ -179,6 +180,16 @@ impl FaultyStore {
         request: impl FnOnce() -> BoxFuture<'f, Result<T, StoreError>>,
     ) -> Result<T, StoreError> {
         self.with_fault(verb, lease, request, request_failed).await.answer
+    }
+
+    /// Like [`Self::with_fault`], for a request that locks a gate, the store's lock on a fenced resource.
+    async fn gate_with_fault<'f, T>(
+        &'f self,
+        lease: &LeaseName,
+        request: impl FnOnce() -> BoxFuture<'f, Result<T, Admit>>,
+    ) -> Result<T, Admit> {
+        let on_failure = |failure| Err(gate_failed(failure));
+        self.with_fault(Verb::CheckFence, Some(lease), request, on_failure).await.answer
     }
 
     async fn open_inbox<'f>(
@@ -272,7 +283,7 @@ impl LeaseStore for FaultyStore {
     fn acquire<'a>(&'a self, request: &'a AcquireRequest) -> BoxFuture<'a, Acquire> {
         Box::pin(async move {
             let answer = self.acquire_with_fault(request, AcquireMethod::Ordinary).await;
-            self.faults.before_answer(answer.as_ref()).await;
+            self.faults.delay_grant_if_hooked(answer.as_ref()).await;
             answer.expect("only a new lease is deferred")
         })
     }
@@ -291,7 +302,7 @@ impl LeaseStore for FaultyStore {
                 .with_fault_or_straggler(Verb::Acquire, Some(&request.name), share, straggler, acquire_failed)
                 .await;
             skew_answer(&mut answer, &fault);
-            self.faults.before_answer(Some(&answer)).await;
+            self.faults.delay_grant_if_hooked(Some(&answer)).await;
             answer
         })
     }
@@ -505,11 +516,7 @@ impl FenceChecks for FaultyStore {
         lease: &'a LeaseName,
         fence: Fence,
     ) -> BoxFuture<'a, Result<GateGuard, Admit>> {
-        Box::pin(async move {
-            let request = || self.store.share_gate(resource, lease, fence);
-            let on_failure = |failure| Err(gate_failed(failure));
-            self.with_fault(Verb::CheckFence, Some(lease), request, on_failure).await.answer
-        })
+        Box::pin(self.gate_with_fault(lease, move || self.store.share_gate(resource, lease, fence)))
     }
 
     fn try_share_gate<'a>(
@@ -518,11 +525,7 @@ impl FenceChecks for FaultyStore {
         lease: &'a LeaseName,
         fence: Fence,
     ) -> BoxFuture<'a, Result<Option<GateGuard>, Admit>> {
-        Box::pin(async move {
-            let request = || self.store.try_share_gate(resource, lease, fence);
-            let on_failure = |failure| Err(gate_failed(failure));
-            self.with_fault(Verb::CheckFence, Some(lease), request, on_failure).await.answer
-        })
+        Box::pin(self.gate_with_fault(lease, move || self.store.try_share_gate(resource, lease, fence)))
     }
 
     fn try_gate<'a>(
@@ -531,11 +534,7 @@ impl FenceChecks for FaultyStore {
         lease: &'a LeaseName,
         fence: Fence,
     ) -> BoxFuture<'a, Result<Option<GateGuard>, Admit>> {
-        Box::pin(async move {
-            let request = || self.store.try_gate(resource, lease, fence);
-            let on_failure = |failure| Err(gate_failed(failure));
-            self.with_fault(Verb::CheckFence, Some(lease), request, on_failure).await.answer
-        })
+        Box::pin(self.gate_with_fault(lease, move || self.store.try_gate(resource, lease, fence)))
     }
 
     fn hold_gate<'a>(
@@ -544,10 +543,6 @@ impl FenceChecks for FaultyStore {
         lease: &'a LeaseName,
         fence: Fence,
     ) -> BoxFuture<'a, Result<GateGuard, Admit>> {
-        Box::pin(async move {
-            let request = || self.store.hold_gate(resource, lease, fence);
-            let on_failure = |failure| Err(gate_failed(failure));
-            self.with_fault(Verb::CheckFence, Some(lease), request, on_failure).await.answer
-        })
+        Box::pin(self.gate_with_fault(lease, move || self.store.hold_gate(resource, lease, fence)))
     }
 }

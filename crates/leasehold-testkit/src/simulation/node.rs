@@ -5,12 +5,9 @@
 //! store's record of that, the *claim*, and a *worker* does units of work. Times of type `u64` are
 //! nanoseconds of the simulation.
 
-use super::{
-    clock::SkewedClock,
-    store::{Answer, Request},
-};
+use super::{clock::SkewedClock, store::Answer};
 use leasehold_core::{
-    AttemptId, Claim, Fence, LeaseRecord, Moment, ReleaseOptions, ReplicaId,
+    AcquireRequest, AttemptId, Claim, Fence, LeaseRecord, Moment, ReleaseOptions, ReplicaId,
     campaign::Campaign,
     handoff::{HandoffId, HandoffMessage, Successor},
     tenure::Tenure,
@@ -71,8 +68,8 @@ pub(super) struct Leading {
     pub(super) unit: Option<WorkUnit>,
     /// Whether the worker ends after the present unit of work.
     pub(super) worker_stopping: bool,
-    /// Whether the worker has ended.
     pub(super) worker_ended: bool,
+    /// The state machine that stops the worker, and then releases the lease or hands it over.
     pub(super) end: TermEnd,
 }
 
@@ -93,11 +90,11 @@ pub(super) enum EndCause {
     LeaseLost,
 }
 
-/// One unit of work, and when it began by the world's time.
+/// One unit of work, which ends with a write to the fenced resource.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct WorkUnit {
-    pub(super) number: u64,
-    pub(super) from: u64,
+    pub(super) id: u64,
+    pub(super) started_at: u64,
 }
 
 /// The inputs of a replica's process.
@@ -108,12 +105,11 @@ pub(super) enum Input {
         timer: u64,
     },
     Answered {
-        request: u64,
+        request_id: u64,
         answer: Answer,
     },
-    /// A request has timed out.
-    Unanswered {
-        request: u64,
+    TimedOut {
+        request_id: u64,
     },
     /// A watch reports the state of the lease.
     Observed(LeaseRecord),
@@ -159,24 +155,30 @@ pub(super) enum Input {
 pub(super) enum Pending {
     Acquire {
         sent: Moment,
-        request: Request,
+        request: AcquireRequest,
     },
+    /// A campaign's read of the lease.
     Inspect,
     Renewal {
         sent: Moment,
         fence: Fence,
     },
-    /// A release that nobody waits for.
-    Release,
+    /// The release that the deliberate bug `Mutant::ReleaseBeforeJoin` sends. Its answer is ignored.
+    PrematureRelease,
     /// The release at the end of a term.
-    Releasing,
+    Release,
     /// A read that checks whether the successor holds the lease.
-    ReadRecord,
+    SuccessorCheck,
     /// A request that finds and releases the claim of an abandoned attempt.
-    Undo {
-        attempt: AttemptId,
-        until: u64,
-    },
+    Undo(Undo),
+}
+
+/// The cleanup after an attempt to acquire the lease whose outcome is unknown.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Undo {
+    pub(super) attempt: AttemptId,
+    /// When the retries stop, one ttl after the attempt was abandoned.
+    pub(super) until: u64,
 }
 
 impl Node {

@@ -22,6 +22,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 /// The fencing token of history events that belong to no term.
 const NO_FENCE: u64 = 0;
+/// The chance per thousand that a leader is asked to hand over, rather than to step down.
+const HANDOFF_CHANCE: u64 = 600;
 
 /// The whole state of a simulation. Times are in nanoseconds since its start.
 pub(super) struct World {
@@ -62,12 +64,12 @@ enum Scheduled {
     },
     /// A write reaches the resource.
     Write(Claim),
-    Fault(Fault),
+    Intervention(Intervention),
 }
 
-/// An intervention in the run: a fault, the recovery from one, or a request to the leader.
+/// A fault, the recovery from one, or a request to the leader.
 #[derive(Debug, Clone, Copy)]
-enum Fault {
+enum Intervention {
     Start {
         node: usize,
     },
@@ -139,7 +141,7 @@ impl World {
 
     /// Runs the period of faults, and the calm period after it.
     pub(super) fn run(&mut self) {
-        self.plan_faults();
+        self.plan_interventions();
         let end = (self.setup.chaos + self.setup.calm).as_nanos() as u64;
         while let Some((at, scheduled)) = self.queue.next(end) {
             self.now = at;
@@ -152,7 +154,7 @@ impl World {
                     let event = self.resource.write(at, &claim);
                     self.history.push(event);
                 }
-                Scheduled::Fault(fault) => self.inject(fault),
+                Scheduled::Intervention(intervention) => self.intervene(intervention),
             }
         }
         self.now = end;
@@ -214,7 +216,7 @@ impl World {
         }
         if let Some(timeout) = timeout {
             let at = self.nodes[node].clock.world_time(self.local_now(node).after(timeout));
-            self.deliver_at(node, at, Input::Unanswered { request: request_id });
+            self.deliver_at(node, at, Input::TimedOut { request_id });
         }
     }
 
@@ -237,7 +239,7 @@ impl World {
         };
 
         for at in self.draw_arrivals(node) {
-            let input = Input::Answered { request: request_id, answer: answer.clone() };
+            let input = Input::Answered { request_id, answer: answer.clone() };
             self.queue.add(at, Scheduled::Input { node, epoch, input });
         }
 
@@ -285,54 +287,51 @@ impl World {
             self.send_ranks();
         }
     }
-
-    /// Finds and releases the claim that an attempt may have got, until the outcome is known or the claim has
-    /// expired.
-    fn undo(&mut self, node: usize, pending: Pending) {
-        let timeout = self.setup.timing.ttl() / 4;
-        self.send(node, Request::Inspect, pending, Some(timeout));
-    }
 }
 
 // Pauses, crashes, partitions, and their end.
 impl World {
-    /// Draws the faults of the whole run in advance.
-    fn plan_faults(&mut self) {
+    /// Schedules the starts, the faults and the requests to leaders of the whole run in advance.
+    fn plan_interventions(&mut self) {
         let ttl = self.setup.timing.ttl();
         for node in 0..self.nodes.len() {
             let at = self.rng.between(Duration::ZERO, ttl / 4).as_nanos() as u64;
-            self.queue.add(at, Scheduled::Fault(Fault::Start { node }));
+            self.queue.add(at, Scheduled::Intervention(Intervention::Start { node }));
         }
 
         let chaos = self.setup.chaos.as_nanos() as u64;
         let mut at = self.draw_interval(self.setup.fault_every);
         while at < chaos {
             let fault = self.draw_fault();
-            self.queue.add(at, Scheduled::Fault(fault));
+            self.queue.add(at, Scheduled::Intervention(fault));
             at += self.draw_interval(self.setup.fault_every);
         }
-        self.queue.add(chaos, Scheduled::Fault(Fault::Heal));
+        self.queue.add(chaos, Scheduled::Intervention(Intervention::Heal));
 
         // Leaders also step down in the calm period, and each leaves a vacancy that must be filled.
         let end = chaos + self.setup.calm.as_nanos() as u64;
         let mut at = self.draw_interval(self.setup.step_down_every);
         while at < end {
-            let fault = if self.rng.per_mille(600) { Fault::HandOff } else { Fault::StepDown };
-            self.queue.add(at, Scheduled::Fault(fault));
+            let request = if self.rng.per_mille(HANDOFF_CHANCE) {
+                Intervention::HandOff
+            } else {
+                Intervention::StepDown
+            };
+            self.queue.add(at, Scheduled::Intervention(request));
             at += self.draw_interval(self.setup.step_down_every);
         }
     }
 
     /// Draws a pause, a crash, a partition or an outage of the store, with weights of 3, 2, 2 and 1.
-    fn draw_fault(&mut self) -> Fault {
+    fn draw_fault(&mut self) -> Intervention {
         let ttl = self.setup.timing.ttl();
         let node = self.rng.below(self.nodes.len() as u64) as usize;
         let duration = self.rng.between(ttl / 20, ttl * 3).as_nanos() as u64;
         match self.rng.below(8) {
-            0..3 => Fault::Pause { node, duration },
-            3..5 => Fault::Crash { node, duration },
-            5..7 => Fault::Partition { node, duration },
-            _ => Fault::StoreDown { duration: duration / 2, refuses: self.rng.per_mille(500) },
+            0..3 => Intervention::Pause { node, duration },
+            3..5 => Intervention::Crash { node, duration },
+            5..7 => Intervention::Partition { node, duration },
+            _ => Intervention::StoreDown { duration: duration / 2, refuses: self.rng.per_mille(500) },
         }
     }
 
@@ -341,33 +340,39 @@ impl World {
         self.rng.between(average / 2, average * 3 / 2).as_nanos() as u64
     }
 
-    fn inject(&mut self, fault: Fault) {
-        match fault {
-            Fault::Start { node } => self.start(node),
-            Fault::Pause { node, duration } => {
+    fn intervene(&mut self, intervention: Intervention) {
+        match intervention {
+            Intervention::Start { node } => self.start(node),
+            Intervention::Pause { node, duration } => {
                 let target = &mut self.nodes[node];
                 if target.is_up() && !target.paused {
                     target.paused = true;
                     let epoch = target.epoch;
                     self.log(node, NO_FENCE, What::Paused);
-                    self.queue.add(self.now + duration, Scheduled::Fault(Fault::Resume { node, epoch }));
+                    self.queue.add(
+                        self.now + duration,
+                        Scheduled::Intervention(Intervention::Resume { node, epoch }),
+                    );
                 }
             }
-            Fault::Resume { node, epoch } => self.resume(node, epoch),
-            Fault::Crash { node, duration } => {
+            Intervention::Resume { node, epoch } => self.resume(node, epoch),
+            Intervention::Crash { node, duration } => {
                 if self.nodes[node].is_up() {
                     self.crash(node);
-                    self.queue.add(self.now + duration, Scheduled::Fault(Fault::Start { node }));
+                    self.queue
+                        .add(self.now + duration, Scheduled::Intervention(Intervention::Start { node }));
                 }
             }
-            Fault::Partition { node, duration } => self.nodes[node].partitioned_until = self.now + duration,
-            Fault::StoreDown { duration, refuses } => {
+            Intervention::Partition { node, duration } => {
+                self.nodes[node].partitioned_until = self.now + duration;
+            }
+            Intervention::StoreDown { duration, refuses } => {
                 self.store_down_until = self.now + duration;
                 self.store_refuses = refuses;
             }
-            Fault::StepDown => self.notify_leaders(&Input::StepDown),
-            Fault::HandOff => self.notify_leaders(&Input::HandOff),
-            Fault::Heal => self.heal(),
+            Intervention::StepDown => self.notify_leaders(&Input::StepDown),
+            Intervention::HandOff => self.notify_leaders(&Input::HandOff),
+            Intervention::Heal => self.heal(),
         }
     }
 
@@ -408,7 +413,7 @@ impl World {
             let fence = term.claim.fence.get();
             self.log(node, fence, What::RenewerEnded);
             if let Some(unit) = term.unit {
-                self.log(node, fence, What::Worked { from: unit.from });
+                self.log(node, fence, What::Worked { from: unit.started_at });
             }
             if !term.worker_ended {
                 self.log(node, fence, What::WorkerEnded);

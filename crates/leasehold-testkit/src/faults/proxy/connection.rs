@@ -11,6 +11,7 @@ use super::{
 use leasehold_core::sync::lock;
 use std::{
     io,
+    ops::ControlFlow,
     sync::{Arc, OnceLock},
 };
 use tokio::{
@@ -40,18 +41,18 @@ pub(super) async fn serve(mut client: TcpStream, shared: Arc<Shared>) {
     let reset_epoch = settings.borrow_and_update().reset_epoch;
     if settings.borrow().refuse {
         Counts::add(&shared.counts.broken, 1);
-        return reset(&client);
+        return reset_on_close(&client);
     }
 
     if let Some(answer) = take_rejection(&shared) {
         Counts::add(&shared.counts.broken, 1);
         return tokio::select! {
             _ = reject(&mut client, &answer) => {}
-            _ = settings.wait_for(|settings| settings.reset_epoch != reset_epoch) => reset(&client),
+            _ = settings.wait_for(|settings| settings.reset_epoch != reset_epoch) => reset_on_close(&client),
         };
     }
 
-    let Ok(mut server) = TcpStream::connect(shared.upstream).await else { return reset(&client) };
+    let Ok(mut server) = TcpStream::connect(shared.upstream).await else { return reset_on_close(&client) };
     // Forwards small commands at once, as the clients of stores do.
     let _ = client.set_nodelay(true);
     let _ = server.set_nodelay(true);
@@ -82,10 +83,10 @@ pub(super) async fn serve(mut client: TcpStream, shared: Arc<Shared>) {
         Counts::add(&shared.counts.broken, 1);
     }
     if matches!(end, End::Cut | End::Reset) {
-        reset(&client);
+        reset_on_close(&client);
     }
     if matches!(end, End::Reset) {
-        reset(&server);
+        reset_on_close(&server);
     }
 }
 
@@ -125,7 +126,7 @@ async fn reject(client: &mut TcpStream, answer: &[u8]) -> io::Result<u64> {
 }
 
 /// Makes the close of `stream` send RST instead of FIN.
-fn reset(stream: &TcpStream) {
+fn reset_on_close(stream: &TcpStream) {
     let _ = stream.set_zero_linger();
 }
 
@@ -164,8 +165,8 @@ impl Forwarder<'_> {
                 }
             };
             match result {
-                Ok(None) => {}
-                Ok(Some(end)) => return end,
+                Ok(ControlFlow::Continue(())) => {}
+                Ok(ControlFlow::Break(end)) => return end,
                 Err(_) => return End::Closed,
             }
         }
@@ -183,40 +184,38 @@ impl Forwarder<'_> {
         if self.is_silenced() {
             return std::future::pending().await;
         }
-        let open = self
-            .settings
-            .wait_for(|settings| !settings.lane(way).blackhole && !settings.lane(way).hold)
-            .await;
-        drop(open);
+        let is_unblocked = |settings: &Settings| !settings.lane(way).blackhole && !settings.lane(way).hold;
+        drop(self.settings.wait_for(is_unblocked).await);
         let _ = to.write_all(pending).await;
         let _ = to.shutdown().await;
         End::Closed
     }
 
-    /// Forwards each complete command. Returns how the connection ends, if one of them ends it.
+    /// Forwards each complete command. Breaks if a fault ends the connection.
     async fn forward_commands(
         &mut self,
         pending: &mut Vec<u8>,
         to: &mut WriteHalf<'_>,
-    ) -> io::Result<Option<End>> {
+    ) -> io::Result<ControlFlow<End>> {
         while let Some(len) = self.shared.framing.first_command_len(pending) {
             let command: Vec<u8> = pending.drain(..len).collect();
-            let reply = self.count_command(&command);
-            let is_cut = matches!(reply, Some(ReplyFault::Cut));
-            if !is_cut && let Some(reply) = reply {
+            let mut is_cut = false;
+            match self.count_command(&command) {
+                Some(ReplyFault::Cut) => is_cut = true,
                 // Set before the command is sent, because its reply may come back at once.
-                let _ = self.reply_fault.set(reply);
+                Some(fault) => drop(self.reply_fault.set(fault)),
+                None => {}
             }
 
-            let result = self.forward(&command, to).await?;
-            if result.is_some() {
-                return Ok(result);
+            let flow = self.forward(&command, to).await?;
+            if flow.is_break() {
+                return Ok(flow);
             }
             if is_cut {
-                return Ok(Some(End::Cut));
+                return Ok(ControlFlow::Break(End::Cut));
             }
         }
-        Ok(None)
+        Ok(ControlFlow::Continue(()))
     }
 
     /// Counts a command. If it is the one that the trigger waits for, returns what to do with its reply.
@@ -234,8 +233,8 @@ impl Forwarder<'_> {
         trigger.take().map(|fired| fired.reply)
     }
 
-    /// Forwards bytes under the present faults. Returns how the connection ends, if they end it.
-    async fn forward(&mut self, bytes: &[u8], to: &mut WriteHalf<'_>) -> io::Result<Option<End>> {
+    /// Forwards bytes under the present faults. Breaks if one of them ends the connection.
+    async fn forward(&mut self, bytes: &[u8], to: &mut WriteHalf<'_>) -> io::Result<ControlFlow<End>> {
         let way = self.way;
         let delay = self.settings.borrow().lane(way).delay;
         if !delay.is_zero() {
@@ -251,12 +250,12 @@ impl Forwarder<'_> {
                 settings.lane(way).clone()
             }
             // The proxy is gone.
-            Err(_) => return Ok(Some(End::Reset)),
+            Err(_) => return Ok(ControlFlow::Break(End::Reset)),
         };
 
         if lane.blackhole || self.is_silenced() {
             Counts::add(&self.shared.counts.swallowed, bytes.len());
-            return Ok(None);
+            return Ok(ControlFlow::Continue(()));
         }
 
         let allowed_len =
@@ -267,6 +266,6 @@ impl Forwarder<'_> {
         // Cut exactly at the limit, so that a test can cut after every byte of a message, the last one
         // included.
         let is_at_limit = lane.truncate_after.is_some_and(|after| self.bytes_forwarded >= after);
-        if is_at_limit { Ok(Some(End::Truncated)) } else { Ok(None) }
+        if is_at_limit { Ok(ControlFlow::Break(End::Truncated)) } else { Ok(ControlFlow::Continue(())) }
     }
 }

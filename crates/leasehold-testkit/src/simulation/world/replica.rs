@@ -11,7 +11,7 @@ use crate::{
     history::What,
     simulation::{
         Mutant,
-        node::{Campaigning, EndCause, Input, Leading, Pending, Releasing, Role, WorkUnit},
+        node::{Campaigning, EndCause, Input, Leading, Pending, Releasing, Role, Undo, WorkUnit},
         store::{Answer, Request},
     },
 };
@@ -70,8 +70,8 @@ impl World {
             Input::HandoffWake { .. } => self.step_term_end(node, term_end::Event::Wake),
             Input::SuccessionWake { timer } if timer != receiver.succession_timer => {}
             Input::SuccessionWake { .. } => self.step_successor(node, successor::Event::Wake),
-            Input::Answered { request, answer } => self.on_answer(node, request, answer),
-            Input::Unanswered { request } => self.on_timeout(node, request),
+            Input::Answered { request_id, answer } => self.on_answer(node, request_id, answer),
+            Input::TimedOut { request_id } => self.on_timeout(node, request_id),
             Input::Observed(record) => self.on_record(node, record),
             Input::Ranked(rank) => self.step_campaign(node, campaign::Event::Ranked(rank)),
             Input::BeginWork { fence } => self.begin_work(node, fence),
@@ -99,7 +99,6 @@ impl World {
 
 // The campaign.
 impl World {
-    /// Starts a campaign for the lease.
     pub(super) fn begin_campaign(&mut self, node: usize) {
         self.log(node, NO_FENCE, What::Wanted);
         let config = Config {
@@ -130,8 +129,8 @@ impl World {
             match action {
                 campaign::Action::Acquire { fresh, floor } => self.send_acquire(node, fresh, floor),
                 campaign::Action::ReadRecord => {
-                    let within = self.setup.timing.ttl().clamp(MIN_READ_TIMEOUT, MAX_READ_TIMEOUT);
-                    self.send(node, Request::Inspect, Pending::Inspect, Some(within));
+                    let timeout = self.setup.timing.ttl().clamp(MIN_READ_TIMEOUT, MAX_READ_TIMEOUT);
+                    self.send(node, Request::Inspect, Pending::Inspect, Some(timeout));
                 }
                 campaign::Action::Enlist => self.enlist(node),
                 campaign::Action::WakeAt(moment) => self.wake_at(node, moment),
@@ -139,7 +138,7 @@ impl World {
                     let until = self.now + self.setup.timing.ttl().as_nanos() as u64;
                     let Role::Campaigning(state) = &mut self.nodes[node].role else { continue };
                     if let Some(attempt) = state.attempt.take() {
-                        self.undo(node, Pending::Undo { attempt, until });
+                        self.send_undo_step(node, Request::Inspect, Undo { attempt, until });
                     }
                 }
                 campaign::Action::Won { sent, granted } => self.on_won(node, sent, granted),
@@ -169,18 +168,17 @@ impl World {
             trace: TraceContext::NONE,
         };
 
-        let within = match self.setup.mutant {
+        let timeout = match self.setup.mutant {
             // This mutant times out early, while the claim that it assumes would still be alive.
             Some(Mutant::UnknownIsSuccess) => timing.ttl() / 4,
             _ => timing.trust().min(MAX_ACQUIRE_TIMEOUT),
         };
-        let request = Request::Acquire(request);
-        self.send(node, request.clone(), Pending::Acquire { sent, request }, Some(within));
+        self.send(node, Request::Acquire(request.clone()), Pending::Acquire { sent, request }, Some(timeout));
     }
 
     /// Handles an answer, if its request is still pending.
-    fn on_answer(&mut self, node: usize, request: u64, answer: Answer) {
-        let Some(pending) = self.nodes[node].pending.remove(&request) else { return };
+    fn on_answer(&mut self, node: usize, request_id: u64, answer: Answer) {
+        let Some(pending) = self.nodes[node].pending.remove(&request_id) else { return };
         match (pending, answer) {
             (Pending::Acquire { sent, .. }, Answer::Acquire(answer)) => {
                 if let Acquire::Granted(granted) = &answer
@@ -198,23 +196,18 @@ impl World {
             (Pending::Renewal { sent, fence }, Answer::Renew(answer)) => {
                 self.on_renewal_answer(node, sent, fence, answer);
             }
-            (Pending::Release, Answer::Release(_)) => {}
-            (Pending::Releasing, Answer::Release(answer)) => self.on_released(node, answer),
-            (Pending::ReadRecord, Answer::Inspect(record)) => self.on_record_in_handoff(node, &record),
-            (Pending::Undo { attempt, until }, Answer::Inspect(record)) => {
+            (Pending::PrematureRelease, Answer::Release(_)) => {}
+            (Pending::Release, Answer::Release(answer)) => self.on_released(node, answer),
+            (Pending::SuccessorCheck, Answer::Inspect(record)) => self.on_record_in_handoff(node, &record),
+            (Pending::Undo(undo), Answer::Inspect(record)) => {
                 if let Some(claim) = record.claim()
-                    && claim.attempt == attempt
+                    && claim.attempt == undo.attempt
                 {
                     let release = Request::Release(claim.clone(), ReleaseOptions::default());
-                    self.send(
-                        node,
-                        release,
-                        Pending::Undo { attempt, until },
-                        Some(self.setup.timing.ttl() / 4),
-                    );
+                    self.send_undo_step(node, release, undo);
                 }
             }
-            (Pending::Undo { .. }, Answer::Release(_)) => {}
+            (Pending::Undo(_), Answer::Release(_)) => {}
             (pending, Answer::Refused) => self.on_refused(node, pending),
             (pending, answer) => panic!("{answer:?} answers nothing that waits as {pending:?}"),
         }
@@ -233,20 +226,20 @@ impl World {
             Pending::Renewal { sent, fence } => {
                 self.on_renewal_answer(node, sent, fence, Renew::Refused(unreachable_error(Verb::Renew)));
             }
-            Pending::Release | Pending::ReadRecord => {}
-            Pending::Releasing => {
+            Pending::PrematureRelease | Pending::SuccessorCheck => {}
+            Pending::Release => {
                 self.on_released(node, Release::Refused(unreachable_error(Verb::Release)));
             }
-            undo @ Pending::Undo { .. } => self.retry_undo(node, undo),
+            Pending::Undo(undo) => self.retry_undo(node, undo),
         }
     }
 
     /// Handles the timeout of a request, if it is still pending.
-    fn on_timeout(&mut self, node: usize, request: u64) {
-        let Some(pending) = self.nodes[node].pending.remove(&request) else { return };
+    fn on_timeout(&mut self, node: usize, request_id: u64) {
+        let Some(pending) = self.nodes[node].pending.remove(&request_id) else { return };
 
         match pending {
-            Pending::Acquire { sent, request: Request::Acquire(request) } => {
+            Pending::Acquire { sent, request } => {
                 let answer = if self.setup.mutant == Some(Mutant::UnknownIsSuccess) {
                     let fence = Fence::after(None, request.floor).expect("fences are left");
                     Acquire::Granted(Granted {
@@ -263,17 +256,24 @@ impl World {
             Pending::Inspect => {
                 self.step_campaign(node, campaign::Event::ReadFailed(timeout_error(Verb::Inspect)));
             }
-            undo @ Pending::Undo { .. } => self.retry_undo(node, undo),
-            Pending::Releasing => self.on_released(node, Release::Unknown(timeout_error(Verb::Release))),
-            Pending::Acquire { .. } | Pending::Renewal { .. } | Pending::Release | Pending::ReadRecord => {}
+            Pending::Undo(undo) => self.retry_undo(node, undo),
+            Pending::Release => self.on_released(node, Release::Unknown(timeout_error(Verb::Release))),
+            Pending::Renewal { .. } | Pending::PrematureRelease | Pending::SuccessorCheck => {}
         }
     }
 
     /// Repeats an undo, unless any claim of its attempt has expired by now.
-    fn retry_undo(&mut self, node: usize, undo: Pending) {
-        if matches!(undo, Pending::Undo { until, .. } if self.now < until) {
-            self.undo(node, undo);
+    fn retry_undo(&mut self, node: usize, undo: Undo) {
+        if self.now < undo.until {
+            self.send_undo_step(node, Request::Inspect, undo);
         }
+    }
+
+    /// Sends a request of an undo, which first reads the lease, and then releases it if the abandoned attempt
+    /// turns out to hold it.
+    fn send_undo_step(&mut self, node: usize, request: Request, undo: Undo) {
+        let timeout = self.setup.timing.ttl() / 4;
+        self.send(node, request, Pending::Undo(undo), Some(timeout));
     }
 
     fn on_won(&mut self, node: usize, sent: Moment, granted: Granted) {
@@ -305,7 +305,6 @@ impl World {
         self.apply_tenure_actions(node, actions);
     }
 
-    /// Passes an event to the tenure.
     fn step_tenure(&mut self, node: usize, event: tenure::Event) {
         let now = self.local_now(node);
         let Role::Leading(term) = &mut self.nodes[node].role else { return };
@@ -365,7 +364,7 @@ impl World {
 
         self.last_unit_id += 1;
         let unit = self.last_unit_id;
-        term.unit = Some(WorkUnit { number: unit, from: self.now });
+        term.unit = Some(WorkUnit { id: unit, started_at: self.now });
         self.deliver_at(node, self.now + duration, Input::EndWork { unit });
     }
 
@@ -375,10 +374,10 @@ impl World {
         let ttl = self.setup.timing.ttl();
         let pause = self.rng.between(ttl / 40, ttl / 10).as_nanos() as u64;
         let Role::Leading(term) = &mut self.nodes[node].role else { return };
-        let Some(finished_unit) = term.unit.take_if(|running| running.number == unit) else { return };
+        let Some(finished_unit) = term.unit.take_if(|running| running.id == unit) else { return };
         let claim = term.claim.clone();
         let worker_stopping = term.worker_stopping;
-        self.log(node, claim.fence.get(), What::Worked { from: finished_unit.from });
+        self.log(node, claim.fence.get(), What::Worked { from: finished_unit.started_at });
         self.write(node, &claim);
         if worker_stopping {
             self.end_worker(node);
@@ -469,8 +468,8 @@ impl World {
             }
             term_end::Action::Release { successor } => return self.release(node, successor),
             term_end::Action::ReadRecord => {
-                let within = self.setup.timing.ttl() / 8;
-                self.send(node, Request::Inspect, Pending::ReadRecord, Some(within));
+                let timeout = self.setup.timing.ttl() / 8;
+                self.send(node, Request::Inspect, Pending::SuccessorCheck, Some(timeout));
             }
             term_end::Action::WakeAt(moment) => {
                 self.nodes[node].handoff_timer += 1;
@@ -510,7 +509,7 @@ impl World {
         let unit = term.unit.take();
         let fence = term.claim.fence.get();
         if let Some(unit) = unit {
-            self.log(node, fence, What::Worked { from: unit.from });
+            self.log(node, fence, What::Worked { from: unit.started_at });
         }
         self.log(node, fence, What::WorkerEnded);
         // Queued, so that the machine's other actions are carried out first.
@@ -572,8 +571,8 @@ impl World {
             }
         }
 
-        let within = self.setup.timing.ttl() / 8;
-        self.send(node, Request::Release(claim, options), Pending::Releasing, Some(within));
+        let timeout = self.setup.timing.ttl() / 8;
+        self.send(node, Request::Release(claim, options), Pending::Release, Some(timeout));
         None
     }
 
@@ -598,7 +597,12 @@ impl World {
         if self.setup.mutant == Some(Mutant::ReleaseBeforeJoin) && term.end.phase() == Phase::Working {
             let claim = term.claim.clone();
             self.log(node, claim.fence.get(), What::Releasing { note: false });
-            self.send(node, Request::Release(claim, ReleaseOptions::default()), Pending::Release, None);
+            self.send(
+                node,
+                Request::Release(claim, ReleaseOptions::default()),
+                Pending::PrematureRelease,
+                None,
+            );
         }
         self.step_term_end(node, term_end::Event::Leave { within });
     }
@@ -644,7 +648,7 @@ impl World {
         }
     }
 
-    /// Passes a message to the two machines. Each ignores what is not meant for it.
+    /// Passes a handoff message to `TermEnd` if the replica has a term, and to `Successor` otherwise.
     fn on_message(&mut self, node: usize, from: ReplicaId, message: HandoffMessage) {
         if matches!(self.nodes[node].role, Role::Leading(_) | Role::Releasing(_)) {
             self.step_term_end(node, term_end::Event::Message { from, message });
@@ -653,7 +657,6 @@ impl World {
         }
     }
 
-    /// Passes an event to the successor's machine.
     fn step_successor(&mut self, node: usize, event: successor::Event) {
         let now = self.local_now(node);
         for action in self.nodes[node].successor.step(now, event) {
