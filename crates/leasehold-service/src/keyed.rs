@@ -100,7 +100,8 @@ impl fmt::Debug for Header {
     }
 }
 
-/// Checks a kind, a key or a call id. PostgreSQL cannot store a NUL in a text.
+/// Checks that an entity kind, a key or a call id has 1 to 200 bytes, and no NUL, which PostgreSQL cannot
+/// store in a text. `what` names the value in the error.
 pub fn check_name(what: &str, name: &str) -> Result<(), String> {
     const MAX_BYTES: usize = 200;
     match name.len() {
@@ -189,6 +190,7 @@ impl KeyedCall {
         };
         drop(permits);
 
+        // Until `begin`, it is safe for the caller to send the call to the next leader.
         port.has_no_effect = true;
         Ok((
             header,
@@ -270,7 +272,7 @@ impl KeyedCall {
         self.end_wait(None);
     }
 
-    /// Records the end of the wait in the metrics, by dropping the [`KeyedWait`]. Only the first call counts.
+    /// Records the end of the wait in the metrics, by dropping the [`KeyedWait`]. Later uses do nothing.
     fn end_wait(&mut self, refusal: Option<&'static str>) {
         if let Some(mut wait) = self.wait.take() {
             wait.refusal = refusal;
@@ -280,7 +282,7 @@ impl KeyedCall {
     /// Returns whether the caller's budget for unread replies has room for another.
     #[must_use]
     pub fn has_room_for_reply(&self) -> bool {
-        self.port.call.replies.as_ref().is_none_or(|replies| replies.has_room(1))
+        self.port.call.has_room_for_reply()
     }
 
     /// Counts a reply as unread, although it is not sent yet.
@@ -333,7 +335,6 @@ impl KeyedWait {
         Self { metrics, arrived_at, is_queued: false, refusal: Some(Reason::NotReady.kind()) }
     }
 
-    /// Counts the call as waiting.
     fn queue(&mut self) {
         if !self.is_queued {
             self.is_queued = true;

@@ -125,13 +125,13 @@ impl<T> Reply<T> {
         let Some(port) = &mut self.port else { return self };
         port.has_no_effect = true;
         let mut permits = lock(&port.call.permits);
-        // The turn of an entity keeps its permits, even if its handler declares it a long poll.
+        // A call to an entity keeps its permits, even if its handler declares it a long poll.
         if permits.key.is_none() {
             permits.leave_line();
             if let Err(reason) = port.charge_as_long_poll(&mut permits)
-                && let Some(answer) = port.answer.take()
+                && let Some(answer_tx) = port.answer_tx.take()
             {
-                let _ = answer.send(Err(NotDelivered(reason)));
+                let _ = answer_tx.send(Err(NotDelivered(reason)));
             }
         }
         drop(permits);
@@ -154,14 +154,15 @@ pub(crate) struct TermState {
     pub(crate) grant: Grant,
     /// The size limit of a request, a reply or an event.
     pub(crate) max_bytes: usize,
+    /// The limits for each entity key.
     pub(crate) keys: Arc<KeyShares>,
-    /// The long polls' share of the term's requests.
+    /// The share of the term's memory budget that long polls are charged to.
     polls: Arc<Budget>,
     /// Whether admission has closed.
     pub(crate) is_closed: AtomicBool,
-    /// Whether the time to drain ran out.
+    /// Whether a stop has given up waiting for the admitted calls.
     pub(crate) is_overdue: AtomicBool,
-    /// Whether a caller was left without an answer after the time to drain ran out.
+    /// Whether a caller was left without an answer while `is_overdue` was set.
     pub(crate) has_cut_calls: AtomicBool,
 }
 
@@ -190,10 +191,17 @@ pub(crate) struct Call {
     pub(crate) replies: Option<Arc<Budget>>,
     /// Whether the call was refused when its message was already in the mailbox.
     pub(crate) is_withdrawn: AtomicBool,
-    /// When the call was answered. The line reads this when the handler has returned. A keyed call passes no
-    /// line, and has none.
+    /// When the call was answered. The line reads this when the handler has returned. `None` for a call to an
+    /// entity, which bypasses the line.
     pub(crate) answered_at: Option<Arc<OnceLock<Instant>>>,
     pub(crate) permits: Mutex<Permits>,
+}
+
+impl Call {
+    /// Returns whether the caller's budget for unwritten replies has room. A local caller has no such limit.
+    pub(crate) fn has_room_for_reply(&self) -> bool {
+        self.replies.as_ref().is_none_or(|replies| replies.has_room(1))
+    }
 }
 
 /// The permits and the memory that a call holds.
@@ -232,7 +240,8 @@ pub(crate) struct Answer {
 
 /// The untyped sending half of a call's answer. Dropping it sends the caller an error.
 pub(crate) struct Port {
-    answer: Option<oneshot::Sender<Result<Answer, CallError>>>,
+    /// `None` for a cast, and once the answer is sent.
+    answer_tx: Option<oneshot::Sender<Result<Answer, CallError>>>,
     pub(crate) call: Arc<Call>,
     /// Whether the call is known to have had no effect so far.
     pub(crate) has_no_effect: bool,
@@ -240,10 +249,10 @@ pub(crate) struct Port {
 
 impl Port {
     pub(crate) fn new(call: Arc<Call>) -> (Self, oneshot::Receiver<Result<Answer, CallError>>) {
-        let (answer, answer_rx) = oneshot::channel();
+        let (answer_tx, answer_rx) = oneshot::channel();
         // Nobody waits for the answer to a cast.
-        let answer = if call.deadline.is_some() { Some(answer) } else { None };
-        (Self { answer, call, has_no_effect: false }, answer_rx)
+        let answer_tx = if call.deadline.is_some() { Some(answer_tx) } else { None };
+        (Self { answer_tx, call, has_no_effect: false }, answer_rx)
     }
 
     pub(crate) fn is_cast(&self) -> bool {
@@ -251,7 +260,7 @@ impl Port {
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.answer.as_ref().is_none_or(oneshot::Sender::is_closed)
+        self.answer_tx.as_ref().is_none_or(oneshot::Sender::is_closed)
     }
 
     /// Moves the memory charge of the call to the term's budget for long polls, and fails if that is full. If
@@ -273,13 +282,13 @@ impl Port {
         if let Some(answered_at) = &self.call.answered_at {
             answered_at.get_or_init(Instant::now);
         }
-        let Some(answer) = self.answer.take() else { return };
-        if answer.is_closed() {
+        let Some(answer_tx) = self.answer_tx.take() else { return };
+        if answer_tx.is_closed() {
             return;
         }
         let Call { term, replies, .. } = &*self.call;
         let json = if term.grant.check().is_ok() { encode(term.max_bytes) } else { Err(Reason::LeaderLost) };
-        let _ = answer.send(match json {
+        let _ = answer_tx.send(match json {
             Ok(json) => {
                 let charge = replies.as_ref().map(|replies| replies.charge(json.len()));
                 Ok(Answer { json, charge })
@@ -290,15 +299,15 @@ impl Port {
 
     /// Tells the caller that the call has failed without an effect.
     pub(crate) fn refuse(mut self, reason: Reason) {
-        if let Some(answer) = self.answer.take() {
-            let _ = answer.send(Err(CallError::without_effect(reason)));
+        if let Some(answer_tx) = self.answer_tx.take() {
+            let _ = answer_tx.send(Err(CallError::without_effect(reason)));
         }
     }
 }
 
 impl Drop for Port {
     fn drop(&mut self) {
-        let Some(answer) = self.answer.take() else { return };
+        let Some(answer_tx) = self.answer_tx.take() else { return };
         let term = &self.call.term;
         let is_lost = term.grant.check().is_err();
         let error = if self.has_no_effect && (is_lost || term.is_closed.load(Relaxed)) {
@@ -308,7 +317,7 @@ impl Drop for Port {
         } else {
             Unknown(Reason::NoReply)
         };
-        let was_caller_waiting = answer.send(Err(error)).is_ok();
+        let was_caller_waiting = answer_tx.send(Err(error)).is_ok();
         // Remember if a stop has cut this call off, so that the end of the term can warn about it.
         if was_caller_waiting && term.is_overdue.load(Relaxed) && lock(&self.call.permits).drain.is_some() {
             term.has_cut_calls.store(true, Relaxed);

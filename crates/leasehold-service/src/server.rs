@@ -55,7 +55,7 @@ const PROBE_WAIT: Duration = Duration::from_secs(1);
 /// How long the events of an ended term are kept, for subscribers that are behind.
 const LINGER: Duration = Duration::from_secs(10);
 /// The time that subscribers have to reach a term after a handoff, even if its process stops.
-const FOLLOW_WITHIN: Duration = Duration::from_secs(3);
+const SUBSCRIBER_GRACE_PERIOD: Duration = Duration::from_secs(3);
 /// How many terms of one lease are kept. Each has a buffer of events, and a lease may change hands often
 /// within [`LINGER`].
 const MAX_KEPT_TERMS: usize = 16;
@@ -73,16 +73,17 @@ pub(crate) struct Server {
     pub(crate) process: AttemptId,
     /// Notified when a term begins after a failure, in which the store may have lost this process's address.
     pub(crate) recovered: Notify,
+    /// Collects the evidence of whether other replicas can reach this one.
     pub(crate) witnesses: Witnesses,
     pub(crate) replica: ReplicaId,
     started_at: Instant,
     max_connections: usize,
     instruments: Instruments,
+    /// The memory budget for the requests that are being served.
     requests: Arc<Budget>,
     /// The budget for replies that are not yet written to their connection.
     replies: Arc<Budget>,
-    /// The outbox of the replies and events to each caller that sends receipts, while that caller has a
-    /// stream.
+    /// The send queue to each calling process, by the id that it sends. A queue lives while a stream uses it.
     outboxes: Mutex<HashMap<AttemptId, Weak<Outbox>>>,
     /// The kept terms of each lease, the latest first.
     terms: Mutex<HashMap<LeaseName, VecDeque<Arc<Admission>>>>,
@@ -125,9 +126,9 @@ pub(crate) struct Caller {
     peer: Option<Peer>,
     /// Whether a request for this process has come over the connection.
     is_used: AtomicBool,
-    /// The connection's share of the unwritten replies, and each lease's share of that. `None` within a
-    /// process.
+    /// The connection's share of the budget for unwritten replies. `None` for a caller in this process.
     replies: Option<Arc<Budget>>,
+    /// Each lease's share of `replies`.
     by_lease: Mutex<HashMap<LeaseName, Arc<Budget>>>,
 }
 
@@ -207,7 +208,7 @@ impl Server {
         })
     }
 
-    /// Serves a term whose actor is about to be made.
+    /// Registers a term before its actor is created, and returns the publisher of its events.
     pub(crate) fn begin<P: Protocol>(
         self: &Arc<Self>,
         term: &Term,
@@ -249,12 +250,13 @@ impl Server {
         });
     }
 
-    /// Lets the subscribers of former leaders reach the latest terms. Nothing tells how many are on their
-    /// way, so this waits for a time. It leaves half of the time until `deadline` for the last events.
+    /// Delays a shutdown just after a handoff, so that the previous leader's subscribers can connect here.
+    /// Their number is unknown, so this waits out [`SUBSCRIBER_GRACE_PERIOD`]. It leaves half of the time
+    /// until `deadline` for sending the last events.
     pub(crate) async fn wait_for_subscribers(&self, deadline: Instant) {
         let youngest =
             lock(&self.terms).values().flatten().filter_map(|term| term.time_since_handoff()).min();
-        if let Some(left) = youngest.and_then(|age| FOLLOW_WITHIN.checked_sub(age)) {
+        if let Some(left) = youngest.and_then(|age| SUBSCRIBER_GRACE_PERIOD.checked_sub(age)) {
             sleep(left.min((deadline - Instant::now()) / 2)).await;
         }
     }
@@ -284,15 +286,15 @@ impl Server {
             biased;
             request = request => request,
             () = self.wait_for_close() => Err(Reason::NotReady),
-            // The refusal leaves early enough for the caller to learn that its call has not run.
+            // Give up before the caller does, so that it learns in time that its call has not run.
             () = sleep(envelope.timeout() * 9 / 10) => Err(Reason::Overloaded),
         };
         envelope.subtract_elapsed(started_at);
         request
     }
 
-    /// Returns the outbox for the caller with this `id`. A caller without an id sends no receipts, and so
-    /// gets an outbox without a window.
+    /// Returns the outbox for the caller with this `id`. A caller without an id acknowledges nothing, and so
+    /// gets an outbox without congestion control.
     fn outbox(&self, id: Option<AttemptId>) -> Arc<Outbox> {
         let Some(id) = id else { return Outbox::new(self.started_at) };
         let mut outboxes = lock(&self.outboxes);

@@ -46,7 +46,7 @@ struct HintQueue {
     layout: Layout,
     leases: Arc<Leases>,
     /// The next hint for each destination. Each entry has a task that sends it.
-    next: Mutex<HashMap<Destination, NextHint>>,
+    pending: Mutex<HashMap<Destination, PendingHint>>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -57,7 +57,7 @@ enum Destination {
 }
 
 #[derive(Default)]
-struct NextHint {
+struct PendingHint {
     hint: Hint,
     /// An upper bound on the size of the hint's keys as JSON.
     bytes: usize,
@@ -88,7 +88,7 @@ impl Hints {
         }
         let _runtime = self.client.runtime.enter();
         let leases = Leases::group(&self.client, layout);
-        let queue = Arc::new(HintQueue { layout: layout.clone(), leases, next: Mutex::default() });
+        let queue = Arc::new(HintQueue { layout: layout.clone(), leases, pending: Mutex::default() });
         groups.insert(layout.name().clone(), queue.clone());
         queue
     }
@@ -116,14 +116,15 @@ impl HintQueue {
     /// Adds `key` to the next hint for `destination`. If the hint is full, the key is left out, and the
     /// hint's `more` flag says so. `has_omitted_keys` carries that flag over from an earlier hint.
     fn add(self: &Arc<Self>, destination: Destination, key: Arc<str>, has_omitted_keys: bool) {
-        let mut next = lock(&self.next);
-        let NextHint { hint, bytes } = next.entry(destination).or_insert_with_key(|destination| {
+        let mut pending = lock(&self.pending);
+        let PendingHint { hint, bytes } = pending.entry(destination).or_insert_with_key(|destination| {
             self.leases.client.runtime.spawn(self.clone().deliver(destination.clone()));
-            NextHint::default()
+            PendingHint::default()
         });
         let size = max_json_size(&key);
         hint.more |= has_omitted_keys;
         if *bytes + size > HINT_BYTES {
+            // The hint is full. Nothing is lost if it already has this key.
             hint.more |= !hint.keys.contains(&key);
         } else if hint.keys.insert(key) {
             *bytes += size;
@@ -133,9 +134,9 @@ impl HintQueue {
     /// Takes the next hint. If there is none, this removes the entry, and the calling task must end, because
     /// the next `add` spawns a new one.
     fn take(&self, destination: Destination) -> Option<Hint> {
-        let mut next = lock(&self.next);
-        let Entry::Occupied(mut entry) = next.entry(destination) else { return None };
-        let NextHint { hint, .. } = std::mem::take(entry.get_mut());
+        let mut pending = lock(&self.pending);
+        let Entry::Occupied(mut entry) = pending.entry(destination) else { return None };
+        let PendingHint { hint, .. } = std::mem::take(entry.get_mut());
         if hint.keys.is_empty() && !hint.more {
             entry.remove();
             return None;

@@ -100,7 +100,7 @@ impl View {
 }
 
 /// Returns the backoff between two searches for a leader.
-pub(super) fn backoff() -> Backoff {
+pub(super) fn search_backoff() -> Backoff {
     link::backoff(Duration::from_millis(20), Duration::from_secs(1))
 }
 
@@ -186,8 +186,8 @@ impl Leases {
         let Some(layout) = &self.layout else { return Ok(()) };
         let mut last_lookup = successor_cache.last_lookup.lock().await;
         if last_lookup.as_ref().is_none_or(|lookup| lookup.ended_at.elapsed() >= SUCCESSOR_CACHE_TTL) {
-            let next_group = self.find_successor(layout, &successor_cache.origin).await;
-            let next_group = next_group.map_err(|error| Reason::Store(error.to_string()))?;
+            let result = self.find_successor(layout, &successor_cache.origin).await;
+            let next_group = result.map_err(|error| Reason::Store(error.to_string()))?;
             *last_lookup = Some(SuccessorLookup { ended_at: Instant::now(), successor: next_group });
         }
         match &*last_lookup {
@@ -207,8 +207,8 @@ impl Leases {
         if layout == origin {
             return Ok(None);
         }
-        // After a rollback, no program may know of this group any more. So the caller returns to the group
-        // that it has named.
+        // The caller was redirected to `layout`. If that deploy is rolled back, nobody may be left to
+        // announce the way back. So return to `origin` if `layout` has no members, or less healthy ones.
         let fitness = successor::fitness(store, layout).await?;
         if fitness == Fitness::Absent || fitness < successor::fitness(store, origin).await? {
             return Ok(Some(origin.clone()));
@@ -231,7 +231,7 @@ impl Leases {
         self.layout_verified.get_or_try_init(check).await.copied()
     }
 
-    /// Reads a lease, in case the watch is late.
+    /// Reads a lease from the store and updates its view, in case the watch lags behind.
     pub(super) async fn refresh(&self, name: &LeaseName) -> Result<(), Reason> {
         let before = self.views[name].borrow().clone();
         let record =

@@ -1,5 +1,5 @@
 //! Sends requests to one term, in this process or over gRPC, and decides whether a failed request may have
-//! been delivered.
+//! been delivered. A *term* is one period of leadership, and a *cast* is a request without a reply.
 //!
 //! Once a request has left, only the leader's own refusal proves that it was not delivered. The signals of
 //! HTTP/2 for an unprocessed stream prove nothing: HAProxy also sends them if its connection to the leader
@@ -109,9 +109,11 @@ pub(super) struct Link {
     pub(super) to: Recipient,
     /// `to` as JSON, encoded once for all requests.
     encoded_to: Bytes,
-    // The leader's capabilities, from the `TermInfo` that the probe returned.
+    /// Whether the leader accepts many calls on one stream. Like the next two flags, it is set after a probe.
     pub(super) takes_streams: bool,
+    /// Whether the leader accepts large requests on such a stream, in parts.
     pub(super) takes_parts: bool,
+    /// Whether the leader sends events under congestion control.
     pub(super) paces_events: bool,
 }
 
@@ -234,8 +236,8 @@ impl Link {
         Ok(call)
     }
 
-    /// Makes a unary call: to a leader of release 0.1.4, or with a request that one of 0.1.5 does not take in
-    /// a stream.
+    /// Makes a unary call, for an older leader. Release 0.1.4 has no streams of calls, and those of 0.1.5
+    /// carry only small requests.
     async fn call_unary(
         &self,
         pool: &Pool,
@@ -252,20 +254,7 @@ impl Link {
         envelope.subtract_elapsed(started_at);
 
         let mut request = self.request(unary_body(payload.clone()));
-        let metadata = request.metadata_mut();
-        metadata.insert(wire::SIZE, payload.size.into());
-        metadata.insert(wire::WAIT, (envelope.wait.as_millis() as u64).into());
-        if let Some(trace) = envelope.trace.traceparent().and_then(|trace| trace.parse().ok()) {
-            metadata.insert(wire::TRACE, trace);
-        }
-        if let Some(state) = envelope.trace.tracestate().and_then(|state| state.parse().ok()) {
-            metadata.insert(wire::TRACE_STATE, state);
-        }
-        if let Some(user_metadata) = user_metadata {
-            let mut user_metadata = BinaryMetadataValue::from_bytes(&user_metadata);
-            user_metadata.set_sensitive(true);
-            metadata.insert_bin(wire::METADATA, user_metadata);
-        }
+        insert_call_headers(request.metadata_mut(), &envelope, user_metadata, payload.size);
 
         let method = if envelope.is_cast { wire::CAST } else { wire::CALL };
         let answer = exchange(&pool.origin, &permit, method, request).await;
@@ -291,17 +280,14 @@ impl Link {
                 request
                     .metadata_mut()
                     .insert_bin(wire::OUTBOX, BinaryMetadataValue::from_bytes(&pool.outbox_id));
-                let body = send(&pool.origin, &permit, wire::SUBSCRIBE, request)
-                    .await
-                    .map_err(|status| reason_from_status(&pool.origin, &status))?;
+                let body = send_subscribe(&pool.origin, &permit, request).await?;
                 Ok(receiver.read(body, permit, &pool.runtime))
             }
+            // An older leader sends each batch as one gRPC message, and expects no feedback.
             Connection::Remote(pool) => {
                 let permit = pool.permit(StreamKind::Subscription).await?;
                 let request = self.request(unary_body(Payload::new(from.to_string().into())));
-                let body = send(&pool.origin, &permit, wire::SUBSCRIBE, request)
-                    .await
-                    .map_err(|status| reason_from_status(&pool.origin, &status))?;
+                let body = send_subscribe(&pool.origin, &permit, request).await?;
                 let messages =
                     Streaming::new_response(Raw, body, StatusCode::OK, None, Some(wire::LARGEST_BATCH));
                 // `scan` owns the permit, so that it is held for as long as the stream lives.
@@ -319,7 +305,29 @@ impl Link {
     }
 }
 
-/// Adds a call to the current stream, or gives its head back.
+/// Adds the headers of a unary call whose request has `size` bytes.
+fn insert_call_headers(
+    headers: &mut MetadataMap,
+    envelope: &Envelope,
+    user_metadata: Option<Bytes>,
+    size: usize,
+) {
+    headers.insert(wire::SIZE, size.into());
+    headers.insert(wire::WAIT, (envelope.wait.as_millis() as u64).into());
+    if let Some(trace) = envelope.trace.traceparent().and_then(|trace| trace.parse().ok()) {
+        headers.insert(wire::TRACE, trace);
+    }
+    if let Some(state) = envelope.trace.tracestate().and_then(|state| state.parse().ok()) {
+        headers.insert(wire::TRACE_STATE, state);
+    }
+    if let Some(user_metadata) = user_metadata {
+        let mut user_metadata = BinaryMetadataValue::from_bytes(&user_metadata);
+        user_metadata.set_sensitive(true);
+        headers.insert_bin(wire::METADATA, user_metadata);
+    }
+}
+
+/// Adds a call to the current stream. Returns `head` as the error if no stream takes calls.
 fn try_join_stream(
     current: Option<&CurrentStream>,
     head: Head,
@@ -374,9 +382,17 @@ async fn exchange(
     request: Request<Body>,
 ) -> Result<Bytes, Status> {
     let body = send(origin, permit, method, request).await?;
-    // The response has begun, so no later error may pass for a refusal.
+    // The response has begun, so the request was accepted. Any error from here on is reported as unknown.
     let read = unary::read(body, wire::LARGEST_MESSAGE, Duration::MAX).await;
     read.ok().and_then(|read| read.message).ok_or_else(|| Status::unknown("the answer broke off"))
+}
+
+async fn send_subscribe(
+    origin: &Uri,
+    permit: &StreamPermit,
+    request: Request<Body>,
+) -> Result<Incoming, Reason> {
+    send(origin, permit, wire::SUBSCRIBE, request).await.map_err(|status| reason_from_status(origin, &status))
 }
 
 /// Sends a request, and returns the body of the response once its headers have arrived.

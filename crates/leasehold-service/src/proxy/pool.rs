@@ -65,7 +65,8 @@ pub(super) struct Pool {
     pub(super) outbox: Arc<Outbox>,
     /// The random id of the outbox, as JSON.
     pub(super) outbox_id: Bytes,
-    /// Limits the bytes of hints in flight. Hints are requests of their own, so the outbox does not see them.
+    /// Limits the bytes of hints in flight. These wake-ups for entities are unary requests, which bypass the
+    /// outbox.
     pub(super) hint_permits: Semaphore,
     pub(super) calls: Mutex<Option<CurrentStream>>,
     /// The runtime of the connections. A caller's runtime may shut down while they are still in use.
@@ -75,6 +76,7 @@ pub(super) struct Pool {
 /// The stream that takes new calls.
 pub(super) struct CurrentStream {
     pub(super) stream: Arc<Stream>,
+    /// Weak, so that the permit is released when the stream's reader task ends.
     pub(super) permit: Weak<StreamPermit>,
 }
 
@@ -153,6 +155,7 @@ impl Pool {
         permit
     }
 
+    /// Reserves a stream on a new connection, unless one has become free while this waited for its turn.
     async fn open(&self, kind: StreamKind) -> Result<StreamPermit, Reason> {
         let _one_at_a_time = self.opening.lock().await;
         if let Some(permit) = self.try_permit(kind) {
@@ -170,7 +173,8 @@ impl Pool {
 
     /// Opens the connection's heartbeat stream, once. Without it, a leader of release 0.1.5 is silent while a
     /// large request arrives, and a ping would wait behind that request.
-    pub(super) fn listen_to_heartbeat(&self, StreamPermit { channel, .. }: &StreamPermit) {
+    pub(super) fn listen_to_heartbeat(&self, call_permit: &StreamPermit) {
+        let channel = &call_permit.channel;
         let had_heartbeat = channel.has_heartbeat.swap(true, Relaxed);
         if had_heartbeat {
             return;
@@ -200,19 +204,7 @@ impl Channel {
     async fn dial(transport: &Transport, url: &str) -> Result<Arc<Self>, Reason> {
         let mut stream = IdleTimeoutIo::new(transport.dial(url).await?);
         let keep_alives = stream.keep_alives();
-        let builder = http2::Builder::new(TokioExecutor::new())
-            .timer(TokioTimer::new())
-            .keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(PING_TIMEOUT)
-            .keep_alive_while_idle(true)
-            .initial_connection_window_size(CONNECTION_WINDOW)
-            .initial_stream_window_size(STREAM_WINDOW)
-            // A batch of events then needs one frame, and one read.
-            .max_frame_size(wire::BATCH_BYTES as u32)
-            .initial_max_send_streams(INITIAL_MAX_STREAMS)
-            // Late answers to cancelled calls are normal.
-            .max_local_error_reset_streams(None)
-            .clone();
+        let builder = http2_builder();
         let handshake = builder.handshake(TokioIo::new(stream)).await;
         let (sender, driver) = handshake.map_err(|error| unreachable_error(url, error))?;
 
@@ -296,6 +288,23 @@ impl Drop for StreamPermit {
             self.channel.subscriptions.fetch_sub(1, Relaxed);
         }
     }
+}
+
+fn http2_builder() -> http2::Builder<TokioExecutor> {
+    let mut builder = http2::Builder::new(TokioExecutor::new());
+    builder
+        .timer(TokioTimer::new())
+        .keep_alive_interval(KEEP_ALIVE)
+        .keep_alive_timeout(PING_TIMEOUT)
+        .keep_alive_while_idle(true)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .initial_stream_window_size(STREAM_WINDOW)
+        // Let a whole batch of events fit into one frame, so that it needs only one read.
+        .max_frame_size(wire::BATCH_BYTES as u32)
+        .initial_max_send_streams(INITIAL_MAX_STREAMS)
+        // Late answers to cancelled calls are normal.
+        .max_local_error_reset_streams(None);
+    builder
 }
 
 /// Spawns the task that polls a connection, and drops it when it has ended. The lock is held only during each

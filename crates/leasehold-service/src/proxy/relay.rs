@@ -6,8 +6,8 @@
 //! There is no gap between two terms if the first was read to its end, and the second names it as its
 //! predecessor. A slow subscriber holds up the stream only if the term's publisher is willing to wait.
 //!
-//! A term whose token is not higher is followed only if the store confirms it. The store has then lost its
-//! counter.
+//! Tokens normally grow from term to term. A new term whose token is not higher is read only if the store
+//! confirms that it is current, which means that the store has lost its counter.
 
 use super::{client::Route, target::Target};
 use crate::{
@@ -38,9 +38,9 @@ const MAX_VACANCY: Duration = Duration::from_secs(30);
 /// The pause before the relay looks again for a leader that has refused it, or that the store has not
 /// confirmed.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// How long a new subscriber waits for the stream of events to open. It misses nothing that the leader's
-/// buffer holds.
-const CONNECT_WITHIN: Duration = Duration::from_secs(1);
+/// How long a new subscriber waits for the stream of events to open. If it opens later, the events in between
+/// are still read from the leader's buffer.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How many bytes of events the buffer keeps as one item.
 const ITEM_BYTES: usize = 2 << 10;
@@ -92,7 +92,7 @@ impl Hub {
     /// Connects to the leader, and returns the position at which a new subscriber starts.
     pub(super) async fn join(&self) -> Result<Start, Reason> {
         let target = &self.target;
-        let (route, next) = loop {
+        let (route, next_event) = loop {
             let route = target.route(|_| true).await?;
             let result = tokio::select! {
                 result = route.link.probe(ProbeMode::Immediate) => result,
@@ -104,15 +104,17 @@ impl Hub {
             }
         };
 
-        let (relay, from) = self.relay(&route, next);
+        let (relay, from) = self.get_or_start_relay(&route, next_event);
         let cursor = relay.items.cursor(from);
-        // A publisher waits for this subscriber only once the stream is open.
-        let _ = timeout(CONNECT_WITHIN, relay.connected.wait()).await;
+        // Wait for the stream to open, because the leader applies backpressure only for connected
+        // subscribers.
+        let _ = timeout(CONNECT_TIMEOUT, relay.connected.wait()).await;
         Ok(Start { relay, next: from, cursor })
     }
 
     /// Returns the relay, which is started if necessary, and the position of its next item.
-    fn relay(&self, route: &Route, next: u64) -> (Arc<Relay>, u64) {
+    /// A new relay reads the term of `route` from the sequence number `next_event`.
+    fn get_or_start_relay(&self, route: &Route, next_event: u64) -> (Arc<Relay>, u64) {
         let target = &self.target;
         let mut slot = lock(&self.relay);
         if let Some(relay) = slot.upgrade() {
@@ -122,7 +124,7 @@ impl Hub {
 
         let client = &target.leases.client;
         let items = Arc::new(Ring::new(target.limits.event_bytes));
-        let progress = TermProgress::of(route, next);
+        let progress = TermProgress::of(route, next_event);
         let connected = Arc::new(SetOnce::new());
         let reader =
             Reader { target: target.clone(), items: items.clone(), connected: connected.clone(), progress };
@@ -207,7 +209,7 @@ impl Reader {
         search.await
     }
 
-    /// Waits for the latest term, while it may have unread events.
+    /// Waits for a route to the current term, or to the next one if the current term was read to its end.
     async fn next_route(&self) -> Arc<Route> {
         let Self { target, progress, .. } = self;
         let mut last_refusal = None;
@@ -217,26 +219,36 @@ impl Reader {
                 // The token has gone back. Ask the store, because the watch may only be late, and this leader
                 // a former one.
                 Ok(route) => {
-                    let record = target.leases.client.store.inspect(&target.name).await;
-                    let matches_route =
-                        |claim: &Claim| claim.fence == route.fence() && claim.replica == route.replica;
-                    if record.is_ok_and(|record| record.claim().is_some_and(matches_route)) {
+                    if self.is_confirmed_by_store(&route).await {
                         tracing::warn!(target: TARGET, lease = %target.name, "the fence tokens have gone back, as after a restore of the store");
                         return route;
                     }
                 }
                 Err(reason) => {
                     let previous = last_refusal.replace(reason.clone());
-                    let has_changed = previous.as_ref() != Some(&reason);
-                    if has_changed && successor::named_by(&reason).is_some() {
-                        self.push_gap(Gap::LeaderLost);
-                    } else if has_changed {
-                        tracing::warn!(target: TARGET, lease = %target.name, %reason, "the leader refuses a subscription");
-                        self.push_gap(Gap::Unreadable);
+                    if previous.as_ref() != Some(&reason) {
+                        self.report_refusal(&reason);
                     }
                 }
             }
             sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Returns whether the store names the term of `route` as the current one. An error counts as no.
+    async fn is_confirmed_by_store(&self, route: &Route) -> bool {
+        let record = self.target.leases.client.store.inspect(&self.target.name).await;
+        let matches_route = |claim: &Claim| claim.fence == route.fence() && claim.replica == route.replica;
+        record.is_ok_and(|record| record.claim().is_some_and(matches_route))
+    }
+
+    /// Reports a refused subscription as a gap. A redirect to another group is no fault, and is not logged.
+    fn report_refusal(&self, reason: &Reason) {
+        if successor::named_by(reason).is_some() {
+            self.push_gap(Gap::LeaderLost);
+        } else {
+            tracing::warn!(target: TARGET, lease = %self.target.name, %reason, "the leader refuses a subscription");
+            self.push_gap(Gap::Unreadable);
         }
     }
 
@@ -296,6 +308,7 @@ impl Reader {
             if batch.first != self.progress.next {
                 self.push_gap(Gap::Lagged);
             }
+            // The leader ends its term's events with an empty batch.
             self.progress.is_complete = batch.events.is_empty();
             self.progress.next = batch.first;
 
@@ -317,7 +330,6 @@ impl Reader {
     /// zero, it first asks the leader how long its publisher waits, and updates `max_wait` for later batches.
     async fn buffer_batch(&mut self, route: &Route, batch: &mut Batch, max_wait: &mut Duration) {
         let fence = route.fence();
-        // Split the batch into the items of the buffer.
         let ring = &self.items;
         let mut parts: Vec<BatchPart> = from_fn(|| batch.split(ITEM_BYTES)).collect();
         let mut events = Amount::default();
@@ -341,7 +353,7 @@ impl Reader {
         }
 
         let items = parts.into_iter().map(|part| {
-            // Each event counts with an overhead, and the ring adds one of those for the item.
+            // Each event is charged `OVERHEAD`. The ring adds it once for each item, so add the rest here.
             let size = part.json_bytes() + (part.count - 1) * OVERHEAD;
             (Ok((fence, part.batch)), size)
         });

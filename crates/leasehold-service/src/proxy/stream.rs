@@ -37,9 +37,10 @@ struct State {
     calls: BTreeMap<u64, PendingCall>,
     next_number: u64,
     /// The calls from this number on are not yet offered to the outbox.
-    first_new: u64,
+    first_unoffered: u64,
     /// The control items that wait to be sent.
     control_items: Vec<ControlItem>,
+    /// Wakes the task that polls the request body.
     writer: Option<Waker>,
     /// Whether the writer has already yielded once to collect more calls for the next message.
     has_yielded: bool,
@@ -47,7 +48,7 @@ struct State {
     is_retired: bool,
 }
 
-/// A `MORE` or `CANCEL` item for the call `number`.
+/// Asks the leader for the rest of a paused reply (`MORE`), or cancels a call (`CANCEL`).
 struct ControlItem {
     tag: u8,
     number: u64,
@@ -85,9 +86,15 @@ pub(super) struct StreamCall {
 }
 
 impl StreamCall {
+    /// Waits for the answer. The rest of a paused reply is requested from here, so it is transferred only if
+    /// the caller still polls.
     pub(super) async fn answer(mut self) -> Result<Bytes, CallError> {
         loop {
-            match (&mut self.progress).await.unwrap_or(Progress::Answered(Err(Unknown(Reason::NoReply)))) {
+            let Ok(progress) = (&mut self.progress).await else {
+                self.number = None;
+                return Err(Unknown(Reason::NoReply));
+            };
+            match progress {
                 Progress::Answered(answer) => {
                     self.number = None;
                     return answer;
@@ -110,7 +117,7 @@ impl Drop for StreamCall {
         let Some(number) = self.number else { return };
         self.stream.change(|state| {
             let was_pending = state.calls.remove(&number).is_some();
-            let was_offered = number < state.first_new;
+            let was_offered = number < state.first_unoffered;
             if !was_pending || !was_offered {
                 return;
             }
@@ -182,9 +189,10 @@ impl Stream {
     /// Polls for the next message to the leader.
     pub(super) fn poll_write(&self, cx: &Context<'_>) -> Poll<Option<Frame<Bytes>>> {
         let state = &mut *lock(&self.state);
+        let has_new_calls = state.first_unoffered < state.next_number;
         // Yield once if there are other callers, so that those which are ready can add their calls to the
         // same message.
-        if state.first_new < state.next_number && state.calls.len() > 1 && !state.has_yielded {
+        if has_new_calls && state.calls.len() > 1 && !state.has_yielded {
             state.has_yielded = true;
             cx.waker().wake_by_ref();
             return Poll::Pending;
@@ -198,19 +206,21 @@ impl Stream {
             writer.message.push(tag, number, &[]);
         }
 
-        if state.first_new < state.next_number {
+        if has_new_calls {
             let trip = writer.trip();
-            let first_new = state.first_new;
-            state.first_new = state.next_number;
-            for (&number, call) in state.calls.range_mut(first_new..) {
-                if writer.offer(number, call.payload.size, call.deadline) {
+            let first_unoffered = state.first_unoffered;
+            state.first_unoffered = state.next_number;
+            for (&number, call) in state.calls.range_mut(first_unoffered..) {
+                let can_write_now = writer.offer(number, call.payload.size, call.deadline);
+                if can_write_now {
                     call.write(&mut writer.message, number, 0..call.payload.size, trip);
                 }
             }
         }
 
-        match writer.finish(state).finish() {
-            Some(message) => Poll::Ready(Some(Frame::data(message.into()))),
+        let message = writer.finish(state);
+        match message.finish() {
+            Some(bytes) => Poll::Ready(Some(Frame::data(bytes.into()))),
             None if state.is_retired && state.calls.is_empty() => {
                 self.lane.close();
                 Poll::Ready(None)
@@ -263,7 +273,8 @@ impl PendingCall {
     fn write(&mut self, message: &mut Message, number: u64, part: Range<usize>, trip: Trip) {
         let Some(bytes) = self.payload.part(part.clone()) else { return };
         if part.start > 0 {
-            return message.push(tag::PART, number, &bytes);
+            message.push(tag::PART, number, &bytes);
+            return;
         }
         if part.end < self.payload.size {
             message.push(tag::SIZE, number, &(self.payload.size as u32).to_be_bytes());

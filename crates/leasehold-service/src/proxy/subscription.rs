@@ -54,7 +54,7 @@ pub struct Event<T> {
 /// another event to be sent.
 #[derive(Debug)]
 pub struct Credit {
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// The events of a service, in order, through all changes of leader. As a [`Stream`], it never ends. Drop it
@@ -70,7 +70,7 @@ pub struct Subscription<T> {
     relay: Arc<Relay>,
     /// The unread items that were copied from the shared buffer.
     local_items: std::vec::IntoIter<Item>,
-    current: CurrentItem,
+    current: CurrentBatch,
     /// The position in the shared buffer of the next item to copy.
     next: u64,
     cursor: Cursor,
@@ -102,8 +102,8 @@ struct EntityOrigin {
     key: Arc<str>,
 }
 
-/// The item that is being read.
-struct CurrentItem {
+/// The batch of events that is being read.
+struct CurrentBatch {
     fence: Fence,
     /// The events. `batch.first` advances with each read, and so is the number of the next event.
     batch: Batch,
@@ -114,7 +114,7 @@ struct CurrentItem {
 /// An event or a [mark](crate::keyed) that is not decoded yet.
 struct RawEvent {
     sequence: u64,
-    /// Where its JSON is in the current item.
+    /// Where its JSON is in the current batch.
     json: Range<usize>,
     is_mark: bool,
 }
@@ -125,7 +125,7 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
             cursor,
             relay,
             local_items: Vec::new().into_iter(),
-            current: CurrentItem { fence: Fence::FIRST, batch: Batch::default(), offset: 0 },
+            current: CurrentBatch { fence: Fence::FIRST, batch: Batch::default(), offset: 0 },
             next,
             pending_read: None,
             has_warned: false,
@@ -165,7 +165,7 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
             let forward = async {
                 while let Ok(permit) = credits.clone().acquire_owned().await {
                     let event = self.recv().await;
-                    if actor.cast(message(event, Credit { _place: permit })).is_err() {
+                    if actor.cast(message(event, Credit { _permit: permit })).is_err() {
                         break;
                     }
                 }
@@ -191,33 +191,39 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Event<Result<T, String>>, Gap>> {
-        let item = match self.poll_raw_event(cx) {
+        let raw_event = match self.poll_raw_event(cx) {
             // Search after every kind of gap, because a lag can hide the gap that a move has caused.
             Poll::Ready(Err(gap)) => {
                 self.search = self.origin.clone().map(|origin| locator::find(origin.hub, origin.key).boxed());
                 Err(gap)
             }
-            Poll::Ready(item) => item,
+            Poll::Ready(Ok(raw)) => Ok(raw),
             Poll::Pending => {
+                // Events may be lost in a move to another group, so a move is reported as a gap.
                 ready!(self.poll_move(cx));
                 Err(Gap::LeaderLost)
             }
         };
 
-        let event = item.and_then(|item| self.decode(item));
+        let event = raw_event.and_then(|raw| self.decode(raw));
         if let Err(gap) = event {
-            let cause = match gap {
-                Gap::Lagged => "lagged",
-                Gap::LeaderLost => "leader-lost",
-                Gap::Unreadable => "unreadable",
-            };
-            let leases = &self.relay.target.leases;
-            leases.client.instruments.record(&Measurement::Gap { lease: &leases.label, cause });
+            self.record_gap(gap);
         }
         Poll::Ready(event)
     }
 
-    /// Returns `Ready` when the subscription has moved to another group.
+    fn record_gap(&self, gap: Gap) {
+        let cause = match gap {
+            Gap::Lagged => "lagged",
+            Gap::LeaderLost => "leader-lost",
+            Gap::Unreadable => "unreadable",
+        };
+        let leases = &self.relay.target.leases;
+        leases.client.instruments.record(&Measurement::Gap { lease: &leases.label, cause });
+    }
+
+    /// Polls the search for the entity, and returns `Ready` if the subscription has moved to another group.
+    /// `Pending` may register no waker, so the caller must already be waiting for events.
     fn poll_move(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(search) = &mut self.search else { return Poll::Pending };
         let start = ready!(search.poll_unpin(cx));
@@ -252,7 +258,7 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
     /// Polls for the next event or mark that is meant for this subscriber.
     fn poll_raw_event(&mut self, cx: &mut Context<'_>) -> Poll<Result<RawEvent, Gap>> {
         loop {
-            let CurrentItem { batch, offset, .. } = &mut self.current;
+            let CurrentBatch { batch, offset, .. } = &mut self.current;
             while let Some(event) = Batch::next_event(&mut &batch.events[*offset..]) {
                 let sequence = batch.first;
                 batch.first += 1;
@@ -282,7 +288,7 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
             *offset = 0;
             if let Some(item) = self.local_items.next() {
                 let (fence, batch) = item?;
-                self.current = CurrentItem { fence, batch, offset: 0 };
+                self.current = CurrentBatch { fence, batch, offset: 0 };
                 continue;
             }
 

@@ -5,11 +5,12 @@
 //! delivered.
 //!
 //! A *term* is one period of leadership, and is *open* while its actor admits calls. A *route* is a
-//! connection to the process that serves the term.
+//! connection to the process that serves the term. A *keyed* call is addressed to an entity (a virtual
+//! actor), which can move to another group of shards.
 
 use super::{
     client::{Route, Search},
-    leases::{Leases, View, backoff},
+    leases::{Leases, View, search_backoff},
 };
 use crate::{
     Reason, TARGET,
@@ -226,7 +227,7 @@ impl Resolver {
     async fn keep_route(&self, leases: &Leases, lease: &LeaseName, leader: Option<&Leader>) {
         let wait_reason = if leader.is_some() { Reason::NotReady } else { Reason::NoLeader };
         self.state.send_replace(State::Searching(wait_reason));
-        let mut backoff = backoff();
+        let mut backoff = search_backoff();
         let mut is_retry = false;
         let mut failing_since = None;
         loop {
@@ -237,6 +238,7 @@ impl Resolver {
             }
             match self.search(leases, lease, leader, is_retry).await {
                 Ok(route) => {
+                    // Register before the route is published, so that no failure is missed.
                     let route_failed = self.route_failed.notified();
                     let found_at = Instant::now();
                     self.state.send_replace(State::Found(route));
@@ -265,6 +267,7 @@ impl Resolver {
                         self.state.send_replace(State::Searching(reason.clone()));
                     }
                     sleep(backoff.next_delay()).await;
+                    // Clear a refusal, so that new callers wait for the next attempt.
                     self.state.send_replace(State::Searching(reason));
                     is_retry = true;
                 }
@@ -284,8 +287,8 @@ impl Resolver {
         }
     }
 
-    /// Sends callers to the successor while a search waits for the leader. The search goes on, because the
-    /// store's advice may be outdated.
+    /// Redirects callers if the store says that their entities have moved to another group. This runs beside
+    /// a search for the leader, and never ends that search, because the store's entry may be outdated.
     async fn redirect_callers(&self, leases: &Leases) -> Infallible {
         loop {
             sleep(ASK_FOR_SUCCESSOR_EVERY).await;
@@ -320,8 +323,7 @@ impl Resolver {
         if let Err(reason) = &refresh_result {
             self.state.send_replace(State::Searching(reason.clone()));
         }
-        // A known leader may still answer during an outage of the store. If it does not, the store's error is
-        // reported, because that is why no other leader is found.
+        // Go on despite an error of the store, because a known leader may still answer.
         let result = tokio::select! {
             biased;
             result = Box::pin(leases.client.find(search)) => result,
@@ -336,6 +338,7 @@ impl Resolver {
         {
             return Err(redirect);
         }
+        // Prefer the store's error to a transient one, because it explains why no other leader is found.
         let route = result.map_err(|reason| match refresh_result {
             Err(store_error) if reason.is_transient() => store_error,
             _ => reason,

@@ -15,6 +15,7 @@
 
 use super::{
     Caller, ServiceSettings,
+    actor::ActorMessage,
     line::{CallSpan, Line},
 };
 use crate::{
@@ -50,10 +51,11 @@ use tracing::{Span, field::Empty};
 /// The server's state of one term: its queue of calls, and its buffer of events.
 pub(crate) struct Admission {
     pub(super) events: Ring<Bytes>,
-    /// The limit of the latest `publish_within`, in milliseconds, or zero.
+    /// How long the latest `publish_within` may wait for subscribers, in milliseconds. Zero if there was
+    /// none.
     pub(super) event_wait_ms: AtomicU64,
-    /// How many turns of entities have events that wait for their commit.
-    pub(super) promised: AtomicUsize,
+    /// How many turns (runs of an entity's handler) have events that wait for their commit.
+    pub(super) unsettled_turns: AtomicUsize,
     /// What callers and subscribers are told, once another group serves the term's entities.
     pub(super) retirement: OnceLock<Reason>,
     /// Whether the term is between a `Quiesce` and a `Resume`. Each `Hold` guard owns a receiver.
@@ -81,7 +83,7 @@ impl Admission {
         let admission = Arc::new(Self {
             events: Ring::new(settings.limits.event_bytes),
             event_wait_ms: AtomicU64::new(0),
-            promised: AtomicUsize::new(0),
+            unsettled_turns: AtomicUsize::new(0),
             retirement: OnceLock::new(),
             is_draining: watch::Sender::default(),
             stop: StopRequest::of(term),
@@ -237,24 +239,22 @@ impl Admission {
             return answer_rx.await.unwrap_or(Err(CallError::Unknown(Reason::NoReply)));
         }
         // The wait is boxed, because an allocator is much slower for a future above 1 KiB.
-        Box::pin(self.wait_in_line(call, (port, answer_rx), envelope, request, span)).await
+        Box::pin(self.wait_in_line(call, port, answer_rx, envelope, request, span)).await
     }
 
     /// Decodes a request and queues it for the actor. Waits for the answer, or for the admission of a cast.
     async fn wait_in_line(
         &self,
         call: Arc<Call>,
-        (port, mut answer_rx): (Port, oneshot::Receiver<Result<Answer, CallError>>),
+        port: Port,
+        mut answer_rx: oneshot::Receiver<Result<Answer, CallError>>,
         envelope: &Envelope,
         request: Bytes,
         span: &CallSpan,
     ) -> Result<Answer, CallError> {
         let settings = &self.line.settings;
         let deadline = call.deadline.unwrap_or_else(Instant::now);
-        let message = catch_unwind(AssertUnwindSafe(|| (settings.adapter.decode)(&request, port)))
-            .unwrap_or_else(|_| {
-                Err(Reason::Malformed("the leader panicked while it read the request".into()))
-            });
+        let message = self.decode(&request, port);
         // The braces move the request, so that its bytes are freed before the call waits.
         let method = settings.protocol.method(&{ request }).index;
 
@@ -296,14 +296,23 @@ impl Admission {
         if timely_answer.is_ok() {
             abandon_guard.call = None;
         }
-        // A call without an answer is abandoned here, because a caller that is paused or cut off does not say
-        // that its time is up.
+        // If the deadline has passed, this abandons the call, so that its permits are freed. A caller that is
+        // paused or cut off would never cancel it. A late answer is still passed on.
         drop(abandon_guard);
         let answer = match timely_answer {
             Ok(answer) => answer,
             Err(_) => answer_rx.await,
         };
         answer.unwrap_or(Err(CallError::Unknown(Reason::NoReply)))
+    }
+
+    /// Decodes a request into a message for the actor. This runs the user's `Deserialize`, so it catches
+    /// panics.
+    fn decode(&self, request: &[u8], port: Port) -> Result<ActorMessage, Reason> {
+        let decode = self.line.settings.adapter.decode;
+        catch_unwind(AssertUnwindSafe(|| decode(request, port))).unwrap_or_else(|_| {
+            Err(Reason::Malformed("the leader panicked while it read the request".into()))
+        })
     }
 
     /// Counts a request that did not get into the line.
@@ -348,6 +357,7 @@ impl Drop for SpanGuard {
 struct AdmissionTask {
     term: Term,
     admission: Arc<Admission>,
+    /// Wakes the probes that wait for a term to open.
     opened: Arc<Notify>,
 }
 
@@ -372,7 +382,7 @@ impl AdmissionTask {
                 }
                 std::future::pending().await
             };
-            // Each notice supersedes the one before it.
+            // A new notice cancels the handling of the previous one, as when a `Resume` interrupts a drain.
             let next = tokio::select! {
                 biased;
                 next = notices_rx.recv() => next,
@@ -433,7 +443,7 @@ impl AdmissionTask {
                     *is_quiescing = true;
                     actor.stop(None);
                 }
-                // Casts, and calls that are overdue, may still run.
+                // The term counts as serving until casts and overdue calls have finished too.
                 line.wait_until_drained().await;
                 line.wait_until_handled().await;
                 extension::set_serving(&self.term, false);
@@ -463,10 +473,10 @@ impl AdmissionTask {
 
 impl Drop for AdmissionTask {
     fn drop(&mut self) {
-        let Admission { line, events, promised, .. } = &*self.admission;
+        let Admission { line, events, unsettled_turns, .. } = &*self.admission;
         line.end();
-        if promised.load(Relaxed) > 0 {
-            // The turns that promised these events may have been committed, so subscribers need a gap.
+        if unsettled_turns.load(Relaxed) > 0 {
+            // These turns may have been committed, but their events will never be published.
             self.admission.publish_gap();
         }
         events.close();

@@ -26,7 +26,7 @@ struct Longest {
 /// An overload, which lasts for [`VALID_FOR`].
 #[derive(Debug, Clone, Copy)]
 struct Overload {
-    began: Instant,
+    started_at: Instant,
     /// The timeout of the call that was late.
     timeout: Duration,
 }
@@ -35,14 +35,14 @@ struct Overload {
 #[derive(Debug, Clone, Default)]
 pub struct Estimate {
     /// The times from the start of a request to its answer, the oldest first.
-    until_answer: [Duration; SAMPLES],
+    answer_times: [Duration; SAMPLES],
     /// The times until the handler has returned, which may be after its answer.
-    until_free: [Duration; SAMPLES],
+    busy_times: [Duration; SAMPLES],
     /// The longest times until an answer in the current period, which lasts half of `VALID_FOR`.
     longest: Longest,
     /// The longest times until an answer in the previous period.
-    longest_before: Longest,
-    period_began: Option<Instant>,
+    previous_longest: Longest,
+    period_start: Option<Instant>,
     overload: Option<Overload>,
 }
 
@@ -50,7 +50,7 @@ impl Estimate {
     /// Records a request that ended at `now`. `waited` is its time in the queue, `took` the time from its
     /// start to its answer, and `busy` the time until its handler returned.
     pub fn add(&mut self, timeout: Duration, waited: Duration, took: Duration, busy: Duration, now: Instant) {
-        for (samples, latest) in [(&mut self.until_answer, took), (&mut self.until_free, busy)] {
+        for (samples, latest) in [(&mut self.answer_times, took), (&mut self.busy_times, busy)] {
             samples.rotate_left(1);
             samples[SAMPLES - 1] = latest;
         }
@@ -66,11 +66,11 @@ impl Estimate {
     /// Counts `took` among the longest times of the current period, after starting a new period if one is
     /// due.
     fn update_longest(&mut self, took: Duration, now: Instant) {
-        let age = self.period_began.map_or(VALID_FOR, |began| now - began);
+        let age = self.period_start.map_or(VALID_FOR, |start| now - start);
         if age >= VALID_FOR / 2 {
-            self.longest_before = if age < VALID_FOR { self.longest } else { Longest::default() };
+            self.previous_longest = if age < VALID_FOR { self.longest } else { Longest::default() };
             self.longest = Longest::default();
-            self.period_began = Some(now);
+            self.period_start = Some(now);
         }
         let Longest { first, second } = self.longest;
         self.longest = Longest { first: first.max(took), second: second.max(first.min(took)) };
@@ -79,7 +79,7 @@ impl Estimate {
     /// Records a call that was refused, or answered too late, because of the calls before it.
     pub fn on_late(&mut self, timeout: Duration, now: Instant) {
         if !self.is_overloaded(timeout, now) {
-            self.overload = Some(Overload { began: now, timeout });
+            self.overload = Some(Overload { started_at: now, timeout });
         }
     }
 
@@ -87,7 +87,7 @@ impl Estimate {
     /// with a much longer timeout.
     pub(super) fn is_overloaded(&self, timeout: Duration, now: Instant) -> bool {
         self.overload
-            .is_some_and(|overload| now - overload.began < VALID_FOR && timeout <= overload.timeout * 2)
+            .is_some_and(|overload| now - overload.started_at < VALID_FOR && timeout <= overload.timeout * 2)
     }
 
     /// Returns how long a call may wait in the queue: nine tenths of the time that it does not need to run,
@@ -106,19 +106,19 @@ impl Estimate {
         let slow = self.second_longest();
         let needs_margin = slow < timeout && self.is_valid(now) && self.is_overloaded(timeout, now);
         let margin = if needs_margin { slow.min(timeout * 3 / 4) } else { Duration::ZERO };
-        margin.max(self.expected_time(self.until_answer, timeout, now))
+        margin.max(self.expected_time(self.answer_times, timeout, now))
     }
 
     /// Returns the second longest time of the last two periods. The longest is ignored, because it may be an
     /// outlier that a stall has caused.
     fn second_longest(&self) -> Duration {
-        let lesser_first = self.longest.first.min(self.longest_before.first);
-        lesser_first.max(self.longest.second).max(self.longest_before.second)
+        let lesser_first = self.longest.first.min(self.previous_longest.first);
+        lesser_first.max(self.longest.second).max(self.previous_longest.second)
     }
 
     /// Returns how long a request delays those behind it.
     pub(super) fn cost(&self, timeout: Duration, now: Instant) -> Duration {
-        self.expected_time(self.until_free, timeout, now)
+        self.expected_time(self.busy_times, timeout, now)
     }
 
     /// Returns the time to expect: the shortest of the samples, or under overload their median.
@@ -133,6 +133,6 @@ impl Estimate {
 
     /// Returns whether the samples are recent enough to be used.
     fn is_valid(&self, now: Instant) -> bool {
-        self.period_began.is_some_and(|began| now - began < VALID_FOR)
+        self.period_start.is_some_and(|start| now - start < VALID_FOR)
     }
 }

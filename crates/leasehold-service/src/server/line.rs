@@ -43,11 +43,11 @@ use tracing::Span;
 
 /// How often parked calls are tried again. Waking them for each written reply would slow down the callers
 /// that do read.
-const PARKED_FOR: Duration = Duration::from_millis(5);
+const PARKED_RETRY_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a call keeps its permits after its caller has gone. If they were freed at once, callers that
 /// leave could start any number of tasks. If they were never freed, replies that the actor keeps would block
 /// the message that makes it drop them.
-const ABANDONED_FOR: Duration = Duration::from_secs(1);
+const ABANDON_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// The permits of [`Line::drain`]. That semaphore only counts calls, so it has more permits than can ever be
 /// in use.
 const DRAIN_PERMITS: u32 = 1 << 28;
@@ -65,11 +65,11 @@ pub(super) struct Line {
     /// its caller has gone.
     drain: Arc<Semaphore>,
     /// Notified when a request finds no free permit in `admission`.
-    lacks_permit: Notify,
+    permit_needed: Notify,
     /// Notified when there are parked calls to retry.
-    has_parked: Notify,
+    call_parked: Notify,
     /// Notified when a call is added to [`State::abandoned`].
-    has_abandoned: Notify,
+    call_abandoned: Notify,
     /// Notified when admission is closed, and the actor begins or finishes its last request.
     mailbox_emptied: Notify,
     admission_limit_warning: Once,
@@ -82,18 +82,22 @@ struct State {
     /// Whether the term has ended. The actor then handles no more messages.
     is_over: bool,
     next_id: u64,
+    /// The requests that have no admission permit yet, by id, and so in order of arrival.
     waiting: BTreeMap<u64, Entry>,
+    /// The requests that have a permit, and wait for the actor to become free.
     admitted: BTreeMap<u64, Entry>,
+    /// The calls that were set aside, so that others can pass. See [`Entry::must_park`].
     parked: BTreeMap<u64, Entry>,
-    /// The requests in the actor's mailbox. They are told from the actor's own messages by their enum
-    /// variant. An own message of the same variant removes an entry too early, but no entry is removed too
-    /// late. So a call that is still listed here has not run.
+    /// The requests in the actor's mailbox. The first is removed when the actor begins a message of the same
+    /// enum variant. If the actor has sent that message to itself, the entry is removed too early. It is
+    /// never removed too late, so a call that is still listed here has not run.
     mailbox: VecDeque<Entry>,
     /// How many withdrawn calls are in the actor's mailbox.
     withdrawn: usize,
     /// Whether the actor handles a message, which may be its own.
     is_busy: bool,
     running: Option<RunningCall>,
+    /// The recent durations of each method, by its index.
     estimates: Vec<Estimate>,
     /// For each method, whether its calls can be withdrawn from the mailbox. Its first call tests this.
     mailbox_withdrawal: Vec<MailboxWithdrawal>,
@@ -128,6 +132,11 @@ struct AbandonedCall {
 }
 
 impl State {
+    /// Returns whether admission is closed, and the actor has begun all requests.
+    fn is_closed_and_empty(&self) -> bool {
+        self.actor.is_none() && self.mailbox.is_empty()
+    }
+
     /// Returns until when `entry` lets other calls pass, because its caller is likely to give up before the
     /// answer. This is only a guess, so the delay must leave the call enough time to be answered.
     fn yields_until(&self, entry: &Entry, now: Instant) -> Option<Instant> {
@@ -170,7 +179,8 @@ impl Deref for CallSpan {
     }
 }
 
-/// The request that the actor handles. It must not keep the call's permits.
+/// The request that the actor is handling. It does not own the [`Call`], which would keep that call's
+/// permits.
 struct RunningCall {
     method: usize,
     cost: Duration,
@@ -202,7 +212,9 @@ struct Entry {
     call: Arc<Call>,
     /// The message, until it is in the mailbox.
     message: Option<ActorMessage>,
+    /// The enum variant of the message, by which it is recognised when it leaves the mailbox.
     variant: u64,
+    /// The index of the request's method in the protocol.
     method: usize,
     /// How long the actor is expected to take for the request.
     cost: Duration,
@@ -234,7 +246,7 @@ impl Entry {
 
     /// Returns whether the request must let others pass, or its connection has too many unread replies.
     fn must_park(&self, now: Instant) -> bool {
-        now < self.earliest_start || self.call.replies.as_ref().is_some_and(|replies| !replies.has_room(1))
+        now < self.earliest_start || !self.call.has_room_for_reply()
     }
 }
 
@@ -292,9 +304,9 @@ impl Line {
             state: Mutex::new(State { estimates, mailbox_withdrawal, ..State::default() }),
             admission: Arc::new(Semaphore::new(settings.limits.admitted_calls)),
             drain: Arc::new(Semaphore::new(DRAIN_PERMITS as usize)),
-            lacks_permit: Notify::new(),
-            has_parked: Notify::new(),
-            has_abandoned: Notify::new(),
+            permit_needed: Notify::new(),
+            call_parked: Notify::new(),
+            call_abandoned: Notify::new(),
             mailbox_emptied: Notify::new(),
             admission_limit_warning: Once::new(),
             settings,
@@ -313,19 +325,20 @@ impl Line {
         if is_working && self.term.grant.check().is_ok() { Some(actor) } else { None }
     }
 
-    /// Admits a call that is to wait in the queue of its key, and not in this line.
+    /// Admits a call to an entity. It bypasses this line, because each entity key has a queue of its own.
     pub(super) async fn admit_keyed(
         &self,
         call: Arc<Call>,
         arrived_at: Instant,
     ) -> Result<KeyedWait, Reason> {
-        // A call that is parked here holds up no other caller of its key.
-        while call.replies.as_ref().is_some_and(|replies| !replies.has_room(1)) && self.is_open() {
+        // Wait while the caller has too many unread replies. In the key's queue, that wait would hold up
+        // other callers.
+        while !call.has_room_for_reply() && self.is_open() {
             let timeout = call.deadline.map_or(Duration::ZERO, |deadline| deadline - arrived_at);
             if arrived_at.elapsed() > Estimate::default().allowed_wait(timeout, arrived_at) {
                 return Err(Reason::Overloaded);
             }
-            Box::pin(sleep(PARKED_FOR)).await;
+            Box::pin(sleep(PARKED_RETRY_INTERVAL)).await;
         }
         let state = lock(&self.state);
         self.actor(&state).ok_or(Reason::NotReady)?;
@@ -442,14 +455,15 @@ impl Line {
             expected_wait += running.cost.saturating_sub(now - running.started_at);
         }
         if estimate.is_overloaded(timeout, now) {
-            // With this margin, few of the calls that wait are refused in the end.
+            // Overestimate the wait, so that a borderline call is refused now, and not after it has waited.
             expected_wait += expected_wait / 8;
         }
 
         let max_wait = if envelope.is_cast {
-            // A cast waits only until it is among the first `queued_calls`.
-            let before = (ahead + 1).saturating_sub(limits.queued_calls);
-            expected_wait = expected_wait.mul_f64(before as f64 / (ahead + 1) as f64);
+            // A cast is confirmed once it is among the first `queued_calls` requests. So it waits only for
+            // the share of the backlog that exceeds that number.
+            let excess = (ahead + 1).saturating_sub(limits.queued_calls);
+            expected_wait = expected_wait.mul_f64(excess as f64 / (ahead + 1) as f64);
             Estimate::default().allowed_wait(timeout, now)
         } else {
             estimate.allowed_wait(timeout, now)
@@ -464,7 +478,8 @@ impl Line {
             return;
         }
         if self.actor(state).is_none() {
-            return self.refuse_all(state);
+            self.refuse_all(state);
+            return;
         }
         loop {
             self.admit(state, now);
@@ -483,7 +498,7 @@ impl Line {
                 lock(&entry.call.permits).leave_line();
                 state.backlog -= take(&mut entry.cost);
                 state.parked.insert(entry.id, entry);
-                self.has_parked.notify_one();
+                self.call_parked.notify_one();
             } else {
                 self.send(state, entry);
             }
@@ -508,7 +523,8 @@ impl Line {
                         || tracing::warn!(target: TARGET, lease = %self.term.grant.name(), "{why}"),
                     );
                 }
-                return self.lacks_permit.notify_one();
+                self.permit_needed.notify_one();
+                return;
             };
 
             let mut entry = next.remove();
@@ -616,10 +632,11 @@ impl Line {
             permits.free();
         } else {
             drop(permits);
-            lock(&self.state)
-                .abandoned
-                .push_back(AbandonedCall { free_at: Instant::now() + ABANDONED_FOR, call: call.clone() });
-            self.has_abandoned.notify_one();
+            lock(&self.state).abandoned.push_back(AbandonedCall {
+                free_at: Instant::now() + ABANDON_GRACE_PERIOD,
+                call: call.clone(),
+            });
+            self.call_abandoned.notify_one();
         }
     }
 
@@ -657,8 +674,9 @@ impl Line {
     }
 
     /// Waits until all admitted calls are answered, except for long polls.
+    ///
+    /// Admission must be closed: this wait takes all free permits, so a new call would not be counted.
     pub(super) async fn wait_until_drained(&self) {
-        // The semaphore would keep the permits for this wait, so admission must be closed.
         let _ = self.drain.acquire_many(DRAIN_PERMITS).await;
     }
 
@@ -686,7 +704,7 @@ impl Line {
     pub(super) async fn unblock(&self) {
         let await_permits = async {
             loop {
-                self.lacks_permit.notified().await;
+                self.permit_needed.notified().await;
                 drop(self.admission.acquire().await);
                 self.advance(&mut lock(&self.state), Instant::now());
             }
@@ -694,15 +712,15 @@ impl Line {
 
         let retry_parked = async {
             loop {
-                self.has_parked.notified().await;
-                sleep(PARKED_FOR).await;
+                self.call_parked.notified().await;
+                sleep(PARKED_RETRY_INTERVAL).await;
                 let state = &mut *lock(&self.state);
                 let now = Instant::now();
                 let unparked = state.parked.extract_if(.., |_, entry| !entry.must_park(now));
                 state.waiting.extend(unparked);
                 self.advance(state, now);
                 if !state.parked.is_empty() {
-                    self.has_parked.notify_one();
+                    self.call_parked.notify_one();
                 }
             }
         };
@@ -711,7 +729,7 @@ impl Line {
             loop {
                 let next = lock(&self.state).abandoned.pop_front();
                 let Some(AbandonedCall { free_at, call }) = next else {
-                    self.has_abandoned.notified().await;
+                    self.call_abandoned.notified().await;
                     continue;
                 };
                 sleep_until(free_at).await;
@@ -752,7 +770,7 @@ impl Gate for Line {
             state.backlog -= entry.cost;
             state.running = if is_skipped { None } else { Some(RunningCall::begin(&mut entry, now)) };
             self.send_verdict(&mut entry, Ok(()), now);
-            if state.actor.is_none() && state.mailbox.is_empty() {
+            if state.is_closed_and_empty() {
                 self.mailbox_emptied.notify_one();
             }
             self.advance(state, now);
@@ -771,7 +789,7 @@ impl Gate for Line {
             let answered_at = answered_at.and_then(|moment| moment.get().copied());
             let took = answered_at.unwrap_or(now) - started_at;
             state.estimates[method].add(timeout, waited, took, now - started_at, now);
-            if state.actor.is_none() && state.mailbox.is_empty() {
+            if state.is_closed_and_empty() {
                 self.mailbox_emptied.notify_one();
             }
         }

@@ -141,7 +141,7 @@ pub struct Outlet {
 #[derive(Debug)]
 pub struct Hold {
     /// Never read. A stop waits until all receivers of this channel are dropped.
-    _place: watch::Receiver<bool>,
+    _receiver: watch::Receiver<bool>,
 }
 
 impl Outlet {
@@ -169,8 +169,8 @@ impl Outlet {
     /// Delays a planned stop, unless one has begun.
     #[must_use]
     pub fn hold(&self) -> Option<Hold> {
-        // The hold exists before the check, so that a stop cannot miss it.
-        let hold = Hold { _place: self.admission.is_draining.subscribe() };
+        // Subscribe before the check, so that a stop which begins in between sees this hold.
+        let hold = Hold { _receiver: self.admission.is_draining.subscribe() };
         if self.is_draining() { None } else { Some(hold) }
     }
 
@@ -202,7 +202,7 @@ impl Outlet {
 
     /// Announces events. If the term ends before they are [settled](Self::settle), subscribers get a gap.
     pub fn promise(&self) {
-        self.admission.promised.fetch_add(1, Relaxed);
+        self.admission.unsettled_turns.fetch_add(1, Relaxed);
     }
 
     /// Tells the subscribers of all keys that events may be missing here.
@@ -210,8 +210,8 @@ impl Outlet {
         self.admission.publish_gap();
     }
 
-    /// Says that the events of these keys go elsewhere. Subscribers get a gap, and new ones are refused with
-    /// `reason`.
+    /// Declares that the shard's entities have moved to another group. Subscribers get a gap, and new ones
+    /// are refused with `reason`.
     pub fn retire(&self, reason: Reason) {
         if self.admission.retirement.set(reason).is_ok() {
             self.admission.publish_gap();
@@ -227,7 +227,7 @@ impl Outlet {
     /// Publishes the promised events. `events` is empty if the turn is known to have had no effect.
     pub fn settle(&self, key: &str, events: &[Bytes]) {
         if self.push(key, events) {
-            self.admission.promised.fetch_sub(1, Relaxed);
+            self.admission.unsettled_turns.fetch_sub(1, Relaxed);
         }
     }
 

@@ -39,10 +39,11 @@ use std::{
 };
 use tokio::{sync::oneshot, task::unconstrained, time::Instant};
 
-/// While this many answers are unwritten, no more calls are read. Refusals have no other limit.
+/// While this many answers are unwritten, no more calls are read. This bounds the refusals, which are not
+/// charged to a memory budget.
 const MAX_UNWRITTEN: usize = wire::STREAMS as usize;
-/// The time for the refusal of a request whose own deadline is not known.
-const REFUSAL_WITHIN: Duration = crate::limits::DEFAULT_TIMEOUT;
+/// The deadline that the outbox assumes for a refusal, whose request may not even have been decoded.
+const REFUSAL_TIMEOUT: Duration = crate::limits::DEFAULT_TIMEOUT;
 /// How many recipients a stream remembers. The caller chooses them, so there must be a limit.
 const MAX_RECIPIENTS: usize = 8192;
 
@@ -50,12 +51,12 @@ const MAX_RECIPIENTS: usize = 8192;
 struct Answers {
     lane: Arc<Lane>,
     /// The answers that are not yet offered to the outbox.
-    new: Vec<NewAnswer>,
+    unoffered: Vec<NewAnswer>,
     queued: QueuedAnswers,
-    /// Whether the process shuts down, and no call is running. It is reset when `END` is written.
-    is_ending: bool,
-    /// Whether the caller has ended its requests.
-    is_over: bool,
+    /// Set when the process shuts down and no call is running. It is reset when `END` is written.
+    should_send_end: bool,
+    /// Whether the reader task has ended, so that the response must end too.
+    is_reader_done: bool,
     writer: Option<Waker>,
     reader: Option<Waker>,
 }
@@ -99,7 +100,7 @@ struct FinishedCall {
 
 impl FinishedCall {
     fn refusal(number: u64, error: CallError, now: Instant) -> Self {
-        Self { number, answer: Err(error), deadline: now + REFUSAL_WITHIN }
+        Self { number, answer: Err(error), deadline: now + REFUSAL_TIMEOUT }
     }
 }
 
@@ -108,7 +109,7 @@ struct PartialRequest {
     json: Vec<u8>,
     size: usize,
     /// Passes the complete request to the call that waits for it.
-    whole: oneshot::Sender<Bytes>,
+    complete_tx: oneshot::Sender<Bytes>,
 }
 
 /// The state of the task that reads a stream's calls. Dropping it ends the response.
@@ -132,10 +133,10 @@ pub(super) fn serve(
     let lane = Arc::new(lane);
     let answers = Arc::new(Mutex::new(Answers {
         lane: lane.clone(),
-        new: Vec::new(),
+        unoffered: Vec::new(),
         queued: QueuedAnswers::default(),
-        is_ending: false,
-        is_over: false,
+        should_send_end: false,
+        is_reader_done: false,
         writer: None,
         reader: None,
     }));
@@ -159,7 +160,7 @@ impl Reader {
         let mut closing = pin!(server.wait_for_close().fuse());
         let mut calls = FuturesUnordered::new();
         let mut is_closing = false;
-        let mut has_ended = false;
+        let mut has_queued_end = false;
         let mut finished_calls = Vec::new();
         poll_fn(|cx| {
             if closing.poll_unpin(cx).is_ready() {
@@ -206,25 +207,25 @@ impl Reader {
             }
 
             // At shutdown, `END` is sent once, after the last running call has finished.
-            let is_ending = is_closing && calls.is_empty() && !has_ended;
-            if is_ending {
-                has_ended = true;
+            let should_send_end = is_closing && calls.is_empty() && !has_queued_end;
+            if should_send_end {
+                has_queued_end = true;
             }
-            if is_ending || !finished_calls.is_empty() {
-                self.pass_to_writer(&mut finished_calls, is_ending);
+            if should_send_end || !finished_calls.is_empty() {
+                self.pass_to_writer(&mut finished_calls, should_send_end);
             }
             Poll::Pending
         })
         .await;
     }
 
-    /// Moves the answers to the writer. With `is_ending`, the writer sends `END` after them.
-    fn pass_to_writer(&self, finished_calls: &mut Vec<FinishedCall>, is_ending: bool) {
+    /// Moves the answers to the writer. With `should_send_end`, the writer sends `END` after them.
+    fn pass_to_writer(&self, finished_calls: &mut Vec<FinishedCall>, should_send_end: bool) {
         self.change(|answers| {
             for call in finished_calls.drain(..) {
                 answers.push(call);
             }
-            answers.is_ending |= is_ending;
+            answers.should_send_end |= should_send_end;
         });
     }
 
@@ -241,15 +242,16 @@ impl Reader {
     ) -> impl Future<Output = (u64, Result<FinishedCall, Aborted>)> + use<'a> {
         let ReservedRequest { admission, request, charge } = reservation;
         let Request { mut envelope, mut json, .. } = request;
-        let whole = size.map(|size| self.expect_parts(number, &json, size));
+        let reassembly = size.map(|size| self.expect_parts(number, &json, size));
         let deadline = now + envelope.timeout();
         let call = async move {
-            if let Some(whole) = whole {
-                json = Box::pin(server.receive(whole, &mut envelope)).await.map_err(NotDelivered)?;
+            if let Some(reassembly) = reassembly {
+                json = Box::pin(server.receive(reassembly, &mut envelope)).await.map_err(NotDelivered)?;
             }
             admission.call(caller, &envelope, json, charge).await
         };
-        // With tokio's cooperative budget, a burst of answers would be polled over and over.
+        // Opt out of tokio's cooperative budget. All calls share this task, so a burst of answers would
+        // exhaust the budget, and the remaining calls would be polled over and over without progress.
         let (call, cancel) = abortable(unconstrained(call));
         self.running.insert(number, cancel);
         call.map(move |outcome| (number, outcome.map(|answer| FinishedCall { number, answer, deadline })))
@@ -264,7 +266,8 @@ impl Reader {
         size: Option<usize>,
     ) -> Result<ReservedRequest, CallError> {
         let mut request = Request::decode(is_cast, body).map_err(NotDelivered)?;
-        // The recipient is taken out, because it would keep its whole message in memory.
+        // Take `to` out of the request. It is a slice of the gRPC message, and would keep all of that in
+        // memory.
         let admission = self.find(&std::mem::take(&mut request.to)).map_err(NotDelivered)?;
         let charge = admission.reserve(request.json.len().max(size.unwrap_or(0)), &request.envelope)?;
         Ok(ReservedRequest { admission, request, charge })
@@ -283,18 +286,20 @@ impl Reader {
         Ok(admission)
     }
 
-    /// Returns the future of the whole request.
+    /// Begins to reassemble a request of `size` bytes from its `first` part. The future yields the whole
+    /// request.
     fn expect_parts(
         &mut self,
         number: u64,
         first: &[u8],
         size: usize,
     ) -> impl Future<Output = Result<Bytes, Reason>> + use<> {
-        let (whole, whole_rx) = oneshot::channel();
-        self.partial_requests.insert(number, PartialRequest { json: Vec::with_capacity(size), size, whole });
+        let (complete_tx, complete_rx) = oneshot::channel();
+        self.partial_requests
+            .insert(number, PartialRequest { json: Vec::with_capacity(size), size, complete_tx });
         self.on_part(number, first);
-        whole_rx.map(|whole| {
-            whole.map_err(|_| Reason::Malformed("the request is longer than it has said".into()))
+        complete_rx.map(|result| {
+            result.map_err(|_| Reason::Malformed("the request is longer than it has said".into()))
         })
     }
 
@@ -316,7 +321,7 @@ impl Reader {
         request.json.extend_from_slice(part);
         match request.json.len().cmp(&request.size) {
             Ordering::Less => _ = self.partial_requests.insert(number, request),
-            Ordering::Equal => _ = request.whole.send(request.json.into()),
+            Ordering::Equal => _ = request.complete_tx.send(request.json.into()),
             // The request exceeds its announced size. Dropping its sender fails the call.
             Ordering::Greater => {}
         }
@@ -330,7 +335,7 @@ impl Reader {
             self.change(|answers| {
                 answers.lane.remove(number);
                 answers.queued.answers.remove(&number);
-                answers.new.retain(|new| new.number != number);
+                answers.unoffered.retain(|answer| answer.number != number);
             });
         }
     }
@@ -351,17 +356,17 @@ impl Drop for Reader {
     fn drop(&mut self) {
         self.change(|answers| {
             answers.lane.close();
-            answers.new = Vec::new();
+            answers.unoffered = Vec::new();
             answers.queued = QueuedAnswers::default();
-            answers.is_ending = false;
-            answers.is_over = true;
+            answers.should_send_end = false;
+            answers.is_reader_done = true;
         });
     }
 }
 
 impl Answers {
     fn is_full(&self) -> bool {
-        self.new.len() + self.queued.answers.len() >= MAX_UNWRITTEN
+        self.unoffered.len() + self.queued.answers.len() >= MAX_UNWRITTEN
     }
 
     /// Returns whether more calls may be read. If not, the task is woken after the next write.
@@ -379,7 +384,7 @@ impl Answers {
             Ok(answer) => (tag::REPLY, answer),
             Err(error) => (tag::FAILURE, Answer { json: wire::encode_failure(&error).into(), charge: None }),
         };
-        self.new.push(NewAnswer { number, tag, answer, deadline });
+        self.unoffered.push(NewAnswer { number, tag, answer, deadline });
     }
 
     /// Polls for the next message to the caller. The charges of its replies last until the message is
@@ -392,8 +397,9 @@ impl Answers {
         }
 
         let mut writer = self.lane.writer(cx);
-        for NewAnswer { number, tag, answer, deadline } in self.new.drain(..) {
-            if writer.offer(number, answer.json.len(), deadline) {
+        for NewAnswer { number, tag, answer, deadline } in self.unoffered.drain(..) {
+            let can_write_now = writer.offer(number, answer.json.len(), deadline);
+            if can_write_now {
                 writer.message.push(tag, number, &answer.json);
                 if let Some(charge) = answer.charge {
                     self.queued.charges.push(charge);
@@ -405,8 +411,8 @@ impl Answers {
 
         let mut message = writer.finish(&mut self.queued);
         let charges = std::mem::take(&mut self.queued.charges);
-        if self.is_ending && self.queued.answers.is_empty() {
-            self.is_ending = false;
+        if self.should_send_end && self.queued.answers.is_empty() {
+            self.should_send_end = false;
             message.push(tag::END, 0, &[]);
         }
         if let Some(reader) = self.reader.take() {
@@ -415,7 +421,7 @@ impl Answers {
 
         match message.finish() {
             Some(bytes) => Poll::Ready(Some(Bytes::from_owner(Charged { bytes, _charges: charges }))),
-            None if self.is_over => Poll::Ready(None),
+            None if self.is_reader_done => Poll::Ready(None),
             None => {
                 self.writer = Some(cx.waker().clone());
                 Poll::Pending
@@ -433,7 +439,7 @@ impl Contents for QueuedAnswers {
             QueuedAnswer { tag: tag::REPLY, answer } if part.end < answer.json.len() => {
                 message.push(tag::PART, call, &answer.json[part]);
             }
-            // A failure cannot have parts, so all of it goes with the first.
+            // This is the last part of a reply, or a failure, which is always written whole.
             _ => {
                 let QueuedAnswer { tag, answer } = entry.remove();
                 message.push(tag, call, &answer.json[part.start..]);

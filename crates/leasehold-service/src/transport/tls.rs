@@ -134,7 +134,7 @@ struct Files {
     key: PathBuf,
 }
 
-fn provider() -> Arc<CryptoProvider> {
+fn crypto_provider() -> Arc<CryptoProvider> {
     #[allow(deprecated, reason = "ring has no post-quantum key exchange, but is quick to build")]
     Arc::new(ring::default_provider())
 }
@@ -144,7 +144,10 @@ impl Tls {
     /// the leader.
     pub(super) fn check_own_certificate(&self) -> Result<(), NetworkError> {
         let credentials = self.files.load()?;
-        self.refusal(&credentials).map_or(Ok(()), Err)
+        match self.refusal(&credentials) {
+            Some(error) => Err(error),
+            None => Ok(()),
+        }
     }
 
     /// Returns why callers would refuse the certificate, or `None` if they would accept it.
@@ -152,7 +155,7 @@ impl Tls {
         let error = credentials.verify_as_server(&self.name).err()?;
         let why = explain(&error);
         let ca = self.files.ca.display();
-        Some(file_error(&self.files.cert)(format!("callers that trust {ca} would refuse it: {why}")))
+        Some(file_error(&self.files.cert, format!("callers that trust {ca} would refuse it: {why}")))
     }
 
     pub(super) async fn check(&self) -> CertificateStatus {
@@ -238,7 +241,7 @@ impl Files {
     fn roots(&self) -> Result<Arc<RootCertStore>, NetworkError> {
         let mut roots = RootCertStore::empty();
         for authority in read_certificates(&self.ca)? {
-            roots.add(authority).map_err(file_error(&self.ca))?;
+            roots.add(authority).map_err(|error| file_error(&self.ca, error))?;
         }
         Ok(Arc::new(roots))
     }
@@ -246,16 +249,17 @@ impl Files {
     fn load(&self) -> Result<Credentials, NetworkError> {
         let roots = self.roots()?;
         let chain = read_certificates(&self.cert)?;
-        ParsedCertificate::try_from(&chain[0]).map_err(tls_error(&self.cert))?;
+        // Parse the leaf here, so that its errors name the certificate's file, and not the key's.
+        ParsedCertificate::try_from(&chain[0]).map_err(|error| file_error(&self.cert, explain(&error)))?;
         let key = read_private_key(&self.key)?;
 
-        let provider = provider();
+        let provider = crypto_provider();
         let server_verifier = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
-            .map_err(file_error(&self.ca))?;
+            .map_err(|error| file_error(&self.ca, error))?;
         let client_verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
-            .map_err(file_error(&self.ca))?;
+            .map_err(|error| file_error(&self.ca, error))?;
 
         let mut server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&TLS13])
@@ -264,11 +268,11 @@ impl Files {
                     .with_client_cert_verifier(client_verifier.clone())
                     .with_single_cert(chain.clone(), key.clone_key())
             })
-            .map_err(tls_error(&self.key))?;
+            .map_err(|error| file_error(&self.key, explain(&error)))?;
         let mut client = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .and_then(|config| config.with_root_certificates(roots).with_client_auth_cert(chain.clone(), key))
-            .map_err(tls_error(&self.key))?;
+            .map_err(|error| file_error(&self.key, explain(&error)))?;
         server.alpn_protocols = vec![b"h2".into()];
         client.alpn_protocols = vec![b"h2".into()];
         // A resumed session would skip the check of certificates.
@@ -286,7 +290,7 @@ fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Networ
     let result: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read(path)?).collect();
     match result {
         Ok(certificates) if !certificates.is_empty() => Ok(certificates),
-        _ => Err(file_error(path)("it has no certificate in PEM")),
+        _ => Err(file_error(path, "it has no certificate in PEM")),
     }
 }
 
@@ -294,26 +298,23 @@ fn read_private_key(path: &Path) -> Result<PrivateKeyDer<'static>, NetworkError>
     let pem = read(path)?;
     // The parser's error is dropped, because it may quote the key.
     PrivateKeyDer::from_pem_slice(&pem).map_err(|_| {
-        file_error(path)(if String::from_utf8_lossy(&pem).contains("ENCRYPTED") {
+        let why = if String::from_utf8_lossy(&pem).contains("ENCRYPTED") {
             "the key is encrypted; decrypt it with `openssl pkey -in OLD -out NEW`"
         } else {
             "it has no unencrypted private key in PEM"
-        })
+        };
+        file_error(path, why)
     })
 }
 
 /// Reads a file, and strips a leading byte order mark.
 fn read(path: &Path) -> Result<Vec<u8>, NetworkError> {
-    let bytes = fs::read(path).map_err(file_error(path))?;
+    let bytes = fs::read(path).map_err(|error| file_error(path, error))?;
     Ok(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).to_vec())
 }
 
-fn file_error<E: fmt::Display>(path: &Path) -> impl FnOnce(E) -> NetworkError {
-    move |why| NetworkError::Tls { path: path.into(), why: why.to_string() }
-}
-
-fn tls_error(path: &Path) -> impl FnOnce(Error) -> NetworkError {
-    move |error| file_error(path)(explain(&error))
+fn file_error(path: &Path, why: impl fmt::Display) -> NetworkError {
+    NetworkError::Tls { path: path.into(), why: why.to_string() }
 }
 
 impl fmt::Debug for Tls {

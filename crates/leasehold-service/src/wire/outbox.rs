@@ -270,7 +270,7 @@ impl Writer<'_> {
         }
         self.bypass_limit = 0;
         let id = TransferId { lane: self.lane, call };
-        // A faulty caller may use a number twice.
+        // Remove any transfer with the same id, because a faulty caller may use a number twice.
         self.state.take(id);
         self.state.put(id, Transfer { rest: 0..bytes, queued_at: self.now, deadline, is_late: false });
         false
@@ -288,18 +288,19 @@ impl Writer<'_> {
         })
     }
 
-    /// Ends the message of a subscription's lane. Splits off and adds what may be sent of the rest of a
-    /// batch.
+    /// Ends the message of a subscription's lane, after moving as much of `batch` into it as may be sent now.
     pub(crate) fn finish_events(mut self, batch: &mut Bytes) -> Message {
         if !batch.is_empty() {
             self.state.add_subscription(self.lane);
         }
         self.finish_with(|state, lane, message| {
             let part = batch.split_to(batch.len().min(state.message_bytes()));
+            // A batch is framed like a reply. It belongs to no call, so the number is unused.
             message.push(if batch.is_empty() { tag::REPLY } else { tag::PART }, 0, &part);
             if !state.is_empty() {
                 state.lead_of_events += message.len().cast_signed();
             }
+            // Go to the back of the queue, so that the subscriptions take turns.
             state.remove_subscription(lane);
             if !batch.is_empty() {
                 state.add_subscription(lane);
@@ -307,11 +308,12 @@ impl Writer<'_> {
         })
     }
 
-    /// Calls `write` if it is this lane's turn, and counts the message.
+    /// Calls `write` if it is this lane's turn, counts the message as in flight, and wakes the next lane.
     fn finish_with(mut self, write: impl FnOnce(&mut State, u64, &mut Message)) -> Message {
         let mut mark = None;
         let Self { state, lane, message, now, .. } = &mut self;
         if state.next_lane() == Some(*lane) {
+            // A mark that measures the idle link goes ahead of the data, which would delay it.
             mark = state.window.as_mut().and_then(|window| window.measure(*lane, *now));
             if mark.is_none() {
                 write(state, *lane, message);
@@ -350,6 +352,7 @@ impl State {
         self.window_size() / 4
     }
 
+    /// Returns whether no request or reply is ready to be sent. Events and paused replies do not count.
     fn is_empty(&self) -> bool {
         self.queue.is_empty() && self.late.is_empty()
     }
@@ -411,6 +414,7 @@ impl State {
     fn next_lane(&self) -> Option<u64> {
         let call_lane = self.next().map(|id| id.lane);
         let event_lane = self.subscriptions.front().copied();
+        // If both calls and events wait, the side that has sent fewer bytes goes first.
         let lane = if self.lead_of_events < 0 { event_lane.or(call_lane) } else { call_lane.or(event_lane) }?;
         let streams = self.subscriptions.len().max(1);
         let has_room = self.window.as_ref().is_none_or(|window| window.has_room(streams));
@@ -456,7 +460,7 @@ impl State {
             }
             let Some(mut transfer) = self.take(id) else { break };
 
-            // A transfer that has begun is finished, or its bytes would be wasted.
+            // Refuse or defer a late transfer, unless it has begun, because that would waste the bytes sent.
             let has_begun = transfer.rest.start > 0;
             if !has_begun && (transfer.is_late || (is_crowded && self.has_waited_too_long(&transfer, now))) {
                 if self.would_miss_deadline(&transfer, now) {
@@ -499,25 +503,19 @@ impl State {
 
     /// Returns whether the transfer has waited for more than half of the time that it does not need for
     /// sending.
-    fn has_waited_too_long(
-        &self,
-        Transfer { rest, queued_at, deadline, .. }: &Transfer,
-        now: Instant,
-    ) -> bool {
-        let time = *deadline - *queued_at;
-        // Cap the estimate at half of the time, because after a stall the link seems much slower than it is.
-        let spare = time - self.time_for(rest.len()).min(time / 2);
-        now - *queued_at > spare / 2
+    fn has_waited_too_long(&self, transfer: &Transfer, now: Instant) -> bool {
+        let timeout = transfer.deadline - transfer.queued_at;
+        // Cap the estimate, because after a stall the link seems much slower than it is.
+        let send_time = self.time_for(transfer.rest.len()).min(timeout / 2);
+        now - transfer.queued_at > (timeout - send_time) / 2
     }
 
     /// Returns whether the transfer would leave less than a tenth of its time for the answer, if it went
     /// after the whole queue.
-    fn would_miss_deadline(
-        &self,
-        Transfer { rest, queued_at, deadline, .. }: &Transfer,
-        now: Instant,
-    ) -> bool {
-        self.time_for(self.backlog + rest.len()) + (*deadline - *queued_at) / 10 > *deadline - now
+    fn would_miss_deadline(&self, transfer: &Transfer, now: Instant) -> bool {
+        let send_time = self.time_for(self.backlog + transfer.rest.len());
+        let answer_time = (transfer.deadline - transfer.queued_at) / 10;
+        send_time + answer_time > transfer.deadline - now
     }
 
     /// Estimates how long `bytes` more take to arrive. Zero while the rate of the link is unknown.
