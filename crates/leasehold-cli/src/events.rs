@@ -85,7 +85,11 @@ impl<'a> EventRecord<'a> {
 }
 
 /// The `outcome` and the `status` for [`Event::WorkerEnded`]. A command that was not started has no status.
-type CommandResult = (&'static str, Option<u8>);
+#[derive(Debug)]
+struct CommandResult {
+    outcome: &'static str,
+    exit_code: Option<u8>,
+}
 
 impl Events {
     /// Opens what `--events` names: a path, `-` for standard error, or nothing.
@@ -116,35 +120,40 @@ impl Events {
     }
 
     /// Writes an event of the library.
-    pub fn observe(&self, observed: &leasehold::observe::Event) {
-        let is_filtered_out = matches!(observed.what, Happening::Renewed { .. }) && !self.renewals;
+    pub fn observe(&self, source: &leasehold::observe::Event) {
+        let is_filtered_out = matches!(source.what, Happening::Renewed { .. }) && !self.renewals;
         if self.writer.is_none() || is_filtered_out {
             return;
         }
-        let Some(mut event) = Event::of(&observed.what) else { return };
+        let Some(mut event) = Event::of(&source.what) else { return };
         if let Event::WorkerEnded { outcome, status } = &mut event
-            && let Some((command_outcome, exit_code)) = lock(&self.statuses).remove(&observed.lease)
+            && let Some(command) = lock(&self.statuses).remove(&source.lease)
         {
-            *status = exit_code;
+            *status = command.exit_code;
             // The library's worker supervises the command, and finishes even if the command fails. Report the
             // command's outcome in that case.
             if *outcome == "finished" {
-                *outcome = command_outcome;
+                *outcome = command.outcome;
             }
         }
         // A clock beyond the year 9999 is no reason to lose the event.
-        let at = Timestamp::try_from(observed.at).unwrap_or(Timestamp::MAX);
-        self.write(at, &observed.lease, observed.fence, observed.is_shared, &event);
+        let at = Timestamp::try_from(source.at).unwrap_or(Timestamp::MAX);
+        self.write(at, &source.lease, source.fence, source.is_shared, &event);
     }
 
     /// Records how the command ended, for the next `worker-ended` event.
-    pub fn note_status(&self, lease: &LeaseName, status: ChildStatus) {
-        self.note_end(lease, if status.code() == 0 { "finished" } else { "failed" }, Some(status));
+    pub fn record_status(&self, lease: &LeaseName, status: ChildStatus) {
+        self.record_outcome(lease, if status.code() == 0 { "finished" } else { "failed" }, Some(status));
     }
 
-    /// Like [`note_status`](Self::note_status), for an outcome that the status alone does not show.
-    pub(crate) fn note_end(&self, lease: &LeaseName, outcome: &'static str, status: Option<ChildStatus>) {
-        let result = (outcome, status.map(ChildStatus::code));
+    /// Like [`record_status`](Self::record_status), for an outcome that the status alone does not show.
+    pub(crate) fn record_outcome(
+        &self,
+        lease: &LeaseName,
+        outcome: &'static str,
+        status: Option<ChildStatus>,
+    ) {
+        let result = CommandResult { outcome, exit_code: status.map(ChildStatus::code) };
         lock(&self.statuses).insert(lease.clone(), result);
     }
 

@@ -4,12 +4,12 @@
 //! * [`cli`]: the command line. [`config`]: defaults. [`exit`]: the exit statuses.
 //! * [`child`]: a command in its process group. [`signals`]: what the wrapper receives. [`supervise`]: both
 //!   together. `terminal`: which process group is in the foreground.
-//! * `verbs`: the subcommands. `session`: the open store. `duty`: runs a command during a term, with its
+//! * `verbs`: the subcommands. `session`: the open store. `runner`: runs a command during a term, with its
 //!   `notes`.
 //! * `closing`: shutting the node down. `ancestor`: nested leases. `systemd`: readiness and the stop timeout.
-//! * [`background_writer`]: non-blocking output, for [`say`] (messages), [`log`] and [`events`].
-//! * [`observed`]: traces and metrics. [`title`]: hides passwords from the process list. `escape`: escapes
-//!   control characters.
+//! * [`background_writer`]: non-blocking output, for [`stdio`] (messages), [`log`] and [`events`].
+//! * [`observability`]: traces and metrics. [`title`]: hides passwords from the process list. `escape`:
+//!   escapes control characters.
 //!
 //! The stable interface is the command line. What is public here may change with every version.
 
@@ -21,16 +21,16 @@ pub mod child;
 pub mod cli;
 mod closing;
 pub mod config;
-mod duty;
 mod escape;
 pub mod events;
 pub mod exit;
 pub mod log;
 mod notes;
-pub mod observed;
-pub mod say;
+pub mod observability;
+mod runner;
 mod session;
 pub mod signals;
+pub mod stdio;
 pub mod supervise;
 mod systemd;
 mod terminal;
@@ -48,7 +48,7 @@ pub fn main() -> ExitCode {
     signals::prepare();
     // A panic has been written to stderr by its hook; all that runs under a lease was killed while unwinding.
     let exit = std::panic::catch_unwind(run_program).unwrap_or(Exit::Internal);
-    say::finish();
+    stdio::flush_stderr();
     exit.into()
 }
 
@@ -100,26 +100,26 @@ fn hide_password(option: &str, url: Option<&str>) {
         && config::redacted(url) != url
     {
         let error = title::hide_password(option, url);
-        say::note(format_args!("the {option}'s password remains visible in the process list: {error}"));
+        stdio::report(format_args!("the {option}'s password remains visible in the process list: {error}"));
     }
 }
 
 /// Starts telemetry and the log. A failure of telemetry is fatal only if the command line asks for telemetry.
-fn start_telemetry_and_log(parsed: &cli::Parsed) -> Result<observed::Observed, Exit> {
+fn start_telemetry_and_log(parsed: &cli::Parsed) -> Result<observability::Observability, Exit> {
     let cli::Cli { verb, common } = &parsed.cli;
-    let observed = match observed::Observed::begin(common) {
-        Ok(observed) => observed,
+    let observability = match observability::Observability::begin(common) {
+        Ok(observability) => observability,
         Err(exit) if parsed.telemetry_in_arguments => return Err(exit),
         Err(_) => {
-            say::note("no telemetry is sent: the variables OTEL_… may be meant for another program");
-            observed::Observed::none()
+            stdio::report("no telemetry is sent: the variables OTEL_… may be meant for another program");
+            observability::Observability::none()
         }
     };
-    log::start_with(common.log, findings_to_log(verb), observed.telemetry(), verb.is_daemon());
+    log::start_with(common.log, findings_to_log(verb), observability.telemetry(), verb.is_daemon());
     if verb.holds_leases() || matches!(verb, cli::Verb::Run(_)) {
-        observed.warn_of_shared_port(common);
+        observability.warn_of_shared_port(common);
     }
-    Ok(observed)
+    Ok(observability)
 }
 
 fn run_program() -> Exit {
@@ -138,18 +138,20 @@ fn run_program() -> Exit {
         hide_password("database", parsed.cli.verb.database());
     }
 
-    if verbs::changes_in_steps(&parsed.cli.verb) {
-        signals::before_ending(|| {
-            say::note("interrupted: only a part of the changes may have been made, so repeat the command");
-            say::finish();
+    if verbs::writes_in_steps(&parsed.cli.verb) {
+        signals::on_termination(|| {
+            stdio::report(
+                "interrupted: only a part of the changes may have been made, so repeat the command",
+            );
+            stdio::flush_stderr();
         });
     }
     if matches!(parsed.cli.verb, cli::Verb::Elect(_) | cli::Verb::Cron(_) | cli::Verb::Crontab(_)) {
         systemd::reserve_socket();
     }
 
-    let observed = match start_telemetry_and_log(&parsed) {
-        Ok(observed) => observed,
+    let observability = match start_telemetry_and_log(&parsed) {
+        Ok(observability) => observability,
         Err(exit) => return exit,
     };
 
@@ -164,16 +166,16 @@ fn run_program() -> Exit {
     let runtime = match build_runtime() {
         Ok(runtime) => runtime,
         Err(error) => {
-            say::note(format_args!("cannot start the runtime: {error}"));
+            stdio::report(format_args!("cannot start the runtime: {error}"));
             return Exit::Internal;
         }
     };
 
-    let root = observed.start_root_span(&parsed.cli.verb);
-    let exit = runtime.block_on(verbs::perform(parsed.cli, &observed));
+    let root = observability.start_root_span(&parsed.cli.verb);
+    let exit = runtime.block_on(verbs::perform(parsed.cli, &observability));
     // A request that hangs must not delay the exit.
     runtime.shutdown_background();
     root.end(exit);
-    observed.finish();
+    observability.finish();
     exit
 }

@@ -24,7 +24,7 @@ use tracing_subscriber::{
 
 /// The options of the log.
 #[derive(Debug, Clone, Copy, clap::Args)]
-pub struct Wanted {
+pub struct LogOptions {
     /// The minimum level of messages on stderr.
     #[arg(long = "log", global = true, value_name = "LEVEL", default_value = "warn")]
     pub level: Level,
@@ -103,16 +103,16 @@ pub(crate) enum Findings {
 ///
 /// `findings` says whether to log store settings that endanger leases. Verbs that hold leases do. Others
 /// would repeat the warning on each call, and `doctor` prints it itself.
-pub fn start(wanted: Wanted, findings: bool, telemetry: Option<&Telemetry>) {
+pub fn start(options: LogOptions, findings: bool, telemetry: Option<&Telemetry>) {
     let findings = if findings { Findings::All } else { Findings::None };
     let is_daemon = false;
-    start_with(wanted, findings, telemetry, is_daemon);
+    start_with(options, findings, telemetry, is_daemon);
 }
 
 /// Like [`start`], with a finer choice of findings. `is_daemon` says whether the verb runs until it is
 /// stopped.
 pub(crate) fn start_with(
-    options: Wanted,
+    options: LogOptions,
     findings: Findings,
     telemetry: Option<&Telemetry>,
     is_daemon: bool,
@@ -161,7 +161,7 @@ fn target_filter(level: Level, findings: Findings) -> Targets {
 }
 
 /// Returns the layer that formats events and writes them to standard error.
-fn stderr_layer<S>(options: Wanted) -> Box<dyn Layer<S> + Send + Sync>
+fn stderr_layer<S>(options: LogOptions) -> Box<dyn Layer<S> + Send + Sync>
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
 {
@@ -174,7 +174,7 @@ where
 
 /// Writes a message of the program to the log if that is JSON, and returns whether it did.
 #[must_use]
-pub fn takes(text: &dyn Display) -> bool {
+pub fn try_log_as_json(text: &dyn Display) -> bool {
     let Some(messages) = MESSAGES.get() else { return false };
     tracing::dispatcher::with_default(messages, || tracing::warn!(target: "leasehold", "{text}"));
     true

@@ -5,7 +5,8 @@ mod names;
 mod retries;
 
 use crate::{
-    cli::Common, closing, config, events::Events, exit::Exit, observed::Observed, say, signals::Signals,
+    cli::Common, closing, config, events::Events, exit::Exit, observability::Observability, signals::Signals,
+    stdio,
 };
 use leasehold::{
     Node, ReplicaId, SharedStore, StartError, Stopped, StoreHandle,
@@ -117,7 +118,7 @@ impl Session {
         tokio::select! {
             biased;
             opened = Self::open_within(common, at_most) => opened,
-            signal = signals.next_end() => Err(Exit::Signalled(signal.as_raw())),
+            signal = signals.next_shutdown() => Err(Exit::Signalled(signal.as_raw())),
         }
     }
 
@@ -134,7 +135,7 @@ impl Session {
     ) -> Result<Self, Exit> {
         let replica = common.replica.unwrap_or_else(config::default_replica);
         let events = Events::open(common.events.as_deref(), &replica, common.log.level).map_err(|error| {
-            say::note(error);
+            stdio::report(error);
             Exit::Usage
         })?;
         let store = match substitute {
@@ -152,10 +153,10 @@ impl Session {
     }
 
     /// Starts a node on the store. Its events go to `--events` and to telemetry.
-    pub(crate) async fn node(&self, observed: &Observed) -> Result<Node, Exit> {
+    pub(crate) async fn node(&self, observability: &Observability) -> Result<Node, Exit> {
         let events = self.events.clone();
         let latency = self.latency.clone();
-        let result = observed
+        let result = observability
             .observe(Node::builder(self.store.clone()))
             .replica(self.replica.clone())
             .observe(move |event| events.observe(event))
@@ -169,7 +170,7 @@ impl Session {
             .start()
             .await;
         result.map_err(|error| {
-            say::note(&error);
+            stdio::report(&error);
             match error {
                 StartError::Store(_) => Exit::Unreachable,
                 _ => Exit::Internal,
@@ -183,24 +184,26 @@ impl Session {
         let extra = (latency * SHUTDOWN_ROUND_TRIPS).min(self.store.time_limit());
         let outcome = node.shutdown(stop_time + closing::CLOSE_TIMEOUT + extra).await;
         if outcome >= Stopped::Unconfirmed {
-            say::note("the store did not confirm the end in time, so a lease may stay held until it expires");
+            stdio::report(
+                "the store did not confirm the end in time, so a lease may stay held until it expires",
+            );
         }
     }
 
     /// Runs a request within the time limit of `verb`, and reports a failure on stderr.
-    pub(crate) async fn ask<T>(
+    pub(crate) async fn request<T>(
         &self,
         verb: Verb,
         request: impl Future<Output = Result<T, StoreError>>,
     ) -> Result<T, Exit> {
-        self.handle.ask(verb, || request).await.map_err(|error| store_failed(&error))
+        self.handle.ask(verb, || request).await.map_err(|error| report_store_error(&error))
     }
 
     /// Flushes the events, and reports how many were dropped.
     pub(crate) fn finish(&self) {
         let dropped = self.events.finish(EVENTS_FLUSH_TIMEOUT);
         if dropped > 0 {
-            say::note(format_args!("{dropped} events could not be written"));
+            stdio::report(format_args!("{dropped} events could not be written"));
         }
     }
 }
@@ -209,21 +212,21 @@ impl Session {
 pub(crate) fn store_url(address: Option<String>) -> Result<String, Exit> {
     match address {
         Some(url) if url.is_empty() => {
-            say::note(
+            stdio::report(
                 "the store's address is empty: check where LEASEHOLD_STORE or --store is set, or set neither",
             );
             Err(Exit::Usage)
         }
         Some(url) if url.starts_with("memory:") => {
-            say::note(
+            stdio::report(
                 "a store in the memory of one process cannot exclude other processes: use a store that all replicas can reach",
             );
             Err(Exit::Usage)
         }
-        Some(url) => Ok(config::anchored(&url)),
+        Some(url) => Ok(config::with_absolute_paths(&url)),
         None => {
             let url = config::default_store();
-            say::note(format_args!(
+            stdio::report(format_args!(
                 "no store given: using {url}, which other hosts cannot see (set LEASEHOLD_STORE or --store to the \
                  store that all replicas share, or to this one)"
             ));
@@ -267,12 +270,12 @@ fn empty_store(path: &Path) -> Result<SharedStore, Exit> {
     {
         let path = path.display();
         let folder = folder.display();
-        say::note(format_args!(
+        stdio::report(format_args!(
             "the store {path} does not exist, and {folder} is not writable: check the address"
         ));
         return Err(Exit::Unreachable);
     }
-    say::to_a_person(format_args!("the store {} does not exist yet", path.display()));
+    stdio::info(format_args!("the store {} does not exist yet", path.display()));
     Ok(Arc::new(MemoryStore::default()))
 }
 
@@ -320,19 +323,19 @@ async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, Ex
             ),
         };
         let Some(retry) = retries.after(error.kind(), attempt_start.elapsed()) else {
-            return Err(store_failed(&error));
+            return Err(report_store_error(&error));
         };
         if retry.is_waiting && !was_reported {
             was_reported = true;
-            say::note(format_args!("{error}; retrying until the store answers"));
+            stdio::report(format_args!("{error}; retrying until the store answers"));
         }
         sleep(retry.pause).await;
     }
 }
 
 /// Reports a failure of the store. An invalid address is a usage error.
-pub(crate) fn store_failed(error: &StoreError) -> Exit {
-    say::note(error);
+pub(crate) fn report_store_error(error: &StoreError) -> Exit {
+    stdio::report(error);
     match error.kind() {
         StoreErrorKind::Config(_) | StoreErrorKind::NeverIssued { .. } => Exit::Usage,
         _ => Exit::Unreachable,
@@ -341,17 +344,17 @@ pub(crate) fn store_failed(error: &StoreError) -> Exit {
 
 /// Reports a failed change, and whether it may have been made. `change` is the clause that follows "it is
 /// unknown whether" in the message.
-pub(crate) fn change_failed(error: &StoreError, change: impl Display) -> Exit {
-    let exit = store_failed(error);
+pub(crate) fn report_change_error(error: &StoreError, change: impl Display) -> Exit {
+    let exit = report_store_error(error);
     if error.is_unknown() {
         return report_unknown(change);
     }
-    say::note("nothing was changed");
+    stdio::report("nothing was changed");
     exit
 }
 
 /// Reports that a change may have been made.
 pub(crate) fn report_unknown(change: impl Display) -> Exit {
-    say::note(format_args!("it is unknown whether {change}; check with `leasehold status`"));
+    stdio::report(format_args!("it is unknown whether {change}; check with `leasehold status`"));
     Exit::Unknown
 }

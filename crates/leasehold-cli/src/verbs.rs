@@ -26,30 +26,30 @@ mod timetable;
 mod ui;
 mod watch;
 
-use crate::supervise::Passing;
 use crate::{
     ancestor,
-    child::{Order, Reaper},
-    cli::{Cli, Fence, Holding, Output, Verb},
-    duty::{CommandRunner, HealthCheck},
+    child::{CommandSpec, Reaper},
+    cli::{Cli, Fence, LeaseArgs, Output, Verb},
     exit::Exit,
-    observed::Observed,
-    say,
+    observability::Observability,
+    runner::{CommandRunner, HealthCheck},
     session::Session,
     signals::Signals,
+    stdio,
+    supervise::Forwarding,
 };
 use leasehold::store::Timing;
 use std::ffi::OsString;
 
 /// Runs the verb.
-pub(crate) async fn perform(cli: Cli, observed: &Observed) -> Exit {
+pub(crate) async fn perform(cli: Cli, observability: &Observability) -> Exit {
     let result = match cli.verb {
-        Verb::Run(run) => run::run(run, cli.common, observed).await,
-        Verb::Elect(elect) => elect::elect(elect, cli.common, observed).await,
-        Verb::Cron(cron) => cron::cron(*cron, cli.common, observed).await,
-        Verb::Crontab(crontab) => crontab::crontab(crontab, cli.common, observed).await,
-        Verb::Schedule(verb) => schedule::perform(verb, cli.common, observed).await,
-        Verb::Slot(slot) => slot::slot(slot, cli.common, observed).await,
+        Verb::Run(run) => run::run(run, cli.common, observability).await,
+        Verb::Elect(elect) => elect::elect(elect, cli.common, observability).await,
+        Verb::Cron(cron) => cron::cron(*cron, cli.common, observability).await,
+        Verb::Crontab(crontab) => crontab::crontab(crontab, cli.common, observability).await,
+        Verb::Schedule(verb) => schedule::perform(verb, cli.common, observability).await,
+        Verb::Slot(slot) => slot::slot(slot, cli.common, observability).await,
         Verb::Pause(pause) => pause::pause(pause, cli.common).await,
         Verb::Resume(resume) => pause::resume(resume, cli.common).await,
         Verb::Status(list) => status::status(list, cli.common).await,
@@ -69,9 +69,9 @@ pub(crate) async fn perform(cli: Cli, observed: &Observed) -> Exit {
 
 /// Returns whether the verb makes several separate writes. If a signal interrupts such a verb, the user has
 /// to repeat it to finish the job.
-pub(crate) const fn changes_in_steps(verb: &Verb) -> bool {
+pub(crate) const fn writes_in_steps(verb: &Verb) -> bool {
     match verb {
-        Verb::Entity(entity) => entity::changes_in_steps(&entity.verb),
+        Verb::Entity(entity) => entity::writes_in_steps(&entity.verb),
         Verb::Prune(prune) => !prune.dry_run,
         Verb::Doctor(doctor) => doctor.migrate,
         _ => false,
@@ -79,12 +79,12 @@ pub(crate) const fn changes_in_steps(verb: &Verb) -> bool {
 }
 
 /// Validates the options of the lease, before the store is opened.
-fn timing(holding: &Holding) -> Result<Timing, Exit> {
-    if let Some(warning) = holding.health.unused() {
-        say::note(warning);
+fn validate_timing(lease: &LeaseArgs) -> Result<Timing, Exit> {
+    if let Some(warning) = lease.health.unused_warning() {
+        stdio::report(warning);
     }
-    holding.timing().map_err(|error| {
-        say::note(error);
+    lease.timing().map_err(|error| {
+        stdio::report(error);
         Exit::Usage
     })
 }
@@ -92,7 +92,7 @@ fn timing(holding: &Holding) -> Result<Timing, Exit> {
 /// Installs the signal handlers, and starts reaping children.
 fn reaper_and_signals() -> Result<(Reaper, Signals), Exit> {
     Reaper::start().and_then(|reaper| Ok((reaper, Signals::listen()?))).map_err(|error| {
-        say::note(format_args!("cannot install signal handlers: {error}"));
+        stdio::report(format_args!("cannot install signal handlers: {error}"));
         Exit::Internal
     })
 }
@@ -100,31 +100,31 @@ fn reaper_and_signals() -> Result<(Reaper, Signals), Exit> {
 /// Builds the runner for `command` from the options of the lease. Verbs then set the fields that only they
 /// use.
 fn command_runner(
-    holding: &Holding,
+    lease: &LeaseArgs,
     timing: &Timing,
     command: Vec<OsString>,
     session: &Session,
     reaper: &Reaper,
-    passing: Passing,
-    observed: &Observed,
+    forwarding: Forwarding,
+    observability: &Observability,
 ) -> Result<CommandRunner, Exit> {
     Ok(CommandRunner {
         // The parser requires at least one word.
-        command: ancestor::pass_on(Order::of_words(command).ok_or(Exit::Usage)?),
+        command: ancestor::with_outer_leases(CommandSpec::from_words(command).ok_or(Exit::Usage)?),
         url: session.url.clone(),
         grace: timing.grace(),
         drain: None,
         offers_drain: false,
-        health: HealthCheck::new(&holding.health, timing)?,
+        health: HealthCheck::new(&lease.health, timing)?,
         at_most_for: None,
         is_slot: false,
         shard: None,
         reports_load: false,
         other_leases: Vec::new(),
         output: Output::default(),
-        passing,
+        forwarding,
         reaper: reaper.clone(),
         events: session.events.clone(),
-        tracer: observed.command_tracer(),
+        tracer: observability.command_tracer(),
     })
 }

@@ -1,6 +1,6 @@
 //! The arguments of `crontab`, and the reference of its file.
 
-use super::Draining;
+use super::DrainArgs;
 use leasehold::schedule::Slot;
 use std::path::PathBuf;
 
@@ -51,7 +51,7 @@ pub struct Crontab {
     pub prefix: String,
     /// How it ends.
     #[command(flatten)]
-    pub draining: Draining,
+    pub draining: DrainArgs,
 }
 
 /// The reference of the file, for `--help`.

@@ -22,7 +22,7 @@ pub enum Promise {
 
 /// Options of all verbs that run slots.
 #[derive(Debug, clap::Args)]
-pub struct Promised {
+pub struct ExecutionArgs {
     /// How often the command runs for a slot: at-least-once (repeated after a crash or a failure) or at-most-once (never
     /// repeated).
     #[arg(long, value_name = "WORD", default_value = "at-least-once", value_parser = parse_promise)]
@@ -52,10 +52,10 @@ pub struct Promised {
     pub on_failure: Option<String>,
 }
 
-impl Promised {
+impl ExecutionArgs {
     /// Returns the promise with its attempts, if it is at-least-once.
     #[must_use]
-    pub fn repeated(&self) -> Option<AtLeastOnce> {
+    pub fn at_least_once(&self) -> Option<AtLeastOnce> {
         match self.promise {
             Promise::AtLeastOnce => Some(self.attempts.map(AtLeastOnce::attempts).unwrap_or_default()),
             Promise::AtMostOnce => None,
@@ -64,7 +64,7 @@ impl Promised {
 
     /// Returns a warning if options were given that have no effect.
     #[must_use]
-    pub fn unused(&self) -> Option<&'static str> {
+    pub fn unused_warning(&self) -> Option<&'static str> {
         let asks_for_retries =
             self.attempts.is_some_and(|attempts| attempts > 1) || self.retry_pause.is_some();
         if asks_for_retries && self.promise == Promise::AtMostOnce {
@@ -77,7 +77,7 @@ impl Promised {
 
 /// How a process with schedules ends.
 #[derive(Debug, clap::Args)]
-pub struct Draining {
+pub struct DrainArgs {
     /// On TERM or INT, begin no more slots, and give running commands this long to finish before they get TERM. It may be
     /// longer than the ttl. A second signal ends the wait [default: no wait].
     #[arg(long, value_name = "DUR", value_parser = duration::of_job, allow_hyphen_values = true)]
@@ -87,7 +87,7 @@ pub struct Draining {
 /// Options of `cron` alone.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Schedule")]
-pub struct When {
+pub struct TimetableArgs {
     /// A cron expression: minute, hour, day of the month, month, day of the week; optionally with a field for seconds in
     /// front. Or a word such as @daily.
     ///
@@ -109,7 +109,7 @@ pub struct When {
     /// What to do with slots that were missed because no replica was running: skip, run-latest (however late), or catch-up
     /// (all, the oldest first).
     #[arg(long, value_name = "WORD", default_value = "run-latest", value_enum)]
-    pub missed: MissedWord,
+    pub missed: MissedPolicy,
 
     /// With catch-up: run at most this many slots, the latest ones [default: 100].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -122,7 +122,7 @@ pub struct When {
     /// What to do with slots that fall due while the command of an earlier slot runs: skip, queue (up to 100), or allow (up
     /// to 16 at once).
     #[arg(long, value_name = "WORD", default_value = "skip", value_enum)]
-    pub overlap: OverlapWord,
+    pub overlap: OverlapPolicy,
 
     /// Keep the lease for at least this long from the beginning of a run.
     #[arg(long, value_name = "DUR", value_parser = duration::of_job, allow_hyphen_values = true)]
@@ -149,7 +149,7 @@ pub struct When {
     missing_docs,
     reason = "the options explain the words, and a text here would repeat that in the help"
 )]
-pub enum MissedWord {
+pub enum MissedPolicy {
     Skip,
     RunLatest,
     CatchUp,
@@ -161,18 +161,18 @@ pub enum MissedWord {
     missing_docs,
     reason = "the options explain the words, and a text here would repeat that in the help"
 )]
-pub enum OverlapWord {
+pub enum OverlapPolicy {
     Skip,
     Queue,
     Allow,
 }
 
-impl When {
+impl TimetableArgs {
     /// Returns a warning if options were given that have no effect.
     #[must_use]
-    pub fn unused(&self) -> Option<&'static str> {
+    pub fn unused_warning(&self) -> Option<&'static str> {
         let has_limits = self.catch_up_max.is_some() || self.catch_up_window.is_some();
-        if has_limits && !matches!(self.missed, MissedWord::CatchUp) {
+        if has_limits && !matches!(self.missed, MissedPolicy::CatchUp) {
             Some("--catch-up-max and --catch-up-window have no effect without --missed catch-up")
         } else {
             None
@@ -189,9 +189,9 @@ impl When {
     #[must_use]
     pub fn missed(&self) -> Missed {
         match self.missed {
-            MissedWord::Skip => Missed::Skip,
-            MissedWord::RunLatest => Missed::RunLatest,
-            MissedWord::CatchUp => Missed::CatchUp {
+            MissedPolicy::Skip => Missed::Skip,
+            MissedPolicy::RunLatest => Missed::RunLatest,
+            MissedPolicy::CatchUp => Missed::CatchUp {
                 max: self.catch_up_max.unwrap_or(DEFAULT_CATCH_UP_MAX),
                 window: self.catch_up_window.unwrap_or(DEFAULT_CATCH_UP_WINDOW),
             },
@@ -202,9 +202,9 @@ impl When {
     #[must_use]
     pub const fn overlap(&self) -> Overlap {
         match self.overlap {
-            OverlapWord::Skip => Overlap::Skip,
-            OverlapWord::Queue => Overlap::Queue,
-            OverlapWord::Allow => Overlap::Allow,
+            OverlapPolicy::Skip => Overlap::Skip,
+            OverlapPolicy::Queue => Overlap::Queue,
+            OverlapPolicy::Allow => Overlap::Allow,
         }
     }
 }

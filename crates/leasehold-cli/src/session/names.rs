@@ -2,7 +2,7 @@
 //! must still be able to refer to them.
 
 use super::Session;
-use crate::{exit::Exit, say};
+use crate::{exit::Exit, stdio};
 use leasehold::{
     LeaseName,
     store::{
@@ -16,16 +16,16 @@ impl Session {
     /// Resolves a name that the operator has typed. A name with a password must be in the store already, and
     /// may be typed masked, as `status` shows it. It is looked up in a listing, so that an address that was
     /// typed by mistake is not sent anywhere.
-    pub(crate) async fn existing(&self, name: &LeaseName) -> Result<LeaseName, Exit> {
+    pub(crate) async fn resolve_name(&self, name: &LeaseName) -> Result<LeaseName, Exit> {
         if !has_password(name.as_str()) {
             return Ok(name.clone());
         }
 
         let masked_name = masked(name.as_str());
         let prefix = masked_name.split("***").next().unwrap_or_default();
-        let leases = self.ask(Verb::List, self.store.list(prefix)).await?;
+        let leases = self.request(Verb::List, self.store.list(prefix)).await?;
         // Each schedule has a ledger, the record of its runs, so this lists the schedules.
-        let ledgers = self.ask(Verb::List, self.store.ledgers(prefix)).await?;
+        let ledgers = self.request(Verb::List, self.store.ledgers(prefix)).await?;
         let leases = leases.into_iter().flatten().map(|record| record.name);
         let stored_names: BTreeSet<_> = leases.chain(ledgers.into_iter().map(|(name, _)| name)).collect();
 
@@ -39,18 +39,18 @@ impl Session {
             stored_names.iter().filter(|stored| stored.to_string() == name.as_str()).collect();
         match masked_matches[..] {
             [only] => return Ok(only.clone()),
-            [] => say::note(format_args!(
+            [] => stdio::report(format_args!(
                 "there is no lease or schedule {name}; if this is the store, write --store before it"
             )),
-            _ => say::note(format_args!(
+            _ => stdio::report(format_args!(
                 "several names are shown as {name}: write the password in place of ***"
             )),
         }
         Err(Exit::Usage)
     }
 
-    /// Like [`existing`](Self::existing), for several names.
-    pub(crate) async fn all_existing(&self, names: &[LeaseName]) -> Result<Vec<LeaseName>, Exit> {
-        futures_util::future::try_join_all(names.iter().map(|name| self.existing(name))).await
+    /// Like [`resolve_name`](Self::resolve_name), for several names.
+    pub(crate) async fn resolve_names(&self, names: &[LeaseName]) -> Result<Vec<LeaseName>, Exit> {
+        futures_util::future::try_join_all(names.iter().map(|name| self.resolve_name(name))).await
     }
 }

@@ -6,19 +6,19 @@
 use super::{
     command_runner, reaper_and_signals,
     scheduled::{
-        CommandEnd, REAP_TIMEOUT, SlotCommand, require_shared_store, schedule_failed, usage_error,
+        CommandEnd, REAP_TIMEOUT, SlotCommand, report_schedule_error, require_shared_store, usage_error,
         with_lease_options,
     },
-    timetable, timing,
+    timetable, validate_timing,
 };
 use crate::{
-    cli::{Common, Cron, Draining},
+    cli::{Common, Cron, DrainArgs},
     exit::Exit,
-    observed::Observed,
-    say,
+    observability::Observability,
     session::Session,
     signals::Signals,
-    supervise::Passing,
+    stdio,
+    supervise::Forwarding,
     systemd,
 };
 use futures_util::future::join_all;
@@ -31,33 +31,40 @@ use rustix::fs::{Access, access};
 use std::{env, path::Path, time::Duration};
 use tokio::{sync::mpsc::UnboundedReceiver, time::timeout};
 
-pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Result<Exit, Exit> {
-    let timing = timing(&cron.holding)?;
+pub(super) async fn cron(cron: Cron, common: Common, observability: &Observability) -> Result<Exit, Exit> {
+    let timing = validate_timing(&cron.lease)?;
     validate_options(&cron)?;
     let (reaper, mut signals) = reaper_and_signals()?;
     let session = Session::wait_for(common, None, &mut signals).await.map_err(Exit::for_daemon)?;
     require_shared_store(&session)?;
-    let node = session.node(observed).await?;
+    let node = session.node(observability).await?;
 
     // We handle TERM and INT ourselves, to give the slot up gracefully.
     let words = cron.command.clone();
-    let mut runner =
-        command_runner(&cron.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
+    let mut runner = command_runner(
+        &cron.lease,
+        &timing,
+        words,
+        &session,
+        &reaper,
+        Forwarding::AllButShutdown,
+        observability,
+    )?;
     runner.output = cron.output;
     runner.offers_drain = true;
     let grace = runner.grace;
-    let (command, mut ends_rx) = SlotCommand::new(runner, cron.promised.at_most_for);
+    let (command, mut ends_rx) = SlotCommand::new(runner, cron.execution.at_most_for);
 
     let result = start(&cron, &timing, &node, command.clone()).await;
-    let schedule = result.map_err(|error| schedule_failed(&error))?;
-    systemd::ready(format!("waiting for the slots of {}", cron.holding.name));
-    let exit = until_asked_to_end(&mut signals, &mut ends_rx, &command).await;
+    let schedule = result.map_err(|error| report_schedule_error(&error))?;
+    systemd::ready(format!("waiting for the slots of {}", cron.lease.name));
+    let exit = until_shutdown(&mut signals, &mut ends_rx, &command).await;
 
     drain(&cron.draining, [&schedule], grace, &mut signals).await;
     // The node's shutdown also stops the schedule.
     session.shut_down(&node, grace + REAP_TIMEOUT).await;
     drop(schedule);
-    reaper.settle().await;
+    reaper.kill_remaining().await;
     session.finish();
     Ok(exit)
 }
@@ -65,14 +72,14 @@ pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Res
 /// Rejects an invalid timetable and warns of likely mistakes, without opening the store.
 fn validate_options(cron: &Cron) -> Result<(), Exit> {
     let timetable = timetable::of(&cron.when).map_err(usage_error)?;
-    if let Some(warning) = timetable::unnamed_zone(&cron.when, &timetable) {
-        say::note(warning);
+    if let Some(warning) = timetable::default_zone_warning(&cron.when, &timetable) {
+        stdio::report(warning);
     }
-    for warning in [cron.promised.unused(), cron.when.unused()].into_iter().flatten() {
-        say::note(warning);
+    for warning in [cron.execution.unused_warning(), cron.when.unused_warning()].into_iter().flatten() {
+        stdio::report(warning);
     }
     if let Some(warning) = missing_program(cron) {
-        say::note(warning);
+        stdio::report(warning);
     }
     Ok(())
 }
@@ -100,18 +107,18 @@ fn is_executable(program: &Path) -> bool {
 /// Lets running commands finish, until the time of `--drain` is over or another TERM or INT arrives. Does
 /// nothing without `--drain`.
 pub(super) async fn drain(
-    draining: &Draining,
+    draining: &DrainArgs,
     schedules: impl IntoIterator<Item = &Schedule>,
     grace: Duration,
     signals: &mut Signals,
 ) {
     let Some(within) = draining.drain else { return };
-    say::to_a_person("draining: running commands may finish; another TERM or INT ends them");
+    stdio::info("draining: running commands may finish; another TERM or INT ends them");
     systemd::extend_stop_timeout(within + grace);
     let is_command_running = || true;
     tokio::select! {
         _ = timeout(within, join_all(schedules.into_iter().map(Schedule::drain))) => {}
-        _ = signals.next_end_beside(is_command_running) => {}
+        _ = signals.next_shutdown_with_command(is_command_running) => {}
     }
 }
 
@@ -122,8 +129,8 @@ pub(super) async fn start(
     node: &Node,
     command: SlotCommand,
 ) -> Result<Schedule, ScheduleError> {
-    let name = &cron.holding.name;
-    match cron.promised.repeated() {
+    let name = &cron.lease.name;
+    match cron.execution.at_least_once() {
         None => start_with(node.schedule(name, AtMostOnce), cron, timing, command).await,
         Some(at_least_once) => start_with(node.schedule(name, at_least_once), cron, timing, command).await,
     }
@@ -137,7 +144,7 @@ async fn start_with<P: Promise<Done = ()>>(
     command: SlotCommand,
 ) -> Result<Schedule, ScheduleError> {
     let when = &cron.when;
-    let schedule = with_lease_options(schedule, &cron.holding, timing)
+    let schedule = with_lease_options(schedule, &cron.lease, timing)
         .missed(when.missed())
         .overlap(when.overlap())
         .at_least_for(when.at_least_for.unwrap_or(Duration::ZERO))
@@ -153,12 +160,12 @@ async fn start_with<P: Promise<Done = ()>>(
     if let Some(jitter) = when.jitter {
         schedule = schedule.jitter(jitter);
     }
-    let schedule = command.configure(schedule, &cron.holding.name, &cron.promised);
+    let schedule = command.configure(schedule, &cron.lease.name, &cron.execution);
     schedule.run(move |run| command.clone().run(run)).await
 }
 
 /// Waits until a termination signal arrives or the command cannot be started, and returns the exit status.
-async fn until_asked_to_end(
+async fn until_shutdown(
     signals: &mut Signals,
     ends_rx: &mut UnboundedReceiver<CommandEnd>,
     command: &SlotCommand,
@@ -169,11 +176,11 @@ async fn until_asked_to_end(
             Some(end) = ends_rx.recv() => match end {
                 CommandEnd::Exited(_) => {}
                 CommandEnd::CannotStart(exit) => return exit,
-                CommandEnd::Signalled(signal) if signals.asks_to_end(signal) => return Exit::Done,
+                CommandEnd::Signalled(signal) if signals.requests_shutdown(signal) => return Exit::Done,
                 // The signal was meant for the command.
                 CommandEnd::Signalled(_) => {}
             },
-            _ = signals.next_end_beside(|| command.is_running()) => return Exit::Done,
+            _ = signals.next_shutdown_with_command(|| command.is_running()) => return Exit::Done,
         }
     }
 }

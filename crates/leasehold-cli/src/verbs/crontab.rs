@@ -18,21 +18,21 @@ mod trust;
 
 use super::{
     command_runner, cron, reaper_and_signals, schedule,
-    scheduled::{REAP_TIMEOUT, SlotCommand, require_shared_store, schedule_failed, usage_error},
+    scheduled::{REAP_TIMEOUT, SlotCommand, report_schedule_error, require_shared_store, usage_error},
     status::json,
     timetable,
 };
 use crate::{
     ancestor,
     child::Reaper,
-    cli::{ByHand, Common, Crontab, Losing},
-    duty::CommandRunner,
+    cli::{Common, Crontab, LossArgs, ManualRun},
     exit::Exit,
-    observed::Observed,
-    say,
+    observability::Observability,
+    runner::CommandRunner,
     session::{Session, without_migration},
     signals::{self, Signals},
-    supervise::Passing,
+    stdio,
+    supervise::Forwarding,
     systemd,
 };
 use file::{Definition, Job, Reader};
@@ -51,14 +51,18 @@ use tokio::{task::spawn_blocking, time::timeout};
 /// How long `--check` waits for a store.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) async fn crontab(crontab: Crontab, common: Common, observed: &Observed) -> Result<Exit, Exit> {
+pub(super) async fn crontab(
+    crontab: Crontab,
+    common: Common,
+    observability: &Observability,
+) -> Result<Exit, Exit> {
     let jobs = load(&crontab, LoadKind::Initial)?;
     match &crontab.run {
-        Some(name) => run_by_hand(&crontab, name, jobs, common, observed).await,
+        Some(name) => run_manually(&crontab, name, jobs, common, observability).await,
         None if crontab.check => check(&crontab, &jobs, common).await,
         None => {
             crate::child::descriptors::raise_limit();
-            serve(crontab, jobs, common, observed).await
+            serve(crontab, jobs, common, observability).await
         }
     }
 }
@@ -78,17 +82,18 @@ fn load(crontab: &Crontab, kind: LoadKind) -> Result<Vec<Job>, Exit> {
     }
 
     for warning in &sources.warnings {
-        say::note(warning);
+        stdio::report(warning);
     }
     report(&problems, crontab)?;
     if jobs.is_empty() {
         for path in &crontab.files {
-            say::note(format_args!("{} has no jobs", path.display()));
+            stdio::report(format_args!("{} has no jobs", path.display()));
         }
     }
-    if let Some(warning) = jobs.iter().find_map(|job| timetable::unnamed_zone(&job.cron.when, &job.timetable))
+    if let Some(warning) =
+        jobs.iter().find_map(|job| timetable::default_zone_warning(&job.cron.when, &job.timetable))
     {
-        say::note(warning);
+        stdio::report(warning);
     }
     Ok(jobs)
 }
@@ -98,9 +103,9 @@ fn report(problems: &[Problem], crontab: &Crontab) -> Result<(), Exit> {
     let mut errors = Vec::new();
     for Problem { severity, file, line, text } in problems {
         match severity {
-            Severity::Warning => say::note(format_args!("{file}:{line}: warning: {text}")),
+            Severity::Warning => stdio::report(format_args!("{file}:{line}: warning: {text}")),
             Severity::Error => {
-                say::note(format_args!("{file}:{line}: {text}"));
+                stdio::report(format_args!("{file}:{line}: {text}"));
                 errors.push(serde_json::json!({ "file": **file, "line": line, "error": text }));
             }
         }
@@ -108,7 +113,7 @@ fn report(problems: &[Problem], crontab: &Crontab) -> Result<(), Exit> {
     if errors.is_empty() {
         Ok(())
     } else if crontab.json {
-        Err(say::answer(&json(&errors), Exit::Usage))
+        Err(stdio::print_result(&json(&errors), Exit::Usage))
     } else {
         Err(Exit::Usage)
     }
@@ -117,10 +122,10 @@ fn report(problems: &[Problem], crontab: &Crontab) -> Result<(), Exit> {
 /// Returns an error for each job whose options the store does not support.
 fn find_unsupported(jobs: &[Job], store: &Capabilities) -> Vec<Problem> {
     let problem = |job: &Job| match job.timing.within(store.min_ttl, store.max_ttl) {
-        Err(error) => Some(job.error(format_args!("job {}: {error}", job.cron.holding.name))),
-        Ok(_) if job.cron.holding.crash_witness && !store.crash_witness => Some(job.error(format_args!(
+        Err(error) => Some(job.error(format_args!("job {}: {error}", job.cron.lease.name))),
+        Ok(_) if job.cron.lease.crash_witness && !store.crash_witness => Some(job.error(format_args!(
             "job {}: a store of the kind {} cannot notice a crash: remove --crash-witness",
-            job.cron.holding.name, store.kind
+            job.cron.lease.name, store.kind
         ))),
         Ok(_) => None,
     };
@@ -138,23 +143,23 @@ async fn check(crontab: &Crontab, jobs: &[Job], common: Common) -> Result<Exit, 
         match timeout(CHECK_TIMEOUT, leasehold::connect(&url)).await {
             Ok(Ok(store)) => report(&find_unsupported(jobs, store.capabilities()), crontab)?,
             Ok(Err(error)) => {
-                say::note(format_args!("the options were not checked against the store: {error}"));
+                stdio::report(format_args!("the options were not checked against the store: {error}"));
             }
-            Err(_) => say::note("the options were not checked against the store: it did not answer"),
+            Err(_) => stdio::report("the options were not checked against the store: it did not answer"),
         }
     }
-    Ok(say::answer(&listing::list(jobs, crontab), Exit::Done))
+    Ok(stdio::print_result(&listing::list(jobs, crontab), Exit::Done))
 }
 
 /// Runs `--run`: one manual run of the job `name`.
-async fn run_by_hand(
+async fn run_manually(
     crontab: &Crontab,
     name: &str,
     mut jobs: Vec<Job>,
     common: Common,
-    observed: &Observed,
+    observability: &Observability,
 ) -> Result<Exit, Exit> {
-    let position = |name: &str| jobs.iter().position(|job| job.cron.holding.name.as_str() == name);
+    let position = |name: &str| jobs.iter().position(|job| job.cron.lease.name.as_str() == name);
     let Some(index) = position(&format!("{}{name}", crontab.prefix)).or_else(|| position(name)) else {
         return Err(usage_error(format_args!(
             "the crontab has no job {}: --check lists the names; give the same --prefix as on the hosts",
@@ -163,36 +168,41 @@ async fn run_by_hand(
     };
 
     let job = jobs.swap_remove(index);
-    let order = job.order();
+    let spec = job.spec();
     let cron = job.cron;
-    let by_hand = ByHand {
-        holding: cron.holding,
+    let manual_run = ManualRun {
+        lease: cron.lease,
         at: crontab.at,
         from: None,
         to: None,
-        at_most_for: cron.promised.at_most_for,
+        at_most_for: cron.execution.at_most_for,
         json: false,
-        lost: Losing { lost_exit_code: Exit::LOST },
+        lost: LossArgs { lost_exit_code: Exit::LOST },
         output: cron.output,
         command: cron.command,
     };
-    schedule::run(by_hand, Some(order), common, observed).await
+    schedule::run(manual_run, Some(spec), common, observability).await
 }
 
 /// Runs the jobs until a termination signal arrives, and then shuts down.
-async fn serve(crontab: Crontab, jobs: Vec<Job>, common: Common, observed: &Observed) -> Result<Exit, Exit> {
+async fn serve(
+    crontab: Crontab,
+    jobs: Vec<Job>,
+    common: Common,
+    observability: &Observability,
+) -> Result<Exit, Exit> {
     let (reaper, mut signals) = reaper_and_signals()?;
     // Waiting for the store consumes signals. Use a second listener for that, so that a request to reload
     // stays queued in `signals`.
     let mut startup_signals = Signals::listen().map_err(|_| Exit::Internal)?;
     let session = Session::wait_for(common, None, &mut startup_signals).await.map_err(Exit::for_daemon)?;
     require_shared_store(&session)?;
-    let node = session.node(observed).await?;
+    let node = session.node(observability).await?;
 
     let crontab = Arc::new(crontab);
     let mut scheduler = Scheduler {
         crontab: crontab.clone(),
-        observed,
+        observability,
         session,
         node,
         reaper,
@@ -205,7 +215,7 @@ async fn serve(crontab: Crontab, jobs: Vec<Job>, common: Common, observed: &Obse
     let schedules = scheduler.running.values().map(|job| &job.schedule).chain(&scheduler.draining);
     cron::drain(&crontab.draining, schedules, scheduler.grace, &mut signals).await;
     scheduler.session.shut_down(&scheduler.node, scheduler.grace + REAP_TIMEOUT).await;
-    scheduler.reaper.settle().await;
+    scheduler.reaper.kill_remaining().await;
     scheduler.session.finish();
     result.map(|()| Exit::Done)
 }
@@ -220,7 +230,7 @@ struct RunningJob {
 /// The schedules of this process.
 struct Scheduler<'a> {
     crontab: Arc<Crontab>,
-    observed: &'a Observed,
+    observability: &'a Observability,
     session: Session,
     node: Node,
     reaper: Reaper,
@@ -247,7 +257,7 @@ impl Scheduler<'_> {
                         reload_task = Some(spawn_blocking(move || load(&crontab, LoadKind::Reload)));
                     }
                     Signal::TSTP => signals::pause(),
-                    signal if signals.asks_to_end(signal) => return Ok(()),
+                    signal if signals.requests_shutdown(signal) => return Ok(()),
                     _ => {}
                 },
                 Some(loaded) = OptionFuture::from(reload_task.as_mut()) => {
@@ -255,8 +265,8 @@ impl Scheduler<'_> {
                     match loaded.unwrap_or(Err(Exit::Internal)).and_then(|jobs| self.prepare(jobs)) {
                         Ok(jobs) => self.apply(jobs).await?,
                         Err(_) => {
-                            self.observed.set_reload_failed(true);
-                            say::note("the crontab was not reloaded; the earlier jobs go on");
+                            self.observability.set_reload_failed(true);
+                            stdio::report("the crontab was not reloaded; the earlier jobs go on");
                         }
                     }
                 }
@@ -280,16 +290,16 @@ impl Scheduler<'_> {
     fn runner_for(&self, job: &Job) -> Result<CommandRunner, Exit> {
         let Job { cron, timing, file, line, .. } = job;
         let runner = command_runner(
-            &cron.holding,
+            &cron.lease,
             timing,
             cron.command.clone(),
             &self.session,
             &self.reaper,
-            Passing::None,
-            self.observed,
+            Forwarding::None,
+            self.observability,
         )
-        .inspect_err(|_| say::note(format_args!("{file}:{line}: job {} is refused", cron.holding.name)))?;
-        let command = ancestor::pass_on(job.order());
+        .inspect_err(|_| stdio::report(format_args!("{file}:{line}: job {} is refused", cron.lease.name)))?;
+        let command = ancestor::with_outer_leases(job.spec());
         Ok(CommandRunner { command, output: cron.output, offers_drain: true, ..runner })
     }
 
@@ -297,7 +307,7 @@ impl Scheduler<'_> {
     /// fails only if the node has ended.
     async fn apply(&mut self, jobs: Vec<(Job, CommandRunner)>) -> Result<(), Exit> {
         let definitions: HashMap<_, _> =
-            jobs.iter().map(|(job, _)| (&job.cron.holding.name, &job.definition)).collect();
+            jobs.iter().map(|(job, _)| (&job.cron.lease.name, &job.definition)).collect();
         let outdated =
             self.running.extract_if(|name, job| definitions.get(name).copied() != Some(&job.definition));
         for (name, RunningJob { schedule, .. }) in outdated {
@@ -313,19 +323,19 @@ impl Scheduler<'_> {
 
         // Start the jobs that are new or changed.
         for (Job { cron, timing, definition, .. }, runner) in jobs {
-            if self.running.contains_key(&cron.holding.name) {
+            if self.running.contains_key(&cron.lease.name) {
                 continue;
             }
             self.grace = self.grace.max(runner.grace);
             // The receiver is dropped, because the end of one job must not stop the others.
-            let (command, _) = SlotCommand::new(runner, cron.promised.at_most_for);
+            let (command, _) = SlotCommand::new(runner, cron.execution.at_most_for);
             let schedule = cron::start(&cron, &timing, &self.node, command)
                 .await
-                .map_err(|error| schedule_failed(&error))?;
-            self.running.insert(cron.holding.name, RunningJob { definition, schedule });
+                .map_err(|error| report_schedule_error(&error))?;
+            self.running.insert(cron.lease.name, RunningJob { definition, schedule });
         }
 
-        self.observed.set_reload_failed(false);
+        self.observability.set_reload_failed(false);
         tracing::info!(jobs = self.running.len(), "the crontab is loaded");
         systemd::ready(format!("waiting for the slots of {} jobs", self.running.len()));
         Ok(())

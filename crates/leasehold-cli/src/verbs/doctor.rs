@@ -14,8 +14,8 @@ use crate::{
     cli::{Common, Doctor},
     events::ms,
     exit::Exit,
-    say,
     session::{self, Session},
+    stdio,
 };
 use futures_util::future::OptionFuture;
 use leasehold::store::{Durability, Finding, Reach, Severity, Timing, Verb};
@@ -34,6 +34,14 @@ const MIN_ADVISED_TTL: Duration = Duration::from_millis(500);
 /// figures.
 const OUTAGE_ADVICE: &str = "a ttl of 10s survives 5.7s without the store, or 3.7s with a grace of 2s; \
     for a failover, use twice the sum of its duration and the grace";
+
+/// A short ttl, to illustrate what the measured lag would cost.
+const SHORT_TTL: Duration = Duration::from_secs(1);
+/// With the recommended ttl, stalls cost a lease less often than this.
+const LOSS_INTERVAL: Duration = Duration::from_hours(30 * 24);
+
+/// Stalls raise the advised ttl to at most this many times the longest stall that was seen.
+const MAX_STALLS_PER_TTL: u32 = 100;
 
 /// The report in both output formats, and the exit status that goes with it.
 struct Report {
@@ -80,14 +88,16 @@ pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit>
         Some(Err(failed)) => exit = failed,
         None => {}
     }
-    Ok(say::answer(&if doctor.json && !text.is_empty() { format!("{json}\n") } else { text }, exit))
+    // The text is empty if no check has produced a report. No JSON is printed then either.
+    let output = if doctor.json && !text.is_empty() { format!("{json}\n") } else { text };
+    Ok(stdio::print_result(&output, exit))
 }
 
 /// Checks the store's settings, and measures its latency. Fails only if the store cannot be opened.
 async fn check_store(doctor: &Doctor, common: Common) -> Result<Report, Exit> {
     let session = Session::open_or_create(common).await?;
     // Both run even if one fails, because the findings may explain why writes fail.
-    let mut diagnosis = session.ask(Verb::Diagnose, session.store.diagnose()).await;
+    let mut diagnosis = session.request(Verb::Diagnose, session.store.diagnose()).await;
     if let Ok(findings) = &mut diagnosis {
         findings.extend(layout::check_old_snapshots(&session.url, "renewals and contended leases").await);
     }
@@ -135,19 +145,11 @@ async fn migrate(common: Common) -> Result<Exit, Exit> {
         return layout::migrate(common).await;
     }
     let url = session::store_url(common.store)?;
-    leasehold::migrate(&url).await.map_err(|error| session::store_failed(&error))?;
-    Ok(say::answer("the store has the layout of this version\n", Exit::Done))
+    leasehold::migrate(&url).await.map_err(|error| session::report_store_error(&error))?;
+    Ok(stdio::print_result("the store has the layout of this version\n", Exit::Done))
 }
 
-/// A short ttl, to illustrate what the measured lag would cost.
-const SHORT_TTL: Duration = Duration::from_secs(1);
-/// With the recommended ttl, stalls cost a lease less often than this.
-const LOSS_INTERVAL: Duration = Duration::from_hours(30 * 24);
-
-/// Stalls raise the advised ttl to at most this many times the longest stall that was seen.
-const MAX_STALLS_PER_TTL: u32 = 100;
-
-/// Returns the shortest ttl to use, rounded up to one that people would write.
+/// Returns the shortest ttl to use, rounded up to a value such as 2 s, 5 s or 10 s.
 fn advised_ttl(measurements: &Measurements, min_ttl: Duration) -> Duration {
     let slowest = measurements.write.max.max(measurements.read.max) + measurements.lag.max;
     // Extrapolating a month from a few seconds of samples can yield a ttl of hours, so cap the estimate.

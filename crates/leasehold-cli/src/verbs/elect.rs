@@ -2,18 +2,18 @@
 
 mod shards;
 
-use super::{command_runner, reaper_and_signals, scheduled::REAP_TIMEOUT, timing};
+use super::{command_runner, reaper_and_signals, scheduled::REAP_TIMEOUT, validate_timing};
 use crate::{
     ancestor,
-    cli::{Common, Elect, Waiting},
+    cli::{Common, Elect, WaitArgs},
     closing,
-    duty::{CommandRunner, RunOutcome},
     exit::Exit,
-    observed::Observed,
-    say,
-    session::{Session, store_failed},
+    observability::Observability,
+    runner::{CommandRunner, RunOutcome},
+    session::{Session, report_store_error},
     signals::{Signals, set_shutdown_trigger},
-    supervise::Passing,
+    stdio,
+    supervise::Forwarding,
     systemd,
 };
 use leasehold::{
@@ -46,24 +46,34 @@ enum StopReason {
     Defeated(Defeat),
 }
 
-pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> Result<Exit, Exit> {
+pub(super) async fn elect(elect: Elect, common: Common, observability: &Observability) -> Result<Exit, Exit> {
     if let Some(count) = elect.sharding.shards {
-        return Box::pin(shards::elect(elect, count, common, observed)).await;
+        return Box::pin(shards::elect(elect, count, common, observability)).await;
     }
-    let Elect { holding, waiting, lost, drain: drain_timeout, command, .. } = elect;
-    let timing = timing(&holding)?;
+    let Elect { lease, waiting, lost, drain: drain_timeout, command, .. } = elect;
+    let timing = validate_timing(&lease)?;
     let (reaper, mut signals) = reaper_and_signals()?;
     // Without `--wait` or `--try`, the wait for the store has no limit either.
-    let store_wait = waiting.wait.or_else(|| waiting.try_once.then_some(Duration::ZERO));
+    let store_wait = match waiting.wait {
+        None if waiting.try_once => Some(Duration::ZERO),
+        limit => limit,
+    };
     let session = Session::wait_for(common, store_wait, &mut signals).await.map_err(Exit::for_daemon)?;
     if !waiting.try_once {
-        ancestor::refuse_deadlock(&session, [holding.name.clone()], waiting.conflict_exit_code).await?;
+        ancestor::refuse_deadlock(&session, [lease.name.clone()], waiting.conflict_exit_code).await?;
     }
 
-    let node = session.node(observed).await?;
-    // TERM and INT are handled here, so that the lease is released in order.
-    let runner =
-        command_runner(&holding, &timing, command, &session, &reaper, Passing::AllButEnds, observed)?;
+    let node = session.node(observability).await?;
+    // TERM and INT are handled here, so that the lease is released gracefully.
+    let runner = command_runner(
+        &lease,
+        &timing,
+        command,
+        &session,
+        &reaper,
+        Forwarding::AllButShutdown,
+        observability,
+    )?;
     let runner = runner.with_drain(drain_timeout);
     let stop_timeout = runner.grace + REAP_TIMEOUT;
     let drain = runner.drain.clone();
@@ -77,23 +87,23 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
         move |term: Term| lead(runner.clone(), term, is_running.clone(), stop_tx.clone())
     };
     let builder = node
-        .election(&holding.name)
+        .election(&lease.name)
         .ttl(timing.ttl())
         .grace(timing.grace())
-        .crash_witness(holding.crash_witness)
+        .crash_witness(lease.crash_witness)
         .priority(waiting.priority);
-    let mut election = match builder.lead(worker).instrument(observed.election_start()).await {
+    let mut election = match builder.lead(worker).instrument(observability.election_start()).await {
         Ok(election) => election,
         Err(error) => {
-            say::note(&error);
+            stdio::report(&error);
             return Err(Exit::Usage);
         }
     };
 
     // A candidate counts as ready, since it may never lead.
-    systemd::ready(format!("candidate for lease {}", holding.name));
+    systemd::ready(format!("candidate for lease {}", lease.name));
     let mut position = election.position();
-    let first_term = wait_for_first_term(&waiting, &holding.name, &session, &node, election.position());
+    let first_term = wait_for_first_term(&waiting, &lease.name, &session, &node, election.position());
     tokio::pin!(first_term);
     let reason =
         wait_for_stop(&node, &mut position, first_term, &mut stop_rx, &mut signals, &is_running).await;
@@ -106,17 +116,17 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
     // This ends the election too, but its state changes can still be read afterwards.
     session.shut_down(&node, stop_timeout).await;
     let was_lost = was_term_lost(&mut election, last_fence).await;
-    reaper.settle().await;
+    reaper.kill_remaining().await;
 
     let exit = match reason {
         StopReason::Fatal(exit) => exit,
         StopReason::NotElected if waiting.wait.is_some() => {
-            if !is_store_reachable(&session, &holding.name).await {
-                warn_may_be_held(&holding.name);
+            if !is_store_reachable(&session, &lease.name).await {
+                warn_may_be_held(&lease.name);
             }
             Exit::NotAcquired(waiting.conflict_exit_code)
         }
-        StopReason::Defeated(Defeat::Store(error)) => store_failed(&error),
+        StopReason::Defeated(Defeat::Store(error)) => report_store_error(&error),
         StopReason::NotElected | StopReason::Defeated(_) => Exit::NotAcquired(waiting.conflict_exit_code),
         StopReason::Signal if was_lost => Exit::Lost(lost.lost_exit_code),
         StopReason::Signal => Exit::Done,
@@ -139,7 +149,7 @@ async fn wait_for_stop(
         tokio::select! {
             biased;
             Some(reason) = stop_rx.recv() => break reason,
-            signal = signals.next_end_beside(|| is_running.load(Ordering::Relaxed)) => {
+            signal = signals.next_shutdown_with_command(|| is_running.load(Ordering::Relaxed)) => {
                 set_shutdown_trigger(node, signal);
                 break StopReason::Signal;
             }
@@ -172,7 +182,7 @@ async fn lead(
             stop_tx.send(StopReason::Signal).ok();
         }
         RunOutcome::Exited { status, .. } if status.code() != 0 => {
-            say::note(format_args!(
+            stdio::report(format_args!(
                 "lease {}: the command ended with {status}; this host will try to lead again after a pause",
                 term.name()
             ));
@@ -206,7 +216,7 @@ impl Drop for RunningFlag {
 
 /// Returns `None` once this replica leads, or a reason to stop if `--wait` or `--try` gives up first.
 async fn wait_for_first_term(
-    waiting: &Waiting,
+    waiting: &WaitArgs,
     name: &LeaseName,
     session: &Session,
     node: &Node,
@@ -253,7 +263,7 @@ async fn wait_for_other_holder(name: &LeaseName, session: &Session, node: &Node)
             Ok(_) => failing_since = None,
             Err(error) => {
                 if failing_since.get_or_insert_with(tokio::time::Instant::now).elapsed() >= MAX_OUTAGE {
-                    let exit = store_failed(&error);
+                    let exit = report_store_error(&error);
                     warn_may_be_held(name);
                     return StopReason::Fatal(exit);
                 }
@@ -269,7 +279,7 @@ async fn is_store_reachable(session: &Session, name: &LeaseName) -> bool {
 
 /// Warns that a request whose answer was lost may have acquired the lease.
 fn warn_may_be_held(name: &LeaseName) {
-    say::note(format_args!(
+    stdio::report(format_args!(
         "lease {name} was not acquired, and the store does not answer; the work did not run, but the lease \
          may be held until its ttl ends"
     ));

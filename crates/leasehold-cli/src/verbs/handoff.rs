@@ -13,11 +13,12 @@ use super::status::named::Composite;
 use crate::{
     cli::{Common, Handoff},
     config,
-    duty::Drain,
     events::ms,
     exit::Exit,
-    observed, say,
-    session::{Session, change_failed, report_unknown, store_failed},
+    observability,
+    runner::Drain,
+    session::{Session, report_change_error, report_store_error, report_unknown},
+    stdio,
 };
 use leasehold::{
     LeaseName, ReplicaId,
@@ -53,16 +54,14 @@ pub(super) async fn handoff(handoff: Handoff, common: Common) -> Result<Exit, Ex
     let (exit, report) = match perform(&handoff, common, start).await {
         Ok(report) if report.has_other_leader_than(handoff.to.as_ref()) => (Exit::Aborted, report),
         Ok(report) => (report.outcome.exit(), report),
-        Err(exit) => (
-            exit,
-            Report {
-                may_have_happened: exit.may_have_happened(),
-                ..start.report(Verdict::Unknown, None, None)
-            },
-        ),
+        Err(exit) => {
+            let mut report = start.report(Verdict::Unknown, None, None);
+            report.may_have_happened = exit.may_have_happened();
+            (exit, report)
+        }
     };
     if handoff.json {
-        say::out(&(serde_json::to_string(&report).unwrap_or_default() + "\n")).ok();
+        stdio::write_stdout(&(serde_json::to_string(&report).unwrap_or_default() + "\n")).ok();
     }
     Ok(exit)
 }
@@ -93,43 +92,37 @@ impl RequestStart {
 /// Sends the request to the current leader, if there is one, and follows the handoff to its end.
 async fn perform(handoff: &Handoff, common: Common, start: RequestStart) -> Result<Report, Exit> {
     let session = Session::open(common).await?;
-    let name = &session.existing(&handoff.name).await?;
+    let name = &session.resolve_name(&handoff.name).await?;
     let read_start = Instant::now();
-    let record = session.ask(Verb::Inspect, session.store.inspect(name)).await?;
+    let record = session.request(Verb::Inspect, session.store.inspect(name)).await?;
     let exchange_time = read_start.elapsed() * READS_PER_EXCHANGE;
 
     let Some(claim) = record.claim().cloned() else {
         let why = explain_no_leader(name, &record, &session).await;
-        say::note(format_args!("lease {}: {why}", handoff.name));
+        stdio::report(format_args!("lease {}: {why}", handoff.name));
         return Ok(start.report(Verdict::Vacated, None, Some(why)));
     };
     if claim.replica.is_shared() {
         let why = "a shared term cannot be handed over; to end it, stop the members that share it, which `status` lists";
-        say::note(format_args!("lease {}: {why}", handoff.name));
+        stdio::report(format_args!("lease {}: {why}", handoff.name));
         return Ok(start.report(Verdict::Kept, None, Some(why.into())));
     }
 
     let within = match handoff.within {
         Some(within) => within,
-        None => {
-            let drain =
-                Drain::announced_by(&session, &claim.replica).await.map_err(|error| store_failed(&error))?;
-            // Allow several exchanges on a slow store: the leader spends only half of this time on finding a
-            // successor, and the first candidate may be dead.
-            DEFAULT_WITHIN.max(exchange_time * 3) + drain
-        }
+        None => default_time_limit(&session, &claim.replica, exchange_time).await?,
     };
 
     // The inbox gets a new id, because two readers of one inbox would take each other's messages.
     let reply_to = config::default_replica();
-    let inbox = session.ask(Verb::Inbox, session.store.inbox(&reply_to)).await?;
+    let inbox = session.request(Verb::Inbox, session.store.inbox(&reply_to)).await?;
     let request = Request {
         id: start.id,
         lease: name.clone(),
         to: handoff.to.clone().map_or(To::Anyone, To::Replica),
         within,
         reason: handoff.reason.as_str().into(),
-        trace: observed::current_trace(),
+        trace: observability::current_trace(),
     };
     let mut pending = PendingHandoff {
         session: &session,
@@ -143,14 +136,26 @@ async fn perform(handoff: &Handoff, common: Common, start: RequestStart) -> Resu
     };
 
     let change = format!("lease {name} is handed over");
-    pending.send_request().await.map_err(|error| change_failed(&error, &change))?;
+    pending.send_request().await.map_err(|error| report_change_error(&error, &change))?;
     // From here on the outcome of a failure is unknown, because the leader acts on the request without us.
     let report = pending.follow(inbox).await.map_err(|error| {
-        store_failed(&error);
+        report_store_error(&error);
         report_unknown(&change)
     })?;
     session.finish();
     Ok(report)
+}
+
+/// Returns the default of `--within`, which includes the time that the leader's command may take to drain.
+async fn default_time_limit(
+    session: &Session,
+    leader: &ReplicaId,
+    exchange_time: Duration,
+) -> Result<Duration, Exit> {
+    let drain = Drain::announced_by(session, leader).await.map_err(|error| report_store_error(&error))?;
+    // Allow several exchanges on a slow store: the leader spends only half of this time on finding a
+    // successor, and the first candidate may be dead.
+    Ok(DEFAULT_WITHIN.max(exchange_time * 3) + drain)
 }
 
 /// Explains why a name without a leader cannot be handed over.
@@ -231,7 +236,7 @@ impl PendingHandoff<'_> {
             if self.last_step.is_none() && last_request_at.elapsed() >= RESEND_AFTER.max(self.exchange_time) {
                 let is_first_resend = last_request_at == started_at;
                 if is_first_resend {
-                    say::to_a_person(format_args!(
+                    stdio::info(format_args!(
                         "lease {}: {} has not answered yet; only an election of leasehold can hand over",
                         self.request.lease, self.claim.replica
                     ));
@@ -279,7 +284,7 @@ impl PendingHandoff<'_> {
         };
 
         let why = format!("according to the store, {}{detail}", describe_holder(record));
-        say::note(format_args!("lease {}: {why}", self.request.lease));
+        stdio::report(format_args!("lease {}: {why}", self.request.lease));
         Some(self.start.report(verdict, record.claim().filter(|claim| **claim != self.claim), Some(why)))
     }
 
@@ -310,7 +315,7 @@ impl PendingHandoff<'_> {
             )
         };
         // Ignore a failed write, because the exit status still reports the result.
-        say::out(&format!("{line}\n")).ok();
+        stdio::write_stdout(&format!("{line}\n")).ok();
     }
 }
 

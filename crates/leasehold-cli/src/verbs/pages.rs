@@ -1,6 +1,6 @@
 //! `completions` and `man`: texts made from the definition of the command line.
 
-use crate::{cli, exit::Exit, say};
+use crate::{cli, exit::Exit, stdio};
 use clap_complete::Shell;
 use clap_mangen::Man;
 
@@ -21,7 +21,7 @@ pub(super) fn man(verb: Option<&str>) -> Exit {
         Some(verb) => match program.find_subcommand(verb) {
             Some(subcommand) => subcommand.clone(),
             None => {
-                say::note(format_args!("there is no command {verb:?}; see leasehold --help"));
+                stdio::report(format_args!("there is no command {verb:?}; see leasehold --help"));
                 return Exit::Usage;
             }
         },
@@ -30,13 +30,13 @@ pub(super) fn man(verb: Option<&str>) -> Exit {
     match Man::new(page).render(&mut text) {
         Ok(()) => write(&text),
         Err(error) => {
-            say::note(error);
+            stdio::report(error);
             Exit::Internal
         }
     }
 }
 
 fn write(text: &[u8]) -> Exit {
-    // `answer` ignores a closed pipe, so `leasehold man | head` succeeds.
-    say::answer(&String::from_utf8_lossy(text), Exit::Done)
+    // `print_result` ignores a closed pipe, so `leasehold man | head` succeeds.
+    stdio::print_result(&String::from_utf8_lossy(text), Exit::Done)
 }

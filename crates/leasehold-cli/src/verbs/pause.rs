@@ -8,8 +8,8 @@ use crate::{
     cli::{Common, Pause, Resume},
     events::Event,
     exit::Exit,
-    say,
-    session::{Session, change_failed},
+    session::{Session, report_change_error},
+    stdio,
 };
 use leasehold::{
     LeaseName,
@@ -30,8 +30,8 @@ pub(super) async fn pause(pause: Pause, common: Common) -> Result<Exit, Exit> {
 
 pub(super) async fn resume(resume: Resume, common: Common) -> Result<Exit, Exit> {
     let session = Session::open(common).await?;
-    let name = session.existing(&resume.name).await?;
-    let is_schedule = session.ask(Verb::ReadSchedule, session.store.ledger(&name)).await?.is_some();
+    let name = session.resolve_name(&resume.name).await?;
+    let is_schedule = session.request(Verb::ReadSchedule, session.store.ledger(&name)).await?.is_some();
     if !is_schedule && resume_shards::resume(&name, &session).await? {
         session.finish();
         return Ok(Exit::Done);
@@ -46,7 +46,7 @@ pub(super) async fn resume(resume: Resume, common: Common) -> Result<Exit, Exit>
     let (reports, range) = change_ledger(&session, &resume.name, "resumed", unpause).await?;
     if let Some(last) = reports.last() {
         let count = reports.len() as u64 + range.map_or(0, |range| range.count);
-        say::note(format_args!("slots skipped because of the pause: {count}, up to {}", last.slot));
+        stdio::report(format_args!("slots skipped because of the pause: {count}, up to {}", last.slot));
     }
 
     let skip_events =
@@ -67,7 +67,7 @@ async fn change_ledger<A>(
     action: &str,
     modify: impl Fn(&mut Ledger, Slot) -> A + Send + Sync,
 ) -> Result<A, Exit> {
-    let name = &session.existing(name).await?;
+    let name = &session.resolve_name(name).await?;
     let current = ledger_of(session, name).await?;
     let now = now();
     let ledger = current.ledger.clone();
@@ -75,6 +75,6 @@ async fn change_ledger<A>(
         change(&*session.store, name, Some(current), || (*ledger).clone(), |ledger| modify(ledger, now));
     let result = session.handle.ask(Verb::WriteSchedule, || update).await;
     let (output, _stored_ledger) =
-        result.map_err(|error| change_failed(&error, format_args!("schedule {name} was {action}")))?;
+        result.map_err(|error| report_change_error(&error, format_args!("schedule {name} was {action}")))?;
     Ok(output)
 }

@@ -7,8 +7,8 @@ use super::progress::Progress;
 use crate::{
     cli::{Common, Prune},
     exit::Exit,
-    say::{self, Unwritten},
-    session::{Session, report_unknown, store_failed},
+    session::{Session, report_store_error, report_unknown},
+    stdio::{self, StdoutError},
 };
 use leasehold::store::{StoreError, listing::PruneOptions};
 
@@ -19,7 +19,7 @@ pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
     options.dry_run = prune.dry_run;
     let action_label = if prune.dry_run { "to remove" } else { "removed" };
     if let Some(prefix) = &prune.retired {
-        options.retired = Some(session.existing(prefix).await?);
+        options.retired = Some(session.resolve_name(prefix).await?);
     }
 
     // Each request has the store's time limit. The prune as a whole has none.
@@ -36,7 +36,7 @@ pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
         let step = step.map_err(|error| {
             // An error before the first page comes from the listing, which removes nothing.
             let may_have_removed = examined > 0 && !prune.dry_run;
-            if may_have_removed { report_partial_prune(&error, removed) } else { store_failed(&error) }
+            if may_have_removed { report_partial_prune(&error, removed) } else { report_store_error(&error) }
         })?;
 
         examined += step.examined;
@@ -44,24 +44,24 @@ pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
         marks += step.marks;
         in_use += step.in_use;
         for error in &step.unreadable {
-            exit = store_failed(error);
+            exit = report_store_error(error);
         }
 
         let names: String = step.leases.iter().map(|name| format!("{name}\n")).collect();
         // Keep pruning if the pipe was merely closed, as in `prune | head`.
-        if let Err(write_error @ Unwritten::Failed(_)) = say::out(&names) {
+        if let Err(write_error @ StdoutError::Failed(_)) = stdio::write_stdout(&names) {
             return Err(write_error.exit());
         }
     }
 
     if marks > 0 {
-        say::to_a_person(format_args!("fence marks {action_label}: {marks}"));
+        stdio::info(format_args!("fence marks {action_label}: {marks}"));
     }
     if prune.dry_run {
-        say::to_a_person("this was a dry run: nothing was removed");
+        stdio::info("this was a dry run: nothing was removed");
     }
     if in_use > 0 {
-        say::note(format_args!(
+        stdio::report(format_args!(
             "vacant leases kept for a candidate, a schedule or a running group: {in_use}"
         ));
     }
@@ -70,7 +70,7 @@ pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
 
 /// Reports an error that has interrupted the removal, and returns the exit status.
 fn report_partial_prune(error: &StoreError, removed: usize) -> Exit {
-    let exit = store_failed(error);
-    say::note(format_args!("stopped after removing {removed} leases; run it again for the rest"));
+    let exit = report_store_error(error);
+    stdio::report(format_args!("stopped after removing {removed} leases; run it again for the rest"));
     if error.is_unknown() { report_unknown("more was removed than is listed") } else { exit }
 }

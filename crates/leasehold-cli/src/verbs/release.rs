@@ -5,8 +5,8 @@ use crate::{
     cli::{Common, Release},
     events::Event,
     exit::Exit,
-    say,
-    session::{Session, change_failed},
+    session::{Session, report_change_error},
+    stdio,
 };
 use leasehold::{
     LeaseName,
@@ -17,10 +17,10 @@ use std::time::Duration;
 pub(super) async fn release(release: Release, common: Common) -> Result<Exit, Exit> {
     let session = Session::open(common).await?;
     let Release { name, reason, .. } = release;
-    let name = session.existing(&name).await?;
+    let name = session.resolve_name(&name).await?;
     let force = || async { Ok(session.store.force_release(&name, &session.replica, &reason).await) };
     let report_failure =
-        |error: StoreError| change_failed(&error, format_args!("the term of lease {name} was ended"));
+        |error: StoreError| report_change_error(&error, format_args!("the term of lease {name} was ended"));
     let exit = match session.handle.ask(Verb::ForceRelease, force).await.map_err(report_failure)? {
         Force::Forced { fence, replica } => {
             let by = session.replica.to_string();
@@ -32,7 +32,7 @@ pub(super) async fn release(release: Release, common: Common) -> Result<Exit, Ex
             } else {
                 format!("the term of replica {replica} under fence {fence} was ended")
             };
-            say::out(&format!("lease {name}: {summary}\n")).ok();
+            stdio::write_stdout(&format!("lease {name}: {summary}\n")).ok();
             Exit::Done
         }
         Force::Vacant => report_vacant(&name, &session).await,
@@ -61,11 +61,11 @@ async fn report_vacant(name: &LeaseName, session: &Session) -> Exit {
             }
             // This exits with 0 for compatibility with existing scripts.
             Some(composite) => {
-                say::out(&format!("nothing was released: {name} is {composite}\n")).ok();
+                stdio::write_stdout(&format!("nothing was released: {name} is {composite}\n")).ok();
                 return Exit::Done;
             }
         },
     };
-    say::out(&format!("lease {name}: no replica holds it{hint}\n")).ok();
+    stdio::write_stdout(&format!("lease {name}: no replica holds it{hint}\n")).ok();
     Exit::Done
 }

@@ -6,8 +6,8 @@
 use super::status::{groups::Group, named};
 use crate::{
     exit::Exit,
-    say,
-    session::{Session, change_failed, store_failed},
+    session::{Session, report_change_error, report_store_error},
+    stdio,
 };
 use leasehold::{
     LeaseName,
@@ -21,7 +21,7 @@ pub(super) async fn resume(name: &LeaseName, session: &Session) -> Result<bool, 
     for candidate in [name.as_str()].into_iter().chain(Group::possible_owners(name)) {
         let Ok(group) = LeaseName::from_stored(candidate) else { continue };
         let read = Box::pin(named::read_group(group.as_str(), &session.store));
-        let Some((_, records)) = session.ask(Verb::List, read).await? else { continue };
+        let Some((_, records)) = session.request(Verb::List, read).await? else { continue };
         let is_whole_group = group == *name;
         let is_selected = |lease: &LeaseName| is_whole_group || lease == name;
         let mut shards = Vec::new();
@@ -29,7 +29,9 @@ pub(super) async fn resume(name: &LeaseName, session: &Session) -> Result<bool, 
             match record {
                 Ok(record) if is_selected(&record.name) => shards.push(record),
                 // An unreadable record matters only if it may be one of the selected shards.
-                Err(error) if error.lease().is_none_or(is_selected) => return Err(store_failed(&error)),
+                Err(error) if error.lease().is_none_or(is_selected) => {
+                    return Err(report_store_error(&error));
+                }
                 _ => {}
             }
         }
@@ -43,16 +45,17 @@ pub(super) async fn resume(name: &LeaseName, session: &Session) -> Result<bool, 
 
 /// Resumes those of `shards` that are paused, and prints a line for each.
 async fn end_pauses(group: &LeaseName, shards: &[LeaseRecord], session: &Session) -> Result<(), Exit> {
-    let suspects = Suspects::read(&session.handle, group).await.map_err(|error| store_failed(&error))?;
+    let suspects =
+        Suspects::read(&session.handle, group).await.map_err(|error| report_store_error(&error))?;
     let paused: Vec<_> =
         shards.iter().filter_map(|shard| Some((&shard.name, suspects.pause_of(shard)?))).collect();
     if paused.is_empty() {
-        say::note("no shard was resumed, because none of that name is paused");
+        stdio::report("no shard was resumed, because none of that name is paused");
     }
     for (lease, pause) in paused {
         let result = pause.end(&session.handle, group).await;
-        result.map_err(|error| change_failed(&error, format_args!("{lease} was resumed")))?;
-        say::out(&format!("{lease} is resumed\n")).ok();
+        result.map_err(|error| report_change_error(&error, format_args!("{lease} was resumed")))?;
+        stdio::write_stdout(&format!("{lease} is resumed\n")).ok();
     }
     Ok(())
 }

@@ -3,18 +3,18 @@
 //! With `--limit`, the name is a semaphore, and the command holds one of its *places*, the leases
 //! `NAME/place/N`. With `--shared`, it holds the lease together with other *sharers*, as under a read lock.
 
-use super::{command_runner, reaper_and_signals, timing};
+use super::{command_runner, reaper_and_signals, validate_timing};
 use crate::{
     ancestor,
-    cli::{Common, Run, Waiting},
+    cli::{Common, Run, Sharing, WaitArgs},
     closing,
-    duty::RunOutcome,
     exit::Exit,
-    observed::Observed,
-    say,
+    observability::Observability,
+    runner::RunOutcome,
     session::Session,
     signals::{self, Signals},
-    supervise::Passing,
+    stdio,
+    supervise::Forwarding,
     systemd,
 };
 use leasehold::{
@@ -41,14 +41,14 @@ const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(2);
 /// How much longer the wait lasts before it is checked for a deadlock.
 const DEADLOCK_WARNING_DELAY: Duration = Duration::from_secs(8);
 
-pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result<Exit, Exit> {
-    let Run { limit, sharing, holding, waiting, lost, command } = run;
-    let timing = timing(&holding)?;
+pub(super) async fn run(run: Run, common: Common, observability: &Observability) -> Result<Exit, Exit> {
+    let Run { limit, sharing, lease, waiting, lost, command } = run;
+    let timing = validate_timing(&lease)?;
     let mut names = sharing.others();
-    names.insert(holding.name.clone());
+    names.insert(lease.name.clone());
     let names = Vec::from_iter(names);
     if names.len() > MAX_NAMES {
-        say::note(ConfigError::TooManyNames { names: names.len(), max: MAX_NAMES });
+        stdio::report(ConfigError::TooManyNames { names: names.len(), max: MAX_NAMES });
         return Err(Exit::Usage);
     }
 
@@ -60,27 +60,16 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
     let session = Session::wait_for(common, store_wait, &mut signals).await?;
     let open_duration = open_start.elapsed();
 
-    // Refuse to wait for a lease that an outer `leasehold` holds.
-    let awaited_leases = if let Some(limit) = limit {
-        let places = (0..limit).filter_map(|place| place_lease(&holding.name, place));
-        if !waiting.try_once {
-            ancestor::refuse_deadlock(&session, places, waiting.conflict_exit_code).await?;
-        }
+    refuse_nested_hold(&session, &lease.name, &names, limit, &sharing, &waiting).await?;
+    let awaited_leases = match limit {
         // The first place stands for the semaphore in reports of a long wait.
-        Vec::from_iter(place_lease(&holding.name, 0))
-    } else {
-        // `--try` cannot deadlock. A nested sharer is refused anyway, because its attempt would succeed or
-        // fail by chance, depending on whether a writer is waiting.
-        if !waiting.try_once || sharing.shared || names.len() > 1 {
-            for name in &names {
-                ancestor::refuse_deadlock(&session, [name.clone()], waiting.conflict_exit_code).await?;
-            }
-        }
-        names.clone()
+        Some(_) => Vec::from_iter(place_lease(&lease.name, 0)),
+        None => names.clone(),
     };
 
-    let node = session.node(observed).await?;
-    let mut runner = command_runner(&holding, &timing, command, &session, &reaper, Passing::All, observed)?;
+    let node = session.node(observability).await?;
+    let mut runner =
+        command_runner(&lease, &timing, command, &session, &reaper, Forwarding::All, observability)?;
     runner.other_leases.extend(sharing.others());
 
     let has_started = Arc::new(AtomicBool::new(false));
@@ -88,7 +77,7 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
     let work = move |place: Option<u32>, term| async move {
         started_flag.store(true, Ordering::Relaxed);
         if let Some(place) = place {
-            runner = runner.with("LEASEHOLD_PLACE", place.to_string());
+            runner = runner.with_env("LEASEHOLD_PLACE", place.to_string());
         }
         Ok::<_, Infallible>(runner.run(&term, &mut command_signals).await)
     };
@@ -97,7 +86,7 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
     macro_rules! configured {
         ($builder:expr) => {{
             let builder = $builder.ttl(timing.ttl()).grace(timing.grace());
-            let builder = builder.crash_witness(holding.crash_witness).priority(waiting.priority);
+            let builder = builder.crash_witness(lease.crash_witness).priority(waiting.priority);
             match (waiting.try_once, waiting.wait) {
                 (true, _) => builder.try_once(),
                 (false, Some(at_most)) => builder.wait(at_most),
@@ -108,11 +97,11 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
     let hold = async {
         match limit {
             Some(limit) => {
-                configured!(node.semaphore(&holding.name, limit))
+                configured!(node.semaphore(&lease.name, limit))
                     .hold(|place, term| work(Some(place), term))
                     .await
             }
-            None => configured!(sharing.apply(node.lease(&holding.name))).hold(|term| work(None, term)).await,
+            None => configured!(sharing.apply(node.lease(&lease.name))).hold(|term| work(None, term)).await,
         }
     };
     let reports = async {
@@ -121,11 +110,11 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
             report_nested_wait(&session, &awaited_leases, &has_started).await;
         }
     };
-    let result = until_asked_to_end(hold, &mut signals, &has_started, reports).await;
+    let result = until_shutdown(hold, &mut signals, &has_started, reports).await;
 
     // Releases a lease that an aborted request may have acquired. If that takes too long, the lease expires.
-    closing::close(&node, &holding.name, open_duration).await;
-    reaper.settle().await;
+    closing::close(&node, &lease.name, open_duration).await;
+    reaper.kill_remaining().await;
 
     let exit = match result {
         Ok(Err(HoldError::NotAcquired {
@@ -142,6 +131,34 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
     Ok(exit)
 }
 
+/// Fails if an outer `leasehold` holds what this run would wait for: all places of the semaphore `name` if
+/// there is a `limit`, and otherwise any of `all_names`.
+async fn refuse_nested_hold(
+    session: &Session,
+    name: &LeaseName,
+    all_names: &[LeaseName],
+    limit: Option<u32>,
+    sharing: &Sharing,
+    waiting: &WaitArgs,
+) -> Result<(), Exit> {
+    if let Some(limit) = limit {
+        if waiting.try_once {
+            return Ok(());
+        }
+        let places = (0..limit).filter_map(|place| place_lease(name, place));
+        return ancestor::refuse_deadlock(session, places, waiting.conflict_exit_code).await;
+    }
+
+    // `--try` cannot deadlock. A nested sharer is refused anyway, because its attempt would succeed or fail
+    // by chance, depending on whether a writer is waiting.
+    if !waiting.try_once || sharing.shared || all_names.len() > 1 {
+        for lease_name in all_names {
+            ancestor::refuse_deadlock(session, [lease_name.clone()], waiting.conflict_exit_code).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Returns the lease of a place, or `None` if its name is too long. The semaphore reports that error itself.
 fn place_lease(semaphore: &LeaseName, place: u32) -> Option<LeaseName> {
     LeaseName::new(format!("{semaphore}/place/{place}")).ok()
@@ -150,16 +167,16 @@ fn place_lease(semaphore: &LeaseName, place: u32) -> Option<LeaseName> {
 /// Reports that no place was free. That is expected with `--try`, so only a terminal is told then.
 fn report_full_semaphore(name: &LeaseName, defeat: &Defeat) {
     match defeat {
-        Defeat::Busy(_) => say::to_a_person(format_args!("all places of semaphore {name} are taken")),
+        Defeat::Busy(_) => stdio::info(format_args!("all places of semaphore {name} are taken")),
         _ => {
-            say::note(format_args!("no place of semaphore {name} was acquired within the time limit"));
+            stdio::report(format_args!("no place of semaphore {name} was acquired within the time limit"));
         }
     }
 }
 
 /// Waits for the lease and the command. A termination signal ends the wait for the lease; later signals go to
 /// the command.
-async fn until_asked_to_end<T>(
+async fn until_shutdown<T>(
     hold: impl Future<Output = T>,
     signals: &mut Signals,
     has_started: &AtomicBool,
@@ -175,7 +192,7 @@ async fn until_asked_to_end<T>(
             signal = signals.next() => match signal {
                 _ if has_started.load(Ordering::Relaxed) => {}
                 Signal::TSTP => signals::pause(),
-                signal if signals.asks_to_end(signal) => return Err(signal),
+                signal if signals.requests_shutdown(signal) => return Err(signal),
                 _ => {}
             },
             () = &mut reports, if is_unreported && !has_started.load(Ordering::Relaxed) => is_unreported = false,
@@ -194,7 +211,7 @@ async fn report_wait(session: &Session, names: &[LeaseName], has_started: &Atomi
     if std::io::stderr().is_terminal() {
         let held_by =
             if replica.is_shared() { "sharers hold".into() } else { format!("replica {replica} holds") };
-        say::note(format_args!("waiting for lease {name}, which {held_by} under fence {fence}"));
+        stdio::report(format_args!("waiting for lease {name}, which {held_by} under fence {fence}"));
     }
 }
 
@@ -204,7 +221,7 @@ async fn report_nested_wait(session: &Session, names: &[LeaseName], has_started:
     if !has_started.load(Ordering::Relaxed)
         && let Some(claim) = blocking_claim(session, names).await
     {
-        ancestor::warn_of_order(session, &claim.name).await;
+        ancestor::warn_of_lock_order(session, &claim.name).await;
     }
 }
 
@@ -232,12 +249,12 @@ async fn blocking_claim(session: &Session, names: &[LeaseName]) -> Option<Claim>
 fn exit_status(
     names: &[LeaseName],
     result: Result<Finished<RunOutcome>, HoldError>,
-    waiting: &Waiting,
+    waiting: &WaitArgs,
     lost: Exit,
 ) -> Exit {
     let finished = match result {
         Ok(finished) => finished,
-        Err(error) => return hold_failed(&error, waiting.conflict_exit_code, lost),
+        Err(error) => return report_hold_error(&error, waiting.conflict_exit_code, lost),
     };
     if let Some(cause) = finished.lost {
         // With `LastCall`, the command was stopped before the lease expired.
@@ -247,11 +264,11 @@ fn exit_status(
         };
         let which = if names.len() == 1 { "lease" } else { "one of the leases" };
         let names = Vec::from_iter(names.iter().map(ToString::to_string)).join(", ");
-        say::note(format_args!("{which} {names} was lost before the command ended: {cause}{caveat}"));
+        stdio::report(format_args!("{which} {names} was lost before the command ended: {cause}{caveat}"));
         return lost;
     }
     if let Some(Release::Refused(error) | Release::Unknown(error)) = &finished.release {
-        say::note(format_args!(
+        stdio::report(format_args!(
             "the store did not confirm the release, so the lease may stay held until it expires: {error}"
         ));
     }
@@ -265,13 +282,13 @@ fn exit_status(
 }
 
 /// Reports why the lease was not acquired, or was lost.
-pub(super) fn hold_failed(error: &HoldError, conflict_exit_code: u8, lost: Exit) -> Exit {
+pub(super) fn report_hold_error(error: &HoldError, conflict_exit_code: u8, lost: Exit) -> Exit {
     let not_acquired = Exit::NotAcquired(conflict_exit_code);
     let exit = match error {
         HoldError::Config(_) => Exit::Usage,
         HoldError::NotAcquired { defeat: Defeat::Busy(_), .. } => {
             // This is normal on all but one of the hosts that run the same job.
-            say::to_a_person(error);
+            stdio::info(error);
             return not_acquired;
         }
         HoldError::NotAcquired { defeat, .. } => match defeat {
@@ -280,11 +297,11 @@ pub(super) fn hold_failed(error: &HoldError, conflict_exit_code: u8, lost: Exit)
         },
         HoldError::Lost(why) => {
             let cause = &why.cause;
-            say::note(format_args!("lease {} was lost: {cause}", why.name));
+            stdio::report(format_args!("lease {} was lost: {cause}", why.name));
             return lost;
         }
         _ => Exit::Internal,
     };
-    say::note(error);
+    stdio::report(error);
     exit
 }

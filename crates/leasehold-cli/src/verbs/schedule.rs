@@ -14,12 +14,12 @@ use super::{
     timetable::{self, now},
 };
 use crate::{
-    child::{ChildStatus, Order},
-    cli::{ByHand, Common, Named, Next, Schedule},
+    child::{ChildStatus, CommandSpec},
+    cli::{Common, ManualRun, Next, Schedule, ScheduleName},
     exit::Exit,
-    observed::Observed,
-    say,
-    session::{Session, change_failed},
+    observability::Observability,
+    session::{Session, report_change_error},
+    stdio,
 };
 use history::Row;
 use leasehold::{
@@ -33,12 +33,16 @@ use leasehold::{
 use std::collections::BTreeMap;
 use tokio::sync::watch;
 
-pub(super) async fn perform(verb: Schedule, common: Common, observed: &Observed) -> Result<Exit, Exit> {
+pub(super) async fn perform(
+    verb: Schedule,
+    common: Common,
+    observability: &Observability,
+) -> Result<Exit, Exit> {
     match verb {
         Schedule::Next(args) => next(args, common).await,
         Schedule::List(args) => list::list(args, common).await,
         Schedule::History(args) => history::history(args, common).await,
-        Schedule::Run(by_hand) => run(by_hand, None, common, observed).await,
+        Schedule::Run(manual_run) => run(manual_run, None, common, observability).await,
         Schedule::Remove(args) => remove(args, common).await,
     }
 }
@@ -64,9 +68,9 @@ async fn next(next: Next, common: Common) -> Result<Exit, Exit> {
     } else {
         let name = LeaseName::from_stored(next.what.as_str()).map_err(usage_error)?;
         let session = Session::open_to_read(common).await?;
-        let ledger = ledger_of(&session, &session.existing(&name).await?).await?.ledger;
+        let ledger = ledger_of(&session, &session.resolve_name(&name).await?).await?.ledger;
         if let Some(paused) = &ledger.paused {
-            say::note(format_args!("schedule {name} is paused: {}", paused.reason));
+            stdio::report(format_args!("schedule {name} is paused: {}", paused.reason));
         }
         (ledger.definition.timetable.clone(), now().max(ledger.through))
     };
@@ -77,7 +81,7 @@ async fn next(next: Next, common: Common) -> Result<Exit, Exit> {
         )));
     }
     if let Some(warning) = timetable.ambiguity() {
-        say::note(warning);
+        stdio::report(warning);
     }
 
     let line = |slot| match (next.json, timetable.local(slot)) {
@@ -85,18 +89,18 @@ async fn next(next: Next, common: Common) -> Result<Exit, Exit> {
         (false, local) => format!("{slot}  {local}\n"),
     };
     let slots = timetable.after(next.after.unwrap_or(after)).take(next.count.into());
-    Ok(say::answer(&slots.map(line).collect::<String>(), Exit::Done))
+    Ok(stdio::print_result(&slots.map(line).collect::<String>(), Exit::Done))
 }
 
-/// Runs slots by hand. `order` replaces the command, for a job of a crontab.
+/// Runs slots by hand. `spec` replaces the command, for a job of a crontab.
 pub(super) async fn run(
-    by_hand: ByHand,
-    order: Option<Order>,
+    manual_run: ManualRun,
+    spec: Option<CommandSpec>,
     common: Common,
-    observed: &Observed,
+    observability: &Observability,
 ) -> Result<Exit, Exit> {
-    let ByHand { holding, at, from, to, at_most_for, lost, command, .. } = &by_hand;
-    let name = &holding.name;
+    let ManualRun { lease, at, from, to, at_most_for, lost, command, .. } = &manual_run;
+    let name = &lease.name;
     if let Some((from, to)) = from.zip(*to)
         && from > to
     {
@@ -110,13 +114,12 @@ pub(super) async fn run(
     // Collect the outcomes here, because `backfill` returns none if a signal or a lost lease interrupts it.
     let runs = watch::Sender::new(BTreeMap::new());
     let run_slots = async |timing: &Timing, node: &Node, mut command: SlotCommand| {
-        if by_hand.json {
+        if manual_run.json {
             command.send_output_to_stderr();
         }
         let runs = runs.clone();
         let job = move |run| run_and_record(command.clone(), run, runs.clone());
-        let schedule =
-            with_lease_options(node.schedule(name, AtMostOnce), holding, timing).attach(job).await?;
+        let schedule = with_lease_options(node.schedule(name, AtMostOnce), lease, timing).attach(job).await?;
         let timetable = schedule.definition().await?.timetable;
         match first_slot.zip(last_slot) {
             Some((from, to)) => schedule.backfill(from..=to).await.map(|_| timetable),
@@ -124,22 +127,22 @@ pub(super) async fn run(
         }
     };
     let one_shot = OneShot {
-        holding,
+        lease,
         command,
         at_most_for: *at_most_for,
         lost,
         is_manual: true,
-        output: by_hand.output,
-        order,
+        output: manual_run.output,
+        spec,
     };
-    let result = slot::perform(one_shot, common, observed, run_slots).await;
+    let result = slot::perform(one_shot, common, observability, run_slots).await;
 
     let runs = runs.borrow();
     // Manual runs are not retried.
     let attempts = 1;
     let rows: Vec<_> =
         runs.iter().map(|(slot, outcome)| Row::from_outcome(*slot, outcome, attempts)).collect();
-    let answer = |exit| if by_hand.json { say::answer(&json(&rows), exit) } else { exit };
+    let answer = |exit| if manual_run.json { stdio::print_result(&json(&rows), exit) } else { exit };
     let (timetable, exits) = result.map_err(answer)?;
     if runs.is_empty() {
         let hint = match first_slot.and_then(|from| timetable.next(from)) {
@@ -183,9 +186,9 @@ async fn run_and_record(
     result
 }
 
-async fn remove(args: Named, common: Common) -> Result<Exit, Exit> {
+async fn remove(args: ScheduleName, common: Common) -> Result<Exit, Exit> {
     let report_failure = |exit: Exit| match exit.may_have_happened() {
-        Some(may) if args.json => say::answer(
+        Some(may) if args.json => stdio::print_result(
             &json(&[serde_json::json!({ "schedule": args.name.to_string(), "may_have_happened": may })]),
             exit,
         ),
@@ -194,17 +197,19 @@ async fn remove(args: Named, common: Common) -> Result<Exit, Exit> {
     remove_ledger(&args, common).await.map_err(report_failure)
 }
 
-async fn remove_ledger(args: &Named, common: Common) -> Result<Exit, Exit> {
+async fn remove_ledger(args: &ScheduleName, common: Common) -> Result<Exit, Exit> {
     let session = Session::open(common).await?;
-    let name = &session.existing(&args.name).await?;
+    let name = &session.resolve_name(&args.name).await?;
     // Stop only if the ledger is known to be missing. A read error is ignored, so that a damaged ledger can
     // be removed.
-    if let Ok(None) = session.ask(Verb::ReadSchedule, async { Ok(session.store.ledger(name).await) }).await? {
+    if let Ok(None) =
+        session.request(Verb::ReadSchedule, async { Ok(session.store.ledger(name).await) }).await?
+    {
         return Err(not_found(&session, name).await);
     }
     let result = session.handle.ask(Verb::WriteSchedule, || session.store.remove_ledger(name)).await;
-    result.map_err(|error| change_failed(&error, format_args!("schedule {name} was removed")))?;
-    say::to_a_person(format_args!("schedule {name} is removed; a host that still runs it creates it again"));
+    result.map_err(|error| report_change_error(&error, format_args!("schedule {name} was removed")))?;
+    stdio::info(format_args!("schedule {name} is removed; a host that still runs it creates it again"));
     let output = json(&[serde_json::json!({ "schedule": name.to_string(), "removed": true })]);
-    Ok(if args.json { say::answer(&output, Exit::Done) } else { Exit::Done })
+    Ok(if args.json { stdio::print_result(&output, Exit::Done) } else { Exit::Done })
 }

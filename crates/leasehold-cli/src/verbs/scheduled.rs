@@ -5,12 +5,12 @@
 
 use super::{on_failure::OnFailure, status::named::Composite};
 use crate::{
-    cli::{Holding, Promised},
-    duty::{CommandRunner, RunOutcome},
+    cli::{ExecutionArgs, LeaseArgs},
     exit::Exit,
-    say,
-    session::{Session, store_failed},
+    runner::{CommandRunner, RunOutcome},
+    session::{Session, report_store_error},
     signals::Signals,
+    stdio,
 };
 use leasehold::{
     BoxError, LeaseName,
@@ -68,7 +68,7 @@ impl SlotCommand {
         self.runner.command.send_output_to_stderr();
     }
 
-    /// See [`Order::digest`](crate::child::Order::digest).
+    /// See [`CommandSpec::digest`](crate::child::CommandSpec::digest).
     pub(super) fn digest(&self) -> String {
         self.runner.command.digest()
     }
@@ -83,13 +83,13 @@ impl SlotCommand {
         &self,
         schedule: ScheduleBuilder<P>,
         name: &LeaseName,
-        promised: &Promised,
+        execution: &ExecutionArgs,
     ) -> ScheduleBuilder<P> {
-        let schedule = match promised.retry_pause {
+        let schedule = match execution.retry_pause {
             Some(pause) => schedule.retry_pause(pause),
             None => schedule,
         };
-        let Some(script) = &promised.on_failure else { return schedule };
+        let Some(script) = &execution.on_failure else { return schedule };
         let hook = OnFailure::new(name, script, &self.runner);
         schedule.on_failure(move |failure| hook.clone().run(failure))
     }
@@ -170,10 +170,10 @@ impl Drop for RunningGuard {
 /// Applies the options for the lease of a slot.
 pub(super) fn with_lease_options<P: Promise>(
     schedule: ScheduleBuilder<P>,
-    holding: &Holding,
+    lease: &LeaseArgs,
     timing: &Timing,
 ) -> ScheduleBuilder<P> {
-    schedule.ttl(timing.ttl()).grace(timing.grace()).crash_witness(holding.crash_witness)
+    schedule.ttl(timing.ttl()).grace(timing.grace()).crash_witness(lease.crash_witness)
 }
 
 /// Refuses a store in the memory of this process.
@@ -181,7 +181,7 @@ pub(super) fn require_shared_store(session: &Session) -> Result<(), Exit> {
     if session.store.capabilities().reach != Reach::Process {
         return Ok(());
     }
-    say::note(format_args!(
+    stdio::report(format_args!(
         "only this process can see {}, so it cannot record which slots were run; use another store with \
          --store",
         session.store.address()
@@ -191,13 +191,13 @@ pub(super) fn require_shared_store(session: &Session) -> Result<(), Exit> {
 
 /// Reports a usage error.
 pub(super) fn usage_error(why: impl std::fmt::Display) -> Exit {
-    say::note(why);
+    stdio::report(why);
     Exit::Usage
 }
 
 /// Returns the ledger of a schedule that must exist.
 pub(super) async fn ledger_of(session: &Session, name: &LeaseName) -> Result<StoredLedger, Exit> {
-    match session.ask(Verb::ReadSchedule, session.store.ledger(name)).await? {
+    match session.request(Verb::ReadSchedule, session.store.ledger(name)).await? {
         Some(ledger) => Ok(ledger),
         None => Err(not_found(session, name).await),
     }
@@ -214,11 +214,11 @@ pub(super) async fn not_found(session: &Session, name: &LeaseName) -> Exit {
 }
 
 /// Reports why a schedule cannot run. `slot` reports lost leases itself.
-pub(super) fn schedule_failed(error: &ScheduleError) -> Exit {
+pub(super) fn report_schedule_error(error: &ScheduleError) -> Exit {
     if let ScheduleError::Store(error) = error {
-        return store_failed(error);
+        return report_store_error(error);
     }
-    say::note(error);
+    stdio::report(error);
     match error {
         ScheduleError::Start(_) | ScheduleError::Hold(_) => Exit::Internal,
         _ => Exit::Usage,

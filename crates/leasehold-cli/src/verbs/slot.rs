@@ -5,23 +5,23 @@
 
 use super::{
     command_runner, reaper_and_signals,
-    run::hold_failed,
+    run::report_hold_error,
     scheduled::{
-        CommandEnd, REAP_TIMEOUT, SlotCommand, ledger_of, require_shared_store, schedule_failed,
+        CommandEnd, REAP_TIMEOUT, SlotCommand, ledger_of, report_schedule_error, require_shared_store,
         with_lease_options,
     },
-    timing,
+    validate_timing,
 };
 use crate::{
     ancestor,
-    child::Order,
-    cli::{Common, Holding, Losing, Output, Slot},
+    child::CommandSpec,
+    cli::{Common, LeaseArgs, LossArgs, Output, Slot},
     exit::Exit,
-    observed::Observed,
-    say,
+    observability::Observability,
     session::Session,
     signals::Signals,
-    supervise::Passing,
+    stdio,
+    supervise::Forwarding,
 };
 use leasehold::{
     Node,
@@ -34,40 +34,41 @@ use tokio::sync::mpsc::UnboundedReceiver;
 /// How long to wait for an unreachable store. A slot is lost if no host reaches the store.
 const STORE_WAIT: Duration = Duration::from_secs(60);
 
-pub(super) async fn slot(slot: Slot, common: Common, observed: &Observed) -> Result<Exit, Exit> {
-    if let Some(warning) = slot.promised.unused() {
-        say::note(warning);
+pub(super) async fn slot(slot: Slot, common: Common, observability: &Observability) -> Result<Exit, Exit> {
+    if let Some(warning) = slot.execution.unused_warning() {
+        stdio::report(warning);
     }
 
-    let name = &slot.holding.name;
-    let run_with_promise = async |timing: &Timing, node: &Node, command| match slot.promised.repeated() {
+    let name = &slot.lease.name;
+    let run_with_promise = async |timing: &Timing, node: &Node, command| match slot.execution.at_least_once()
+    {
         None => run_slot(node.schedule(name, AtMostOnce), &slot, timing, command).await,
         Some(promise) => run_slot(node.schedule(name, promise), &slot, timing, command).await,
     };
     let one_shot = OneShot {
-        holding: &slot.holding,
+        lease: &slot.lease,
         command: &slot.command,
-        at_most_for: slot.promised.at_most_for,
+        at_most_for: slot.execution.at_most_for,
         lost: &slot.lost,
         is_manual: false,
         output: slot.output,
-        order: None,
+        spec: None,
     };
-    let (outcome, exits) = perform(one_shot, common, observed, run_with_promise).await?;
+    let (outcome, exits) = perform(one_shot, common, observability, run_with_promise).await?;
     Ok(exit_status(&slot, outcome, exits.last().copied().unwrap_or(Exit::Done)))
 }
 
 /// The settings of a process that runs some slots and then exits: `slot`, `schedule run` or `crontab --run`.
 pub(super) struct OneShot<'a> {
-    pub(super) holding: &'a Holding,
+    pub(super) lease: &'a LeaseArgs,
     pub(super) command: &'a [OsString],
     pub(super) at_most_for: Option<Duration>,
-    pub(super) lost: &'a Losing,
+    pub(super) lost: &'a LossArgs,
     /// A manual run needs an existing schedule, and does not wait for the store.
     pub(super) is_manual: bool,
     pub(super) output: Output,
     /// Replaces `command`, for a job of a crontab.
-    pub(super) order: Option<Order>,
+    pub(super) spec: Option<CommandSpec>,
 }
 
 /// Starts a node, calls `run`, and shuts the node down. Returns what `run` returns, and the status of each
@@ -75,19 +76,26 @@ pub(super) struct OneShot<'a> {
 pub(super) async fn perform<T>(
     one_shot: OneShot<'_>,
     common: Common,
-    observed: &Observed,
+    observability: &Observability,
     run: impl AsyncFnOnce(&Timing, &Node, SlotCommand) -> Result<T, ScheduleError>,
 ) -> Result<(T, Vec<Exit>), Exit> {
-    let timing = timing(one_shot.holding)?;
+    let timing = validate_timing(one_shot.lease)?;
     let (reaper, mut signals) = reaper_and_signals()?;
     let session = open_session(&one_shot, common, &mut signals).await?;
 
-    let node = session.node(observed).await?;
+    let node = session.node(observability).await?;
     let words = one_shot.command.to_vec();
-    let mut runner =
-        command_runner(one_shot.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
+    let mut runner = command_runner(
+        one_shot.lease,
+        &timing,
+        words,
+        &session,
+        &reaper,
+        Forwarding::AllButShutdown,
+        observability,
+    )?;
     runner.output = one_shot.output;
-    runner.command = one_shot.order.map_or(runner.command, ancestor::pass_on);
+    runner.command = one_shot.spec.map_or(runner.command, ancestor::with_outer_leases);
     let stop_timeout = runner.grace + REAP_TIMEOUT;
     let (command, mut ends_rx) = SlotCommand::new(runner, one_shot.at_most_for);
 
@@ -96,7 +104,7 @@ pub(super) async fn perform<T>(
     let result = tokio::select! {
         biased;
         result = &mut run_future => Ok(result),
-        exit = until_asked_to_end(&mut signals, &mut ends_rx, &command, &mut exits) => Err(exit),
+        exit = until_shutdown(&mut signals, &mut ends_rx, &command, &mut exits) => Err(exit),
     };
 
     // Shutting the node down ends the command, and records its outcome in the ledger.
@@ -106,7 +114,7 @@ pub(super) async fn perform<T>(
         }
     };
     tokio::join!(session.shut_down(&node, stop_timeout), finish_run);
-    reaper.settle().await;
+    reaper.kill_remaining().await;
     while let Ok(end) = ends_rx.try_recv() {
         if let CommandEnd::Exited(exit) = end {
             exits.push(exit);
@@ -117,9 +125,9 @@ pub(super) async fn perform<T>(
     match result? {
         Ok(output) => Ok((output, exits)),
         Err(ScheduleError::Hold(error) | ScheduleError::Incomplete { error, .. }) => {
-            Err(hold_failed(&error, Exit::NOT_ACQUIRED, Exit::Lost(one_shot.lost.lost_exit_code)))
+            Err(report_hold_error(&error, Exit::NOT_ACQUIRED, Exit::Lost(one_shot.lost.lost_exit_code)))
         }
-        Err(error) => Err(schedule_failed(&error)),
+        Err(error) => Err(report_schedule_error(&error)),
     }
 }
 
@@ -132,19 +140,21 @@ async fn open_session(
     let session = if one_shot.is_manual {
         tokio::select! {
             opened = Session::open(common) => opened?,
-            signal = signals.next_end() => return Err(Exit::Signalled(signal.as_raw())),
+            signal = signals.next_shutdown() => return Err(Exit::Signalled(signal.as_raw())),
         }
     } else {
         Session::wait_for(common, Some(STORE_WAIT), signals).await?
     };
 
-    let name = &one_shot.holding.name;
+    let name = &one_shot.lease.name;
     if one_shot.is_manual
         && let Err(exit) = ledger_of(&session, name).await
     {
-        let is_crontab_job = one_shot.order.is_some();
+        let is_crontab_job = one_shot.spec.is_some();
         if exit == Exit::Usage && is_crontab_job {
-            say::note("a host must have loaded the job before: give the same --prefix and --store as there");
+            stdio::report(
+                "a host must have loaded the job before: give the same --prefix and --store as there",
+            );
         }
         return Err(exit);
     }
@@ -160,16 +170,16 @@ async fn run_slot<P: Promise<Done = ()>>(
     timing: &Timing,
     command: SlotCommand,
 ) -> Result<Option<SlotOutcome>, ScheduleError> {
-    let mut schedule = with_lease_options(schedule, &slot.holding, timing);
+    let mut schedule = with_lease_options(schedule, &slot.lease, timing);
     if let Some(wait) = slot.wait {
         schedule = schedule.wait(wait);
     }
-    let schedule = command.configure(schedule, &slot.holding.name, &slot.promised);
+    let schedule = command.configure(schedule, &slot.lease.name, &slot.execution);
     schedule.run_slot(slot.at, move |run| command.clone().run(run)).await
 }
 
 /// Waits for a reason to exit before the slot is decided, and collects the status of each attempt.
-async fn until_asked_to_end(
+async fn until_shutdown(
     signals: &mut Signals,
     ends_rx: &mut UnboundedReceiver<CommandEnd>,
     command: &SlotCommand,
@@ -183,7 +193,7 @@ async fn until_asked_to_end(
                 CommandEnd::CannotStart(exit) => return exit,
                 CommandEnd::Signalled(signal) => return Exit::Signalled(signal.as_raw()),
             },
-            signal = signals.next_end_beside(|| command.is_running()) => return Exit::Signalled(signal.as_raw()),
+            signal = signals.next_shutdown_with_command(|| command.is_running()) => return Exit::Signalled(signal.as_raw()),
         }
     }
 }
@@ -191,24 +201,24 @@ async fn until_asked_to_end(
 /// Returns the exit status for the slot's outcome. `last_exit` is that of the last attempt, or `Exit::Done`
 /// if no command has exited by itself.
 fn exit_status(slot: &Slot, outcome: Option<SlotOutcome>, last_exit: Exit) -> Exit {
-    let name = &slot.holding.name;
+    let name = &slot.lease.name;
     let at = slot.at;
     match outcome {
         None => {
-            say::to_a_person(format_args!(
+            stdio::info(format_args!(
                 "slot {at} of schedule {name} was taken by another replica, or a later one was"
             ));
             Exit::Done
         }
         Some(SlotOutcome::Skipped(Skipped::Paused)) => {
-            say::to_a_person(format_args!(
+            stdio::info(format_args!(
                 "schedule {name} is paused, so slot {at} is not run; `leasehold status {name}` says why"
             ));
             Exit::Done
         }
         Some(SlotOutcome::Failed(why)) if last_exit == Exit::Done => {
             // The command was ended by leasehold, so it has no status of its own.
-            say::note(format_args!("slot {at} of schedule {name} has failed: {why}"));
+            stdio::report(format_args!("slot {at} of schedule {name} has failed: {why}"));
             Exit::Child(crate::child::ChildStatus::Exited(1))
         }
         Some(_) if matches!(last_exit, Exit::Lost(_)) => Exit::Lost(slot.lost.lost_exit_code),

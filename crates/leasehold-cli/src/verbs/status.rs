@@ -85,7 +85,7 @@ pub(super) async fn status(list: List, common: Common) -> Result<Exit, Exit> {
     let read_result = if list.names.is_empty() {
         all::read(&session, &mut report).await
     } else {
-        named::read(&session.all_existing(&list.names).await?, &session, &mut report).await
+        named::read(&session.resolve_names(&list.names).await?, &session, &mut report).await
     };
     // Finish writing the rows that were read, even after a read error.
     let flush_result = report.flush().await;

@@ -10,8 +10,8 @@ use super::{reaper_and_signals, status::named::Composite};
 use crate::{
     cli::{Common, List},
     exit::Exit,
-    say,
-    session::{Session, store_failed},
+    session::{Session, report_store_error},
+    stdio,
 };
 use futures_util::FutureExt;
 use leasehold::{
@@ -38,11 +38,11 @@ const READ_RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
     let (_reaper, mut signals) = reaper_and_signals()?;
     let mut session = Session::open_to_read(common).await?;
-    let names = session.all_existing(&list.names).await?;
+    let names = session.resolve_names(&list.names).await?;
     tokio::select! {
         biased;
         created = session.wait_until_created() => created?,
-        _ = signals.next_end() => return Ok(Exit::Done),
+        _ = signals.next_shutdown() => return Ok(Exit::Done),
         () = wait_for_closed_stdout() => return Ok(Exit::Done),
     }
 
@@ -51,7 +51,7 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
         names.is_empty() || names.iter().any(|name| name == lease || Composite::has_member(name, lease))
     };
     let mut composite = pin!(until_composite(&names, &session).fuse());
-    let mut events = session.handle.watch(scope).await.map_err(|error| store_failed(&error))?;
+    let mut events = session.handle.watch(scope).await.map_err(|error| report_store_error(&error))?;
     let mut steps = Steps::open(&session).await;
     let mut leases = WatchedLeases::default();
     let mut reader_check = interval(READER_CHECK_INTERVAL);
@@ -62,7 +62,7 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
         let next_expiry = leases.next_expiry();
         let lines = tokio::select! {
             biased;
-            _ = signals.next_end() => return Ok(Exit::Done),
+            _ = signals.next_shutdown() => return Ok(Exit::Done),
             event = events.next() => match event {
                 WatchEvent::State(record) if !is_selected(&record.name) => continue,
                 WatchEvent::State(record) => {
@@ -73,7 +73,7 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
                 WatchEvent::Trouble(error) => {
                     if !has_reported_outage {
                         has_reported_outage = true;
-                        say::note(format_args!(
+                        stdio::report(format_args!(
                             "the watch is being restored; until then events come late: {error}"
                         ));
                     }
@@ -83,7 +83,7 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
             // A group or a semaphore consists of many leases, and no store can watch a prefix. So watch all
             // leases, and filter them above. States that the new watch repeats print nothing.
             () = &mut composite => {
-                events = session.handle.watch(Scope::All).await.map_err(|error| store_failed(&error))?;
+                events = session.handle.watch(Scope::All).await.map_err(|error| report_store_error(&error))?;
                 continue;
             }
             step = steps.next() => step.line(list.json),
@@ -95,7 +95,7 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
                     Err(error) => {
                         if !has_reported_outage {
                             has_reported_outage = true;
-                            say::note(error);
+                            stdio::report(error);
                         }
                         leases.expiries.insert(name, Instant::now() + READ_RETRY_DELAY);
                         String::new()
@@ -107,12 +107,13 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
         };
 
         // Write on another thread, so that a blocked reader does not delay the exit.
-        let write_task = spawn_blocking(move || say::out(&lines).and_then(|()| say::still_read()));
+        let write_task =
+            spawn_blocking(move || stdio::write_stdout(&lines).and_then(|()| stdio::check_stdout_open()));
         tokio::select! {
             biased;
-            _ = signals.next_end() => return Ok(Exit::Done),
-            result = write_task => if let Ok(Err(unwritten)) = result {
-                return Ok(unwritten.exit());
+            _ = signals.next_shutdown() => return Ok(Exit::Done),
+            result = write_task => if let Ok(Err(error)) = result {
+                return Ok(error.exit());
             }
         }
     }
@@ -120,7 +121,7 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
 
 /// Returns when standard output has lost its reader.
 async fn wait_for_closed_stdout() {
-    while say::still_read().is_ok() {
+    while stdio::check_stdout_open().is_ok() {
         sleep(READER_CHECK_INTERVAL).await;
     }
 }

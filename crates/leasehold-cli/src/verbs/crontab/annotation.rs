@@ -105,10 +105,14 @@ impl Annotations {
                     is_followed_by_blank: false,
                 });
             }
-            if let Some(orphaned) = self.orphaned.as_mut().filter(|orphaned| !orphaned.is_followed_by_blank) {
+            if let Some(orphaned) = &mut self.orphaned
+                && !orphaned.is_followed_by_blank
+            {
                 orphaned.commands.push(command);
             }
-        } else if let Some(pending) = self.pending.as_mut().filter(|pending| pending.prefixed_job.is_none()) {
+        } else if let Some(pending) = &mut self.pending
+            && pending.prefixed_job.is_none()
+        {
             pending.prefixed_job = parse_prefixed_job(line, text);
         }
     }
@@ -137,15 +141,14 @@ impl PendingAnnotation {
     /// Returns a problem if something between the annotation and `job` suggests that it was meant for another
     /// job.
     fn problem(&self, line: usize, job: &JobLine) -> Option<Problem> {
-        let (severity, gap) =
-            match self.prefixed_job.as_ref().filter(|prefixed| prefixed.command != job.whole_command) {
-                Some(prefixed) => (
-                    if prefixed.is_off { Severity::Error } else { Severity::Warning },
-                    format!("what looks like a job in line {}", prefixed.line),
-                ),
-                None if self.is_followed_by_blank => (Severity::Warning, "an empty line".to_owned()),
-                None => return None,
-            };
+        let (severity, gap) = match &self.prefixed_job {
+            Some(prefixed) if prefixed.command != job.whole_command => {
+                let severity = if prefixed.is_off { Severity::Error } else { Severity::Warning };
+                (severity, format!("what looks like a job in line {}", prefixed.line))
+            }
+            _ if self.is_followed_by_blank => (Severity::Warning, "an empty line".to_owned()),
+            _ => return None,
+        };
         let text = format!(
             "this `# leasehold:` comment reaches over {gap} to the job of line {line}: move it directly \
              above its job, or remove it"
@@ -204,12 +207,13 @@ fn detect_near_miss(line: usize, comment: &str, parser: &mut JobParser) -> Optio
     let options = if has_name { &words[1..] } else { &words[..] };
     let has_options = options.first().is_some_and(|option| option.starts_with("--"));
 
+    let has_exact_prefix = is_exact && has_colon;
+    // After a misspelled keyword, the options must be valid. Otherwise the comment may be prose.
+    let loses_options = has_options && (has_exact_prefix || parser.parse_defaults(options).is_ok());
     let severity = match &words[..] {
-        _ if has_options && ((is_exact && has_colon) || parser.parse_defaults(options).is_ok()) => {
-            Severity::Error
-        }
+        _ if loses_options => Severity::Error,
         [defaults, ..] if defaults == "--defaults" => Severity::Error,
-        [_] if is_exact && has_colon => Severity::Error,
+        [_] if has_exact_prefix => Severity::Error,
         // `# leasehold backup` probably lacks its colon, whereas `# leasehold jobs` is a heading.
         [name] if is_exact && !["crontab", "cron", "jobs"].contains(&name.as_str()) => Severity::Warning,
         _ => return None,

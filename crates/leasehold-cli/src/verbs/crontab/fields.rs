@@ -52,25 +52,31 @@ pub(super) fn resolve(expression: &str, seed: &str) -> Result<ResolvedExpression
     for (word, (field_index, field)) in words.iter_mut().zip(FIELDS.iter().enumerate().skip(absent_fields)) {
         let mut parts = Vec::new();
         for (index, part) in word.split(',').enumerate() {
-            let (range, step) =
-                part.split_once('/').map_or((part, None), |(range, step)| (range, Some(step)));
-            let count = field.last - field.first + 1;
-            parts.push(if let Some((from, to)) = range.split_once('~') {
+            let (range, step) = match part.split_once('/') {
+                Some((range, step)) => (range, Some(step)),
+                None => (part, None),
+            };
+            let Field { first, last, .. } = field;
+            let value_count = last - first + 1;
+            let step_size = step.and_then(|step| step.parse::<u32>().ok());
+
+            if let Some((from, to)) = range.split_once('~') {
                 let hash = stable_hash(seed, field_index, index);
-                field.choose(from, to, step, hash).ok_or_else(|| {
-                    let first = field.first;
-                    let last = field.last;
-                    format!("{part:?} is no random value: write ~, or A~B with {first} <= A <= B <= {last}")
-                })?
-            } else if step.and_then(|step| step.parse::<u32>().ok()).is_some_and(|step| step > count) {
+                let Some(value) = field.choose(from, to, step, hash) else {
+                    return Err(format!(
+                        "{part:?} is no random value: write ~, or A~B with {first} <= A <= B <= {last}"
+                    ));
+                };
+                parts.push(value);
+            } else if step_size.is_some_and(|size| size > value_count) {
                 warning = Some(format!(
                     "the step of {part} is longer than its field, so only the first value matches, as under \
                      cron: for a longer interval, write @every 90m or the like"
                 ));
-                format!("{range}/{count}")
+                parts.push(format!("{range}/{value_count}"));
             } else {
-                part.to_owned()
-            });
+                parts.push(part.to_owned());
+            }
         }
         *word = parts.join(",");
     }

@@ -48,15 +48,16 @@ pub(super) fn parse(bytes: &[u8], has_user: bool) -> Result<CrontabLine<'_>, &'s
     let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).trim_ascii();
     let comment = bytes.strip_prefix(b"#");
     let annotation = comment.and_then(|comment| comment.trim_ascii().strip_prefix(b"leasehold:"));
-    match comment {
-        None if bytes.is_empty() => return Ok(CrontabLine::Blank),
-        Some(comment) if annotation.is_none() => {
-            return Ok(CrontabLine::Comment(String::from_utf8_lossy(comment)));
-        }
-        _ if bytes.len() > MAX_LINE => {
-            return Err("the line is longer than 64 KiB: move its command into a script");
-        }
-        _ => {}
+    if bytes.is_empty() {
+        return Ok(CrontabLine::Blank);
+    }
+    if let Some(comment) = comment
+        && annotation.is_none()
+    {
+        return Ok(CrontabLine::Comment(String::from_utf8_lossy(comment)));
+    }
+    if bytes.len() > MAX_LINE {
+        return Err("the line is longer than 64 KiB: move its command into a script");
     }
 
     let text = str::from_utf8(annotation.unwrap_or(bytes)).ok().filter(|text| !text.contains('\0'));
@@ -121,7 +122,14 @@ pub(super) fn is_reboot(expression: &str) -> bool {
 fn parse_variable(text: &str) -> Option<CrontabLine<'_>> {
     let (name, value) = text.split_once('=').map(|(name, value)| (name.trim_ascii(), value.trim_ascii()))?;
     let is_word = !name.contains(|c: char| c.is_whitespace() || c.is_control());
-    let name = strip_quotes(name).or_else(|| is_word.then_some(name)).filter(|name| !name.is_empty())?;
+    let name = match strip_quotes(name) {
+        Some(unquoted) => unquoted,
+        None if is_word => name,
+        None => return None,
+    };
+    if name.is_empty() {
+        return None;
+    }
     Some(CrontabLine::Variable { name, value: strip_quotes(value).unwrap_or(value) })
 }
 

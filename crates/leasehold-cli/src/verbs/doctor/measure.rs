@@ -59,11 +59,11 @@ pub(super) async fn measure(session: &Session, length: Duration) -> Result<Measu
     let wall_started_at = jiff::Timestamp::now();
     while reads.is_empty() || clock.now().since(started_at) < length {
         let sent_at = clock.now();
-        session.ask(Verb::Inspect, session.store.inspect(&candidacy.name)).await?;
+        session.request(Verb::Inspect, session.store.inspect(&candidacy.name)).await?;
         reads.push(clock.now().since(sent_at));
 
         let sent_at = clock.now();
-        session.ask(Verb::Announce, session.store.announce(&candidacy, CANDIDACY_TTL)).await?;
+        session.request(Verb::Announce, session.store.announce(&candidacy, CANDIDACY_TTL)).await?;
         writes.push(clock.now().since(sent_at));
 
         let sleep_start = clock.now();
@@ -77,7 +77,7 @@ pub(super) async fn measure(session: &Session, length: Duration) -> Result<Measu
 
     let elapsed = clock.now().since(started_at);
     let wall_elapsed_ms = jiff::Timestamp::now().duration_since(wall_started_at).as_millis();
-    session.ask(Verb::Withdraw, session.store.withdraw(&candidacy)).await?;
+    session.request(Verb::Withdraw, session.store.withdraw(&candidacy)).await?;
     let step = i64::try_from(wall_elapsed_ms - elapsed.as_millis() as i128).unwrap_or(i64::MAX);
     Ok(Measurements {
         samples: reads.len(),

@@ -5,14 +5,14 @@
 use super::{REAP_TIMEOUT, StopReason, lead};
 use crate::{
     cli::{Common, Elect},
-    duty::CommandRunner,
     exit::Exit,
-    observed::Observed,
-    say,
-    session::{Session, store_failed},
-    supervise::Passing,
+    observability::Observability,
+    runner::CommandRunner,
+    session::{Session, report_store_error},
+    stdio,
+    supervise::Forwarding,
     systemd,
-    verbs::{command_runner, reaper_and_signals, timing},
+    verbs::{command_runner, reaper_and_signals, validate_timing},
 };
 use leasehold::shards::{Layout, ShardsError};
 use std::{sync::Arc, time::Duration};
@@ -26,18 +26,19 @@ pub(super) async fn elect(
     elect: Elect,
     count: u32,
     common: Common,
-    observed: &Observed,
+    observability: &Observability,
 ) -> Result<Exit, Exit> {
-    let Elect { holding, sharding, drain: drain_timeout, command, .. } = elect;
-    let timing = timing(&holding)?;
+    let Elect { lease, sharding, drain: drain_timeout, command, .. } = elect;
+    let timing = validate_timing(&lease)?;
     // Validate the name and the count before waiting for the store.
-    Layout::new(&holding.name, count).map_err(shards_failed)?;
+    Layout::new(&lease.name, count).map_err(report_shards_error)?;
     crate::child::descriptors::raise_limit();
     let (reaper, mut signals) = reaper_and_signals()?;
     let session = Session::wait_for(common, None, &mut signals).await.map_err(Exit::for_daemon)?;
 
-    let node = session.node(observed).await?;
-    let runner = command_runner(&holding, &timing, command, &session, &reaper, Passing::Notices, observed)?;
+    let node = session.node(observability).await?;
+    let runner =
+        command_runner(&lease, &timing, command, &session, &reaper, Forwarding::HupAndUsr, observability)?;
     let runner = CommandRunner { reports_load: sharding.balance_by_load, ..runner.with_drain(drain_timeout) };
     // The time is doubled, because a handoff may use up to half of it to find a successor.
     let stop_timeout = (runner.grace + REAP_TIMEOUT) * 2;
@@ -48,10 +49,10 @@ pub(super) async fn elect(
 
     let (stop_tx, mut stop_rx) = mpsc::unbounded_channel();
     let join_group = node
-        .shards(&holding.name, count)
+        .shards(&lease.name, count)
         .ttl(timing.ttl())
         .grace(timing.grace())
-        .crash_witness(holding.crash_witness)
+        .crash_witness(lease.crash_witness)
         .weight(sharding.weight)
         .settle(sharding.settle)
         .balance_by_load(sharding.balance_by_load)
@@ -70,15 +71,15 @@ pub(super) async fn elect(
     let membership = async {
         let shards = match join_group.await {
             Ok(group) => joined_group.insert(group),
-            Err(error) => return shards_failed(error),
+            Err(error) => return report_shards_error(error),
         };
-        systemd::ready(format!("member of group {}", holding.name));
-        store_failed(&shards.failed().await)
+        systemd::ready(format!("member of group {}", lease.name));
+        report_store_error(&shards.failed().await)
     };
     let exit = tokio::select! {
         biased;
         Some(reason) = stop_rx.recv() => if let StopReason::Fatal(exit) = reason { exit } else { Exit::Done },
-        signal = signals.next_end_beside(|| false) => {
+        signal = signals.next_shutdown_with_command(|| false) => {
             crate::signals::set_shutdown_trigger(&node, signal);
             Exit::Done
         }
@@ -90,19 +91,19 @@ pub(super) async fn elect(
     }
     drop(announcement);
     session.shut_down(&node, stop_timeout).await;
-    reaper.settle().await;
+    reaper.kill_remaining().await;
     session.finish();
     Ok(exit)
 }
 
 /// Prints the error, and returns the exit status for it.
-fn shards_failed(error: ShardsError) -> Exit {
+fn report_shards_error(error: ShardsError) -> Exit {
     let exit = match &error {
-        ShardsError::Store(error) => return store_failed(error),
+        ShardsError::Store(error) => return report_store_error(error),
         ShardsError::NotCreated(_) => Exit::Unreachable,
         ShardsError::Start(_) => Exit::Internal,
         _ => Exit::Usage,
     };
-    say::note(error);
+    stdio::report(error);
     exit
 }

@@ -7,8 +7,8 @@ use crate::{
     cli::{Common, ListSchedules},
     escape,
     exit::Exit,
-    say,
-    session::{Session, store_failed},
+    session::{Session, report_store_error},
+    stdio,
     verbs::{
         scheduled::usage_error,
         status::{json, schedules, table},
@@ -48,10 +48,10 @@ struct Row {
 
 pub(super) async fn list(args: ListSchedules, common: Common) -> Result<Exit, Exit> {
     let session = Session::open_to_read(common).await?;
-    let prefix = session.all_existing(args.starting_with.as_slice()).await?.pop();
+    let prefix = session.resolve_names(args.starting_with.as_slice()).await?.pop();
     // Each request has the store's time limit. The listing as a whole has none.
     let ledgers = session.store.ledgers(prefix.as_ref().map_or("", LeaseName::as_str)).await;
-    let ledgers = ledgers.map_err(|error| store_failed(&error))?;
+    let ledgers = ledgers.map_err(|error| report_store_error(&error))?;
     // A mistyped prefix or address must not look healthy.
     if ledgers.is_empty() && args.check {
         let qualifier = prefix.map(|prefix| format!(" whose name begins with {prefix}")).unwrap_or_default();
@@ -65,7 +65,7 @@ pub(super) async fn list(args: ListSchedules, common: Common) -> Result<Exit, Ex
         match result {
             Ok(ledger) if !args.failed || needs_attention(&ledger, now) => selection.push((name, ledger)),
             Ok(_) => {}
-            Err(error) => read_failure = Some(store_failed(&error)),
+            Err(error) => read_failure = Some(report_store_error(&error)),
         }
     }
     let is_failing = args.check && selection.iter().any(|(_, ledger)| needs_attention(ledger, now));
@@ -83,7 +83,12 @@ pub(super) async fn list(args: ListSchedules, common: Common) -> Result<Exit, Ex
     } else {
         table::render(HEADINGS, lines)
     };
-    Ok(say::answer(&text, read_failure.unwrap_or(if is_failing { Exit::Failing } else { Exit::Done })))
+    let exit = match read_failure {
+        Some(exit) => exit,
+        None if is_failing => Exit::Failing,
+        None => Exit::Done,
+    };
+    Ok(stdio::print_result(&text, exit))
 }
 
 /// Returns whether a schedule that is still in use has failed, has missed a slot, is overdue, or is ahead of

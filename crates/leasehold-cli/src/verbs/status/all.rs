@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     exit::Exit,
-    session::{Session, store_failed},
+    session::{Session, report_store_error},
     verbs::progress::Progress,
 };
 use leasehold::{
@@ -59,7 +59,7 @@ pub(super) async fn read(session: &Session, report: &mut Report) -> Result<(), E
     let progress = Progress::new();
     let mut lease_count = 0;
     while let Some(page) = progress.next(&mut pages, &format!("{lease_count} leases read")).await {
-        for record in page.map_err(|error| store_failed(&error))? {
+        for record in page.map_err(|error| report_store_error(&error))? {
             lease_count += 1;
             if let Some(record) = listing.report.skip_damaged(record) {
                 listing.add(record);
@@ -71,7 +71,7 @@ pub(super) async fn read(session: &Session, report: &mut Report) -> Result<(), E
     }
     listing.finish().await?;
 
-    for (name, ledger) in session.store.ledgers("").await.map_err(|error| store_failed(&error))? {
+    for (name, ledger) in session.store.ledgers("").await.map_err(|error| report_store_error(&error))? {
         let row = report.skip_damaged(ledger).map(|ledger| schedules::Row::of(&name, &ledger));
         report.schedules.extend(row);
     }
@@ -107,7 +107,8 @@ impl Listing<'_> {
     /// Loads the rosters of `names`, unless an earlier read has returned all rosters of the store.
     async fn read_rosters(&mut self, names: Vec<LeaseName>) -> Result<(), Exit> {
         if !self.rosters.is_complete && !names.is_empty() {
-            self.rosters = self.session.store.rosters(&names).await.map_err(|error| store_failed(&error))?;
+            self.rosters =
+                self.session.store.rosters(&names).await.map_err(|error| report_store_error(&error))?;
         }
         Ok(())
     }
@@ -120,7 +121,7 @@ impl Listing<'_> {
             self.read_rosters(page.iter().map(|record| record.name.clone()).collect()).await?;
             let mut rows: Vec<_> =
                 page.iter().map(|record| Row::of(record, self.rosters.of(&record.name))).collect();
-            seats::read(&mut rows, &self.session.store).await.map_err(|error| store_failed(&error))?;
+            seats::read(&mut rows, &self.session.store).await.map_err(|error| report_store_error(&error))?;
             self.report.print(rows).await?;
         }
         Ok(())

@@ -7,8 +7,8 @@
 use super::{Report, Row, groups::Group, schedules, seats, semaphores};
 use crate::{
     exit::Exit,
-    say,
-    session::{Session, store_failed},
+    session::{Session, report_store_error},
+    stdio,
 };
 use leasehold::{
     LeaseName, Semaphore, SharedStore,
@@ -39,20 +39,20 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
             read_group(name.as_str(), store),
             read_places(name, store),
         );
-        let candidates = candidates.map_err(|error| store_failed(&error))?;
+        let candidates = candidates.map_err(|error| report_store_error(&error))?;
         let group = report.skip_damaged(group).flatten();
         let places: Vec<_> = places.into_iter().filter_map(|place| report.skip_damaged(place)).collect();
         let is_composite = group.is_some() || !places.is_empty();
 
         if let Some((group, shards)) = group {
             let shards: Vec<_> = shards.into_iter().filter_map(|shard| report.skip_damaged(shard)).collect();
-            let roster = session.ask(Verb::Candidates, store.candidates(&group.roster)).await?;
+            let roster = session.request(Verb::Candidates, store.candidates(&group.roster)).await?;
             report.groups.push(group.read_row(&shards, &roster, &session.handle).await);
         }
         if !places.is_empty()
             && let Some(roster) = semaphores::roster(name.as_str())
         {
-            let waiters = session.ask(Verb::Candidates, store.candidates(&roster)).await?;
+            let waiters = session.request(Verb::Candidates, store.candidates(&roster)).await?;
             report.semaphores.push(semaphores::Row::of(name.as_str(), &places, &waiters));
         }
         // For a group or a semaphore, show the plain lease of the same name only if it was ever held.
@@ -72,7 +72,7 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
         report.schedules.extend(row);
     }
 
-    seats::read(&mut rows, store).await.map_err(|error| store_failed(&error))?;
+    seats::read(&mut rows, store).await.map_err(|error| report_store_error(&error))?;
     report.print(rows).await
 }
 
@@ -143,7 +143,7 @@ async fn warn_of_unknown_shard(record: &LeaseRecord, session: &Session) {
         && let Some(count) = group.count
         && !group.has(record)
     {
-        say::note(format_args!(
+        stdio::report(format_args!(
             "{} is no shard: group {} has the shards 0 to {}",
             record.name,
             masked(name),

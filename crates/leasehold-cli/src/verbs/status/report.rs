@@ -3,8 +3,8 @@
 use super::{Row, groups, json, schedules, semaphores, table};
 use crate::{
     exit::Exit,
-    say::{self, Unwritten},
-    session::store_failed,
+    session::report_store_error,
+    stdio::{self, StdoutError},
 };
 use leasehold::store::StoreError;
 use std::io::IsTerminal;
@@ -18,7 +18,7 @@ pub(super) struct Report {
     pub(super) schedules: Vec<schedules::Row>,
     table: table::Leases,
     /// The task that is writing a page. It owns the table until it ends.
-    print_task: Option<JoinHandle<(table::Leases, Result<(), Unwritten>)>>,
+    print_task: Option<JoinHandle<(table::Leases, Result<(), StdoutError>)>>,
     /// The exit status so far. It becomes a failure when a record cannot be read.
     exit: Exit,
 }
@@ -42,7 +42,7 @@ impl Report {
         match read {
             Ok(value) => Some(value),
             Err(error) => {
-                self.exit = store_failed(&error);
+                self.exit = report_store_error(&error);
                 None
             }
         }
@@ -55,7 +55,8 @@ impl Report {
         let is_json = self.is_json;
         let mut table = std::mem::take(&mut self.table);
         self.print_task = Some(spawn_blocking(move || {
-            let result = say::out(&if is_json { json(&leases) } else { table.render_rows(&leases) });
+            let result =
+                stdio::write_stdout(&if is_json { json(&leases) } else { table.render_rows(&leases) });
             (table, result)
         }));
         // On a terminal, the progress line must not come between two rows.
@@ -68,9 +69,11 @@ impl Report {
         let Some(print_task) = self.print_task.take() else { return Ok(()) };
         let (table, result) = print_task.await.map_err(|_| Exit::Internal)?;
         self.table = table;
-        result.map_err(
-            |unwritten| if unwritten == Unwritten::ReaderGone { self.exit } else { unwritten.exit() },
-        )
+        match result {
+            Ok(()) => Ok(()),
+            Err(StdoutError::Closed) => Err(self.exit),
+            Err(error) => Err(error.exit()),
+        }
     }
 
     /// Prints the groups, semaphores and schedules, and returns the exit status. Call [`flush`](Self::flush)
@@ -78,7 +81,7 @@ impl Report {
     pub(super) fn finish(self) -> Exit {
         let Self { is_json, groups, semaphores, schedules, table, exit, .. } = self;
         if is_json {
-            return say::answer(&(json(&schedules) + &json(&groups) + &json(&semaphores)), exit);
+            return stdio::print_result(&(json(&schedules) + &json(&groups) + &json(&semaphores)), exit);
         }
         let mut tables = Vec::new();
         if table.has_begun() {
@@ -88,6 +91,6 @@ impl Report {
         }
         let others = [groups::text(&groups), semaphores::text(&semaphores), schedules::text(&schedules)];
         tables.extend(others.into_iter().filter(|text| !text.is_empty()));
-        say::answer(&tables.join("\n"), exit)
+        stdio::print_result(&tables.join("\n"), exit)
     }
 }

@@ -44,16 +44,20 @@ impl Commands {
 
     /// Builds the command line. If an operand looks like an option, the operands go last, after `--`.
     fn line(&self, verb: &str, operands: &[&str], options: &str) -> String {
-        let address = self.file.as_ref().map(|file| format!("--{} {}", self.option, quote(file)));
-        let options = [options, address.as_deref().unwrap_or_default()].join(" ");
-        let options = options.trim();
-        let quoted = Vec::from_iter(operands.iter().map(|word| quote(word))).join(" ");
-        let words = if operands.iter().any(|word| word.starts_with('-')) {
-            ["leasehold", verb, options, "--", &quoted]
+        let mut all_options = options.to_owned();
+        if let Some(file) = &self.file {
+            all_options += &format!(" --{} {}", self.option, quote(file));
+        }
+        let quoted_operands = operands.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ");
+
+        let mut parts = vec!["leasehold", verb];
+        if operands.iter().any(|word| word.starts_with('-')) {
+            parts.extend([all_options.trim(), "--", quoted_operands.as_str()]);
         } else {
-            ["leasehold", verb, &quoted, options, ""]
-        };
-        Vec::from_iter(words.into_iter().filter(|words| !words.is_empty())).join(" ")
+            parts.extend([quoted_operands.as_str(), all_options.trim()]);
+        }
+        parts.retain(|part| !part.is_empty());
+        parts.join(" ")
     }
 }
 

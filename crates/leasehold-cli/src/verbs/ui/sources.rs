@@ -75,8 +75,8 @@ impl Source {
     /// Returns the address without its login and parameters, where all secrets are.
     pub(super) fn shown(&self) -> String {
         let redacted = config::redacted(&self.url);
-        // A password may have a `?`, and a parameter an `@`. If both occur, only the scheme is certain to be
-        // neither.
+        // An `@` after the first `?` is ambiguous: the `?` may be in a password, or the `@` in a parameter.
+        // Only the scheme is safe to show then.
         let (place, query) = redacted.split_once('?').unwrap_or((&redacted, ""));
         match place.split_once("://") {
             Some((scheme, _)) if query.contains('@') => format!("{scheme}://…"),
@@ -88,7 +88,7 @@ impl Source {
     /// Returns the address for a command, if it is that of a file. Others may need a secret, or a role with
     /// more rights.
     pub(super) fn file(&self) -> Option<String> {
-        self.url.starts_with("sqlite:").then(|| config::anchored(&self.url))
+        self.url.starts_with("sqlite:").then(|| config::with_absolute_paths(&self.url))
     }
 }
 

@@ -1,4 +1,4 @@
-//! [`Order`]: a cloneable description of a command, with its environment, streams and user.
+//! [`CommandSpec`]: a cloneable description of a command, with its environment, streams and user.
 
 use super::{
     Account, Capture, Tail,
@@ -22,20 +22,20 @@ pub type Variables = Arc<BTreeMap<Arc<str>, Arc<str>>>;
 
 /// A command with its environment, standard streams and user.
 #[derive(Debug, Clone)]
-pub struct Order {
+pub struct CommandSpec {
     program: OsString,
     arguments: Vec<OsString>,
-    /// The variables that leasehold sets. They override `shared`.
-    own: Vec<(&'static str, OsString)>,
-    unset: Vec<&'static str>,
+    /// The variables that leasehold sets. They override `crontab_env`.
+    extra_env: Vec<(&'static str, OsString)>,
+    removed_env: Vec<&'static str>,
     /// The variables of a crontab, which its jobs share.
-    shared: Option<Variables>,
+    crontab_env: Option<Variables>,
     /// The text that the command reads instead of our standard input.
     input: Option<Arc<str>>,
     /// Whether the command inherits our `LEASEHOLD_…` variables, which describe an outer lease.
-    inherits: bool,
+    inherits_lease_env: bool,
     /// Whether the command's standard input and output are the null device.
-    apart: bool,
+    detached: bool,
     /// Whether the command's standard output goes to our standard error.
     output_to_stderr: bool,
     /// A temporary directory that the guard removes if this process is killed.
@@ -44,7 +44,7 @@ pub struct Order {
     capture: Capture,
 }
 
-impl Order {
+impl CommandSpec {
     /// Creates a command from a program and its arguments. The program is looked up in `PATH` unless it
     /// contains a slash.
     #[must_use]
@@ -52,12 +52,12 @@ impl Order {
         Self {
             program,
             arguments,
-            own: Vec::new(),
-            unset: Vec::new(),
-            shared: None,
+            extra_env: Vec::new(),
+            removed_env: Vec::new(),
+            crontab_env: None,
             input: None,
-            inherits: false,
-            apart: false,
+            inherits_lease_env: false,
+            detached: false,
             output_to_stderr: false,
             scratch: None,
             user: None,
@@ -67,28 +67,28 @@ impl Order {
 
     /// Creates a command from the words of a command line, of which the first is the program. Returns `None`
     /// if there are no words.
-    pub fn of_words(words: impl IntoIterator<Item = OsString>) -> Option<Self> {
+    pub fn from_words(words: impl IntoIterator<Item = OsString>) -> Option<Self> {
         let mut words = words.into_iter();
         Some(Self::new(words.next()?, words.collect()))
     }
 
     /// Sets an environment variable for the command, whatever was inherited under its name.
     #[must_use]
-    pub fn with(mut self, name: &'static str, value: impl Into<OsString>) -> Self {
-        self.own.push((name, value.into()));
+    pub fn with_env(mut self, name: &'static str, value: impl Into<OsString>) -> Self {
+        self.extra_env.push((name, value.into()));
         self
     }
 
     /// Keeps the command from inheriting a variable.
-    pub(crate) fn without(mut self, name: &'static str) -> Self {
-        self.unset.push(name);
+    pub(crate) fn without_env(mut self, name: &'static str) -> Self {
+        self.removed_env.push(name);
         self
     }
 
-    /// Adds shared environment variables. Values set by [`with`](Self::with) take precedence.
+    /// Adds shared environment variables. Values set by [`with_env`](Self::with_env) take precedence.
     #[must_use]
     pub fn with_variables(mut self, variables: Variables) -> Self {
-        self.shared = Some(variables);
+        self.crontab_env = Some(variables);
         self
     }
 
@@ -151,7 +151,7 @@ impl Order {
     /// Returns the user's home directory, which the crontab's `HOME` overrides. `None` if no user is set.
     pub(super) fn home(&self) -> Option<&Path> {
         let user = self.user.as_ref()?;
-        let home_override = self.shared.as_ref().and_then(|shared| shared.get("HOME"));
+        let home_override = self.crontab_env.as_ref().and_then(|shared| shared.get("HOME"));
         Some(home_override.map_or(user.home.as_path(), |home| Path::new(&**home)))
     }
 
@@ -170,7 +170,7 @@ impl Order {
             }
         }
 
-        let stdout = if self.apart {
+        let stdout = if self.detached {
             Destination::Null
         } else if self.output_to_stderr {
             Destination::Stderr
@@ -182,16 +182,16 @@ impl Order {
 
     /// Keeps the variables of the lease under which this program runs, for a command under the same lease.
     #[must_use]
-    pub const fn inheriting(mut self) -> Self {
-        self.inherits = true;
+    pub const fn inherit_lease_env(mut self) -> Self {
+        self.inherits_lease_env = true;
         self
     }
 
     /// Gives the command the null device as standard input and output, because ours belong to another
     /// command.
     #[must_use]
-    pub const fn apart(mut self) -> Self {
-        self.apart = true;
+    pub const fn detached(mut self) -> Self {
+        self.detached = true;
         self
     }
 
@@ -206,9 +206,9 @@ impl Order {
         self.scratch.as_deref()
     }
 
-    /// Returns whether [`apart`](Self::apart) has detached the command from our standard input and output.
-    pub(super) const fn is_apart(&self) -> bool {
-        self.apart
+    /// Returns whether the command is [detached](Self::detached) from our standard input and output.
+    pub(super) const fn is_detached(&self) -> bool {
+        self.detached
     }
 
     /// Returns the program.
@@ -225,7 +225,7 @@ impl Order {
         if self.output_to_stderr {
             command.stdout(io::stderr());
         }
-        if self.apart {
+        if self.detached {
             command.stdin(Stdio::null()).stdout(Stdio::null());
         }
         if let Some(user) = &self.user
@@ -241,11 +241,11 @@ impl Order {
 
     /// Removes the variables of this process that the command must not inherit.
     fn filter_inherited_variables(&self, command: &mut Command) {
-        for name in &self.unset {
+        for name in &self.removed_env {
             command.env_remove(name);
         }
         for (name, _) in env::vars_os() {
-            if !self.inherits && name.as_encoded_bytes().starts_with(b"LEASEHOLD_") {
+            if !self.inherits_lease_env && name.as_encoded_bytes().starts_with(b"LEASEHOLD_") {
                 command.env_remove(name);
             }
         }
@@ -269,13 +269,13 @@ impl Order {
         {
             command.env("HOME", home).env("LOGNAME", &user.name).env("USER", &user.name);
         }
-        for (name, value) in &self.own {
+        for (name, value) in &self.extra_env {
             command.env(name, value);
         }
     }
 
     fn shared_variables(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.shared.iter().flat_map(|shared| shared.iter()).map(|(name, value)| (&**name, &**value))
+        self.crontab_env.iter().flat_map(|shared| shared.iter()).map(|(name, value)| (&**name, &**value))
     }
 }
 

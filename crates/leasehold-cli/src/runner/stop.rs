@@ -6,9 +6,8 @@
 use super::{CommandRunner, drain::CommandDrain};
 use crate::{
     child::{Child, GroupEnd},
-    say,
     signals::Signals,
-    supervise,
+    stdio, supervise,
 };
 use leasehold::Term;
 use std::time::Duration;
@@ -59,7 +58,7 @@ impl CommandRunner {
         let group_end = child.end(grace.length, signals).await;
         if let Some(kill) = group_end.kill {
             let advice = if kill.is_after_grace() { format!("; {}", grace.advice) } else { String::new() };
-            say::note(format_args!("lease {}: {kill}{advice}", term.name()));
+            stdio::report(format_args!("lease {}: {kill}{advice}", term.name()));
         }
         group_end
     }
@@ -108,7 +107,7 @@ impl CommandRunner {
                 () = drain.wait_for_end() => Grace { length, advice: SECOND_SIGNAL },
             }
         };
-        supervise::drain(child, signals, self.passing, || term.check().is_ok(), drain_end)
+        supervise::drain(child, signals, self.forwarding, || term.check().is_ok(), drain_end)
             .await
             .unwrap_or(grace)
     }
@@ -154,6 +153,6 @@ impl Drop for KillReport<'_> {
             Err(lost) if !lost.cause.is_voluntary() => (lost.name, "the lease was lost"),
             _ => (term.name().clone(), "its time to stop was over"),
         };
-        say::note(format_args!("lease {name}: the command was killed, because {why}"));
+        stdio::report(format_args!("lease {name}: the command was killed, because {why}"));
     }
 }

@@ -1,4 +1,4 @@
-//! The *keeper* of a command: a dedicated thread for its blocking calls, such as forks, file access and
+//! A dedicated thread for the blocking calls of one command, such as forks, file access and
 //! reading `/proc`.
 //!
 //! The runtime's thread renews all leases of this process, so it must never wait for one command. The kernel
@@ -19,34 +19,34 @@ type Job = Box<dyn FnOnce() + Send>;
 /// Runs blocking jobs in order. Its thread returns to tokio's blocking pool when all clones are dropped and
 /// all jobs are done.
 #[derive(Debug, Clone)]
-pub struct Keeper {
+pub struct HelperThread {
     jobs: mpsc::Sender<Job>,
     pub(super) reaper: Reaper,
 }
 
-impl Keeper {
-    /// Creates a keeper for a command under a lease. The lease is not released before the last job is done.
-    /// If the term is over, no job runs.
+impl HelperThread {
+    /// Creates a helper thread for a command under a lease. The lease is not released before the last job is
+    /// done. If the term is over, no job runs.
     #[must_use]
     pub fn of_term(term: &Term, reaper: &Reaper) -> Self {
-        let (keeper, work) = Self::new(reaper);
+        let (helper, work) = Self::new(reaper);
         // One poll is enough to start the thread. The term then waits for it, even without the future.
         term.spawn_blocking(|_| work()).now_or_never();
-        keeper
+        helper
     }
 
-    /// Creates a keeper for a command without a lease.
+    /// Creates a helper thread for a command without a lease.
     #[must_use]
     pub fn without_term(reaper: &Reaper) -> Self {
-        let (keeper, work) = Self::new(reaper);
+        let (helper, work) = Self::new(reaper);
         tokio::task::spawn_blocking(work);
-        keeper
+        helper
     }
 
-    /// Returns a keeper and its job loop, which the caller must run on a blocking thread.
+    /// Returns a helper thread and its job loop, which the caller must run on a blocking thread.
     fn new(reaper: &Reaper) -> (Self, impl FnOnce() + Send + use<>) {
         let (jobs, jobs_rx) = mpsc::channel::<Job>();
-        let registration = reaper.register_keeper();
+        let registration = reaper.register_helper();
         let work = move || {
             for job in jobs_rx {
                 job();

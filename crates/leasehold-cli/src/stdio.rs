@@ -12,28 +12,31 @@ use std::{
     time::Duration,
 };
 
+/// The target is independent of the module path, because users filter logs by it.
+const LOG_TARGET: &str = "leasehold_cli::say";
+
 /// How long a slow reader of standard error may delay the exit.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A write to standard output failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Unwritten {
+pub enum StdoutError {
     /// The reader has closed the pipe, which is not an error.
     #[error("standard output was closed by its reader")]
-    ReaderGone,
+    Closed,
     /// The output is incomplete, for example because the disk is full.
     #[error("cannot write to standard output: {0}")]
     Failed(Errno),
 }
 
-impl Unwritten {
+impl StdoutError {
     /// Returns the exit status after this failure. Prints the cause, unless the reader has gone.
     #[must_use]
     pub fn exit(self) -> Exit {
         match self {
-            Self::ReaderGone => Exit::Done,
+            Self::Closed => Exit::Done,
             Self::Failed(_) => {
-                note(self);
+                report(self);
                 Exit::Internal
             }
         }
@@ -41,45 +44,45 @@ impl Unwritten {
 }
 
 /// Prints a message on standard error, after the program's name. Never blocks.
-pub fn note(text: impl Display) {
-    let was_logged_as_json = log::takes(&text);
+pub fn report(text: impl Display) {
+    let was_logged_as_json = log::try_log_as_json(&text);
     if !was_logged_as_json {
-        raw(&format!("leasehold: {}\n", escape::line(&text.to_string())));
+        write_stderr(&format!("leasehold: {}\n", escape::line(&text.to_string())));
     }
 }
 
-/// Like [`note`] on a terminal, and otherwise logged at the level `info`, so that cron sends no mail.
-pub fn to_a_person(text: impl Display) {
+/// Like [`report`] on a terminal, and otherwise logged at the level `info`, so that cron sends no mail.
+pub fn info(text: impl Display) {
     if std::io::stderr().is_terminal() {
-        note(text);
+        report(text);
     } else {
-        tracing::info!("{text}");
+        tracing::info!(target: LOG_TARGET, "{text}");
     }
 }
 
 /// Queues text for standard error, with control characters escaped.
-pub fn raw(text: &str) {
+pub fn write_stderr(text: &str) {
     BackgroundWriter::stderr().put(escape::lines(text).into_bytes());
 }
 
 /// Writes text to standard output, with control characters escaped, and flushes it.
 ///
 /// # Errors
-/// [`Unwritten`] if not all of it was written.
-pub fn out(text: &str) -> Result<(), Unwritten> {
+/// [`StdoutError`] if not all of it was written.
+pub fn write_stdout(text: &str) -> Result<(), StdoutError> {
     let mut stdout = std::io::stdout().lock();
     stdout.write_all(escape::lines(text).as_bytes()).and_then(|()| stdout.flush()).map_err(|error| {
         match Errno::from_io_error(&error) {
-            None | Some(Errno::PIPE) => Unwritten::ReaderGone,
-            Some(errno) => Unwritten::Failed(errno),
+            None | Some(Errno::PIPE) => StdoutError::Closed,
+            Some(errno) => StdoutError::Failed(errno),
         }
     })
 }
 
 /// Prints the result of a verb. Returns `exit`, unless the write failed.
-pub fn answer(text: &str, exit: Exit) -> Exit {
-    match out(text) {
-        Ok(()) | Err(Unwritten::ReaderGone) => exit,
+pub fn print_result(text: &str, exit: Exit) -> Exit {
+    match write_stdout(text) {
+        Ok(()) | Err(StdoutError::Closed) => exit,
         Err(failed) => failed.exit(),
     }
 }
@@ -87,22 +90,20 @@ pub fn answer(text: &str, exit: Exit) -> Exit {
 /// Checks that standard output still has a reader, if it is a pipe.
 ///
 /// # Errors
-/// [`Unwritten::ReaderGone`] if not.
-pub fn still_read() -> Result<(), Unwritten> {
+/// [`StdoutError::Closed`] if not.
+pub fn check_stdout_open() -> Result<(), StdoutError> {
     use rustix::event::{PollFd, PollFlags, Timespec, poll};
     let stdout = rustix::stdio::stdout();
     // The write end of a pipe reports POLLERR once its reader has closed it, even if no event is requested.
     let mut state = [PollFd::new(&stdout, PollFlags::empty())];
     let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
     match poll(&mut state, Some(&at_once)) {
-        Ok(_) if state[0].revents().intersects(PollFlags::ERR | PollFlags::NVAL) => {
-            Err(Unwritten::ReaderGone)
-        }
+        Ok(_) if state[0].revents().intersects(PollFlags::ERR | PollFlags::NVAL) => Err(StdoutError::Closed),
         _ => Ok(()),
     }
 }
 
 /// Flushes standard error at the end of the program, for at most half a second.
-pub fn finish() {
+pub fn flush_stderr() {
     BackgroundWriter::flush_stderr(FLUSH_TIMEOUT);
 }

@@ -17,16 +17,16 @@ pub(crate) use drain::Drain;
 pub(crate) use health::HealthCheck;
 
 use crate::{
-    child::{Capture, Child, ChildStatus, Keeper, Order, Reaper, Tail, Terminal},
+    child::{Capture, Child, ChildStatus, CommandSpec, HelperThread, Reaper, Tail, Terminal},
     cli::Output,
     escape,
     events::{Event, Events},
     exit::Exit,
     notes::Notes,
-    observed::{CommandSpan, CommandTracer},
-    say,
+    observability::{CommandSpan, CommandTracer},
     signals::Signals,
-    supervise::{Passing, Supervised, supervise},
+    stdio,
+    supervise::{Forwarding, SupervisionEnd, supervise},
 };
 use drain::CommandDrain;
 use futures_util::future::OptionFuture;
@@ -39,14 +39,19 @@ use std::{
 };
 use stop::{KillReport, StopReason};
 
+/// The target is independent of the module path, because users filter logs by it.
+const LOG_TARGET: &str = "leasehold_cli::duty";
+
 /// A command, with the settings for running it under a lease.
 #[derive(Debug, Clone)]
 pub(crate) struct CommandRunner {
-    pub(crate) command: Order,
+    pub(crate) command: CommandSpec,
     /// The URL of the store, for the command's environment.
     pub(crate) url: String,
+    /// The time between TERM and KILL.
     pub(crate) grace: Duration,
-    /// The drain of `elect`. Schedules drain before their terms are asked to end.
+    /// The extra time to finish under `elect --drain`. Schedules do not set this, because they wait for their
+    /// commands before they end a term.
     pub(crate) drain: Option<Drain>,
     /// Whether the verb has the option `--drain`, so that a message may recommend it.
     pub(crate) offers_drain: bool,
@@ -64,7 +69,7 @@ pub(crate) struct CommandRunner {
     pub(crate) other_leases: Vec<LeaseName>,
     /// How the output of a slot's command is captured.
     pub(crate) output: Output,
-    pub(crate) passing: Passing,
+    pub(crate) forwarding: Forwarding,
     pub(crate) reaper: Reaper,
     pub(crate) events: Events,
     pub(crate) tracer: CommandTracer,
@@ -123,9 +128,9 @@ impl CommandRunner {
                 .then(|| format!("{} {} | ", escape::line(schedule.as_str()), run.slot())),
             tail: self.output.keep_stderr.map(|_| Tail::default()),
         });
-        self.with("LEASEHOLD_SLOT", run.slot().to_string())
-            .with("LEASEHOLD_SLOT_SINCE", run.since().to_string())
-            .with("LEASEHOLD_ATTEMPT", run.attempt().to_string())
+        self.with_env("LEASEHOLD_SLOT", run.slot().to_string())
+            .with_env("LEASEHOLD_SLOT_SINCE", run.since().to_string())
+            .with_env("LEASEHOLD_ATTEMPT", run.attempt().to_string())
     }
 
     /// Returns the last lines of the standard error of a slot's command, after [`run`](Self::run), if they
@@ -135,9 +140,9 @@ impl CommandRunner {
     }
 
     /// Sets a variable for the command and for its health command.
-    pub(crate) fn with(mut self, name: &'static str, value: String) -> Self {
-        self.health = self.health.map(|health| health.with(name, &value));
-        self.command = self.command.with(name, value);
+    pub(crate) fn with_env(mut self, name: &'static str, value: String) -> Self {
+        self.health = self.health.map(|health| health.with_env(name, &value));
+        self.command = self.command.with_env(name, value);
         self
     }
 
@@ -162,7 +167,8 @@ impl CommandRunner {
     pub(crate) async fn run(&self, term: &Term, signals: &mut Signals) -> RunOutcome {
         let drain = self.drain.as_ref().map(Drain::register_command);
         let is_stopping = drain.as_ref().is_some_and(CommandDrain::is_stopping);
-        if let Some(signal) = signals.pending_end().or_else(|| is_stopping.then_some(Signal::TERM)) {
+        if let Some(signal) = signals.pending_shutdown().or_else(|| is_stopping.then_some(Signal::TERM)) {
+            // No command will run, so let the next term inherit the note that this one was given.
             for unused_term in self.terms(term) {
                 unused_term.pass_on();
             }
@@ -180,15 +186,15 @@ impl CommandRunner {
 
         let grant = term.grant().clone();
         let start = async {
-            let keeper = Keeper::of_term(term, &self.reaper);
-            let notes = self.open_notes(term, &keeper).await;
+            let helper = HelperThread::of_term(term, &self.reaper);
+            let notes = self.open_notes(term, &helper).await;
             let mut command = self.with_term_env(term, notes.as_ref(), self.command.clone());
             if let Some(notes) = &notes {
                 command = command.with_scratch(notes.directory());
             }
             let span = self.tracer.begin(command.program(), term);
             let terminal = if self.shard.is_some() { None } else { Terminal::of_this_process() };
-            (notes, span, Child::spawn(&keeper, command, terminal, || grant.trusted_until()).await)
+            (notes, span, Child::spawn(&helper, command, terminal, || grant.trusted_until()).await)
         };
         // The notes and the span are dropped after the child, however this function ends.
         let (notes, mut span, spawn_result) = start_permit.run(Box::pin(start)).await;
@@ -203,7 +209,7 @@ impl CommandRunner {
             Err(error) => {
                 span.set_not_started();
                 self.on_not_started(term);
-                say::note(&error);
+                stdio::report(&error);
                 return RunOutcome::NotStarted(error.into());
             }
         };
@@ -212,7 +218,7 @@ impl CommandRunner {
         // If this future is dropped from here on, the command is killed, and this value reports that.
         let kill_report = KillReport::new(term);
         // The guard needs new deadlines until the whole group is gone.
-        let sending_deadlines = child.keep_trusted(move || grant.trusted_until());
+        let sending_deadlines = child.sync_guard_deadline(move || grant.trusted_until());
         let running = self.supervise_until_gone(&mut child, drain.as_ref(), term, signals);
         let end = tokio::select! {
             biased;
@@ -256,8 +262,8 @@ impl CommandRunner {
         signals: &mut Signals,
     ) -> CommandEnd {
         let must_end = self.must_end(term, drain);
-        let Supervised { why: stop_reason, passed: last_signal } =
-            supervise(child, signals, self.passing, || term.check().is_ok(), must_end).await;
+        let SupervisionEnd { why: stop_reason, passed: last_signal } =
+            supervise(child, signals, self.forwarding, || term.check().is_ok(), must_end).await;
         let had_leftovers = stop_reason.is_none() && !child.is_gone();
         let group_end = self.end(child, stop_reason.as_ref(), drain, term, signals).await;
         CommandEnd { status: group_end.status, stop_reason, last_signal, had_leftovers }
@@ -269,14 +275,14 @@ impl CommandRunner {
             matches!(end.stop_reason, Some(StopReason::Quiesce(_))) || end.last_signal == Some(Signal::TERM);
         span.set_exited(end.status, was_asked_to_stop);
         if end.had_leftovers && self.is_slot {
-            tracing::warn!(lease = %term.name(), "the command left processes in the background, which were ended; let it `wait` for them");
+            tracing::warn!(target: LOG_TARGET, lease = %term.name(), "the command left processes in the background, which were ended; let it `wait` for them");
         }
     }
 
     /// Records how the command ended, for the next holder of the lease and for `--events`.
     fn record_end(&self, term: &Term, end: &CommandEnd, was_killed_by_guard: bool) {
         if was_killed_by_guard {
-            say::note(format_args!("lease {}: {}", term.name(), Child::KILLED_BY_GUARD));
+            stdio::report(format_args!("lease {}: {}", term.name(), Child::KILLED_BY_GUARD));
         }
 
         let was_stopped = end.stop_reason.is_some();
@@ -294,7 +300,7 @@ impl CommandRunner {
             leasehold::extension::interrupted(term);
         }
         for term in self.terms(term) {
-            self.events.note_end(term.name(), work_end.as_str(), Some(end.status));
+            self.events.record_outcome(term.name(), work_end.as_str(), Some(end.status));
         }
     }
 
@@ -313,19 +319,19 @@ impl CommandRunner {
             Some(()) = OptionFuture::from(drain.map(CommandDrain::wait_for_start)) => StopReason::Quiesce(Duration::MAX),
             unhealthy = self.watch_health(term) => {
                 let reason = unhealthy.failure.to_string();
-                say::note(format_args!("lease {}: {reason}; giving up the lease; {}", term.name(), unhealthy.advice()));
+                stdio::report(format_args!("lease {}: {reason}; giving up the lease; {}", term.name(), unhealthy.advice()));
                 self.give_up(term, "health-cmd", reason)
             }
             limit = time_limit(self.at_most_for) => {
                 let reason = format!("the command took longer than {}", humantime::format_duration(limit));
-                say::note(format_args!("lease {}: {reason}; giving up the lease", term.name()));
+                stdio::report(format_args!("lease {}: {reason}; giving up the lease", term.name()));
                 self.give_up(term, "at-most-for", reason)
             }
         }
     }
 
     /// Creates the files for the term's notes. Returns `None` if the command gets none, or if that fails.
-    async fn open_notes(&self, term: &Term, keeper: &Keeper) -> Option<Notes> {
+    async fn open_notes(&self, term: &Term, helper: &HelperThread) -> Option<Notes> {
         if term.is_shared() {
             return None;
         }
@@ -336,12 +342,12 @@ impl CommandRunner {
         }
 
         static WARNED: AtomicBool = AtomicBool::new(false);
-        let notes = Notes::open(term, keeper).await;
+        let notes = Notes::open(term, helper).await;
         // On a read-only file system, each slot would repeat the warning.
         if let Err(error) = &notes
             && !(self.is_slot && WARNED.swap(true, Ordering::Relaxed))
         {
-            tracing::warn!(%error, "no directory for notes; this term reads and leaves no note");
+            tracing::warn!(target: LOG_TARGET, %error, "no directory for notes; this term reads and leaves no note");
         }
         notes.ok()
     }
@@ -349,7 +355,7 @@ impl CommandRunner {
     /// Records that no command ran, so that the next term inherits the note that this one was given.
     fn on_not_started(&self, term: &Term) {
         for term in self.terms(term) {
-            self.events.note_end(term.name(), "not-started", None);
+            self.events.record_outcome(term.name(), "not-started", None);
             term.pass_on();
         }
     }
@@ -365,48 +371,49 @@ impl CommandRunner {
     }
 
     /// Adds the term's environment variables to a command.
-    fn with_term_env(&self, term: &Term, notes: Option<&Notes>, mut order: Order) -> Order {
+    fn with_term_env(&self, term: &Term, notes: Option<&Notes>, mut spec: CommandSpec) -> CommandSpec {
         // The address may have a password, which is not for other users.
-        if order.other_user().is_none() {
-            order = order.with("LEASEHOLD_STORE", &*self.url);
+        if spec.other_user().is_none() {
+            spec = spec.with_env("LEASEHOLD_STORE", &*self.url);
         }
-        order = order
-            .with("LEASEHOLD_NAME", term.name().as_str())
-            .with("LEASEHOLD_FENCE", term.fence().to_string())
-            .with("LEASEHOLD_REPLICA", term.replica().as_str())
-            .with("LEASEHOLD_PREDECESSOR", term.predecessor().end_reason().as_str())
-            .with("LEASEHOLD_PREDECESSOR_WORK", term.predecessor().work().as_str());
+        spec = spec
+            .with_env("LEASEHOLD_NAME", term.name().as_str())
+            .with_env("LEASEHOLD_FENCE", term.fence().to_string())
+            .with_env("LEASEHOLD_REPLICA", term.replica().as_str())
+            .with_env("LEASEHOLD_PREDECESSOR", term.predecessor().end_reason().as_str())
+            .with_env("LEASEHOLD_PREDECESSOR_WORK", term.predecessor().work().as_str());
 
         if term.is_shared() {
-            order = order.with("LEASEHOLD_SHARED", "1");
+            spec = spec.with_env("LEASEHOLD_SHARED", "1");
         }
         if !self.other_leases.is_empty() {
             let fences = self.terms(term).map(|term| (term.name().as_str().to_owned(), term.fence().get()));
-            order =
-                order.with("LEASEHOLD_FENCES", serde_json::json!(BTreeMap::from_iter(fences)).to_string());
+            spec =
+                spec.with_env("LEASEHOLD_FENCES", serde_json::json!(BTreeMap::from_iter(fences)).to_string());
         }
         if let Some(ShardPosition { index, count }) = self.shard {
-            order =
-                order.with("LEASEHOLD_SHARD", index.to_string()).with("LEASEHOLD_SHARDS", count.to_string());
+            spec = spec
+                .with_env("LEASEHOLD_SHARD", index.to_string())
+                .with_env("LEASEHOLD_SHARDS", count.to_string());
         }
         if self.reports_load {
-            order = order.with("LEASEHOLD_LOAD_OUT", load::path(notes));
+            spec = spec.with_env("LEASEHOLD_LOAD_OUT", load::path(notes));
         }
 
         // The command's spans belong to the trace of its term. If the term has none, the inherited one stays.
         if let Some(traceparent) = term.trace().traceparent() {
-            order = order
-                .with("TRACEPARENT", traceparent)
-                .with("TRACESTATE", term.trace().tracestate().unwrap_or_default());
+            spec = spec
+                .with_env("TRACEPARENT", traceparent)
+                .with_env("TRACESTATE", term.trace().tracestate().unwrap_or_default());
         }
 
         if let Some(notes) = notes {
-            order = order.with("LEASEHOLD_NOTE_OUT", notes.outgoing());
+            spec = spec.with_env("LEASEHOLD_NOTE_OUT", notes.outgoing());
             if let Some(path) = notes.incoming() {
-                order = order.with("LEASEHOLD_NOTE_IN", path);
+                spec = spec.with_env("LEASEHOLD_NOTE_IN", path);
             }
         }
-        order
+        spec
     }
 }
 

@@ -5,19 +5,22 @@
 
 use super::CommandRunner;
 use crate::{
-    child::{Child, ChildEvent, ChildStatus, Keeper, Order, SpawnError, locate},
+    child::{Child, ChildStatus, CommandSpec, HelperThread, SpawnError, locate},
     cli::HealthOptions,
     exit::Exit,
-    say,
+    stdio,
 };
 use leasehold::{Term, store::Timing};
 use std::{path::Path, sync::LazyLock, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 
+/// The target is independent of the module path, because users filter logs by it.
+const LOG_TARGET: &str = "leasehold_cli::duty::health";
+
 /// A health command, and when its failures end the command.
 #[derive(Debug, Clone)]
 pub(crate) struct HealthCheck {
-    order: Order,
+    spec: CommandSpec,
     interval: Duration,
     timeout: Duration,
     /// The number of consecutive failures that end the command.
@@ -32,7 +35,7 @@ impl HealthCheck {
     pub(crate) fn new(options: &HealthOptions, timing: &Timing) -> Result<Option<Self>, Exit> {
         let Some(script) = &options.health_cmd else { return Ok(None) };
         Ok(Some(Self {
-            order: health_order(script)?,
+            spec: health_command(script)?,
             interval: options.health_interval.unwrap_or_else(|| timing.renew_every()),
             timeout: options.health_timeout.unwrap_or_else(|| timing.renew_every()),
             retries: options.health_retries.unwrap_or(1),
@@ -41,8 +44,8 @@ impl HealthCheck {
     }
 
     /// Sets a variable for the health command.
-    pub(super) fn with(self, name: &'static str, value: &str) -> Self {
-        Self { order: self.order.with(name, value), ..self }
+    pub(super) fn with_env(self, name: &'static str, value: &str) -> Self {
+        Self { spec: self.spec.with_env(name, value), ..self }
     }
 }
 
@@ -89,20 +92,20 @@ pub(super) enum HealthFailure {
 const SHELL: &str = "/bin/sh";
 
 /// Builds the health command. It runs through the shell, or directly in an image that has no shell.
-fn health_order(script: &str) -> Result<Order, Exit> {
+fn health_command(script: &str) -> Result<CommandSpec, Exit> {
     static HAS_SHELL: LazyLock<bool> = LazyLock::new(|| Path::new(SHELL).exists());
     if *HAS_SHELL {
-        return Ok(Order::new(SHELL.into(), vec!["-c".into(), script.into()]).apart());
+        return Ok(CommandSpec::new(SHELL.into(), vec!["-c".into(), script.into()]).detached());
     }
     let needs_shell = script.contains(['|', '&', ';', '<', '>', '(', '$', '`', '*', '\n']);
     let words = if needs_shell { None } else { shlex::split(script) };
-    let order = words.and_then(|words| Order::of_words(words.into_iter().map(Into::into)));
-    if let Some(order) = order
-        && locate(order.program()).is_some()
+    let spec = words.and_then(|words| CommandSpec::from_words(words.into_iter().map(Into::into)));
+    if let Some(spec) = spec
+        && locate(spec.program()).is_some()
     {
-        return Ok(order.apart());
+        return Ok(spec.detached());
     }
-    say::note(format_args!(
+    stdio::report(format_args!(
         "there is no {SHELL} here, so --health-cmd must be a program that exists, with plain arguments"
     ));
     Err(Exit::Usage)
@@ -112,12 +115,12 @@ impl CommandRunner {
     /// Runs the check again and again, and completes only when it has failed too often.
     pub(super) async fn watch_health(&self, term: &Term) -> Unhealthy {
         let Some(health) = &self.health else { return std::future::pending().await };
-        let order = health.order.clone().with_user(self.command.other_user().cloned());
+        let spec = health.spec.clone().with_user(self.command.other_user().cloned());
         let mut checker = Checker {
-            order: self.with_term_env(term, None, order),
+            spec: self.with_term_env(term, None, spec),
             timeout: health.timeout,
             term,
-            keeper: Keeper::of_term(term, &self.reaper),
+            helper: HelperThread::of_term(term, &self.reaper),
             has_warned: false,
         };
 
@@ -134,14 +137,14 @@ impl CommandRunner {
                     failures = 0;
                 }
                 Err(failure) if is_starting => {
-                    tracing::info!(lease = %term.name(), "{failure}; this does not count in the start period");
+                    tracing::info!(target: LOG_TARGET, lease = %term.name(), "{failure}; this does not count in the start period");
                 }
                 Err(failure) => {
                     failures += 1;
                     if failures >= health.retries {
                         return Unhealthy { failure, was_healthy };
                     }
-                    tracing::warn!(lease = %term.name(), "{failure}; this is failure {failures} of {}", health.retries);
+                    tracing::warn!(target: LOG_TARGET, lease = %term.name(), "{failure}; this is failure {failures} of {}", health.retries);
                 }
             }
         }
@@ -150,12 +153,12 @@ impl CommandRunner {
 
 /// Runs the checks of one term.
 struct Checker<'a> {
-    order: Order,
+    spec: CommandSpec,
     timeout: Duration,
     term: &'a Term,
     /// A separate thread for blocking calls, so that a check whose start hangs does not delay the end of the
     /// command.
-    keeper: Keeper,
+    helper: HelperThread,
     /// Whether the warning about background processes was logged, which each check would otherwise repeat.
     has_warned: bool,
 }
@@ -164,7 +167,7 @@ impl Checker<'_> {
     /// Runs the health command once, and kills whatever is left of its process group.
     async fn check(&mut self) -> Result<(), HealthFailure> {
         let grant = self.term.grant();
-        let start = Child::spawn(&self.keeper, self.order.clone(), None, || grant.trusted_until());
+        let start = Child::spawn(&self.helper, self.spec.clone(), None, || grant.trusted_until());
         let spawn_result =
             timeout(self.timeout, start).await.map_err(|_| HealthFailure::Hung(self.timeout))?;
         let Some(mut child) = spawn_result.map_err(HealthFailure::NotStarted)? else {
@@ -172,25 +175,16 @@ impl Checker<'_> {
             return super::wait_to_be_dropped().await;
         };
 
-        let exit = timeout(self.timeout, wait_for_exit(&mut child)).await;
+        let exit = timeout(self.timeout, child.wait_for_exit()).await;
         if exit.is_ok() && !self.has_warned && !child.is_gone() {
             self.has_warned = true;
-            tracing::warn!(lease = %self.term.name(), "the health command left processes in the background, which were killed");
+            tracing::warn!(target: LOG_TARGET, lease = %self.term.name(), "the health command left processes in the background, which were killed");
         }
         child.kill().await;
         match exit {
             Ok(ChildStatus::Exited(0)) => Ok(()),
             Ok(status) => Err(HealthFailure::Failed(status)),
             Err(_) => Err(HealthFailure::Hung(self.timeout)),
-        }
-    }
-}
-
-/// Waits until the process exits, even if a signal stops it in the meantime.
-async fn wait_for_exit(child: &mut Child) -> ChildStatus {
-    loop {
-        if let ChildEvent::Exited(status) = child.event().await {
-            return status;
         }
     }
 }
