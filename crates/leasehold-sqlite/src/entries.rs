@@ -428,7 +428,12 @@ impl<'c> Entries<'c> {
             return Ok(Liveness::Expired);
         };
         let until = u64::try_from(until).map_err(|_| format!("{until} is not a valid time"))?;
-        let remaining = Moment::from_nanos(until).since(self.now);
+        let until = Moment::from_nanos(until);
+        let mut remaining = until.since(self.now);
+        if remaining > MAX_TTL {
+            // A reader takes no lock, so the entry may have been written after `self.now`.
+            remaining = until.since(self.shared.config.clock.now());
+        }
         // No ttl is that long, so the value is wrong, and must not block the lease for years.
         if remaining > MAX_TTL {
             return Err(format!(

@@ -4,12 +4,19 @@ use crate::support::{
     PATIENCE, Part, corrupt, fresh, home, lease, open, refused, renew, replica, request, won,
 };
 use leasehold_core::{
-    Acquire, EndReason, LeaseState, LeaseStore, ManualClock, Messages, Moment, Release, ReleaseOptions,
-    Renew, Roster,
+    Acquire, AcquireRequest, Clock, EndReason, LeaseState, LeaseStore, ManualClock, Messages, Moment,
+    Release, ReleaseOptions, Renew, Roster, timing::MAX_TTL,
 };
 use leasehold_sqlite::{Config, SqliteStore};
 use leasehold_testkit::steps::{candidacy, message};
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 async fn in_boot(path: &Path, boot: &str, uptime: Duration) -> SqliteStore {
     let clock = ManualClock::starting_at(Moment::ORIGIN.after(uptime));
@@ -105,4 +112,33 @@ async fn a_claim_from_another_clock_of_the_same_boot_is_noticed() {
     let store = in_boot(&path, "one", Duration::from_secs(1)).await;
     let (key, problem) = corrupt(&refused(store.acquire(&request("feed", "b")).await));
     assert!(key == "lease/feed" && problem.contains("longer than any ttl"), "{key}: {problem}");
+}
+
+/// A reader looks at its clock before it reads, and another process can write in between.
+#[tokio::test]
+async fn the_longest_ttl_is_valid_for_a_read_that_began_before_the_grant() {
+    /// Advances by a second with each reading.
+    #[derive(Debug, Default)]
+    struct TickingClock(AtomicU64);
+
+    impl Clock for TickingClock {
+        fn now(&self) -> Moment {
+            Moment::ORIGIN.after(Duration::from_secs(self.0.fetch_add(1, Ordering::SeqCst)))
+        }
+    }
+
+    let (_dir, path) = home();
+    let clock = Arc::new(TickingClock::default());
+    let reader =
+        SqliteStore::with(&Config::new(&path).with_boot("one").with_clock(clock.clone())).await.unwrap();
+    let writer = in_boot(&path, "one", Duration::from_secs(100)).await;
+    won(writer.acquire(&AcquireRequest { ttl: MAX_TTL, ..request("feed", "a") }).await);
+
+    clock.0.store(99, Ordering::SeqCst);
+    let state = reader.inspect(&lease("feed")).await.unwrap().state;
+    assert!(matches!(state, LeaseState::Held { .. }), "{state:?}");
+
+    clock.0.store(0, Ordering::SeqCst);
+    let error = reader.inspect(&lease("feed")).await.unwrap_err();
+    assert!(error.to_string().contains("another clock"), "{error}");
 }
