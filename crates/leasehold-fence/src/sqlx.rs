@@ -117,7 +117,7 @@ impl Database {
             .bind(marks.max_token);
         let removed = tx.fetch_one(call).await.and_then(|row| row.try_get(0)).map(i64::unsigned_abs);
 
-        let result = finish(tx, removed.map_err(|error| TransactionError::Work(refused(error)))).await;
+        let result = finish(tx, removed.map_err(error::retire_refused).map_err(TransactionError::Work)).await;
         guard.give_back();
         result.map_err(TransactionError::into_fenced)
     }

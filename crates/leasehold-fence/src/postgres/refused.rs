@@ -122,7 +122,7 @@ pub(crate) fn advice(code: Option<&SqlState>) -> &'static str {
 
 /// Returns the advice for an error of `retire`. The usual grants do not include the function that removes
 /// marks.
-pub(super) fn retire_advice(code: Option<&SqlState>) -> &'static str {
+pub(crate) fn retire_advice(code: Option<&SqlState>) -> &'static str {
     if code == Some(&SqlState::INSUFFICIENT_PRIVILEGE) {
         "; the owner of the marks can allow this with GRANT EXECUTE ON FUNCTION leasehold.retire_marks TO this role"
     } else {

@@ -3,7 +3,7 @@
 //! A *slot* is one time at which a schedule is due. Its *mark* is a row that records that its effect is
 //! committed.
 
-use crate::postgres::refused::{advice, parse_fence_refusal};
+use crate::postgres::refused::{advice, parse_fence_refusal, retire_advice};
 use leasehold_core::FencedError;
 use leasehold_postgres_locks::{CommitError, Key, leaves_in_doubt};
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
@@ -86,15 +86,18 @@ impl TransactionError<FencedError> {
 
 /// An error of sqlx, displayed with advice on what to do.
 #[derive(Debug, thiserror::Error)]
-#[error("{}{}", describe_error(.0), advice(code(.0).as_ref()))]
-struct Refused(sqlx::Error);
+#[error("{}{advice}", describe_error(.cause))]
+struct Refused {
+    cause: sqlx::Error,
+    advice: &'static str,
+}
 
 /// Returns the SQLSTATE of a [`FencedError::Failed`] that came from the server, such as `40001` for a
 /// transaction that can be repeated.
 #[must_use]
 pub fn sql_state(error: &FencedError) -> Option<&str> {
     let FencedError::Failed(error) = error else { return None };
-    let Refused(cause) = error.downcast_ref::<Refused>()?;
+    let Refused { cause, .. } = error.downcast_ref::<Refused>()?;
     server_error(cause).map(PgDatabaseError::code)
 }
 
@@ -105,10 +108,17 @@ pub fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> FencedError {
     match error.into().downcast::<sqlx::Error>() {
         Ok(error) => {
             let refusal = server_error(&error).and_then(|db| parse_fence_refusal(db.code(), db.detail()?));
-            refusal.unwrap_or_else(|| FencedError::failed(Refused(*error)))
+            let advice = advice(code(&error).as_ref());
+            refusal.unwrap_or_else(|| FencedError::failed(Refused { cause: *error, advice }))
         }
         Err(other) => crate::postgres::refused(other),
     }
+}
+
+/// Converts the error of the statement that retires marks, which needs a privilege of its own.
+pub(super) fn retire_refused(cause: sqlx::Error) -> FencedError {
+    let advice = retire_advice(code(&cause).as_ref());
+    FencedError::failed(Refused { cause, advice })
 }
 
 /// Returns the SQLSTATE of an error that came from the server.

@@ -148,7 +148,13 @@ async fn postgres_refuses_the_tokens_of_retired_marks_also_with_the_functions_of
         )
         .await;
     }
-    let (mut app, all) = (client(&app).await, Retirement::of("order/").unwrap());
+    let all = Retirement::of("order/").unwrap();
+    #[cfg(feature = "sqlx")]
+    {
+        let denied = crate::postgres::support::database(&app).retire(&all).await.unwrap_err();
+        assert!(denied.to_string().contains("GRANT EXECUTE ON FUNCTION leasehold.retire_marks"), "{denied}");
+    }
+    let mut app = client(&app).await;
     let denied = postgres::retire(&mut app, &all).await.unwrap_err();
     assert!(denied.to_string().contains("GRANT EXECUTE ON FUNCTION leasehold.retire_marks"), "{denied}");
     server.sql("GRANT EXECUTE ON FUNCTION leasehold.retire_marks TO app");
