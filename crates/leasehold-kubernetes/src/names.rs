@@ -50,6 +50,7 @@ pub(crate) fn group_label(group: &str) -> String {
 fn digest(parts: &[&str]) -> String {
     let mut hasher = Sha256::new();
     for part in parts {
+        // The length has the width of `usize`. A fixed width would rename what 32-bit builds have stored.
         hasher.update(part.len().to_be_bytes());
         hasher.update(part);
     }
