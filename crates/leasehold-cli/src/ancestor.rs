@@ -7,7 +7,7 @@
 //! A *gate* is the lock on a resource that `fence check` holds while its command runs. Nested gates would
 //! deadlock in the same way, so they are tracked too.
 
-use crate::{child::CommandSpec, config, exit::Exit, session::Session, stdio};
+use crate::{child::Order, config, exit::Exit, say, session::Session};
 use leasehold::{
     Fence, LeaseName,
     store::{Claim, ResourceName, Verb},
@@ -56,7 +56,7 @@ fn ancestor_leases() -> Vec<AncestorLease> {
 
 /// Returns the leases of the nearest ancestor, or `None` if this process was not started under a lease.
 fn nearest_leases() -> Option<Vec<AncestorLease>> {
-    let store = store_id(&config::with_absolute_paths(&env::var("LEASEHOLD_STORE").ok()?));
+    let store = store_id(&config::anchored(&env::var("LEASEHOLD_STORE").ok()?));
     let first_fence = env::var("LEASEHOLD_FENCE").ok()?.parse().ok()?;
     let replica = env::var("LEASEHOLD_REPLICA").unwrap_or_default();
     // `LEASEHOLD_FENCES` is set only if the ancestor holds several leases.
@@ -79,26 +79,26 @@ fn json_env_var<T: DeserializeOwned>(name: &str) -> Option<T> {
 }
 
 /// Sets `LEASEHOLD_OUTER` for a command, unless there are no entries.
-fn with_outer_env(spec: CommandSpec, entries: &[AncestorLease]) -> CommandSpec {
+fn with_outer_env(spec: Order, entries: &[AncestorLease]) -> Order {
     match serde_json::to_string(entries) {
-        Ok(text) if !entries.is_empty() => spec.with_env(OUTER_ENV_VAR, text),
+        Ok(text) if !entries.is_empty() => spec.with(OUTER_ENV_VAR, text),
         _ => spec,
     }
 }
 
 /// Passes what the ancestors hold on to a command.
-pub(crate) fn with_outer_leases(spec: CommandSpec) -> CommandSpec {
+pub(crate) fn with_outer_leases(spec: Order) -> Order {
     with_outer_env(spec, &ancestor_leases())
 }
 
 /// Like [`with_outer_leases`], for a command that runs behind a gate.
 pub(crate) fn with_outer_gate(
-    spec: CommandSpec,
+    spec: Order,
     session: &Session,
     resource: &ResourceName,
     lease: &LeaseName,
     fence: Fence,
-) -> CommandSpec {
+) -> Order {
     let store = store_id(&session.url);
     let gate = Some(resource.as_str().to_owned());
     let mut entries = ancestor_leases();
@@ -156,7 +156,7 @@ pub(crate) async fn warn_of_lock_order(session: &Session, awaited: &LeaseName) {
             && let Ok(outer) = LeaseName::new(entry.lease)
             && ancestor_claim(session, &outer).await.is_some()
         {
-            return stdio::report(format_args!(
+            return say::note(format_args!(
                 "still waiting for lease {awaited}, whose name sorts before {outer}, which the command that started this one holds; \
                  that can deadlock with a hold of both names: let the outer name sort first, or take both with --and"
             ));
@@ -184,7 +184,7 @@ pub(crate) async fn refuse_deadlock(
     } else {
         "so this one would wait forever"
     };
-    stdio::report(format_args!(
+    say::note(format_args!(
         "lease {name} is held, under fence {fence}, by the command that started this one{others}, {why}: \
          run the inner command without leasehold, or under another name"
     ));

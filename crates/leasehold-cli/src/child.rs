@@ -1,12 +1,12 @@
 //! Runs a command in its own process group, which cannot outlive this process and is ended as a whole.
 //!
-//! * [`CommandSpec`] says what to run. [`Reaper`] starts and reaps processes. [`HelperThread`] runs blocking
+//! * [`Order`] says what to run. [`Reaper`] starts and reaps processes. [`Keeper`] runs blocking
 //!   calls. [`Terminal`] decides which group is in the foreground.
 //! * [`Child::event`] reports that the command has exited or stopped. The caller decides what follows,
 //!   because it knows whether the lease is still held.
 //! * [`Child::end`] returns when *nothing* of the group is left. Only then may the lease be released.
 //! * If this process is killed, the kernel kills the command, and the [`Guard`] kills its group. The guard
-//!   also does so if this process is paused past the lease's deadline: see [`Child::sync_guard_deadline`].
+//!   also does so if this process is paused past the lease's deadline: see [`Child::keep_trusted`].
 //! * Dropping a `Child` kills the group at once, without waiting. That happens when the lease is lost.
 //!
 //! This does not cover processes that leave the group on purpose (`setsid`, a daemon, the jobs of an
@@ -17,23 +17,23 @@ mod cause;
 pub(crate) mod descriptors;
 mod group;
 mod guard;
-mod helper;
+mod keeper;
 mod kill;
+mod order;
 mod output;
 mod parent_death;
 mod reaper;
-mod spec;
 mod status;
 
 pub use crate::terminal::Terminal;
 pub use account::Account;
 pub(crate) use cause::{display_program, locate};
 pub use guard::Guard;
-pub use helper::HelperThread;
+pub use keeper::Keeper;
 pub use kill::Kill;
+pub use order::{Order, Variables};
 pub(crate) use output::{Capture, Tail};
 pub use reaper::Reaper;
-pub use spec::{CommandSpec, Variables};
 pub use status::ChildStatus;
 
 use crate::signals::{self, Signals};
@@ -75,7 +75,7 @@ const SIGNAL_DELIVERY_TIMEOUT: Duration = Duration::from_millis(100);
 pub struct Child {
     group: Arc<Group>,
     state: watch::Receiver<ProcessState>,
-    helper: HelperThread,
+    keeper: Keeper,
     terminal: Option<Terminal>,
     /// Set for the command of another user, which is kept from our terminal.
     has_own_session: bool,
@@ -90,7 +90,7 @@ pub struct Child {
     /// Whether an INT has become KILL.
     is_interrupted: bool,
     /// Whether a TSTP was passed on since the command was last continued.
-    is_tstp_pending: bool,
+    pause_asked: bool,
 }
 
 /// What happened to a command.
@@ -113,13 +113,13 @@ pub struct SpawnError {
 
 /// What [`Child::suspend`] did about a stopped command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SuspendOutcome {
+pub enum Suspended {
     /// This process was stopped too, perhaps for long, and has been continued. The command is still stopped:
     /// check the lease, then [`Child::resume`] or end it.
-    Resumed,
+    Woken,
     /// No shell would continue us, so we did not stop. The command stays stopped, and the lease is renewed,
     /// until it or this process gets CONT.
-    Skipped,
+    Left,
 }
 
 /// How a process group ended.
@@ -132,23 +132,23 @@ pub struct GroupEnd {
 }
 
 impl Child {
-    /// Starts a command on the thread of `helper`. `until` gives the lease's deadline, on [`BootClock`]. If
+    /// Starts a command on the thread of `keeper`. `until` gives the lease's deadline, on [`BootClock`]. If
     /// that has passed, nothing is started, and the result is `None`. Dropping the future kills what was
     /// started.
     ///
     /// # Errors
     /// [`SpawnError`] if it could not be started; then nothing of it is left.
     pub async fn spawn(
-        helper: &HelperThread,
-        spec: CommandSpec,
+        keeper: &Keeper,
+        order: Order,
         terminal: Option<Terminal>,
         until: impl Fn() -> Moment,
     ) -> Result<Option<Self>, SpawnError> {
-        let reaper = helper.reaper.clone();
-        let scratch = spec.scratch().map(ToOwned::to_owned);
+        let reaper = keeper.reaper.clone();
+        let scratch = order.scratch().map(ToOwned::to_owned);
         let start_guard = move || reaper.start_guard(scratch.as_deref()).inspect_err(warn_unguarded).ok();
         // Only health checks are detached. They are short, and need no guard process.
-        let guard = if spec.is_detached() { None } else { helper.call(start_guard).await };
+        let guard = if order.is_detached() { None } else { keeper.call(start_guard).await };
 
         let mut pending_spawn = PendingSpawn { guard: guard.clone() };
         // The guard gets its deadline before the command starts, because we may be paused at any point.
@@ -164,10 +164,10 @@ impl Child {
                 sleep(check_interval(pending_spawn.send_deadline(until()))).await;
             }
         };
-        let child_helper = helper.clone();
+        let child_keeper = keeper.clone();
         let result = tokio::select! {
             biased;
-            result = helper.call(move || Self::fork(child_helper, &spec, guard, terminal)) => result,
+            result = keeper.call(move || Self::fork(child_keeper, &order, guard, terminal)) => result,
             never = send_deadlines => never,
         };
 
@@ -176,32 +176,32 @@ impl Child {
         result.map(Some)
     }
 
-    /// The blocking part of [`spawn`](Self::spawn), which runs on the helper thread.
+    /// The blocking part of [`spawn`](Self::spawn), which runs on the keeper thread.
     fn fork(
-        helper: HelperThread,
-        spec: &CommandSpec,
+        keeper: Keeper,
+        order: &Order,
         guard: Option<Guard>,
         terminal: Option<Terminal>,
     ) -> Result<Self, SpawnError> {
-        let mut command = spec.command();
-        parent_death::prepare_child(&mut command, guard.clone(), spec);
-        let has_own_session = spec.other_user().is_some();
-        let guard = GuardHandle::new(guard, spec.scratch());
+        let mut command = order.command();
+        parent_death::prepare_child(&mut command, guard.clone(), order);
+        let has_own_session = order.other_user().is_some();
+        let guard = GuardHandle::new(guard, order.scratch());
         let spawn_error = |cause: String, source| {
             // The child registers with the guard before exec, so the guard may be watching a dead group.
             guard.dismiss();
-            SpawnError { text: format!("{}: {cause}", cause::display_program(spec.program())), source }
+            SpawnError { text: format!("{}: {cause}", cause::display_program(order.program())), source }
         };
 
-        let relay = spec
+        let relay = order
             .connect_streams(&mut command)
             .map_err(|error| spawn_error(format!("its input or output cannot be set up: {error}"), error))?;
-        let (group, state) = helper.reaper.spawn(&mut command).map_err(|error| {
-            let cause = match spec.other_user() {
+        let (group, state) = keeper.reaper.spawn(&mut command).map_err(|error| {
+            let cause = match order.other_user() {
                 Some(user) if Errno::from_io_error(&error) != Some(Errno::NOENT) => {
                     format!("it cannot be started as user {}: {error}", user.name)
                 }
-                _ => cause::explain_spawn_error(spec.program(), &error),
+                _ => cause::explain_spawn_error(order.program(), &error),
             };
             spawn_error(cause, error)
         })?;
@@ -209,7 +209,7 @@ impl Child {
         Ok(Self {
             group,
             state,
-            helper,
+            keeper,
             terminal: if has_own_session { None } else { terminal },
             has_own_session,
             guard,
@@ -217,7 +217,7 @@ impl Child {
             stops_seen: 0,
             interrupts: 0,
             is_interrupted: false,
-            is_tstp_pending: false,
+            pause_asked: false,
         })
     }
 
@@ -237,7 +237,7 @@ impl Child {
                 }
             }
 
-            let wait_limit = if self.is_tstp_pending { STOP_TIMEOUT } else { Duration::MAX };
+            let wait_limit = if self.pause_asked { STOP_TIMEOUT } else { Duration::MAX };
             match timeout(wait_limit, self.state.changed()).await {
                 Ok(Ok(())) => {}
                 // The reaper drops the sender early only when the whole program ends.
@@ -274,7 +274,7 @@ impl Child {
     }
 
     /// Counts an INT that was handled without passing it on, so that the next one becomes KILL.
-    pub const fn count_interrupt(&mut self) {
+    pub const fn note_interrupt(&mut self) {
         self.interrupts += 1;
     }
 
@@ -283,7 +283,7 @@ impl Child {
     ///
     /// A signal that asks to end also continues a stopped group, which could not handle it otherwise. CONT is
     /// not passed on, because only the caller knows whether the command may go on: see [`Self::resume`].
-    pub fn forward_signal(&mut self, signal: Signal) {
+    pub fn pass(&mut self, signal: Signal) {
         match signal {
             Signal::CONT => {}
             Signal::TSTP if self.ignores_pauses() => {}
@@ -297,7 +297,7 @@ impl Child {
                 self.group.signal(Signal::CONT);
             }
             signal => {
-                self.is_tstp_pending |= signal == Signal::TSTP;
+                self.pause_asked |= signal == Signal::TSTP;
                 self.group.signal(signal);
             }
         }
@@ -307,9 +307,9 @@ impl Child {
     ///
     /// That shell shows its prompt only when *we* stop. Meanwhile the lease is not renewed, so the caller
     /// must check it before the command is continued.
-    pub async fn suspend(&mut self, listener: &mut Signals) -> SuspendOutcome {
+    pub async fn suspend(&mut self, listener: &mut Signals) -> Suspended {
         let Some(terminal) = self.terminal.as_ref().filter(|terminal| terminal.has_job_control()) else {
-            return SuspendOutcome::Skipped;
+            return Suspended::Left;
         };
         terminal.take_back();
         // The other members of our group, such as a script or the rest of a pipeline, missed the Ctrl-Z,
@@ -322,7 +322,7 @@ impl Child {
         signals::pause();
         // Consume the CONT that woke us, or it would undo the next Ctrl-Z.
         timeout(SIGNAL_DELIVERY_TIMEOUT, listener.wait_for(Signal::CONT)).await.ok();
-        SuspendOutcome::Resumed
+        Suspended::Woken
     }
 
     /// Returns whether TSTP is not passed on. At a terminal without job control, the stop would only be
@@ -337,7 +337,7 @@ impl Child {
     /// parent cannot stop. So the group is continued for a moment.
     async fn repeat_pause(&self) {
         let group = self.group.clone();
-        if self.helper.call(move || group.waits_in_vfork()).await {
+        if self.keeper.call(move || group.waits_in_vfork()).await {
             self.group.signal(Signal::CONT);
             // A blocking sleep, so that this future cannot be dropped here and leave the command running.
             std::thread::sleep(EXEC_TIME);
@@ -351,7 +351,7 @@ impl Child {
         if let Some(terminal) = &mut self.terminal {
             terminal.lend_again(group);
         }
-        self.is_tstp_pending = false;
+        self.pause_asked = false;
         self.group.signal(Signal::CONT);
     }
 
@@ -364,7 +364,7 @@ impl Child {
             // CONT discards a pending TSTP, so it would undo a Ctrl-Z that came meanwhile. That is only
             // wanted without job control.
             Some(terminal) if wants_terminal => {
-                let must_stay_stopped = self.is_tstp_pending && terminal.has_job_control();
+                let must_stay_stopped = self.pause_asked && terminal.has_job_control();
                 !must_stay_stopped && terminal.lend(group)
             }
             // The kernel itself ignores Ctrl-Z for groups without a shell above them.
@@ -373,7 +373,7 @@ impl Child {
         };
         if should_continue {
             // CONT cancels the pending TSTP, which must not block the next request for the terminal.
-            self.is_tstp_pending = false;
+            self.pause_asked = false;
             self.group.signal(Signal::CONT);
         }
         should_continue
@@ -393,12 +393,9 @@ impl Child {
     /// got.
     ///
     /// A failed write is retried at the next check. A guard that was killed is replaced.
-    pub fn sync_guard_deadline<F: Fn() -> Moment>(
-        &self,
-        until: F,
-    ) -> impl Future<Output = Infallible> + use<F> {
+    pub fn keep_trusted<F: Fn() -> Moment>(&self, until: F) -> impl Future<Output = Infallible> + use<F> {
         let guard = self.guard.clone();
-        let helper = self.helper.clone();
+        let keeper = self.keeper.clone();
         let group = self.group.clone();
         async move {
             let mut last_deadline = None;
@@ -406,9 +403,9 @@ impl Child {
                 // After the deadline, the guard exits by itself, and needs no replacement.
                 if until() > BootClock.now() && guard.is_missing(&group) {
                     let guard = guard.clone();
-                    let reaper = helper.reaper.clone();
+                    let reaper = keeper.reaper.clone();
                     let group = group.clone();
-                    helper.call(move || guard.replace(&reaper, &group)).await;
+                    keeper.call(move || guard.replace(&reaper, &group)).await;
                     last_deadline = None;
                 }
 
@@ -428,8 +425,8 @@ impl Child {
         self.group.signal(Signal::TERM);
         self.group.signal(Signal::CONT);
         let group = self.group.clone();
-        let helper = self.helper.clone();
-        async move { helper.reaper.wait_until_gone(&group, &helper).await }
+        let keeper = self.keeper.clone();
+        async move { keeper.reaper.wait_until_gone(&group, &keeper).await }
     }
 
     /// Ends the rest of the group, and returns when its last process is reaped.
@@ -448,7 +445,7 @@ impl Child {
             needs_kill = loop {
                 tokio::select! {
                     in_time = &mut gone => break in_time.is_err(),
-                    signal = signals.next() => self.forward_signal(signal),
+                    signal = signals.next() => self.pass(signal),
                 }
             };
         }
@@ -476,7 +473,7 @@ impl Child {
 
     /// Kills the group at once, and returns when it is gone.
     pub async fn kill(&mut self) -> ChildStatus {
-        self.helper.reaper.kill(&self.group, Some(&self.helper)).await;
+        self.keeper.reaper.kill(&self.group, Some(&self.keeper)).await;
         self.status().await
     }
 
@@ -496,14 +493,14 @@ impl Child {
 impl Drop for Child {
     /// Kills the group, because the worker must not outlive its lease.
     ///
-    /// The helper thread waits until the group is gone, and the release of the lease waits for that thread.
+    /// The keeper thread waits until the group is gone, and the release of the lease waits for that thread.
     fn drop(&mut self) {
         self.group.signal(Signal::KILL);
         let group = self.group.clone();
         let guard = self.guard.clone();
-        let reaper = self.helper.reaper.clone();
+        let reaper = self.keeper.reaper.clone();
         let terminal = if self.terminal.is_some() && !group.is_gone() { self.terminal.take() } else { None };
-        self.helper.post(move || {
+        self.keeper.post(move || {
             reaper.reap_killed(&group, KILL_TIMEOUT);
             if let Some(terminal) = terminal {
                 terminal.take_back();

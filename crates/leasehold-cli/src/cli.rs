@@ -21,10 +21,10 @@ mod waiting;
 pub use crontab::Crontab;
 pub use entity::{Checkpoint, Database, Entity, EntityVerb, OrderedRepair, StuckBy};
 pub use health::HealthOptions;
-pub use holding::LeaseArgs;
+pub use holding::Holding;
 pub use output::Output;
-pub use schedule::{History, ListSchedules, ManualRun, Next, Schedule, ScheduleName};
-pub use scheduling::{DrainArgs, ExecutionArgs, MissedPolicy, OverlapPolicy, Promise, TimetableArgs};
+pub use schedule::{ByHand, History, ListSchedules, Named, Next, Schedule};
+pub use scheduling::{Draining, MissedWord, OverlapWord, Promise, Promised, When};
 pub use selection::{Filter, Repair};
 pub use sharding::Sharding;
 pub use sharing::Sharing;
@@ -32,9 +32,9 @@ pub use ui::{TraceUrl, Ui};
 pub use verbs::{
     Cron, Doctor, Elect, Fence, FenceCheck, Handoff, List, Pause, Prune, Release, Resume, Run, Slot, Verb,
 };
-pub use waiting::{LossArgs, WaitArgs};
+pub use waiting::{Losing, Waiting};
 
-use crate::{escape, exit::Exit, log, stdio};
+use crate::{escape, exit::Exit, log, say};
 use clap::{
     ArgMatches, CommandFactory, FromArgMatches, Parser,
     builder::StyledStr,
@@ -96,7 +96,7 @@ pub struct Common {
 
     /// What is written to stderr.
     #[command(flatten)]
-    pub log: log::LogOptions,
+    pub log: log::Wanted,
 }
 
 /// A parsed command line.
@@ -119,10 +119,10 @@ pub struct Parsed {
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Parsed, Exit> {
     try_parse(arguments).map_err(|error| {
         if error.use_stderr() {
-            stdio::write_stderr(&redact_error(error));
+            say::raw(&redact_error(error));
             Exit::Usage
         } else {
-            stdio::print_result(&error.render().to_string(), Exit::Done)
+            say::answer(&error.render().to_string(), Exit::Done)
         }
     })
 }
@@ -140,7 +140,7 @@ fn try_parse(arguments: impl IntoIterator<Item: Into<OsString> + Clone>) -> Resu
     let mut cli = Cli::from_arg_matches(&matches)?;
 
     let is_nested = std::env::var_os("LEASEHOLD_FENCE").is_some();
-    if cli.verb.receives_messages() && is_nested && !is_given(&matches, "replica") {
+    if cli.verb.takes_messages() && is_nested && !is_given(&matches, "replica") {
         // The id was inherited from an outer `leasehold`. Discard it, because two nodes with one id would
         // take each other's messages.
         cli.common.replica = None;

@@ -31,7 +31,7 @@ pub fn default_store() -> String {
 /// Makes the paths in a store's URL absolute. The command gets it in `LEASEHOLD_STORE`, and may change its
 /// directory.
 #[must_use]
-pub fn with_absolute_paths(url: &str) -> String {
+pub fn anchored(url: &str) -> String {
     let Ok(cwd) = env::current_dir().map(|cwd| percent_encode(&cwd)) else { return url.to_owned() };
     if let Some(path) = url.strip_prefix("sqlite:") {
         return if is_relative_sqlite_path(path) { format!("sqlite:{cwd}/{path}") } else { url.to_owned() };
@@ -131,15 +131,12 @@ mod tests {
     #[test]
     fn a_path_survives_being_part_of_a_url() {
         assert_eq!(percent_encode(Path::new("/a b/50%/é?")), "/a%20b/50%25/%C3%A9%3F");
-        assert_eq!(with_absolute_paths("sqlite:/abs"), "sqlite:/abs");
-        assert_eq!(with_absolute_paths("sqlite:///abs"), "sqlite:///abs");
-        assert_eq!(with_absolute_paths("sqlite::memory:"), "sqlite::memory:");
-        assert_eq!(with_absolute_paths("redis://h"), "redis://h");
+        assert_eq!(anchored("sqlite:/abs"), "sqlite:/abs");
+        assert_eq!(anchored("sqlite:///abs"), "sqlite:///abs");
+        assert_eq!(anchored("sqlite::memory:"), "sqlite::memory:");
+        assert_eq!(anchored("redis://h"), "redis://h");
         let here = percent_encode(&env::current_dir().unwrap());
-        assert_eq!(
-            with_absolute_paths("sqlite:x.db?busy_timeout=1s"),
-            format!("sqlite:{here}/x.db?busy_timeout=1s")
-        );
+        assert_eq!(anchored("sqlite:x.db?busy_timeout=1s"), format!("sqlite:{here}/x.db?busy_timeout=1s"));
     }
 
     #[test]

@@ -120,14 +120,14 @@ impl Events {
     }
 
     /// Writes an event of the library.
-    pub fn observe(&self, source: &leasehold::observe::Event) {
-        let is_filtered_out = matches!(source.what, Happening::Renewed { .. }) && !self.renewals;
+    pub fn observe(&self, observed: &leasehold::observe::Event) {
+        let is_filtered_out = matches!(observed.what, Happening::Renewed { .. }) && !self.renewals;
         if self.writer.is_none() || is_filtered_out {
             return;
         }
-        let Some(mut event) = Event::of(&source.what) else { return };
+        let Some(mut event) = Event::of(&observed.what) else { return };
         if let Event::WorkerEnded { outcome, status } = &mut event
-            && let Some(command) = lock(&self.statuses).remove(&source.lease)
+            && let Some(command) = lock(&self.statuses).remove(&observed.lease)
         {
             *status = command.exit_code;
             // The library's worker supervises the command, and finishes even if the command fails. Report the
@@ -137,16 +137,16 @@ impl Events {
             }
         }
         // A clock beyond the year 9999 is no reason to lose the event.
-        let at = Timestamp::try_from(source.at).unwrap_or(Timestamp::MAX);
-        self.write(at, &source.lease, source.fence, source.is_shared, &event);
+        let at = Timestamp::try_from(observed.at).unwrap_or(Timestamp::MAX);
+        self.write(at, &observed.lease, observed.fence, observed.is_shared, &event);
     }
 
     /// Records how the command ended, for the next `worker-ended` event.
-    pub fn record_status(&self, lease: &LeaseName, status: ChildStatus) {
+    pub fn note_status(&self, lease: &LeaseName, status: ChildStatus) {
         self.record_outcome(lease, if status.code() == 0 { "finished" } else { "failed" }, Some(status));
     }
 
-    /// Like [`record_status`](Self::record_status), for an outcome that the status alone does not show.
+    /// Like [`note_status`](Self::note_status), for an outcome that the status alone does not show.
     pub(crate) fn record_outcome(
         &self,
         lease: &LeaseName,

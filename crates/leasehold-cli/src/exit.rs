@@ -165,6 +165,7 @@ Exit status:
    69  the store could not be reached
    70  internal error
    75  another command holds the gate, with --wait or --try (--conflict-exit-code)
+   76  the gate was lost while the command ran
    77  the token is stale: a higher one was accepted before
   126  the command cannot be executed
   127  the command was not found";

@@ -4,11 +4,11 @@
 //! * [`cli`]: the command line. [`config`]: defaults. [`exit`]: the exit statuses.
 //! * [`child`]: a command in its process group. [`signals`]: what the wrapper receives. [`supervise`]: both
 //!   together. `terminal`: which process group is in the foreground.
-//! * `verbs`: the subcommands. `session`: the open store. `runner`: runs a command during a term, with its
+//! * `verbs`: the subcommands. `session`: the open store. `duty`: runs a command during a term, with its
 //!   `notes`.
 //! * `closing`: shutting the node down. `ancestor`: nested leases. `systemd`: readiness and the stop timeout.
-//! * [`background_writer`]: non-blocking output, for [`stdio`] (messages), [`log`] and [`events`].
-//! * [`observability`]: traces and metrics. [`title`]: hides passwords from the process list. `escape`:
+//! * [`background_writer`]: non-blocking output, for [`say`] (messages), [`log`] and [`events`].
+//! * [`observed`]: traces and metrics. [`title`]: hides passwords from the process list. `escape`:
 //!   escapes control characters.
 //!
 //! The stable interface is the command line. What is public here may change with every version.
@@ -21,16 +21,16 @@ pub mod child;
 pub mod cli;
 mod closing;
 pub mod config;
+mod duty;
 mod escape;
 pub mod events;
 pub mod exit;
 pub mod log;
 mod notes;
-pub mod observability;
-mod runner;
+pub mod observed;
+pub mod say;
 mod session;
 pub mod signals;
-pub mod stdio;
 pub mod supervise;
 mod systemd;
 mod terminal;
@@ -48,7 +48,7 @@ pub fn main() -> ExitCode {
     signals::prepare();
     // A panic has been written to stderr by its hook; all that runs under a lease was killed while unwinding.
     let exit = std::panic::catch_unwind(run_program).unwrap_or(Exit::Internal);
-    stdio::flush_stderr();
+    say::finish();
     exit.into()
 }
 
@@ -100,26 +100,26 @@ fn hide_password(option: &str, url: Option<&str>) {
         && config::redacted(url) != url
     {
         let error = title::hide_password(option, url);
-        stdio::report(format_args!("the {option}'s password remains visible in the process list: {error}"));
+        say::note(format_args!("the {option}'s password remains visible in the process list: {error}"));
     }
 }
 
 /// Starts telemetry and the log. A failure of telemetry is fatal only if the command line asks for telemetry.
-fn start_telemetry_and_log(parsed: &cli::Parsed) -> Result<observability::Observability, Exit> {
+fn start_telemetry_and_log(parsed: &cli::Parsed) -> Result<observed::Observed, Exit> {
     let cli::Cli { verb, common } = &parsed.cli;
-    let observability = match observability::Observability::begin(common) {
-        Ok(observability) => observability,
+    let observed = match observed::Observed::begin(common) {
+        Ok(observed) => observed,
         Err(exit) if parsed.telemetry_in_arguments => return Err(exit),
         Err(_) => {
-            stdio::report("no telemetry is sent: the variables OTEL_… may be meant for another program");
-            observability::Observability::none()
+            say::note("no telemetry is sent: the variables OTEL_… may be meant for another program");
+            observed::Observed::none()
         }
     };
-    log::start_with(common.log, findings_to_log(verb), observability.telemetry(), verb.is_daemon());
+    log::start_with(common.log, findings_to_log(verb), observed.telemetry(), verb.is_daemon());
     if verb.holds_leases() || matches!(verb, cli::Verb::Run(_)) {
-        observability.warn_of_shared_port(common);
+        observed.warn_of_shared_port(common);
     }
-    Ok(observability)
+    Ok(observed)
 }
 
 fn run_program() -> Exit {
@@ -140,18 +140,16 @@ fn run_program() -> Exit {
 
     if verbs::writes_in_steps(&parsed.cli.verb) {
         signals::on_termination(|| {
-            stdio::report(
-                "interrupted: only a part of the changes may have been made, so repeat the command",
-            );
-            stdio::flush_stderr();
+            say::note("interrupted: only a part of the changes may have been made, so repeat the command");
+            say::finish();
         });
     }
     if matches!(parsed.cli.verb, cli::Verb::Elect(_) | cli::Verb::Cron(_) | cli::Verb::Crontab(_)) {
         systemd::reserve_socket();
     }
 
-    let observability = match start_telemetry_and_log(&parsed) {
-        Ok(observability) => observability,
+    let observed = match start_telemetry_and_log(&parsed) {
+        Ok(observed) => observed,
         Err(exit) => return exit,
     };
 
@@ -166,16 +164,16 @@ fn run_program() -> Exit {
     let runtime = match build_runtime() {
         Ok(runtime) => runtime,
         Err(error) => {
-            stdio::report(format_args!("cannot start the runtime: {error}"));
+            say::note(format_args!("cannot start the runtime: {error}"));
             return Exit::Internal;
         }
     };
 
-    let root = observability.start_root_span(&parsed.cli.verb);
-    let exit = runtime.block_on(verbs::perform(parsed.cli, &observability));
+    let root = observed.start_root_span(&parsed.cli.verb);
+    let exit = runtime.block_on(verbs::perform(parsed.cli, &observed));
     // A request that hangs must not delay the exit.
     runtime.shutdown_background();
     root.end(exit);
-    observability.finish();
+    observed.finish();
     exit
 }

@@ -2,7 +2,7 @@
 //!
 //! The directory is private to this user, and is removed when the term ends.
 
-use crate::child::HelperThread;
+use crate::child::Keeper;
 use leasehold::{
     Term,
     store::{NoteTooLarge, note::MAX_NOTE_BYTES},
@@ -26,20 +26,20 @@ pub(crate) struct Notes {
     /// Whether the previous term left a note.
     has_incoming: bool,
     /// Runs the file operations, which may block.
-    helper: HelperThread,
+    keeper: Keeper,
 }
 
 impl Notes {
     /// Makes the directory, and the file with the note of the term before, if it left one.
-    pub(crate) async fn open(term: &Term, helper: &HelperThread) -> io::Result<Self> {
+    pub(crate) async fn open(term: &Term, keeper: &Keeper) -> io::Result<Self> {
         let note = term.inherited().cloned();
-        let notes_helper = helper.clone();
+        let notes_keeper = keeper.clone();
         let open = move || {
             let private = Permissions::from_mode(0o700);
             let dir = tempfile::Builder::new().prefix("leasehold-").permissions(private).tempdir()?.keep();
             let lock = File::open(&dir).ok().filter(|dir| dir.try_lock_shared().is_ok());
             // The value is built before the write, so that its `Drop` removes the directory if that fails.
-            let notes = Self { dir, _lock: lock, has_incoming: note.is_some(), helper: notes_helper };
+            let notes = Self { dir, _lock: lock, has_incoming: note.is_some(), keeper: notes_keeper };
             if let Some(note) = note
                 && let Some(path) = notes.incoming()
             {
@@ -52,7 +52,7 @@ impl Notes {
             }
             Ok(notes)
         };
-        helper.call(open).await
+        keeper.call(open).await
     }
 
     pub(crate) fn directory(&self) -> &Path {
@@ -73,7 +73,7 @@ impl Notes {
     pub(crate) async fn pass_to_term(&self, term: &Term) {
         let path = self.outgoing();
         let term = term.clone();
-        self.helper.call(move || Self::leave_note_from(&path, &term)).await;
+        self.keeper.call(move || Self::leave_note_from(&path, &term)).await;
     }
 
     /// Leaves the content of the file as the term's note. Failures are only logged.
@@ -111,6 +111,6 @@ impl Notes {
 impl Drop for Notes {
     fn drop(&mut self) {
         let dir = std::mem::take(&mut self.dir);
-        self.helper.post(move || drop(fs::remove_dir_all(dir)));
+        self.keeper.post(move || drop(fs::remove_dir_all(dir)));
     }
 }

@@ -5,8 +5,7 @@ mod names;
 mod retries;
 
 use crate::{
-    cli::Common, closing, config, events::Events, exit::Exit, observability::Observability, signals::Signals,
-    stdio,
+    cli::Common, closing, config, events::Events, exit::Exit, observed::Observed, say, signals::Signals,
 };
 use leasehold::{
     Node, ReplicaId, SharedStore, StartError, Stopped, StoreHandle,
@@ -118,7 +117,7 @@ impl Session {
         tokio::select! {
             biased;
             opened = Self::open_within(common, at_most) => opened,
-            signal = signals.next_shutdown() => Err(Exit::Signalled(signal.as_raw())),
+            signal = signals.next_end() => Err(Exit::Signalled(signal.as_raw())),
         }
     }
 
@@ -135,7 +134,7 @@ impl Session {
     ) -> Result<Self, Exit> {
         let replica = common.replica.unwrap_or_else(config::default_replica);
         let events = Events::open(common.events.as_deref(), &replica, common.log.level).map_err(|error| {
-            stdio::report(error);
+            say::note(error);
             Exit::Usage
         })?;
         let store = match substitute {
@@ -153,10 +152,10 @@ impl Session {
     }
 
     /// Starts a node on the store. Its events go to `--events` and to telemetry.
-    pub(crate) async fn node(&self, observability: &Observability) -> Result<Node, Exit> {
+    pub(crate) async fn node(&self, observed: &Observed) -> Result<Node, Exit> {
         let events = self.events.clone();
         let latency = self.latency.clone();
-        let result = observability
+        let result = observed
             .observe(Node::builder(self.store.clone()))
             .replica(self.replica.clone())
             .observe(move |event| events.observe(event))
@@ -170,7 +169,7 @@ impl Session {
             .start()
             .await;
         result.map_err(|error| {
-            stdio::report(&error);
+            say::note(&error);
             match error {
                 StartError::Store(_) => Exit::Unreachable,
                 _ => Exit::Internal,
@@ -184,9 +183,7 @@ impl Session {
         let extra = (latency * SHUTDOWN_ROUND_TRIPS).min(self.store.time_limit());
         let outcome = node.shutdown(stop_time + closing::CLOSE_TIMEOUT + extra).await;
         if outcome >= Stopped::Unconfirmed {
-            stdio::report(
-                "the store did not confirm the end in time, so a lease may stay held until it expires",
-            );
+            say::note("the store did not confirm the end in time, so a lease may stay held until it expires");
         }
     }
 
@@ -203,7 +200,7 @@ impl Session {
     pub(crate) fn finish(&self) {
         let dropped = self.events.finish(EVENTS_FLUSH_TIMEOUT);
         if dropped > 0 {
-            stdio::report(format_args!("{dropped} events could not be written"));
+            say::note(format_args!("{dropped} events could not be written"));
         }
     }
 }
@@ -212,21 +209,21 @@ impl Session {
 pub(crate) fn store_url(address: Option<String>) -> Result<String, Exit> {
     match address {
         Some(url) if url.is_empty() => {
-            stdio::report(
+            say::note(
                 "the store's address is empty: check where LEASEHOLD_STORE or --store is set, or set neither",
             );
             Err(Exit::Usage)
         }
         Some(url) if url.starts_with("memory:") => {
-            stdio::report(
+            say::note(
                 "a store in the memory of one process cannot exclude other processes: use a store that all replicas can reach",
             );
             Err(Exit::Usage)
         }
-        Some(url) => Ok(config::with_absolute_paths(&url)),
+        Some(url) => Ok(config::anchored(&url)),
         None => {
             let url = config::default_store();
-            stdio::report(format_args!(
+            say::note(format_args!(
                 "no store given: using {url}, which other hosts cannot see (set LEASEHOLD_STORE or --store to the \
                  store that all replicas share, or to this one)"
             ));
@@ -270,12 +267,12 @@ fn empty_store(path: &Path) -> Result<SharedStore, Exit> {
     {
         let path = path.display();
         let folder = folder.display();
-        stdio::report(format_args!(
+        say::note(format_args!(
             "the store {path} does not exist, and {folder} is not writable: check the address"
         ));
         return Err(Exit::Unreachable);
     }
-    stdio::info(format_args!("the store {} does not exist yet", path.display()));
+    say::to_a_person(format_args!("the store {} does not exist yet", path.display()));
     Ok(Arc::new(MemoryStore::default()))
 }
 
@@ -327,7 +324,7 @@ async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, Ex
         };
         if retry.is_waiting && !was_reported {
             was_reported = true;
-            stdio::report(format_args!("{error}; retrying until the store answers"));
+            say::note(format_args!("{error}; retrying until the store answers"));
         }
         sleep(retry.pause).await;
     }
@@ -335,7 +332,7 @@ async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, Ex
 
 /// Reports a failure of the store. An invalid address is a usage error.
 pub(crate) fn report_store_error(error: &StoreError) -> Exit {
-    stdio::report(error);
+    say::note(error);
     match error.kind() {
         StoreErrorKind::Config(_) | StoreErrorKind::NeverIssued { .. } => Exit::Usage,
         _ => Exit::Unreachable,
@@ -349,12 +346,12 @@ pub(crate) fn report_change_error(error: &StoreError, change: impl Display) -> E
     if error.is_unknown() {
         return report_unknown(change);
     }
-    stdio::report("nothing was changed");
+    say::note("nothing was changed");
     exit
 }
 
 /// Reports that a change may have been made.
 pub(crate) fn report_unknown(change: impl Display) -> Exit {
-    stdio::report(format_args!("it is unknown whether {change}; check with `leasehold status`"));
+    say::note(format_args!("it is unknown whether {change}; check with `leasehold status`"));
     Exit::Unknown
 }

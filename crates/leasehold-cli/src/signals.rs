@@ -100,36 +100,36 @@ impl Signals {
     }
 
     /// Waits for the next signal that asks this process to end. Other signals are discarded. Cancel safe.
-    pub async fn next_shutdown(&mut self) -> Signal {
+    pub async fn next_end(&mut self) -> Signal {
         loop {
             let signal = self.next().await;
-            if self.requests_shutdown(signal) {
+            if self.asks_to_end(signal) {
                 return signal;
             }
         }
     }
 
-    /// Like [`next_shutdown`](Self::next_shutdown), for a process that runs a command from time to time. INT
+    /// Like [`next_end`](Self::next_end), for a process that runs a command from time to time. INT
     /// and TERM always ask it to end. Other signals belong to the command while that runs. Between commands,
     /// TSTP stops the process. Cancel safe.
-    pub async fn next_shutdown_with_command(&mut self, is_running: impl Fn() -> bool) -> Signal {
+    pub async fn next_end_beside(&mut self, is_running: impl Fn() -> bool) -> Signal {
         loop {
             match self.next().await {
                 signal @ (Signal::INT | Signal::TERM) => return signal,
                 _ if is_running() => {}
                 Signal::TSTP => pause(),
-                signal if self.requests_shutdown(signal) => return signal,
+                signal if self.asks_to_end(signal) => return signal,
                 _ => {}
             }
         }
     }
 
     /// Consumes the pending signals without waiting, and returns the first that asks to end.
-    pub fn pending_shutdown(&mut self) -> Option<Signal> {
+    pub fn pending_end(&mut self) -> Option<Signal> {
         let mut context = Context::from_waker(Waker::noop());
         let mut end = None;
         while let Poll::Ready(signal) = self.poll(&mut context) {
-            if self.requests_shutdown(signal) {
+            if self.asks_to_end(signal) {
                 end.get_or_insert(signal);
             }
         }
@@ -146,7 +146,7 @@ impl Signals {
     /// Returns whether a signal asks a process without a command to end: INT, TERM, QUIT, and HUP if there is
     /// a terminal. Without one, HUP is the usual request to daemons to reload their settings.
     #[must_use]
-    pub fn requests_shutdown(&self, signal: Signal) -> bool {
+    pub fn asks_to_end(&self, signal: Signal) -> bool {
         [Signal::INT, Signal::TERM, Signal::QUIT].contains(&signal)
             || (signal == Signal::HUP && self.has_terminal)
     }

@@ -1,31 +1,31 @@
 //! Supervises a running command: passes signals on, and handles its stops.
 
 use crate::{
-    child::{Child, ChildEvent, SuspendOutcome},
+    child::{Child, ChildEvent, Suspended},
     signals::Signals,
 };
 use rustix::process::Signal;
 
 /// Which signals go on to the command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Forwarding {
+pub enum Passing {
     /// All signals.
     All,
     /// All but INT and TERM, which the caller answers with a graceful shutdown.
-    AllButShutdown,
+    AllButEnds,
     /// Only HUP, USR1 and USR2. This is for shards, where each copy of the command gets the signal.
-    HupAndUsr,
+    Notices,
     /// None: the command is one of many, and signals are meant for this process.
     None,
 }
 
-impl Forwarding {
+impl Passing {
     /// Returns whether `signal` is passed on to the command.
     fn includes(self, signal: Signal) -> bool {
         match self {
             Self::All => true,
-            Self::AllButShutdown => !matches!(signal, Signal::INT | Signal::TERM),
-            Self::HupAndUsr => matches!(signal, Signal::HUP | Signal::USR1 | Signal::USR2),
+            Self::AllButEnds => !matches!(signal, Signal::INT | Signal::TERM),
+            Self::Notices => matches!(signal, Signal::HUP | Signal::USR1 | Signal::USR2),
             Self::None => false,
         }
     }
@@ -33,7 +33,7 @@ impl Forwarding {
 
 /// Why the supervision of a command is over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SupervisionEnd<W> {
+pub struct Supervised<W> {
     /// Why the command must end, or `None` if it exited by itself.
     pub why: Option<W>,
     /// The last signal that was passed on.
@@ -42,32 +42,32 @@ pub struct SupervisionEnd<W> {
 
 /// Supervises `child` until it exits, or `must_end` completes. The caller then [ends](Child::end) its group.
 ///
-/// After a stop, `may_resume` decides whether the command is continued. If not, the lease is lost, and the
+/// After a stop, `may_go_on` decides whether the command is continued. If not, the lease is lost, and the
 /// command stays stopped until the caller ends it.
 pub async fn supervise<W>(
     child: &mut Child,
     signals: &mut Signals,
-    forwarding: Forwarding,
-    may_resume: impl Fn() -> bool,
+    passing: Passing,
+    may_go_on: impl Fn() -> bool,
     must_end: impl Future<Output = W>,
-) -> SupervisionEnd<W> {
+) -> Supervised<W> {
     tokio::pin!(must_end);
     let mut passed = None;
     loop {
         tokio::select! {
             // `must_end` is polled first, so that a pending CONT cannot resume a command that must end.
             biased;
-            why = &mut must_end => return SupervisionEnd { why: Some(why), passed },
+            why = &mut must_end => return Supervised { why: Some(why), passed },
             event = child.event() => match event {
-                ChildEvent::Exited(_) => return SupervisionEnd { why: None, passed },
+                ChildEvent::Exited(_) => return Supervised { why: None, passed },
                 ChildEvent::Stopped(_) => {
-                    if child.suspend(signals).await == SuspendOutcome::Resumed && may_resume() {
+                    if child.suspend(signals).await == Suspended::Woken && may_go_on() {
                         child.resume();
                     }
                 }
             },
             signal = signals.next() => {
-                if let Some(signal) = on_signal(child, signal, forwarding, &may_resume) {
+                if let Some(signal) = on_signal(child, signal, passing, &may_go_on) {
                     passed = Some(signal);
                 }
             }
@@ -82,8 +82,8 @@ pub async fn supervise<W>(
 pub async fn drain<T>(
     child: &mut Child,
     signals: &mut Signals,
-    forwarding: Forwarding,
-    may_resume: impl Fn() -> bool,
+    passing: Passing,
+    may_go_on: impl Fn() -> bool,
     over: impl Future<Output = T>,
 ) -> Option<T> {
     let gone = child.terminate();
@@ -94,7 +94,7 @@ pub async fn drain<T>(
             // would receive it, and take it for a further signal.
             biased;
             signal = signals.next() => {
-                on_signal(child, signal, forwarding, &may_resume);
+                on_signal(child, signal, passing, &may_go_on);
             }
             () = &mut gone => return None,
             output = &mut over => return Some(output),
@@ -106,18 +106,18 @@ pub async fn drain<T>(
 fn on_signal(
     child: &mut Child,
     signal: Signal,
-    forwarding: Forwarding,
-    may_resume: impl Fn() -> bool,
+    passing: Passing,
+    may_go_on: impl Fn() -> bool,
 ) -> Option<Signal> {
     match signal {
-        Signal::CONT if may_resume() => child.resume(),
+        Signal::CONT if may_go_on() => child.resume(),
         Signal::CONT => {}
-        _ if forwarding.includes(signal) => {
-            child.forward_signal(signal);
+        _ if passing.includes(signal) => {
+            child.pass(signal);
             return Some(signal);
         }
         // The caller handles this INT. It is still counted, so that the next one that is passed on is KILL.
-        Signal::INT => child.count_interrupt(),
+        Signal::INT => child.note_interrupt(),
         _ => {}
     }
     None

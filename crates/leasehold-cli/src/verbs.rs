@@ -28,28 +28,28 @@ mod watch;
 
 use crate::{
     ancestor,
-    child::{CommandSpec, Reaper},
-    cli::{Cli, Fence, LeaseArgs, Output, Verb},
+    child::{Order, Reaper},
+    cli::{Cli, Fence, Holding, Output, Verb},
+    duty::{CommandRunner, HealthCheck},
     exit::Exit,
-    observability::Observability,
-    runner::{CommandRunner, HealthCheck},
+    observed::Observed,
+    say,
     session::Session,
     signals::Signals,
-    stdio,
-    supervise::Forwarding,
+    supervise::Passing,
 };
 use leasehold::store::Timing;
 use std::ffi::OsString;
 
 /// Runs the verb.
-pub(crate) async fn perform(cli: Cli, observability: &Observability) -> Exit {
+pub(crate) async fn perform(cli: Cli, observed: &Observed) -> Exit {
     let result = match cli.verb {
-        Verb::Run(run) => run::run(run, cli.common, observability).await,
-        Verb::Elect(elect) => elect::elect(elect, cli.common, observability).await,
-        Verb::Cron(cron) => cron::cron(*cron, cli.common, observability).await,
-        Verb::Crontab(crontab) => crontab::crontab(crontab, cli.common, observability).await,
-        Verb::Schedule(verb) => schedule::perform(verb, cli.common, observability).await,
-        Verb::Slot(slot) => slot::slot(slot, cli.common, observability).await,
+        Verb::Run(run) => run::run(run, cli.common, observed).await,
+        Verb::Elect(elect) => elect::elect(elect, cli.common, observed).await,
+        Verb::Cron(cron) => cron::cron(*cron, cli.common, observed).await,
+        Verb::Crontab(crontab) => crontab::crontab(crontab, cli.common, observed).await,
+        Verb::Schedule(verb) => schedule::perform(verb, cli.common, observed).await,
+        Verb::Slot(slot) => slot::slot(slot, cli.common, observed).await,
         Verb::Pause(pause) => pause::pause(pause, cli.common).await,
         Verb::Resume(resume) => pause::resume(resume, cli.common).await,
         Verb::Status(list) => status::status(list, cli.common).await,
@@ -79,12 +79,12 @@ pub(crate) const fn writes_in_steps(verb: &Verb) -> bool {
 }
 
 /// Validates the options of the lease, before the store is opened.
-fn validate_timing(lease: &LeaseArgs) -> Result<Timing, Exit> {
-    if let Some(warning) = lease.health.unused_warning() {
-        stdio::report(warning);
+fn validate_timing(holding: &Holding) -> Result<Timing, Exit> {
+    if let Some(warning) = holding.health.unused() {
+        say::note(warning);
     }
-    lease.timing().map_err(|error| {
-        stdio::report(error);
+    holding.timing().map_err(|error| {
+        say::note(error);
         Exit::Usage
     })
 }
@@ -92,7 +92,7 @@ fn validate_timing(lease: &LeaseArgs) -> Result<Timing, Exit> {
 /// Installs the signal handlers, and starts reaping children.
 fn reaper_and_signals() -> Result<(Reaper, Signals), Exit> {
     Reaper::start().and_then(|reaper| Ok((reaper, Signals::listen()?))).map_err(|error| {
-        stdio::report(format_args!("cannot install signal handlers: {error}"));
+        say::note(format_args!("cannot install signal handlers: {error}"));
         Exit::Internal
     })
 }
@@ -100,22 +100,22 @@ fn reaper_and_signals() -> Result<(Reaper, Signals), Exit> {
 /// Builds the runner for `command` from the options of the lease. Verbs then set the fields that only they
 /// use.
 fn command_runner(
-    lease: &LeaseArgs,
+    holding: &Holding,
     timing: &Timing,
     command: Vec<OsString>,
     session: &Session,
     reaper: &Reaper,
-    forwarding: Forwarding,
-    observability: &Observability,
+    forwarding: Passing,
+    observed: &Observed,
 ) -> Result<CommandRunner, Exit> {
     Ok(CommandRunner {
         // The parser requires at least one word.
-        command: ancestor::with_outer_leases(CommandSpec::from_words(command).ok_or(Exit::Usage)?),
+        command: ancestor::with_outer_leases(Order::of_words(command).ok_or(Exit::Usage)?),
         url: session.url.clone(),
         grace: timing.grace(),
         drain: None,
         offers_drain: false,
-        health: HealthCheck::new(&lease.health, timing)?,
+        health: HealthCheck::new(&holding.health, timing)?,
         at_most_for: None,
         is_slot: false,
         shard: None,
@@ -125,6 +125,6 @@ fn command_runner(
         forwarding,
         reaper: reaper.clone(),
         events: session.events.clone(),
-        tracer: observability.command_tracer(),
+        tracer: observed.command_tracer(),
     })
 }

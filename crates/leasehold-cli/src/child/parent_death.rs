@@ -6,9 +6,9 @@
 //! allocate nor take a lock for them.
 //!
 //! The kernel ties the death signal to the *thread* that forked, not to its process. Therefore only a
-//! [`HelperThread`](super::HelperThread) spawns, whose thread outlives the child.
+//! [`Keeper`](super::Keeper) spawns, whose thread outlives the child.
 
-use super::{Account, CommandSpec, Guard, descriptors};
+use super::{Account, Guard, Order, descriptors};
 use nix::sys::signal::{SigHandler, SigSet, Signal as NixSignal, signal};
 use rustix::{
     fs::Mode,
@@ -28,7 +28,7 @@ use std::{
 /// The child must register itself, because this process may be paused or killed when the program has already
 /// begun.
 #[allow(unsafe_code, reason = "pre_exec has no safe equivalent; what the closure may do is stated above")]
-pub(super) fn prepare_child(command: &mut Command, guard: Option<Guard>, spec: &CommandSpec) {
+pub(super) fn prepare_child(command: &mut Command, guard: Option<Guard>, spec: &Order) {
     let parent = getpid();
     let user = spec.other_user().cloned();
     let home = spec.home().and_then(|home| CString::new(home.as_os_str().as_bytes()).ok());

@@ -6,10 +6,10 @@
 //! orphans. Commands are waited for by their ids. Other children of other threads, such as credential
 //! plugins, are left alone.
 //!
-//! Each command has a [`HelperThread`], the thread that runs its blocking calls, and a [`Guard`], the process
+//! Each command has a [`Keeper`], the thread that runs its blocking calls, and a [`Guard`], the process
 //! that kills its group if this process dies.
 
-use super::{ChildStatus, Guard, HelperThread, group::Group, output};
+use super::{ChildStatus, Guard, Keeper, group::Group, output};
 use leasehold::store::{BootClock, Clock, sync::lock};
 use rustix::{
     io::Errno,
@@ -31,7 +31,7 @@ use tokio::{
 
 /// The longest time for which the start of one command delays the next.
 const START_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long the end of the program waits for helper threads. After that, the guards kill any group that is
+/// How long the end of the program waits for keeper threads. After that, the guards kill any group that is
 /// left.
 const HELPER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first pause between two checks of whether a group is empty.
@@ -66,7 +66,7 @@ struct Shared {
     reaped: Notify,
     /// Held for the start of a command.
     start_permit: tokio::sync::Mutex<()>,
-    /// Has a receiver for each helper thread that is at work.
+    /// Has a receiver for each keeper thread that is at work.
     helpers: watch::Sender<()>,
 }
 
@@ -128,14 +128,14 @@ impl Reaper {
         StartPermit(self.shared.start_permit.lock().await)
     }
 
-    /// Registers a running helper thread. [`kill_remaining`](Self::kill_remaining) waits until the returned
+    /// Registers a running keeper thread. [`settle`](Self::settle) waits until the returned
     /// receiver is dropped.
     pub(super) fn register_helper(&self) -> watch::Receiver<()> {
         self.shared.helpers.subscribe()
     }
 
     /// Starts a process that leads a new group, and returns a receiver of its state. It blocks, and only
-    /// helper threads may call it: a sweep of the main thread could take the status before the child is
+    /// keeper threads may call it: a sweep of the main thread could take the status before the child is
     /// registered.
     pub(super) fn spawn(
         &self,
@@ -149,7 +149,7 @@ impl Reaper {
         Ok((group, receiver))
     }
 
-    /// Starts a guard process. Like [`spawn`](Self::spawn), this blocks and is only for helper threads. The
+    /// Starts a guard process. Like [`spawn`](Self::spawn), this blocks and is only for keeper threads. The
     /// guard is reaped by a later sweep.
     pub(super) fn start_guard(&self, scratch: Option<&Path>) -> io::Result<Guard> {
         let (guard, mut command) = Guard::prepare(scratch)?;
@@ -166,18 +166,18 @@ impl Reaper {
     }
 
     /// Waits until no member of the group is left.
-    pub(super) async fn wait_until_gone(&self, group: &Arc<Group>, helper: &HelperThread) {
-        self.poll_until_gone(group, Some(helper), || {}).await;
+    pub(super) async fn wait_until_gone(&self, group: &Arc<Group>, keeper: &Keeper) {
+        self.poll_until_gone(group, Some(keeper), || {}).await;
     }
 
     /// Kills a group repeatedly until it is empty, because a member may fork between two checks.
-    pub(super) async fn kill(&self, group: &Arc<Group>, helper: Option<&HelperThread>) {
-        self.poll_until_gone(group, helper, || group.signal(rustix::process::Signal::KILL)).await;
+    pub(super) async fn kill(&self, group: &Arc<Group>, keeper: Option<&Keeper>) {
+        self.poll_until_gone(group, keeper, || group.signal(rustix::process::Signal::KILL)).await;
     }
 
     /// Kills and reaps whatever is left of all groups, so that nothing that ran under a lease outlives this
     /// process. Call it at exit, when no lease is renewed any more.
-    pub async fn kill_remaining(&self) {
+    pub async fn settle(&self) {
         let groups = std::mem::take(&mut lock(&self.shared.registry).groups);
         for group in groups {
             self.kill(&group, None).await;
@@ -207,7 +207,7 @@ impl Reaper {
     async fn poll_until_gone(
         &self,
         group: &Arc<Group>,
-        helper: Option<&HelperThread>,
+        keeper: Option<&Keeper>,
         mut before_check: impl FnMut(),
     ) {
         let mut pause = MIN_POLL_INTERVAL;
@@ -218,7 +218,7 @@ impl Reaper {
                 return;
             }
             // The search for zombies reads all of `/proc`, so it is only done for a group that lingers.
-            if pause >= MAX_POLL_INTERVAL && self.has_only_zombies(group.clone(), helper).await {
+            if pause >= MAX_POLL_INTERVAL && self.has_only_zombies(group.clone(), keeper).await {
                 return;
             }
             timeout(pause, reaped).await.ok();
@@ -227,14 +227,14 @@ impl Reaper {
     }
 
     /// Returns whether the leader was reaped, and all other members are zombies. Blocks if there is no
-    /// helper thread.
-    async fn has_only_zombies(&self, group: Arc<Group>, helper: Option<&HelperThread>) -> bool {
+    /// keeper thread.
+    async fn has_only_zombies(&self, group: Arc<Group>, keeper: Option<&Keeper>) -> bool {
         let is_leader_unreaped = lock(&self.shared.registry).states.contains_key(&group.id());
         if is_leader_unreaped {
             return false;
         }
-        match helper {
-            Some(helper) => helper.call(move || group.has_only_zombies()).await,
+        match keeper {
+            Some(keeper) => keeper.call(move || group.has_only_zombies()).await,
             None => group.has_only_zombies(),
         }
     }

@@ -1,6 +1,6 @@
 //! The arguments of `crontab`, and the reference of its file.
 
-use super::DrainArgs;
+use super::Draining;
 use leasehold::schedule::Slot;
 use std::path::PathBuf;
 
@@ -51,7 +51,7 @@ pub struct Crontab {
     pub prefix: String,
     /// How it ends.
     #[command(flatten)]
-    pub draining: DrainArgs,
+    pub draining: Draining,
 }
 
 /// The reference of the file, for `--help`.

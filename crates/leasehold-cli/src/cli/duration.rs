@@ -71,7 +71,7 @@ pub fn ttl(text: &str) -> Result<Duration, DurationError> {
 pub fn span(text: &str) -> Result<Duration, DurationError> {
     let duration = parse_in_range(text, Duration::from_millis(1), MAX_SPAN)?;
     if text.contains('M') {
-        crate::stdio::report(format_args!("in {text}, M means months; write m for minutes"));
+        crate::say::note(format_args!("in {text}, M means months; write m for minutes"));
     }
     Ok(duration)
 }
@@ -87,7 +87,7 @@ pub fn of_job(text: &str) -> Result<Duration, DurationError> {
     let duration = span(text)?;
     let has_months_or_years = units(text).any(|unit| unit.starts_with("mo") || unit.starts_with('y'));
     if has_months_or_years {
-        crate::stdio::report(format_args!(
+        crate::say::note(format_args!(
             "{text} is a fixed {} seconds; the expressions @monthly and @yearly follow the calendar",
             duration.as_secs()
         ));

@@ -32,7 +32,7 @@ impl HealthOptions {
     /// Returns a warning if options were given that have no effect. That is not an error, because a crontab
     /// may set them for all its jobs.
     #[must_use]
-    pub fn unused_warning(&self) -> Option<&'static str> {
+    pub fn unused(&self) -> Option<&'static str> {
         let has_settings = self.health_interval.is_some()
             || self.health_timeout.is_some()
             || self.health_start_period.is_some()

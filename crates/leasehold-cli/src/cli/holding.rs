@@ -12,7 +12,7 @@ const MAX_DEFAULT_GRACE: Duration = Duration::from_secs(2);
 
 /// How a lease is held and given up.
 #[derive(Debug, clap::Args)]
-pub struct LeaseArgs {
+pub struct Holding {
     /// The lease: 1 to 200 bytes of UTF-8 without control characters.
     ///
     /// It must not contain an address with a password, such as `redis://app:secret@host` or `host=db password=secret`. With the
@@ -39,7 +39,7 @@ pub struct LeaseArgs {
     pub crash_witness: bool,
 }
 
-impl LeaseArgs {
+impl Holding {
     /// Returns the time between TERM and KILL. The default is capped at a fifth of the ttl, so that a short
     /// `--ttl` is valid without `--grace`.
     #[must_use]
@@ -61,10 +61,10 @@ mod tests {
     use super::super::{Verb, parse};
     use super::*;
 
-    fn lease(options: &[&str]) -> LeaseArgs {
+    fn holding(options: &[&str]) -> Holding {
         let line = ["leasehold", "run", "n"].iter().chain(options).chain(&["--", "true"]);
         match parse(line.map(Into::into)).unwrap().cli.verb {
-            Verb::Run(run) => run.lease,
+            Verb::Run(run) => run.holding,
             other => panic!("{other:?}"),
         }
     }
@@ -72,9 +72,9 @@ mod tests {
     #[test]
     fn the_default_grace_fits_every_ttl_and_one_that_was_asked_for_is_kept() {
         for (ttl, grace_ms) in [("50ms", 10), ("300ms", 60), ("1s", 200), ("10s", 2000), ("24h", 2000)] {
-            let lease = lease(&["--ttl", ttl]);
-            assert_eq!(lease.timing().map(|t| t.grace()), Ok(Duration::from_millis(grace_ms)), "{ttl}");
+            let holding = holding(&["--ttl", ttl]);
+            assert_eq!(holding.timing().map(|t| t.grace()), Ok(Duration::from_millis(grace_ms)), "{ttl}");
         }
-        assert_eq!(lease(&["--ttl=10s", "--grace=5s"]).timing().unwrap().grace(), Duration::from_secs(5));
+        assert_eq!(holding(&["--ttl=10s", "--grace=5s"]).timing().unwrap().grace(), Duration::from_secs(5));
     }
 }

@@ -3,7 +3,7 @@
 //! A *slot* is one time at which a schedule is due, and the *ledger* is the store's record of which slots
 //! were run. The doc comments in this file are the text of `--help`.
 
-use super::{LeaseArgs, LossArgs, Output, duration};
+use super::{Holding, Losing, Output, duration};
 use crate::exit;
 use clap::{Args, Subcommand};
 use leasehold::{LeaseName, schedule::Slot};
@@ -40,10 +40,10 @@ pub enum Schedule {
     /// The next slot covers the time of a manual run again. A run for a slot that waits for a retry replaces that retry if it
     /// succeeds, but a slot that no host has begun stays due. Times are written as 2026-03-01T02:00Z,
     /// '2026-03-01 03:00:00 +0100' or @1772330400.
-    Run(ManualRun),
+    Run(ByHand),
     /// Remove a schedule with its history. Stop its hosts first: one that still runs it creates it again.
     #[command(after_help = exit::CHANGE_HELP)]
-    Remove(ScheduleName),
+    Remove(Named),
 }
 
 /// `schedule next`
@@ -88,7 +88,7 @@ pub struct ListSchedules {
 pub struct History {
     /// The schedule.
     #[command(flatten)]
-    pub named: ScheduleName,
+    pub named: Named,
     /// Also print the last lines of standard error that --keep-stderr has kept.
     #[arg(long)]
     pub stderr: bool,
@@ -96,7 +96,7 @@ pub struct History {
 
 /// `schedule remove`
 #[derive(Debug, Args)]
-pub struct ScheduleName {
+pub struct Named {
     /// The schedule.
     #[arg(value_name = "NAME", value_parser = |name: &str| LeaseName::from_stored(name))]
     pub name: LeaseName,
@@ -107,10 +107,10 @@ pub struct ScheduleName {
 
 /// `schedule run`
 #[derive(Debug, Args)]
-pub struct ManualRun {
+pub struct ByHand {
     /// The lease of the run. It has the name of the schedule.
     #[command(flatten)]
-    pub lease: LeaseArgs,
+    pub holding: Holding,
     /// The slot to run, such as 2026-03-01T02:00Z [default: none; the command runs for the present time].
     #[arg(long, value_name = "INSTANT", conflicts_with_all = ["from", "to"])]
     pub at: Option<Slot>,
@@ -128,7 +128,7 @@ pub struct ManualRun {
     pub json: bool,
     /// The exit status if the lease is lost.
     #[command(flatten)]
-    pub lost: LossArgs,
+    pub lost: Losing,
     /// What happens to the command's output.
     #[command(flatten)]
     pub output: Output,

@@ -22,7 +22,7 @@ pub enum Promise {
 
 /// Options of all verbs that run slots.
 #[derive(Debug, clap::Args)]
-pub struct ExecutionArgs {
+pub struct Promised {
     /// How often the command runs for a slot: at-least-once (repeated after a crash or a failure) or at-most-once (never
     /// repeated).
     #[arg(long, value_name = "WORD", default_value = "at-least-once", value_parser = parse_promise)]
@@ -52,10 +52,10 @@ pub struct ExecutionArgs {
     pub on_failure: Option<String>,
 }
 
-impl ExecutionArgs {
+impl Promised {
     /// Returns the promise with its attempts, if it is at-least-once.
     #[must_use]
-    pub fn at_least_once(&self) -> Option<AtLeastOnce> {
+    pub fn repeated(&self) -> Option<AtLeastOnce> {
         match self.promise {
             Promise::AtLeastOnce => Some(self.attempts.map(AtLeastOnce::attempts).unwrap_or_default()),
             Promise::AtMostOnce => None,
@@ -64,7 +64,7 @@ impl ExecutionArgs {
 
     /// Returns a warning if options were given that have no effect.
     #[must_use]
-    pub fn unused_warning(&self) -> Option<&'static str> {
+    pub fn unused(&self) -> Option<&'static str> {
         let asks_for_retries =
             self.attempts.is_some_and(|attempts| attempts > 1) || self.retry_pause.is_some();
         if asks_for_retries && self.promise == Promise::AtMostOnce {
@@ -77,7 +77,7 @@ impl ExecutionArgs {
 
 /// How a process with schedules ends.
 #[derive(Debug, clap::Args)]
-pub struct DrainArgs {
+pub struct Draining {
     /// On TERM or INT, begin no more slots, and give running commands this long to finish before they get TERM. It may be
     /// longer than the ttl. A second signal ends the wait [default: no wait].
     #[arg(long, value_name = "DUR", value_parser = duration::of_job, allow_hyphen_values = true)]
@@ -87,7 +87,7 @@ pub struct DrainArgs {
 /// Options of `cron` alone.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Schedule")]
-pub struct TimetableArgs {
+pub struct When {
     /// A cron expression: minute, hour, day of the month, month, day of the week; optionally with a field for seconds in
     /// front. Or a word such as @daily.
     ///
@@ -109,7 +109,7 @@ pub struct TimetableArgs {
     /// What to do with slots that were missed because no replica was running: skip, run-latest (however late), or catch-up
     /// (all, the oldest first).
     #[arg(long, value_name = "WORD", default_value = "run-latest", value_enum)]
-    pub missed: MissedPolicy,
+    pub missed: MissedWord,
 
     /// With catch-up: run at most this many slots, the latest ones [default: 100].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -122,7 +122,7 @@ pub struct TimetableArgs {
     /// What to do with slots that fall due while the command of an earlier slot runs: skip, queue (up to 100), or allow (up
     /// to 16 at once).
     #[arg(long, value_name = "WORD", default_value = "skip", value_enum)]
-    pub overlap: OverlapPolicy,
+    pub overlap: OverlapWord,
 
     /// Keep the lease for at least this long from the beginning of a run.
     #[arg(long, value_name = "DUR", value_parser = duration::of_job, allow_hyphen_values = true)]
@@ -149,7 +149,7 @@ pub struct TimetableArgs {
     missing_docs,
     reason = "the options explain the words, and a text here would repeat that in the help"
 )]
-pub enum MissedPolicy {
+pub enum MissedWord {
     Skip,
     RunLatest,
     CatchUp,
@@ -161,18 +161,18 @@ pub enum MissedPolicy {
     missing_docs,
     reason = "the options explain the words, and a text here would repeat that in the help"
 )]
-pub enum OverlapPolicy {
+pub enum OverlapWord {
     Skip,
     Queue,
     Allow,
 }
 
-impl TimetableArgs {
+impl When {
     /// Returns a warning if options were given that have no effect.
     #[must_use]
-    pub fn unused_warning(&self) -> Option<&'static str> {
+    pub fn unused(&self) -> Option<&'static str> {
         let has_limits = self.catch_up_max.is_some() || self.catch_up_window.is_some();
-        if has_limits && !matches!(self.missed, MissedPolicy::CatchUp) {
+        if has_limits && !matches!(self.missed, MissedWord::CatchUp) {
             Some("--catch-up-max and --catch-up-window have no effect without --missed catch-up")
         } else {
             None
@@ -189,9 +189,9 @@ impl TimetableArgs {
     #[must_use]
     pub fn missed(&self) -> Missed {
         match self.missed {
-            MissedPolicy::Skip => Missed::Skip,
-            MissedPolicy::RunLatest => Missed::RunLatest,
-            MissedPolicy::CatchUp => Missed::CatchUp {
+            MissedWord::Skip => Missed::Skip,
+            MissedWord::RunLatest => Missed::RunLatest,
+            MissedWord::CatchUp => Missed::CatchUp {
                 max: self.catch_up_max.unwrap_or(DEFAULT_CATCH_UP_MAX),
                 window: self.catch_up_window.unwrap_or(DEFAULT_CATCH_UP_WINDOW),
             },
@@ -202,9 +202,9 @@ impl TimetableArgs {
     #[must_use]
     pub const fn overlap(&self) -> Overlap {
         match self.overlap {
-            OverlapPolicy::Skip => Overlap::Skip,
-            OverlapPolicy::Queue => Overlap::Queue,
-            OverlapPolicy::Allow => Overlap::Allow,
+            OverlapWord::Skip => Overlap::Skip,
+            OverlapWord::Queue => Overlap::Queue,
+            OverlapWord::Allow => Overlap::Allow,
         }
     }
 }

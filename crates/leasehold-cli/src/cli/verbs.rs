@@ -5,8 +5,8 @@
 //! at which a schedule is due.
 
 use super::{
-    Crontab, Database, DrainArgs, Entity, ExecutionArgs, LeaseArgs, LossArgs, Output, Schedule, Sharding,
-    Sharing, TimetableArgs, Ui, WaitArgs, duration,
+    Crontab, Database, Draining, Entity, Holding, Losing, Output, Promised, Schedule, Sharding, Sharing, Ui,
+    Waiting, When, duration,
 };
 use crate::exit;
 use clap::{Args, Subcommand};
@@ -137,7 +137,7 @@ impl Verb {
 
     /// Returns whether other replicas send messages to this run.
     #[must_use]
-    pub const fn receives_messages(&self) -> bool {
+    pub const fn takes_messages(&self) -> bool {
         matches!(
             self,
             Self::Run(_)
@@ -196,13 +196,13 @@ pub struct Run {
     pub sharing: Sharing,
     /// How the lease is held.
     #[command(flatten)]
-    pub lease: LeaseArgs,
+    pub holding: Holding,
     /// Waiting for it.
     #[command(flatten)]
-    pub waiting: WaitArgs,
+    pub waiting: Waiting,
     /// The exit status if it is lost.
     #[command(flatten)]
-    pub lost: LossArgs,
+    pub lost: Losing,
     /// The command and its arguments, after `--`.
     #[arg(last = true, required = true, value_name = "CMD")]
     pub command: Vec<OsString>,
@@ -213,13 +213,13 @@ pub struct Run {
 pub struct Elect {
     /// How the lease is held.
     #[command(flatten)]
-    pub lease: LeaseArgs,
+    pub holding: Holding,
     /// Waiting for it.
     #[command(flatten)]
-    pub waiting: WaitArgs,
+    pub waiting: Waiting,
     /// The exit status if it is lost.
     #[command(flatten)]
-    pub lost: LossArgs,
+    pub lost: Losing,
     /// On TERM, INT or a handoff, send TERM to the command, and give it this long to finish, at most 12h. The lease is renewed
     /// meanwhile, so it may be longer than the ttl [default: no wait].
     ///
@@ -240,10 +240,10 @@ pub struct Elect {
 pub struct Cron {
     /// The lease of a running slot. It has the name of the schedule.
     #[command(flatten)]
-    pub lease: LeaseArgs,
+    pub holding: Holding,
     /// How often a slot is run.
     #[command(flatten)]
-    pub execution: ExecutionArgs,
+    pub promised: Promised,
     /// What happens to the command's output.
     #[command(flatten)]
     pub output: Output,
@@ -252,11 +252,11 @@ pub struct Cron {
     pub command: Vec<OsString>,
     /// How it ends.
     #[command(flatten)]
-    pub draining: DrainArgs,
+    pub draining: Draining,
     // Last, because its heading applies to all fields after it.
     /// When it is due.
     #[command(flatten)]
-    pub when: TimetableArgs,
+    pub when: When,
 }
 
 /// `slot`
@@ -264,7 +264,7 @@ pub struct Cron {
 pub struct Slot {
     /// The lease of the slot. It has the name of the schedule.
     #[command(flatten)]
-    pub lease: LeaseArgs,
+    pub holding: Holding,
     /// The slot: the time for which the job is started, the same on all hosts, such as 2026-03-01T02:00Z.
     #[arg(long, value_name = "INSTANT")]
     pub at: schedule::Slot,
@@ -273,13 +273,13 @@ pub struct Slot {
     pub wait: Option<Duration>,
     /// How often it is run.
     #[command(flatten)]
-    pub execution: ExecutionArgs,
+    pub promised: Promised,
     /// What happens to the command's output.
     #[command(flatten)]
     pub output: Output,
     /// The exit status if the lease is lost.
     #[command(flatten)]
-    pub lost: LossArgs,
+    pub lost: Losing,
     /// The command and its arguments, after `--`.
     #[arg(last = true, required = true, value_name = "CMD")]
     pub command: Vec<OsString>,

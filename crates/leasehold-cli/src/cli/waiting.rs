@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// Waiting for a lease.
 #[derive(Debug, clap::Args)]
-pub struct WaitArgs {
+pub struct Waiting {
     /// How long to wait for the lease [default: no limit]. With it, `run` also waits for a store that is not up yet.
     #[arg(long, value_name = "DUR", value_parser = duration::span, allow_hyphen_values = true)]
     pub wait: Option<Duration>,
@@ -26,7 +26,7 @@ pub struct WaitArgs {
 
 /// The exit status if a lease was lost.
 #[derive(Debug, Clone, Copy, clap::Args)]
-pub struct LossArgs {
+pub struct Losing {
     /// The exit status if the lease was lost while the command ran.
     #[arg(long, value_name = "N", default_value_t = Exit::LOST)]
     pub lost_exit_code: u8,

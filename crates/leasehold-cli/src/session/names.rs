@@ -2,7 +2,7 @@
 //! must still be able to refer to them.
 
 use super::Session;
-use crate::{exit::Exit, stdio};
+use crate::{exit::Exit, say};
 use leasehold::{
     LeaseName,
     store::{
@@ -39,10 +39,10 @@ impl Session {
             stored_names.iter().filter(|stored| stored.to_string() == name.as_str()).collect();
         match masked_matches[..] {
             [only] => return Ok(only.clone()),
-            [] => stdio::report(format_args!(
+            [] => say::note(format_args!(
                 "there is no lease or schedule {name}; if this is the store, write --store before it"
             )),
-            _ => stdio::report(format_args!(
+            _ => say::note(format_args!(
                 "several names are shown as {name}: write the password in place of ***"
             )),
         }

@@ -12,13 +12,13 @@ use super::{
     timetable, validate_timing,
 };
 use crate::{
-    cli::{Common, Cron, DrainArgs},
+    cli::{Common, Cron, Draining},
     exit::Exit,
-    observability::Observability,
+    observed::Observed,
+    say,
     session::Session,
     signals::Signals,
-    stdio,
-    supervise::Forwarding,
+    supervise::Passing,
     systemd,
 };
 use futures_util::future::join_all;
@@ -31,40 +31,33 @@ use rustix::fs::{Access, access};
 use std::{env, path::Path, time::Duration};
 use tokio::{sync::mpsc::UnboundedReceiver, time::timeout};
 
-pub(super) async fn cron(cron: Cron, common: Common, observability: &Observability) -> Result<Exit, Exit> {
-    let timing = validate_timing(&cron.lease)?;
+pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Result<Exit, Exit> {
+    let timing = validate_timing(&cron.holding)?;
     validate_options(&cron)?;
     let (reaper, mut signals) = reaper_and_signals()?;
     let session = Session::wait_for(common, None, &mut signals).await.map_err(Exit::for_daemon)?;
     require_shared_store(&session)?;
-    let node = session.node(observability).await?;
+    let node = session.node(observed).await?;
 
     // We handle TERM and INT ourselves, to give the slot up gracefully.
     let words = cron.command.clone();
-    let mut runner = command_runner(
-        &cron.lease,
-        &timing,
-        words,
-        &session,
-        &reaper,
-        Forwarding::AllButShutdown,
-        observability,
-    )?;
+    let mut runner =
+        command_runner(&cron.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
     runner.output = cron.output;
     runner.offers_drain = true;
     let grace = runner.grace;
-    let (command, mut ends_rx) = SlotCommand::new(runner, cron.execution.at_most_for);
+    let (command, mut ends_rx) = SlotCommand::new(runner, cron.promised.at_most_for);
 
     let result = start(&cron, &timing, &node, command.clone()).await;
     let schedule = result.map_err(|error| report_schedule_error(&error))?;
-    systemd::ready(format!("waiting for the slots of {}", cron.lease.name));
+    systemd::ready(format!("waiting for the slots of {}", cron.holding.name));
     let exit = until_shutdown(&mut signals, &mut ends_rx, &command).await;
 
     drain(&cron.draining, [&schedule], grace, &mut signals).await;
     // The node's shutdown also stops the schedule.
     session.shut_down(&node, grace + REAP_TIMEOUT).await;
     drop(schedule);
-    reaper.kill_remaining().await;
+    reaper.settle().await;
     session.finish();
     Ok(exit)
 }
@@ -73,13 +66,13 @@ pub(super) async fn cron(cron: Cron, common: Common, observability: &Observabili
 fn validate_options(cron: &Cron) -> Result<(), Exit> {
     let timetable = timetable::of(&cron.when).map_err(usage_error)?;
     if let Some(warning) = timetable::default_zone_warning(&cron.when, &timetable) {
-        stdio::report(warning);
+        say::note(warning);
     }
-    for warning in [cron.execution.unused_warning(), cron.when.unused_warning()].into_iter().flatten() {
-        stdio::report(warning);
+    for warning in [cron.promised.unused(), cron.when.unused()].into_iter().flatten() {
+        say::note(warning);
     }
     if let Some(warning) = missing_program(cron) {
-        stdio::report(warning);
+        say::note(warning);
     }
     Ok(())
 }
@@ -107,18 +100,18 @@ fn is_executable(program: &Path) -> bool {
 /// Lets running commands finish, until the time of `--drain` is over or another TERM or INT arrives. Does
 /// nothing without `--drain`.
 pub(super) async fn drain(
-    draining: &DrainArgs,
+    draining: &Draining,
     schedules: impl IntoIterator<Item = &Schedule>,
     grace: Duration,
     signals: &mut Signals,
 ) {
     let Some(within) = draining.drain else { return };
-    stdio::info("draining: running commands may finish; another TERM or INT ends them");
+    say::to_a_person("draining: running commands may finish; another TERM or INT ends them");
     systemd::extend_stop_timeout(within + grace);
     let is_command_running = || true;
     tokio::select! {
         _ = timeout(within, join_all(schedules.into_iter().map(Schedule::drain))) => {}
-        _ = signals.next_shutdown_with_command(is_command_running) => {}
+        _ = signals.next_end_beside(is_command_running) => {}
     }
 }
 
@@ -129,8 +122,8 @@ pub(super) async fn start(
     node: &Node,
     command: SlotCommand,
 ) -> Result<Schedule, ScheduleError> {
-    let name = &cron.lease.name;
-    match cron.execution.at_least_once() {
+    let name = &cron.holding.name;
+    match cron.promised.repeated() {
         None => start_with(node.schedule(name, AtMostOnce), cron, timing, command).await,
         Some(at_least_once) => start_with(node.schedule(name, at_least_once), cron, timing, command).await,
     }
@@ -144,7 +137,7 @@ async fn start_with<P: Promise<Done = ()>>(
     command: SlotCommand,
 ) -> Result<Schedule, ScheduleError> {
     let when = &cron.when;
-    let schedule = with_lease_options(schedule, &cron.lease, timing)
+    let schedule = with_lease_options(schedule, &cron.holding, timing)
         .missed(when.missed())
         .overlap(when.overlap())
         .at_least_for(when.at_least_for.unwrap_or(Duration::ZERO))
@@ -160,7 +153,7 @@ async fn start_with<P: Promise<Done = ()>>(
     if let Some(jitter) = when.jitter {
         schedule = schedule.jitter(jitter);
     }
-    let schedule = command.configure(schedule, &cron.lease.name, &cron.execution);
+    let schedule = command.configure(schedule, &cron.holding.name, &cron.promised);
     schedule.run(move |run| command.clone().run(run)).await
 }
 
@@ -176,11 +169,11 @@ async fn until_shutdown(
             Some(end) = ends_rx.recv() => match end {
                 CommandEnd::Exited(_) => {}
                 CommandEnd::CannotStart(exit) => return exit,
-                CommandEnd::Signalled(signal) if signals.requests_shutdown(signal) => return Exit::Done,
+                CommandEnd::Signalled(signal) if signals.asks_to_end(signal) => return Exit::Done,
                 // The signal was meant for the command.
                 CommandEnd::Signalled(_) => {}
             },
-            _ = signals.next_shutdown_with_command(|| command.is_running()) => return Exit::Done,
+            _ = signals.next_end_beside(|| command.is_running()) => return Exit::Done,
         }
     }
 }

@@ -25,14 +25,14 @@ use super::{
 use crate::{
     ancestor,
     child::Reaper,
-    cli::{Common, Crontab, LossArgs, ManualRun},
+    cli::{ByHand, Common, Crontab, Losing},
+    duty::CommandRunner,
     exit::Exit,
-    observability::Observability,
-    runner::CommandRunner,
+    observed::Observed,
+    say,
     session::{Session, without_migration},
     signals::{self, Signals},
-    stdio,
-    supervise::Forwarding,
+    supervise::Passing,
     systemd,
 };
 use file::{Definition, Job, Reader};
@@ -51,18 +51,14 @@ use tokio::{task::spawn_blocking, time::timeout};
 /// How long `--check` waits for a store.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) async fn crontab(
-    crontab: Crontab,
-    common: Common,
-    observability: &Observability,
-) -> Result<Exit, Exit> {
+pub(super) async fn crontab(crontab: Crontab, common: Common, observed: &Observed) -> Result<Exit, Exit> {
     let jobs = load(&crontab, LoadKind::Initial)?;
     match &crontab.run {
-        Some(name) => run_manually(&crontab, name, jobs, common, observability).await,
+        Some(name) => run_manually(&crontab, name, jobs, common, observed).await,
         None if crontab.check => check(&crontab, &jobs, common).await,
         None => {
             crate::child::descriptors::raise_limit();
-            serve(crontab, jobs, common, observability).await
+            serve(crontab, jobs, common, observed).await
         }
     }
 }
@@ -82,18 +78,18 @@ fn load(crontab: &Crontab, kind: LoadKind) -> Result<Vec<Job>, Exit> {
     }
 
     for warning in &sources.warnings {
-        stdio::report(warning);
+        say::note(warning);
     }
     report(&problems, crontab)?;
     if jobs.is_empty() {
         for path in &crontab.files {
-            stdio::report(format_args!("{} has no jobs", path.display()));
+            say::note(format_args!("{} has no jobs", path.display()));
         }
     }
     if let Some(warning) =
         jobs.iter().find_map(|job| timetable::default_zone_warning(&job.cron.when, &job.timetable))
     {
-        stdio::report(warning);
+        say::note(warning);
     }
     Ok(jobs)
 }
@@ -103,9 +99,9 @@ fn report(problems: &[Problem], crontab: &Crontab) -> Result<(), Exit> {
     let mut errors = Vec::new();
     for Problem { severity, file, line, text } in problems {
         match severity {
-            Severity::Warning => stdio::report(format_args!("{file}:{line}: warning: {text}")),
+            Severity::Warning => say::note(format_args!("{file}:{line}: warning: {text}")),
             Severity::Error => {
-                stdio::report(format_args!("{file}:{line}: {text}"));
+                say::note(format_args!("{file}:{line}: {text}"));
                 errors.push(serde_json::json!({ "file": **file, "line": line, "error": text }));
             }
         }
@@ -113,7 +109,7 @@ fn report(problems: &[Problem], crontab: &Crontab) -> Result<(), Exit> {
     if errors.is_empty() {
         Ok(())
     } else if crontab.json {
-        Err(stdio::print_result(&json(&errors), Exit::Usage))
+        Err(say::answer(&json(&errors), Exit::Usage))
     } else {
         Err(Exit::Usage)
     }
@@ -122,10 +118,10 @@ fn report(problems: &[Problem], crontab: &Crontab) -> Result<(), Exit> {
 /// Returns an error for each job whose options the store does not support.
 fn find_unsupported(jobs: &[Job], store: &Capabilities) -> Vec<Problem> {
     let problem = |job: &Job| match job.timing.within(store.min_ttl, store.max_ttl) {
-        Err(error) => Some(job.error(format_args!("job {}: {error}", job.cron.lease.name))),
-        Ok(_) if job.cron.lease.crash_witness && !store.crash_witness => Some(job.error(format_args!(
+        Err(error) => Some(job.error(format_args!("job {}: {error}", job.cron.holding.name))),
+        Ok(_) if job.cron.holding.crash_witness && !store.crash_witness => Some(job.error(format_args!(
             "job {}: a store of the kind {} cannot notice a crash: remove --crash-witness",
-            job.cron.lease.name, store.kind
+            job.cron.holding.name, store.kind
         ))),
         Ok(_) => None,
     };
@@ -143,12 +139,12 @@ async fn check(crontab: &Crontab, jobs: &[Job], common: Common) -> Result<Exit, 
         match timeout(CHECK_TIMEOUT, leasehold::connect(&url)).await {
             Ok(Ok(store)) => report(&find_unsupported(jobs, store.capabilities()), crontab)?,
             Ok(Err(error)) => {
-                stdio::report(format_args!("the options were not checked against the store: {error}"));
+                say::note(format_args!("the options were not checked against the store: {error}"));
             }
-            Err(_) => stdio::report("the options were not checked against the store: it did not answer"),
+            Err(_) => say::note("the options were not checked against the store: it did not answer"),
         }
     }
-    Ok(stdio::print_result(&listing::list(jobs, crontab), Exit::Done))
+    Ok(say::answer(&listing::list(jobs, crontab), Exit::Done))
 }
 
 /// Runs `--run`: one manual run of the job `name`.
@@ -157,9 +153,9 @@ async fn run_manually(
     name: &str,
     mut jobs: Vec<Job>,
     common: Common,
-    observability: &Observability,
+    observed: &Observed,
 ) -> Result<Exit, Exit> {
-    let position = |name: &str| jobs.iter().position(|job| job.cron.lease.name.as_str() == name);
+    let position = |name: &str| jobs.iter().position(|job| job.cron.holding.name.as_str() == name);
     let Some(index) = position(&format!("{}{name}", crontab.prefix)).or_else(|| position(name)) else {
         return Err(usage_error(format_args!(
             "the crontab has no job {}: --check lists the names; give the same --prefix as on the hosts",
@@ -170,39 +166,34 @@ async fn run_manually(
     let job = jobs.swap_remove(index);
     let spec = job.spec();
     let cron = job.cron;
-    let manual_run = ManualRun {
-        lease: cron.lease,
+    let manual_run = ByHand {
+        holding: cron.holding,
         at: crontab.at,
         from: None,
         to: None,
-        at_most_for: cron.execution.at_most_for,
+        at_most_for: cron.promised.at_most_for,
         json: false,
-        lost: LossArgs { lost_exit_code: Exit::LOST },
+        lost: Losing { lost_exit_code: Exit::LOST },
         output: cron.output,
         command: cron.command,
     };
-    schedule::run(manual_run, Some(spec), common, observability).await
+    schedule::run(manual_run, Some(spec), common, observed).await
 }
 
 /// Runs the jobs until a termination signal arrives, and then shuts down.
-async fn serve(
-    crontab: Crontab,
-    jobs: Vec<Job>,
-    common: Common,
-    observability: &Observability,
-) -> Result<Exit, Exit> {
+async fn serve(crontab: Crontab, jobs: Vec<Job>, common: Common, observed: &Observed) -> Result<Exit, Exit> {
     let (reaper, mut signals) = reaper_and_signals()?;
     // Waiting for the store consumes signals. Use a second listener for that, so that a request to reload
     // stays queued in `signals`.
     let mut startup_signals = Signals::listen().map_err(|_| Exit::Internal)?;
     let session = Session::wait_for(common, None, &mut startup_signals).await.map_err(Exit::for_daemon)?;
     require_shared_store(&session)?;
-    let node = session.node(observability).await?;
+    let node = session.node(observed).await?;
 
     let crontab = Arc::new(crontab);
     let mut scheduler = Scheduler {
         crontab: crontab.clone(),
-        observability,
+        observed,
         session,
         node,
         reaper,
@@ -215,7 +206,7 @@ async fn serve(
     let schedules = scheduler.running.values().map(|job| &job.schedule).chain(&scheduler.draining);
     cron::drain(&crontab.draining, schedules, scheduler.grace, &mut signals).await;
     scheduler.session.shut_down(&scheduler.node, scheduler.grace + REAP_TIMEOUT).await;
-    scheduler.reaper.kill_remaining().await;
+    scheduler.reaper.settle().await;
     scheduler.session.finish();
     result.map(|()| Exit::Done)
 }
@@ -230,7 +221,7 @@ struct RunningJob {
 /// The schedules of this process.
 struct Scheduler<'a> {
     crontab: Arc<Crontab>,
-    observability: &'a Observability,
+    observed: &'a Observed,
     session: Session,
     node: Node,
     reaper: Reaper,
@@ -257,7 +248,7 @@ impl Scheduler<'_> {
                         reload_task = Some(spawn_blocking(move || load(&crontab, LoadKind::Reload)));
                     }
                     Signal::TSTP => signals::pause(),
-                    signal if signals.requests_shutdown(signal) => return Ok(()),
+                    signal if signals.asks_to_end(signal) => return Ok(()),
                     _ => {}
                 },
                 Some(loaded) = OptionFuture::from(reload_task.as_mut()) => {
@@ -265,8 +256,8 @@ impl Scheduler<'_> {
                     match loaded.unwrap_or(Err(Exit::Internal)).and_then(|jobs| self.prepare(jobs)) {
                         Ok(jobs) => self.apply(jobs).await?,
                         Err(_) => {
-                            self.observability.set_reload_failed(true);
-                            stdio::report("the crontab was not reloaded; the earlier jobs go on");
+                            self.observed.set_reload_failed(true);
+                            say::note("the crontab was not reloaded; the earlier jobs go on");
                         }
                     }
                 }
@@ -290,15 +281,15 @@ impl Scheduler<'_> {
     fn runner_for(&self, job: &Job) -> Result<CommandRunner, Exit> {
         let Job { cron, timing, file, line, .. } = job;
         let runner = command_runner(
-            &cron.lease,
+            &cron.holding,
             timing,
             cron.command.clone(),
             &self.session,
             &self.reaper,
-            Forwarding::None,
-            self.observability,
+            Passing::None,
+            self.observed,
         )
-        .inspect_err(|_| stdio::report(format_args!("{file}:{line}: job {} is refused", cron.lease.name)))?;
+        .inspect_err(|_| say::note(format_args!("{file}:{line}: job {} is refused", cron.holding.name)))?;
         let command = ancestor::with_outer_leases(job.spec());
         Ok(CommandRunner { command, output: cron.output, offers_drain: true, ..runner })
     }
@@ -307,7 +298,7 @@ impl Scheduler<'_> {
     /// fails only if the node has ended.
     async fn apply(&mut self, jobs: Vec<(Job, CommandRunner)>) -> Result<(), Exit> {
         let definitions: HashMap<_, _> =
-            jobs.iter().map(|(job, _)| (&job.cron.lease.name, &job.definition)).collect();
+            jobs.iter().map(|(job, _)| (&job.cron.holding.name, &job.definition)).collect();
         let outdated =
             self.running.extract_if(|name, job| definitions.get(name).copied() != Some(&job.definition));
         for (name, RunningJob { schedule, .. }) in outdated {
@@ -323,19 +314,19 @@ impl Scheduler<'_> {
 
         // Start the jobs that are new or changed.
         for (Job { cron, timing, definition, .. }, runner) in jobs {
-            if self.running.contains_key(&cron.lease.name) {
+            if self.running.contains_key(&cron.holding.name) {
                 continue;
             }
             self.grace = self.grace.max(runner.grace);
             // The receiver is dropped, because the end of one job must not stop the others.
-            let (command, _) = SlotCommand::new(runner, cron.execution.at_most_for);
+            let (command, _) = SlotCommand::new(runner, cron.promised.at_most_for);
             let schedule = cron::start(&cron, &timing, &self.node, command)
                 .await
                 .map_err(|error| report_schedule_error(&error))?;
-            self.running.insert(cron.lease.name, RunningJob { definition, schedule });
+            self.running.insert(cron.holding.name, RunningJob { definition, schedule });
         }
 
-        self.observability.set_reload_failed(false);
+        self.observed.set_reload_failed(false);
         tracing::info!(jobs = self.running.len(), "the crontab is loaded");
         systemd::ready(format!("waiting for the slots of {} jobs", self.running.len()));
         Ok(())

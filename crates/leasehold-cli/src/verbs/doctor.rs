@@ -14,8 +14,8 @@ use crate::{
     cli::{Common, Doctor},
     events::ms,
     exit::Exit,
+    say,
     session::{self, Session},
-    stdio,
 };
 use futures_util::future::OptionFuture;
 use leasehold::store::{Durability, Finding, Reach, Severity, Timing, Verb};
@@ -90,7 +90,7 @@ pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit>
     }
     // The text is empty if no check has produced a report. No JSON is printed then either.
     let output = if doctor.json && !text.is_empty() { format!("{json}\n") } else { text };
-    Ok(stdio::print_result(&output, exit))
+    Ok(say::answer(&output, exit))
 }
 
 /// Checks the store's settings, and measures its latency. Fails only if the store cannot be opened.
@@ -146,7 +146,7 @@ async fn migrate(common: Common) -> Result<Exit, Exit> {
     }
     let url = session::store_url(common.store)?;
     leasehold::migrate(&url).await.map_err(|error| session::report_store_error(&error))?;
-    Ok(stdio::print_result("the store has the layout of this version\n", Exit::Done))
+    Ok(say::answer("the store has the layout of this version\n", Exit::Done))
 }
 
 /// Returns the shortest ttl to use, rounded up to a value such as 2 s, 5 s or 10 s.

@@ -5,15 +5,15 @@ mod shards;
 use super::{command_runner, reaper_and_signals, scheduled::REAP_TIMEOUT, validate_timing};
 use crate::{
     ancestor,
-    cli::{Common, Elect, WaitArgs},
+    cli::{Common, Elect, Waiting},
     closing,
+    duty::{CommandRunner, RunOutcome},
     exit::Exit,
-    observability::Observability,
-    runner::{CommandRunner, RunOutcome},
+    observed::Observed,
+    say,
     session::{Session, report_store_error},
     signals::{Signals, set_shutdown_trigger},
-    stdio,
-    supervise::Forwarding,
+    supervise::Passing,
     systemd,
 };
 use leasehold::{
@@ -46,12 +46,12 @@ enum StopReason {
     Defeated(Defeat),
 }
 
-pub(super) async fn elect(elect: Elect, common: Common, observability: &Observability) -> Result<Exit, Exit> {
+pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> Result<Exit, Exit> {
     if let Some(count) = elect.sharding.shards {
-        return Box::pin(shards::elect(elect, count, common, observability)).await;
+        return Box::pin(shards::elect(elect, count, common, observed)).await;
     }
-    let Elect { lease, waiting, lost, drain: drain_timeout, command, .. } = elect;
-    let timing = validate_timing(&lease)?;
+    let Elect { holding, waiting, lost, drain: drain_timeout, command, .. } = elect;
+    let timing = validate_timing(&holding)?;
     let (reaper, mut signals) = reaper_and_signals()?;
     // Without `--wait` or `--try`, the wait for the store has no limit either.
     let store_wait = match waiting.wait {
@@ -60,20 +60,13 @@ pub(super) async fn elect(elect: Elect, common: Common, observability: &Observab
     };
     let session = Session::wait_for(common, store_wait, &mut signals).await.map_err(Exit::for_daemon)?;
     if !waiting.try_once {
-        ancestor::refuse_deadlock(&session, [lease.name.clone()], waiting.conflict_exit_code).await?;
+        ancestor::refuse_deadlock(&session, [holding.name.clone()], waiting.conflict_exit_code).await?;
     }
 
-    let node = session.node(observability).await?;
+    let node = session.node(observed).await?;
     // TERM and INT are handled here, so that the lease is released gracefully.
-    let runner = command_runner(
-        &lease,
-        &timing,
-        command,
-        &session,
-        &reaper,
-        Forwarding::AllButShutdown,
-        observability,
-    )?;
+    let runner =
+        command_runner(&holding, &timing, command, &session, &reaper, Passing::AllButEnds, observed)?;
     let runner = runner.with_drain(drain_timeout);
     let stop_timeout = runner.grace + REAP_TIMEOUT;
     let drain = runner.drain.clone();
@@ -87,23 +80,23 @@ pub(super) async fn elect(elect: Elect, common: Common, observability: &Observab
         move |term: Term| lead(runner.clone(), term, is_running.clone(), stop_tx.clone())
     };
     let builder = node
-        .election(&lease.name)
+        .election(&holding.name)
         .ttl(timing.ttl())
         .grace(timing.grace())
-        .crash_witness(lease.crash_witness)
+        .crash_witness(holding.crash_witness)
         .priority(waiting.priority);
-    let mut election = match builder.lead(worker).instrument(observability.election_start()).await {
+    let mut election = match builder.lead(worker).instrument(observed.election_start()).await {
         Ok(election) => election,
         Err(error) => {
-            stdio::report(&error);
+            say::note(&error);
             return Err(Exit::Usage);
         }
     };
 
     // A candidate counts as ready, since it may never lead.
-    systemd::ready(format!("candidate for lease {}", lease.name));
+    systemd::ready(format!("candidate for lease {}", holding.name));
     let mut position = election.position();
-    let first_term = wait_for_first_term(&waiting, &lease.name, &session, &node, election.position());
+    let first_term = wait_for_first_term(&waiting, &holding.name, &session, &node, election.position());
     tokio::pin!(first_term);
     let reason =
         wait_for_stop(&node, &mut position, first_term, &mut stop_rx, &mut signals, &is_running).await;
@@ -116,13 +109,13 @@ pub(super) async fn elect(elect: Elect, common: Common, observability: &Observab
     // This ends the election too, but its state changes can still be read afterwards.
     session.shut_down(&node, stop_timeout).await;
     let was_lost = was_term_lost(&mut election, last_fence).await;
-    reaper.kill_remaining().await;
+    reaper.settle().await;
 
     let exit = match reason {
         StopReason::Fatal(exit) => exit,
         StopReason::NotElected if waiting.wait.is_some() => {
-            if !is_store_reachable(&session, &lease.name).await {
-                warn_may_be_held(&lease.name);
+            if !is_store_reachable(&session, &holding.name).await {
+                warn_may_be_held(&holding.name);
             }
             Exit::NotAcquired(waiting.conflict_exit_code)
         }
@@ -149,7 +142,7 @@ async fn wait_for_stop(
         tokio::select! {
             biased;
             Some(reason) = stop_rx.recv() => break reason,
-            signal = signals.next_shutdown_with_command(|| is_running.load(Ordering::Relaxed)) => {
+            signal = signals.next_end_beside(|| is_running.load(Ordering::Relaxed)) => {
                 set_shutdown_trigger(node, signal);
                 break StopReason::Signal;
             }
@@ -182,7 +175,7 @@ async fn lead(
             stop_tx.send(StopReason::Signal).ok();
         }
         RunOutcome::Exited { status, .. } if status.code() != 0 => {
-            stdio::report(format_args!(
+            say::note(format_args!(
                 "lease {}: the command ended with {status}; this host will try to lead again after a pause",
                 term.name()
             ));
@@ -216,7 +209,7 @@ impl Drop for RunningFlag {
 
 /// Returns `None` once this replica leads, or a reason to stop if `--wait` or `--try` gives up first.
 async fn wait_for_first_term(
-    waiting: &WaitArgs,
+    waiting: &Waiting,
     name: &LeaseName,
     session: &Session,
     node: &Node,
@@ -279,7 +272,7 @@ async fn is_store_reachable(session: &Session, name: &LeaseName) -> bool {
 
 /// Warns that a request whose answer was lost may have acquired the lease.
 fn warn_may_be_held(name: &LeaseName) {
-    stdio::report(format_args!(
+    say::note(format_args!(
         "lease {name} was not acquired, and the store does not answer; the work did not run, but the lease \
          may be held until its ttl ends"
     ));

@@ -15,8 +15,8 @@ use crate::{
     cli::{Checkpoint, Common, Entity, EntityVerb},
     escape,
     exit::Exit,
+    say::{self, Unwritten},
     session::{self, Session},
-    stdio::{self, StdoutError},
 };
 use leasehold::{LeaseName, store::LeaseState};
 use leasehold_entity::extension::admin::{self, Action, Admin, Error, Options, Shortening, Stored};
@@ -32,12 +32,12 @@ const MAX_INPUT: u64 = 1 << 20;
 
 impl From<Error> for Exit {
     fn from(error: Error) -> Self {
-        stdio::report(&error);
+        say::note(&error);
         match error {
             Error::Usage(_) => Self::Usage,
             Error::Unavailable(_) => Self::Unreachable,
             Error::Unknown(_) => {
-                stdio::report("it is unknown whether the change was made; check before you repeat it");
+                say::note("it is unknown whether the change was made; check before you repeat it");
                 Self::Unknown
             }
         }
@@ -55,7 +55,7 @@ pub(super) async fn entity(Entity { verb, at, json }: Entity, common: Common) ->
     };
     Box::pin(command).await.map(|()| Exit::Done).map_err(|exit| match exit.may_have_happened() {
         Some(may_have_happened) if is_write && json => {
-            stdio::print_result(&format!("{}\n", json!({ "may_have_happened": may_have_happened })), exit)
+            say::answer(&format!("{}\n", json!({ "may_have_happened": may_have_happened })), exit)
         }
         _ => exit,
     })
@@ -258,7 +258,7 @@ impl EntityCommands {
             after = last;
         }
         if !self.admin.keys(kind, &prefix, &after, 1).await?.is_empty() {
-            stdio::report("there are more keys: go on with --after and the last one, or raise --limit");
+            say::note("there are more keys: go on with --after and the last one, or raise --limit");
         }
         Ok(())
     }
@@ -276,7 +276,7 @@ async fn ensure_not_served(admin: &Admin, kind: &str, common: Common) -> Result<
     if let Some(session) = open_store(common).await? {
         admin.need_unserved(kind, &session.handle).await?;
     } else {
-        stdio::report("without --store, it is not checked whether replicas still serve the kind");
+        say::note("without --store, it is not checked whether replicas still serve the kind");
     }
     Ok(())
 }
@@ -305,13 +305,13 @@ fn read_input(argument: Option<String>) -> Result<String, Exit> {
 }
 
 fn usage(why: &str) -> Exit {
-    stdio::report(why);
+    say::note(why);
     Exit::Usage
 }
 
 /// Prints to standard output. A closed pipe ends the command early with `Err(Exit::Done)`.
 fn print(text: &str) -> Result<(), Exit> {
-    stdio::write_stdout(text).map_err(StdoutError::exit)
+    say::out(text).map_err(Unwritten::exit)
 }
 
 /// Prints what was changed. A closed pipe is not an error, so that the remaining changes are still made.

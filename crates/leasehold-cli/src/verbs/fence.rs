@@ -6,14 +6,14 @@
 use super::{reaper_and_signals, status::named::Composite};
 use crate::{
     ancestor,
-    child::{Child, CommandSpec, HelperThread, Reaper, Terminal},
+    child::{Child, Keeper, Order, Reaper, Terminal},
     cli::{Common, FenceCheck},
     events::Event,
     exit::Exit,
+    say,
     session::{Session, report_store_error},
     signals::Signals,
-    stdio,
-    supervise::{Forwarding, SupervisionEnd, supervise},
+    supervise::{Passing, Supervised, supervise},
 };
 use leasehold::store::{Admit, BootClock, Clock, GateGuard, Retry, Verb};
 use std::{future::pending, io::IsTerminal, pin::pin, time::Duration};
@@ -35,28 +35,25 @@ const GATE_REMOVED_MESSAGE: &str = "the store has lost the gate (by an eviction,
 pub(super) async fn check(check: FenceCheck, common: Common) -> Result<Exit, Exit> {
     let (reaper, mut signals) = reaper_and_signals()?;
     let session = Session::open(common).await?;
-    let exit = match CommandSpec::from_words(check.command.iter().cloned()) {
+    let exit = match Order::of_words(check.command.iter().cloned()) {
         None => admit(&check, &session).await?,
         Some(spec) => {
             // The command runs under the same lease.
             let spec = ancestor::with_outer_gate(spec, &session, &check.resource, &check.lease, check.token)
-                .inherit_lease_env()
-                .with_env("LEASEHOLD_NAME", check.lease.as_str())
-                .with_env("LEASEHOLD_FENCE", check.token.to_string())
-                .with_env("LEASEHOLD_REPLICA", session.replica.as_str())
-                .with_env("LEASEHOLD_STORE", &*session.url);
+                .inheriting()
+                .with("LEASEHOLD_NAME", check.lease.as_str())
+                .with("LEASEHOLD_FENCE", check.token.to_string())
+                .with("LEASEHOLD_REPLICA", session.replica.as_str())
+                .with("LEASEHOLD_STORE", &*session.url);
             run_with_gate(&check, &session, spec, &reaper, &mut signals).await
         }
     };
     if exit == Exit::Usage
         && let Some(composite) = Composite::find(&check.lease, &session).await
     {
-        stdio::report(format_args!(
-            "{} is {composite}; give --lease the one that issued the token",
-            check.lease
-        ));
+        say::note(format_args!("{} is {composite}; give --lease the one that issued the token", check.lease));
     }
-    reaper.kill_remaining().await;
+    reaper.settle().await;
     session.finish();
     Ok(exit)
 }
@@ -65,7 +62,7 @@ pub(super) async fn check(check: FenceCheck, common: Common) -> Result<Exit, Exi
 async fn report_wait(check: &FenceCheck) {
     tokio::time::sleep(WAIT_NOTICE_DELAY).await;
     if std::io::stderr().is_terminal() {
-        stdio::report(format_args!(
+        say::note(format_args!(
             "waiting for the gate of resource {}, which another command holds",
             check.resource
         ));
@@ -127,7 +124,7 @@ async fn wait_for_shared_gate(check: &FenceCheck, session: &Session) -> Result<G
 async fn run_with_gate(
     check: &FenceCheck,
     session: &Session,
-    spec: CommandSpec,
+    spec: Order,
     reaper: &Reaper,
     signals: &mut Signals,
 ) -> Exit {
@@ -138,7 +135,7 @@ async fn run_with_gate(
 
     // Always set or clear the variable, because an inherited value may describe another lease.
     let spec =
-        if is_shared { spec.with_env("LEASEHOLD_SHARED", "1") } else { spec.without_env("LEASEHOLD_SHARED") };
+        if is_shared { spec.with("LEASEHOLD_SHARED", "1") } else { spec.without_env("LEASEHOLD_SHARED") };
     let exit = run(&spec, reaper, signals, &guard, check).await;
 
     // Release the gate before exiting, since others wait for it. If the store does not answer, the gate
@@ -147,7 +144,7 @@ async fn run_with_gate(
     // `open_checked` releases the gate, and returns `false` if the store no longer had it.
     let was_removed = timeout(within, guard.open_checked()).await == Ok(false);
     if was_removed && matches!(exit, Exit::Child(_)) {
-        stdio::report(format_args!(
+        say::note(format_args!(
             "{GATE_REMOVED_MESSAGE}, so another command may have written to resource {} beside this one",
             check.resource
         ));
@@ -180,7 +177,7 @@ async fn wait_for_gate(
             tokio::select! {
                 biased;
                 result = &mut entry => break result,
-                signal = signals.next_shutdown() => return Err(Exit::Signalled(signal.as_raw())),
+                signal = signals.next_end() => return Err(Exit::Signalled(signal.as_raw())),
                 () = &mut wait_limit => break Ok(None),
                 () = &mut wait_notice, if is_unreported => is_unreported = false,
             }
@@ -190,7 +187,7 @@ async fn wait_for_gate(
     match result {
         Ok(Some(entered)) => Ok(entered),
         Ok(None) if is_nested => {
-            stdio::report(format_args!(
+            say::note(format_args!(
                 "the gate of resource {} is held by the command that started this one, so this one would \
                  wait forever: run the inner command without `fence check`",
                 check.resource
@@ -198,7 +195,7 @@ async fn wait_for_gate(
             Err(Exit::NotAcquired(check.conflict_exit_code))
         }
         Ok(None) => {
-            stdio::report(format_args!("the gate of resource {} is held by another command", check.resource));
+            say::note(format_args!("the gate of resource {} is held by another command", check.resource));
             Err(Exit::NotAcquired(check.conflict_exit_code))
         }
         Err(refusal) => Err(report_refusal(check, session, &refusal)),
@@ -207,30 +204,30 @@ async fn wait_for_gate(
 
 /// Runs the command, and ends it if the gate is lost.
 async fn run(
-    spec: &CommandSpec,
+    spec: &Order,
     reaper: &Reaper,
     signals: &mut Signals,
     gate: &GateGuard,
     check: &FenceCheck,
 ) -> Exit {
-    if let Some(signal) = signals.pending_shutdown() {
+    if let Some(signal) = signals.pending_end() {
         return Exit::Signalled(signal.as_raw());
     }
 
     // A separate guard process kills the command at this deadline, even if this process is paused.
     let deadline = || gate.trusted_until().after(GATE_LOSS_GRACE);
-    let helper = HelperThread::without_term(reaper);
-    let mut child = match Child::spawn(&helper, spec.clone(), Terminal::of_this_process(), deadline).await {
+    let keeper = Keeper::without_term(reaper);
+    let mut child = match Child::spawn(&keeper, spec.clone(), Terminal::of_this_process(), deadline).await {
         Ok(Some(child)) => child,
         Ok(None) => {
-            stdio::report(format_args!(
+            say::note(format_args!(
                 "the gate of resource {} was lost; the command was not started",
                 check.resource
             ));
             return Exit::Lost(Exit::LOST);
         }
         Err(error) => {
-            stdio::report(&error);
+            say::note(&error);
             return error.into();
         }
     };
@@ -241,10 +238,10 @@ async fn run(
         // If the gate was removed, another command may be writing already, so kill this one at once.
         if gate.is_removed() { Duration::ZERO } else { GATE_LOSS_GRACE }
     };
-    let send_deadlines = child.sync_guard_deadline(deadline);
+    let send_deadlines = child.keep_trusted(deadline);
     let supervision = async {
-        let SupervisionEnd { why: loss_grace, .. } =
-            supervise(&mut child, signals, Forwarding::All, is_held, gate_loss).await;
+        let Supervised { why: loss_grace, .. } =
+            supervise(&mut child, signals, Passing::All, is_held, gate_loss).await;
         (loss_grace, child.end(loss_grace.unwrap_or(LEFTOVER_GRACE), signals).await)
     };
     let (loss_grace, group_end) = tokio::select! {
@@ -254,11 +251,11 @@ async fn run(
     };
 
     if let Some(kill) = group_end.kill {
-        stdio::report(format_args!("resource {}: {kill}", check.resource));
+        say::note(format_args!("resource {}: {kill}", check.resource));
     }
     let was_stopped = loss_grace.is_some();
     if !was_stopped && child.was_killed_by_guard(group_end.status) {
-        stdio::report(format_args!("resource {}: {}", check.resource, Child::KILLED_BY_GUARD));
+        say::note(format_args!("resource {}: {}", check.resource, Child::KILLED_BY_GUARD));
         return Exit::Lost(Exit::LOST);
     }
     if !was_stopped && is_held() {
@@ -274,7 +271,7 @@ fn report_gate_loss(check: &FenceCheck, gate: &GateGuard) -> Exit {
     } else {
         "the store could not be reached in time, or this process was paused"
     };
-    stdio::report(format_args!(
+    say::note(format_args!(
         "{cause}, so a command with a higher token may now write to resource {}; this command was stopped",
         check.resource
     ));
@@ -289,7 +286,7 @@ fn report_refusal(check: &FenceCheck, session: &Session, refusal: &Admit) -> Exi
             let resource = check.resource.to_string();
             let event = Event::StaleRefused { resource, presented, highest };
             session.events.put(&check.lease, Some(stale.presented), &event);
-            stdio::report(format_args!("resource {}: {stale}", check.resource));
+            say::note(format_args!("resource {}: {stale}", check.resource));
             Exit::Stale
         }
         Admit::Refused(error) | Admit::Unknown(error) => report_store_error(error),

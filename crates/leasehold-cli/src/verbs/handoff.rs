@@ -13,12 +13,11 @@ use super::status::named::Composite;
 use crate::{
     cli::{Common, Handoff},
     config,
+    duty::Drain,
     events::ms,
     exit::Exit,
-    observability,
-    runner::Drain,
+    observed, say,
     session::{Session, report_change_error, report_store_error, report_unknown},
-    stdio,
 };
 use leasehold::{
     LeaseName, ReplicaId,
@@ -61,7 +60,7 @@ pub(super) async fn handoff(handoff: Handoff, common: Common) -> Result<Exit, Ex
         }
     };
     if handoff.json {
-        stdio::write_stdout(&(serde_json::to_string(&report).unwrap_or_default() + "\n")).ok();
+        say::out(&(serde_json::to_string(&report).unwrap_or_default() + "\n")).ok();
     }
     Ok(exit)
 }
@@ -99,12 +98,12 @@ async fn perform(handoff: &Handoff, common: Common, start: RequestStart) -> Resu
 
     let Some(claim) = record.claim().cloned() else {
         let why = explain_no_leader(name, &record, &session).await;
-        stdio::report(format_args!("lease {}: {why}", handoff.name));
+        say::note(format_args!("lease {}: {why}", handoff.name));
         return Ok(start.report(Verdict::Vacated, None, Some(why)));
     };
     if claim.replica.is_shared() {
         let why = "a shared term cannot be handed over; to end it, stop the members that share it, which `status` lists";
-        stdio::report(format_args!("lease {}: {why}", handoff.name));
+        say::note(format_args!("lease {}: {why}", handoff.name));
         return Ok(start.report(Verdict::Kept, None, Some(why.into())));
     }
 
@@ -122,7 +121,7 @@ async fn perform(handoff: &Handoff, common: Common, start: RequestStart) -> Resu
         to: handoff.to.clone().map_or(To::Anyone, To::Replica),
         within,
         reason: handoff.reason.as_str().into(),
-        trace: observability::current_trace(),
+        trace: observed::current_trace(),
     };
     let mut pending = PendingHandoff {
         session: &session,
@@ -236,7 +235,7 @@ impl PendingHandoff<'_> {
             if self.last_step.is_none() && last_request_at.elapsed() >= RESEND_AFTER.max(self.exchange_time) {
                 let is_first_resend = last_request_at == started_at;
                 if is_first_resend {
-                    stdio::info(format_args!(
+                    say::to_a_person(format_args!(
                         "lease {}: {} has not answered yet; only an election of leasehold can hand over",
                         self.request.lease, self.claim.replica
                     ));
@@ -284,7 +283,7 @@ impl PendingHandoff<'_> {
         };
 
         let why = format!("according to the store, {}{detail}", describe_holder(record));
-        stdio::report(format_args!("lease {}: {why}", self.request.lease));
+        say::note(format_args!("lease {}: {why}", self.request.lease));
         Some(self.start.report(verdict, record.claim().filter(|claim| **claim != self.claim), Some(why)))
     }
 
@@ -315,7 +314,7 @@ impl PendingHandoff<'_> {
             )
         };
         // Ignore a failed write, because the exit status still reports the result.
-        stdio::write_stdout(&format!("{line}\n")).ok();
+        say::out(&format!("{line}\n")).ok();
     }
 }
 

@@ -3,9 +3,9 @@
 //! A *slot* is one time at which a scheduled job is due. It is given up when its last attempt has failed.
 
 use crate::{
-    child::{Child, ChildStatus, CommandSpec, HelperThread, Reaper},
-    runner::CommandRunner,
-    stdio,
+    child::{Child, ChildStatus, Keeper, Order, Reaper},
+    duty::CommandRunner,
+    say,
 };
 use leasehold::{
     LeaseName,
@@ -23,21 +23,18 @@ const SHELL: &str = "/bin/sh";
 #[derive(Clone)]
 pub(super) struct OnFailure {
     name: LeaseName,
-    command: CommandSpec,
+    command: Order,
     reaper: Reaper,
 }
 
 impl OnFailure {
     pub(super) fn new(name: &LeaseName, script: &str, job: &CommandRunner) -> Self {
-        let mut command = job
-            .command
-            .clone()
-            .with_command_of(command_for(script))
-            .with_env("LEASEHOLD_NAME", name.as_str());
+        let mut command =
+            job.command.clone().with_command_of(command_for(script)).with("LEASEHOLD_NAME", name.as_str());
         // The store's address may contain a password, so withhold it from a command that runs as another
         // user.
         if command.other_user().is_none() {
-            command = command.with_env("LEASEHOLD_STORE", &*job.url);
+            command = command.with("LEASEHOLD_STORE", &*job.url);
         }
         Self { name: name.clone(), command, reaper: job.reaper.clone() }
     }
@@ -45,30 +42,30 @@ impl OnFailure {
     pub(super) async fn run(self, failure: Failure) {
         let Some(command) = with_failure(self.command, failure) else { return };
         if let Err(problem) = run_to_end(command, &self.reaper).await {
-            stdio::report(format_args!("schedule {}: the --on-failure command {problem}", self.name));
+            say::note(format_args!("schedule {}: the --on-failure command {problem}", self.name));
         }
     }
 }
 
 /// Returns the command that runs `script`. In a container image without a shell, the script is split into a
 /// program and its arguments.
-fn command_for(script: &str) -> CommandSpec {
+fn command_for(script: &str) -> Order {
     if !Path::new(SHELL).exists()
         && let Some(words) = shlex::split(script)
-        && let Some(command) = CommandSpec::from_words(words.into_iter().map(Into::into))
+        && let Some(command) = Order::of_words(words.into_iter().map(Into::into))
     {
         return command;
     }
-    CommandSpec::new(SHELL.into(), vec!["-c".into(), script.into()])
+    Order::new(SHELL.into(), vec!["-c".into(), script.into()])
 }
 
 /// Describes the failure in the command's environment. Returns `None` for an unknown kind of failure.
-fn with_failure(command: CommandSpec, failure: Failure) -> Option<CommandSpec> {
+fn with_failure(command: Order, failure: Failure) -> Option<Order> {
     match failure {
         Failure::GivenUp { run, output, .. } => {
             let command = command
-                .with_env("LEASEHOLD_ATTEMPT", run.attempts.to_string())
-                .with_env("LEASEHOLD_FAILED_REPLICA", run.replica.to_string())
+                .with("LEASEHOLD_ATTEMPT", run.attempts.to_string())
+                .with("LEASEHOLD_FAILED_REPLICA", run.replica.to_string())
                 .with_input(&output.map(|output| format!("{output}\n")).unwrap_or_default());
             let reason = failure_reason(&run.outcome).unwrap_or_default();
             Some(with_summary(command, run.slot, run.outcome.as_str(), &reason))
@@ -82,22 +79,22 @@ fn with_failure(command: CommandSpec, failure: Failure) -> Option<CommandSpec> {
 }
 
 /// Sets the variables that all kinds of failure have.
-fn with_summary(command: CommandSpec, slot: Slot, kind: &str, reason: &str) -> CommandSpec {
+fn with_summary(command: Order, slot: Slot, kind: &str, reason: &str) -> Order {
     command
-        .with_env("LEASEHOLD_SLOT", slot.to_string())
-        .with_env("LEASEHOLD_FAILURE", kind)
-        .with_env("LEASEHOLD_REASON", crate::escape::line(reason))
+        .with("LEASEHOLD_SLOT", slot.to_string())
+        .with("LEASEHOLD_FAILURE", kind)
+        .with("LEASEHOLD_REASON", crate::escape::line(reason))
 }
 
 /// Runs the command for at most [`TIMEOUT`], and kills whatever it leaves behind. The error completes the
 /// sentence "the command …".
-async fn run_to_end(command: CommandSpec, reaper: &Reaper) -> Result<(), String> {
-    let helper = HelperThread::without_term(reaper);
+async fn run_to_end(command: Order, reaper: &Reaper) -> Result<(), String> {
+    let keeper = Keeper::without_term(reaper);
 
     // If this process is paused and cannot enforce the timeout, a separate guard process kills the command at
     // this later deadline.
     let deadline = BootClock.now().after(TIMEOUT * 2);
-    let spawn = Box::pin(Child::spawn(&helper, command, None, || deadline));
+    let spawn = Box::pin(Child::spawn(&keeper, command, None, || deadline));
     let spawned = reaper
         .start_permit()
         .await
@@ -106,7 +103,7 @@ async fn run_to_end(command: CommandSpec, reaper: &Reaper) -> Result<(), String>
         .map_err(|error| format!("cannot be started: {error}"))?;
     let mut child = spawned.ok_or("was not started in time")?;
 
-    let send_deadlines = child.sync_guard_deadline(move || deadline);
+    let send_deadlines = child.keep_trusted(move || deadline);
     let exit = child.wait_for_exit();
     let status = tokio::select! {
         status = timeout(TIMEOUT, exit) => status,

@@ -1,6 +1,6 @@
 //! `completions` and `man`: texts made from the definition of the command line.
 
-use crate::{cli, exit::Exit, stdio};
+use crate::{cli, exit::Exit, say};
 use clap_complete::Shell;
 use clap_mangen::Man;
 
@@ -21,7 +21,7 @@ pub(super) fn man(verb: Option<&str>) -> Exit {
         Some(verb) => match program.find_subcommand(verb) {
             Some(subcommand) => subcommand.clone(),
             None => {
-                stdio::report(format_args!("there is no command {verb:?}; see leasehold --help"));
+                say::note(format_args!("there is no command {verb:?}; see leasehold --help"));
                 return Exit::Usage;
             }
         },
@@ -30,13 +30,13 @@ pub(super) fn man(verb: Option<&str>) -> Exit {
     match Man::new(page).render(&mut text) {
         Ok(()) => write(&text),
         Err(error) => {
-            stdio::report(error);
+            say::note(error);
             Exit::Internal
         }
     }
 }
 
 fn write(text: &[u8]) -> Exit {
-    // `print_result` ignores a closed pipe, so `leasehold man | head` succeeds.
-    stdio::print_result(&String::from_utf8_lossy(text), Exit::Done)
+    // `answer` ignores a closed pipe, so `leasehold man | head` succeeds.
+    say::answer(&String::from_utf8_lossy(text), Exit::Done)
 }

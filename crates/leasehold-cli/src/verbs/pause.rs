@@ -8,8 +8,8 @@ use crate::{
     cli::{Common, Pause, Resume},
     events::Event,
     exit::Exit,
+    say,
     session::{Session, report_change_error},
-    stdio,
 };
 use leasehold::{
     LeaseName,
@@ -46,7 +46,7 @@ pub(super) async fn resume(resume: Resume, common: Common) -> Result<Exit, Exit>
     let (reports, range) = change_ledger(&session, &resume.name, "resumed", unpause).await?;
     if let Some(last) = reports.last() {
         let count = reports.len() as u64 + range.map_or(0, |range| range.count);
-        stdio::report(format_args!("slots skipped because of the pause: {count}, up to {}", last.slot));
+        say::note(format_args!("slots skipped because of the pause: {count}, up to {}", last.slot));
     }
 
     let skip_events =

@@ -7,8 +7,8 @@ use super::progress::Progress;
 use crate::{
     cli::{Common, Prune},
     exit::Exit,
+    say::{self, Unwritten},
     session::{Session, report_store_error, report_unknown},
-    stdio::{self, StdoutError},
 };
 use leasehold::store::{StoreError, listing::PruneOptions};
 
@@ -49,19 +49,19 @@ pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
 
         let names: String = step.leases.iter().map(|name| format!("{name}\n")).collect();
         // Keep pruning if the pipe was merely closed, as in `prune | head`.
-        if let Err(write_error @ StdoutError::Failed(_)) = stdio::write_stdout(&names) {
+        if let Err(write_error @ Unwritten::Failed(_)) = say::out(&names) {
             return Err(write_error.exit());
         }
     }
 
     if marks > 0 {
-        stdio::info(format_args!("fence marks {action_label}: {marks}"));
+        say::to_a_person(format_args!("fence marks {action_label}: {marks}"));
     }
     if prune.dry_run {
-        stdio::info("this was a dry run: nothing was removed");
+        say::to_a_person("this was a dry run: nothing was removed");
     }
     if in_use > 0 {
-        stdio::report(format_args!(
+        say::note(format_args!(
             "vacant leases kept for a candidate, a schedule or a running group: {in_use}"
         ));
     }
@@ -71,6 +71,6 @@ pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
 /// Reports an error that has interrupted the removal, and returns the exit status.
 fn report_partial_prune(error: &StoreError, removed: usize) -> Exit {
     let exit = report_store_error(error);
-    stdio::report(format_args!("stopped after removing {removed} leases; run it again for the rest"));
+    say::note(format_args!("stopped after removing {removed} leases; run it again for the rest"));
     if error.is_unknown() { report_unknown("more was removed than is listed") } else { exit }
 }

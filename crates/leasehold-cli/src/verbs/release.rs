@@ -5,8 +5,8 @@ use crate::{
     cli::{Common, Release},
     events::Event,
     exit::Exit,
+    say,
     session::{Session, report_change_error},
-    stdio,
 };
 use leasehold::{
     LeaseName,
@@ -32,7 +32,7 @@ pub(super) async fn release(release: Release, common: Common) -> Result<Exit, Ex
             } else {
                 format!("the term of replica {replica} under fence {fence} was ended")
             };
-            stdio::write_stdout(&format!("lease {name}: {summary}\n")).ok();
+            say::out(&format!("lease {name}: {summary}\n")).ok();
             Exit::Done
         }
         Force::Vacant => report_vacant(&name, &session).await,
@@ -61,11 +61,11 @@ async fn report_vacant(name: &LeaseName, session: &Session) -> Exit {
             }
             // This exits with 0 for compatibility with existing scripts.
             Some(composite) => {
-                stdio::write_stdout(&format!("nothing was released: {name} is {composite}\n")).ok();
+                say::out(&format!("nothing was released: {name} is {composite}\n")).ok();
                 return Exit::Done;
             }
         },
     };
-    stdio::write_stdout(&format!("lease {name}: no replica holds it{hint}\n")).ok();
+    say::out(&format!("lease {name}: no replica holds it{hint}\n")).ok();
     Exit::Done
 }

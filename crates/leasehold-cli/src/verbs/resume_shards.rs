@@ -6,8 +6,8 @@
 use super::status::{groups::Group, named};
 use crate::{
     exit::Exit,
+    say,
     session::{Session, report_change_error, report_store_error},
-    stdio,
 };
 use leasehold::{
     LeaseName,
@@ -50,12 +50,12 @@ async fn end_pauses(group: &LeaseName, shards: &[LeaseRecord], session: &Session
     let paused: Vec<_> =
         shards.iter().filter_map(|shard| Some((&shard.name, suspects.pause_of(shard)?))).collect();
     if paused.is_empty() {
-        stdio::report("no shard was resumed, because none of that name is paused");
+        say::note("no shard was resumed, because none of that name is paused");
     }
     for (lease, pause) in paused {
         let result = pause.end(&session.handle, group).await;
         result.map_err(|error| report_change_error(&error, format_args!("{lease} was resumed")))?;
-        stdio::write_stdout(&format!("{lease} is resumed\n")).ok();
+        say::out(&format!("{lease} is resumed\n")).ok();
     }
     Ok(())
 }

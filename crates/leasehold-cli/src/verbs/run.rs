@@ -6,15 +6,15 @@
 use super::{command_runner, reaper_and_signals, validate_timing};
 use crate::{
     ancestor,
-    cli::{Common, Run, Sharing, WaitArgs},
+    cli::{Common, Run, Sharing, Waiting},
     closing,
+    duty::RunOutcome,
     exit::Exit,
-    observability::Observability,
-    runner::RunOutcome,
+    observed::Observed,
+    say,
     session::Session,
     signals::{self, Signals},
-    stdio,
-    supervise::Forwarding,
+    supervise::Passing,
     systemd,
 };
 use leasehold::{
@@ -41,14 +41,14 @@ const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(2);
 /// How much longer the wait lasts before it is checked for a deadlock.
 const DEADLOCK_WARNING_DELAY: Duration = Duration::from_secs(8);
 
-pub(super) async fn run(run: Run, common: Common, observability: &Observability) -> Result<Exit, Exit> {
-    let Run { limit, sharing, lease, waiting, lost, command } = run;
-    let timing = validate_timing(&lease)?;
+pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result<Exit, Exit> {
+    let Run { limit, sharing, holding, waiting, lost, command } = run;
+    let timing = validate_timing(&holding)?;
     let mut names = sharing.others();
-    names.insert(lease.name.clone());
+    names.insert(holding.name.clone());
     let names = Vec::from_iter(names);
     if names.len() > MAX_NAMES {
-        stdio::report(ConfigError::TooManyNames { names: names.len(), max: MAX_NAMES });
+        say::note(ConfigError::TooManyNames { names: names.len(), max: MAX_NAMES });
         return Err(Exit::Usage);
     }
 
@@ -60,16 +60,15 @@ pub(super) async fn run(run: Run, common: Common, observability: &Observability)
     let session = Session::wait_for(common, store_wait, &mut signals).await?;
     let open_duration = open_start.elapsed();
 
-    refuse_nested_hold(&session, &lease.name, &names, limit, &sharing, &waiting).await?;
+    refuse_nested_hold(&session, &holding.name, &names, limit, &sharing, &waiting).await?;
     let awaited_leases = match limit {
         // The first place stands for the semaphore in reports of a long wait.
-        Some(_) => Vec::from_iter(place_lease(&lease.name, 0)),
+        Some(_) => Vec::from_iter(place_lease(&holding.name, 0)),
         None => names.clone(),
     };
 
-    let node = session.node(observability).await?;
-    let mut runner =
-        command_runner(&lease, &timing, command, &session, &reaper, Forwarding::All, observability)?;
+    let node = session.node(observed).await?;
+    let mut runner = command_runner(&holding, &timing, command, &session, &reaper, Passing::All, observed)?;
     runner.other_leases.extend(sharing.others());
 
     let has_started = Arc::new(AtomicBool::new(false));
@@ -86,7 +85,7 @@ pub(super) async fn run(run: Run, common: Common, observability: &Observability)
     macro_rules! configured {
         ($builder:expr) => {{
             let builder = $builder.ttl(timing.ttl()).grace(timing.grace());
-            let builder = builder.crash_witness(lease.crash_witness).priority(waiting.priority);
+            let builder = builder.crash_witness(holding.crash_witness).priority(waiting.priority);
             match (waiting.try_once, waiting.wait) {
                 (true, _) => builder.try_once(),
                 (false, Some(at_most)) => builder.wait(at_most),
@@ -97,11 +96,11 @@ pub(super) async fn run(run: Run, common: Common, observability: &Observability)
     let hold = async {
         match limit {
             Some(limit) => {
-                configured!(node.semaphore(&lease.name, limit))
+                configured!(node.semaphore(&holding.name, limit))
                     .hold(|place, term| work(Some(place), term))
                     .await
             }
-            None => configured!(sharing.apply(node.lease(&lease.name))).hold(|term| work(None, term)).await,
+            None => configured!(sharing.apply(node.lease(&holding.name))).hold(|term| work(None, term)).await,
         }
     };
     let reports = async {
@@ -113,8 +112,8 @@ pub(super) async fn run(run: Run, common: Common, observability: &Observability)
     let result = until_shutdown(hold, &mut signals, &has_started, reports).await;
 
     // Releases a lease that an aborted request may have acquired. If that takes too long, the lease expires.
-    closing::close(&node, &lease.name, open_duration).await;
-    reaper.kill_remaining().await;
+    closing::close(&node, &holding.name, open_duration).await;
+    reaper.settle().await;
 
     let exit = match result {
         Ok(Err(HoldError::NotAcquired {
@@ -139,7 +138,7 @@ async fn refuse_nested_hold(
     all_names: &[LeaseName],
     limit: Option<u32>,
     sharing: &Sharing,
-    waiting: &WaitArgs,
+    waiting: &Waiting,
 ) -> Result<(), Exit> {
     if let Some(limit) = limit {
         if waiting.try_once {
@@ -167,9 +166,9 @@ fn place_lease(semaphore: &LeaseName, place: u32) -> Option<LeaseName> {
 /// Reports that no place was free. That is expected with `--try`, so only a terminal is told then.
 fn report_full_semaphore(name: &LeaseName, defeat: &Defeat) {
     match defeat {
-        Defeat::Busy(_) => stdio::info(format_args!("all places of semaphore {name} are taken")),
+        Defeat::Busy(_) => say::to_a_person(format_args!("all places of semaphore {name} are taken")),
         _ => {
-            stdio::report(format_args!("no place of semaphore {name} was acquired within the time limit"));
+            say::note(format_args!("no place of semaphore {name} was acquired within the time limit"));
         }
     }
 }
@@ -192,7 +191,7 @@ async fn until_shutdown<T>(
             signal = signals.next() => match signal {
                 _ if has_started.load(Ordering::Relaxed) => {}
                 Signal::TSTP => signals::pause(),
-                signal if signals.requests_shutdown(signal) => return Err(signal),
+                signal if signals.asks_to_end(signal) => return Err(signal),
                 _ => {}
             },
             () = &mut reports, if is_unreported && !has_started.load(Ordering::Relaxed) => is_unreported = false,
@@ -211,7 +210,7 @@ async fn report_wait(session: &Session, names: &[LeaseName], has_started: &Atomi
     if std::io::stderr().is_terminal() {
         let held_by =
             if replica.is_shared() { "sharers hold".into() } else { format!("replica {replica} holds") };
-        stdio::report(format_args!("waiting for lease {name}, which {held_by} under fence {fence}"));
+        say::note(format_args!("waiting for lease {name}, which {held_by} under fence {fence}"));
     }
 }
 
@@ -249,7 +248,7 @@ async fn blocking_claim(session: &Session, names: &[LeaseName]) -> Option<Claim>
 fn exit_status(
     names: &[LeaseName],
     result: Result<Finished<RunOutcome>, HoldError>,
-    waiting: &WaitArgs,
+    waiting: &Waiting,
     lost: Exit,
 ) -> Exit {
     let finished = match result {
@@ -264,11 +263,11 @@ fn exit_status(
         };
         let which = if names.len() == 1 { "lease" } else { "one of the leases" };
         let names = Vec::from_iter(names.iter().map(ToString::to_string)).join(", ");
-        stdio::report(format_args!("{which} {names} was lost before the command ended: {cause}{caveat}"));
+        say::note(format_args!("{which} {names} was lost before the command ended: {cause}{caveat}"));
         return lost;
     }
     if let Some(Release::Refused(error) | Release::Unknown(error)) = &finished.release {
-        stdio::report(format_args!(
+        say::note(format_args!(
             "the store did not confirm the release, so the lease may stay held until it expires: {error}"
         ));
     }
@@ -288,7 +287,7 @@ pub(super) fn report_hold_error(error: &HoldError, conflict_exit_code: u8, lost:
         HoldError::Config(_) => Exit::Usage,
         HoldError::NotAcquired { defeat: Defeat::Busy(_), .. } => {
             // This is normal on all but one of the hosts that run the same job.
-            stdio::info(error);
+            say::to_a_person(error);
             return not_acquired;
         }
         HoldError::NotAcquired { defeat, .. } => match defeat {
@@ -297,11 +296,11 @@ pub(super) fn report_hold_error(error: &HoldError, conflict_exit_code: u8, lost:
         },
         HoldError::Lost(why) => {
             let cause = &why.cause;
-            stdio::report(format_args!("lease {} was lost: {cause}", why.name));
+            say::note(format_args!("lease {} was lost: {cause}", why.name));
             return lost;
         }
         _ => Exit::Internal,
     };
-    stdio::report(error);
+    say::note(error);
     exit
 }

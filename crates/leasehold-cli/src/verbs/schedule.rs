@@ -14,12 +14,12 @@ use super::{
     timetable::{self, now},
 };
 use crate::{
-    child::{ChildStatus, CommandSpec},
-    cli::{Common, ManualRun, Next, Schedule, ScheduleName},
+    child::{ChildStatus, Order},
+    cli::{ByHand, Common, Named, Next, Schedule},
     exit::Exit,
-    observability::Observability,
+    observed::Observed,
+    say,
     session::{Session, report_change_error},
-    stdio,
 };
 use history::Row;
 use leasehold::{
@@ -33,16 +33,12 @@ use leasehold::{
 use std::collections::BTreeMap;
 use tokio::sync::watch;
 
-pub(super) async fn perform(
-    verb: Schedule,
-    common: Common,
-    observability: &Observability,
-) -> Result<Exit, Exit> {
+pub(super) async fn perform(verb: Schedule, common: Common, observed: &Observed) -> Result<Exit, Exit> {
     match verb {
         Schedule::Next(args) => next(args, common).await,
         Schedule::List(args) => list::list(args, common).await,
         Schedule::History(args) => history::history(args, common).await,
-        Schedule::Run(manual_run) => run(manual_run, None, common, observability).await,
+        Schedule::Run(manual_run) => run(manual_run, None, common, observed).await,
         Schedule::Remove(args) => remove(args, common).await,
     }
 }
@@ -70,7 +66,7 @@ async fn next(next: Next, common: Common) -> Result<Exit, Exit> {
         let session = Session::open_to_read(common).await?;
         let ledger = ledger_of(&session, &session.resolve_name(&name).await?).await?.ledger;
         if let Some(paused) = &ledger.paused {
-            stdio::report(format_args!("schedule {name} is paused: {}", paused.reason));
+            say::note(format_args!("schedule {name} is paused: {}", paused.reason));
         }
         (ledger.definition.timetable.clone(), now().max(ledger.through))
     };
@@ -81,7 +77,7 @@ async fn next(next: Next, common: Common) -> Result<Exit, Exit> {
         )));
     }
     if let Some(warning) = timetable.ambiguity() {
-        stdio::report(warning);
+        say::note(warning);
     }
 
     let line = |slot| match (next.json, timetable.local(slot)) {
@@ -89,18 +85,18 @@ async fn next(next: Next, common: Common) -> Result<Exit, Exit> {
         (false, local) => format!("{slot}  {local}\n"),
     };
     let slots = timetable.after(next.after.unwrap_or(after)).take(next.count.into());
-    Ok(stdio::print_result(&slots.map(line).collect::<String>(), Exit::Done))
+    Ok(say::answer(&slots.map(line).collect::<String>(), Exit::Done))
 }
 
 /// Runs slots by hand. `spec` replaces the command, for a job of a crontab.
 pub(super) async fn run(
-    manual_run: ManualRun,
-    spec: Option<CommandSpec>,
+    manual_run: ByHand,
+    spec: Option<Order>,
     common: Common,
-    observability: &Observability,
+    observed: &Observed,
 ) -> Result<Exit, Exit> {
-    let ManualRun { lease, at, from, to, at_most_for, lost, command, .. } = &manual_run;
-    let name = &lease.name;
+    let ByHand { holding, at, from, to, at_most_for, lost, command, .. } = &manual_run;
+    let name = &holding.name;
     if let Some((from, to)) = from.zip(*to)
         && from > to
     {
@@ -119,7 +115,8 @@ pub(super) async fn run(
         }
         let runs = runs.clone();
         let job = move |run| run_and_record(command.clone(), run, runs.clone());
-        let schedule = with_lease_options(node.schedule(name, AtMostOnce), lease, timing).attach(job).await?;
+        let schedule =
+            with_lease_options(node.schedule(name, AtMostOnce), holding, timing).attach(job).await?;
         let timetable = schedule.definition().await?.timetable;
         match first_slot.zip(last_slot) {
             Some((from, to)) => schedule.backfill(from..=to).await.map(|_| timetable),
@@ -127,7 +124,7 @@ pub(super) async fn run(
         }
     };
     let one_shot = OneShot {
-        lease,
+        holding,
         command,
         at_most_for: *at_most_for,
         lost,
@@ -135,14 +132,14 @@ pub(super) async fn run(
         output: manual_run.output,
         spec,
     };
-    let result = slot::perform(one_shot, common, observability, run_slots).await;
+    let result = slot::perform(one_shot, common, observed, run_slots).await;
 
     let runs = runs.borrow();
     // Manual runs are not retried.
     let attempts = 1;
     let rows: Vec<_> =
         runs.iter().map(|(slot, outcome)| Row::from_outcome(*slot, outcome, attempts)).collect();
-    let answer = |exit| if manual_run.json { stdio::print_result(&json(&rows), exit) } else { exit };
+    let answer = |exit| if manual_run.json { say::answer(&json(&rows), exit) } else { exit };
     let (timetable, exits) = result.map_err(answer)?;
     if runs.is_empty() {
         let hint = match first_slot.and_then(|from| timetable.next(from)) {
@@ -186,9 +183,9 @@ async fn run_and_record(
     result
 }
 
-async fn remove(args: ScheduleName, common: Common) -> Result<Exit, Exit> {
+async fn remove(args: Named, common: Common) -> Result<Exit, Exit> {
     let report_failure = |exit: Exit| match exit.may_have_happened() {
-        Some(may) if args.json => stdio::print_result(
+        Some(may) if args.json => say::answer(
             &json(&[serde_json::json!({ "schedule": args.name.to_string(), "may_have_happened": may })]),
             exit,
         ),
@@ -197,7 +194,7 @@ async fn remove(args: ScheduleName, common: Common) -> Result<Exit, Exit> {
     remove_ledger(&args, common).await.map_err(report_failure)
 }
 
-async fn remove_ledger(args: &ScheduleName, common: Common) -> Result<Exit, Exit> {
+async fn remove_ledger(args: &Named, common: Common) -> Result<Exit, Exit> {
     let session = Session::open(common).await?;
     let name = &session.resolve_name(&args.name).await?;
     // Stop only if the ledger is known to be missing. A read error is ignored, so that a damaged ledger can
@@ -209,7 +206,7 @@ async fn remove_ledger(args: &ScheduleName, common: Common) -> Result<Exit, Exit
     }
     let result = session.handle.ask(Verb::WriteSchedule, || session.store.remove_ledger(name)).await;
     result.map_err(|error| report_change_error(&error, format_args!("schedule {name} was removed")))?;
-    stdio::info(format_args!("schedule {name} is removed; a host that still runs it creates it again"));
+    say::to_a_person(format_args!("schedule {name} is removed; a host that still runs it creates it again"));
     let output = json(&[serde_json::json!({ "schedule": name.to_string(), "removed": true })]);
-    Ok(if args.json { stdio::print_result(&output, Exit::Done) } else { Exit::Done })
+    Ok(if args.json { say::answer(&output, Exit::Done) } else { Exit::Done })
 }

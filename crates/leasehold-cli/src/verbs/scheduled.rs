@@ -5,12 +5,12 @@
 
 use super::{on_failure::OnFailure, status::named::Composite};
 use crate::{
-    cli::{ExecutionArgs, LeaseArgs},
+    cli::{Holding, Promised},
+    duty::{CommandRunner, RunOutcome},
     exit::Exit,
-    runner::{CommandRunner, RunOutcome},
+    say,
     session::{Session, report_store_error},
     signals::Signals,
-    stdio,
 };
 use leasehold::{
     BoxError, LeaseName,
@@ -68,7 +68,7 @@ impl SlotCommand {
         self.runner.command.send_output_to_stderr();
     }
 
-    /// See [`CommandSpec::digest`](crate::child::CommandSpec::digest).
+    /// See [`Order::digest`](crate::child::Order::digest).
     pub(super) fn digest(&self) -> String {
         self.runner.command.digest()
     }
@@ -83,13 +83,13 @@ impl SlotCommand {
         &self,
         schedule: ScheduleBuilder<P>,
         name: &LeaseName,
-        execution: &ExecutionArgs,
+        promised: &Promised,
     ) -> ScheduleBuilder<P> {
-        let schedule = match execution.retry_pause {
+        let schedule = match promised.retry_pause {
             Some(pause) => schedule.retry_pause(pause),
             None => schedule,
         };
-        let Some(script) = &execution.on_failure else { return schedule };
+        let Some(script) = &promised.on_failure else { return schedule };
         let hook = OnFailure::new(name, script, &self.runner);
         schedule.on_failure(move |failure| hook.clone().run(failure))
     }
@@ -170,10 +170,10 @@ impl Drop for RunningGuard {
 /// Applies the options for the lease of a slot.
 pub(super) fn with_lease_options<P: Promise>(
     schedule: ScheduleBuilder<P>,
-    lease: &LeaseArgs,
+    holding: &Holding,
     timing: &Timing,
 ) -> ScheduleBuilder<P> {
-    schedule.ttl(timing.ttl()).grace(timing.grace()).crash_witness(lease.crash_witness)
+    schedule.ttl(timing.ttl()).grace(timing.grace()).crash_witness(holding.crash_witness)
 }
 
 /// Refuses a store in the memory of this process.
@@ -181,7 +181,7 @@ pub(super) fn require_shared_store(session: &Session) -> Result<(), Exit> {
     if session.store.capabilities().reach != Reach::Process {
         return Ok(());
     }
-    stdio::report(format_args!(
+    say::note(format_args!(
         "only this process can see {}, so it cannot record which slots were run; use another store with \
          --store",
         session.store.address()
@@ -191,7 +191,7 @@ pub(super) fn require_shared_store(session: &Session) -> Result<(), Exit> {
 
 /// Reports a usage error.
 pub(super) fn usage_error(why: impl std::fmt::Display) -> Exit {
-    stdio::report(why);
+    say::note(why);
     Exit::Usage
 }
 
@@ -218,7 +218,7 @@ pub(super) fn report_schedule_error(error: &ScheduleError) -> Exit {
     if let ScheduleError::Store(error) = error {
         return report_store_error(error);
     }
-    stdio::report(error);
+    say::note(error);
     match error {
         ScheduleError::Start(_) | ScheduleError::Hold(_) => Exit::Internal,
         _ => Exit::Usage,

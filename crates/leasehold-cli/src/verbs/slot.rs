@@ -14,14 +14,14 @@ use super::{
 };
 use crate::{
     ancestor,
-    child::CommandSpec,
-    cli::{Common, LeaseArgs, LossArgs, Output, Slot},
+    child::Order,
+    cli::{Common, Holding, Losing, Output, Slot},
     exit::Exit,
-    observability::Observability,
+    observed::Observed,
+    say,
     session::Session,
     signals::Signals,
-    stdio,
-    supervise::Forwarding,
+    supervise::Passing,
 };
 use leasehold::{
     Node,
@@ -34,41 +34,40 @@ use tokio::sync::mpsc::UnboundedReceiver;
 /// How long to wait for an unreachable store. A slot is lost if no host reaches the store.
 const STORE_WAIT: Duration = Duration::from_secs(60);
 
-pub(super) async fn slot(slot: Slot, common: Common, observability: &Observability) -> Result<Exit, Exit> {
-    if let Some(warning) = slot.execution.unused_warning() {
-        stdio::report(warning);
+pub(super) async fn slot(slot: Slot, common: Common, observed: &Observed) -> Result<Exit, Exit> {
+    if let Some(warning) = slot.promised.unused() {
+        say::note(warning);
     }
 
-    let name = &slot.lease.name;
-    let run_with_promise = async |timing: &Timing, node: &Node, command| match slot.execution.at_least_once()
-    {
+    let name = &slot.holding.name;
+    let run_with_promise = async |timing: &Timing, node: &Node, command| match slot.promised.repeated() {
         None => run_slot(node.schedule(name, AtMostOnce), &slot, timing, command).await,
         Some(promise) => run_slot(node.schedule(name, promise), &slot, timing, command).await,
     };
     let one_shot = OneShot {
-        lease: &slot.lease,
+        holding: &slot.holding,
         command: &slot.command,
-        at_most_for: slot.execution.at_most_for,
+        at_most_for: slot.promised.at_most_for,
         lost: &slot.lost,
         is_manual: false,
         output: slot.output,
         spec: None,
     };
-    let (outcome, exits) = perform(one_shot, common, observability, run_with_promise).await?;
+    let (outcome, exits) = perform(one_shot, common, observed, run_with_promise).await?;
     Ok(exit_status(&slot, outcome, exits.last().copied().unwrap_or(Exit::Done)))
 }
 
 /// The settings of a process that runs some slots and then exits: `slot`, `schedule run` or `crontab --run`.
 pub(super) struct OneShot<'a> {
-    pub(super) lease: &'a LeaseArgs,
+    pub(super) holding: &'a Holding,
     pub(super) command: &'a [OsString],
     pub(super) at_most_for: Option<Duration>,
-    pub(super) lost: &'a LossArgs,
+    pub(super) lost: &'a Losing,
     /// A manual run needs an existing schedule, and does not wait for the store.
     pub(super) is_manual: bool,
     pub(super) output: Output,
     /// Replaces `command`, for a job of a crontab.
-    pub(super) spec: Option<CommandSpec>,
+    pub(super) spec: Option<Order>,
 }
 
 /// Starts a node, calls `run`, and shuts the node down. Returns what `run` returns, and the status of each
@@ -76,24 +75,17 @@ pub(super) struct OneShot<'a> {
 pub(super) async fn perform<T>(
     one_shot: OneShot<'_>,
     common: Common,
-    observability: &Observability,
+    observed: &Observed,
     run: impl AsyncFnOnce(&Timing, &Node, SlotCommand) -> Result<T, ScheduleError>,
 ) -> Result<(T, Vec<Exit>), Exit> {
-    let timing = validate_timing(one_shot.lease)?;
+    let timing = validate_timing(one_shot.holding)?;
     let (reaper, mut signals) = reaper_and_signals()?;
     let session = open_session(&one_shot, common, &mut signals).await?;
 
-    let node = session.node(observability).await?;
+    let node = session.node(observed).await?;
     let words = one_shot.command.to_vec();
-    let mut runner = command_runner(
-        one_shot.lease,
-        &timing,
-        words,
-        &session,
-        &reaper,
-        Forwarding::AllButShutdown,
-        observability,
-    )?;
+    let mut runner =
+        command_runner(one_shot.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
     runner.output = one_shot.output;
     runner.command = one_shot.spec.map_or(runner.command, ancestor::with_outer_leases);
     let stop_timeout = runner.grace + REAP_TIMEOUT;
@@ -114,7 +106,7 @@ pub(super) async fn perform<T>(
         }
     };
     tokio::join!(session.shut_down(&node, stop_timeout), finish_run);
-    reaper.kill_remaining().await;
+    reaper.settle().await;
     while let Ok(end) = ends_rx.try_recv() {
         if let CommandEnd::Exited(exit) = end {
             exits.push(exit);
@@ -140,21 +132,19 @@ async fn open_session(
     let session = if one_shot.is_manual {
         tokio::select! {
             opened = Session::open(common) => opened?,
-            signal = signals.next_shutdown() => return Err(Exit::Signalled(signal.as_raw())),
+            signal = signals.next_end() => return Err(Exit::Signalled(signal.as_raw())),
         }
     } else {
         Session::wait_for(common, Some(STORE_WAIT), signals).await?
     };
 
-    let name = &one_shot.lease.name;
+    let name = &one_shot.holding.name;
     if one_shot.is_manual
         && let Err(exit) = ledger_of(&session, name).await
     {
         let is_crontab_job = one_shot.spec.is_some();
         if exit == Exit::Usage && is_crontab_job {
-            stdio::report(
-                "a host must have loaded the job before: give the same --prefix and --store as there",
-            );
+            say::note("a host must have loaded the job before: give the same --prefix and --store as there");
         }
         return Err(exit);
     }
@@ -170,11 +160,11 @@ async fn run_slot<P: Promise<Done = ()>>(
     timing: &Timing,
     command: SlotCommand,
 ) -> Result<Option<SlotOutcome>, ScheduleError> {
-    let mut schedule = with_lease_options(schedule, &slot.lease, timing);
+    let mut schedule = with_lease_options(schedule, &slot.holding, timing);
     if let Some(wait) = slot.wait {
         schedule = schedule.wait(wait);
     }
-    let schedule = command.configure(schedule, &slot.lease.name, &slot.execution);
+    let schedule = command.configure(schedule, &slot.holding.name, &slot.promised);
     schedule.run_slot(slot.at, move |run| command.clone().run(run)).await
 }
 
@@ -193,7 +183,7 @@ async fn until_shutdown(
                 CommandEnd::CannotStart(exit) => return exit,
                 CommandEnd::Signalled(signal) => return Exit::Signalled(signal.as_raw()),
             },
-            signal = signals.next_shutdown_with_command(|| command.is_running()) => return Exit::Signalled(signal.as_raw()),
+            signal = signals.next_end_beside(|| command.is_running()) => return Exit::Signalled(signal.as_raw()),
         }
     }
 }
@@ -201,24 +191,24 @@ async fn until_shutdown(
 /// Returns the exit status for the slot's outcome. `last_exit` is that of the last attempt, or `Exit::Done`
 /// if no command has exited by itself.
 fn exit_status(slot: &Slot, outcome: Option<SlotOutcome>, last_exit: Exit) -> Exit {
-    let name = &slot.lease.name;
+    let name = &slot.holding.name;
     let at = slot.at;
     match outcome {
         None => {
-            stdio::info(format_args!(
+            say::to_a_person(format_args!(
                 "slot {at} of schedule {name} was taken by another replica, or a later one was"
             ));
             Exit::Done
         }
         Some(SlotOutcome::Skipped(Skipped::Paused)) => {
-            stdio::info(format_args!(
+            say::to_a_person(format_args!(
                 "schedule {name} is paused, so slot {at} is not run; `leasehold status {name}` says why"
             ));
             Exit::Done
         }
         Some(SlotOutcome::Failed(why)) if last_exit == Exit::Done => {
             // The command was ended by leasehold, so it has no status of its own.
-            stdio::report(format_args!("slot {at} of schedule {name} has failed: {why}"));
+            say::note(format_args!("slot {at} of schedule {name} has failed: {why}"));
             Exit::Child(crate::child::ChildStatus::Exited(1))
         }
         Some(_) if matches!(last_exit, Exit::Lost(_)) => Exit::Lost(slot.lost.lost_exit_code),

@@ -2,7 +2,7 @@
 //!
 //! A *timetable* is the rule for when a job is due: a cron expression in a time zone, or an interval.
 
-use crate::cli::TimetableArgs;
+use crate::cli::When;
 use jiff::{Timestamp, tz::TimeZone};
 use leasehold::schedule::{Slot, Timetable};
 
@@ -12,7 +12,7 @@ pub(super) fn now() -> Slot {
 }
 
 /// Returns the timetable that the options describe, or a message for the user.
-pub(super) fn of(when: &TimetableArgs) -> Result<Timetable, String> {
+pub(super) fn of(when: &When) -> Result<Timetable, String> {
     match &when.schedule {
         Some(expression) => of_expression(expression, when.tz.as_deref()),
         None => Timetable::every(when.every.unwrap_or_default()).map_err(|error| error.to_string()),
@@ -37,7 +37,7 @@ fn is_in_zone(timetable: &Timetable, zone: &str) -> bool {
 }
 
 /// Returns a warning if the zone is UTC only by default, and the host's own cron would use another.
-pub(super) fn default_zone_warning(when: &TimetableArgs, timetable: &Timetable) -> Option<String> {
+pub(super) fn default_zone_warning(when: &When, timetable: &Timetable) -> Option<String> {
     let expression = when.schedule.as_ref()?;
     let has_explicit_zone = when.tz.is_some() || expression.contains("TZ=");
     if has_explicit_zone || !is_in_zone(timetable, "UTC") {

@@ -16,9 +16,8 @@ mod table;
 use crate::{
     cli::{Common, TraceUrl, Ui},
     exit::Exit,
-    session,
+    say, session,
     signals::Signals,
-    stdio,
 };
 use group_search::GroupSearch;
 use palette::Palette;
@@ -55,17 +54,17 @@ pub(super) async fn ui(Ui { listen, trace_url, timeout, at }: Ui, common: Common
         let palette = Palette::default();
         let router = server::router(Arc::new(Console { sources, trace_url, group_search, palette }));
         // A failed write is ignored, because the console works without this message.
-        stdio::write_stdout(&format!("the console is at http://{address}/\n")).ok();
+        say::out(&format!("the console is at http://{address}/\n")).ok();
         axum::serve(listener, router).await.map_err(|error| fail(Exit::Internal, error.to_string()))
     };
     tokio::select! {
         result = Box::pin(serve) => result.map(|()| Exit::Done),
-        _ = signals.next_shutdown() => Ok(Exit::Done),
+        _ = signals.next_end() => Ok(Exit::Done),
     }
 }
 
 /// Prints an error message, and returns `exit`.
 fn fail(exit: Exit, message: String) -> Exit {
-    stdio::report(message);
+    say::note(message);
     exit
 }

@@ -10,8 +10,8 @@ use super::{reaper_and_signals, status::named::Composite};
 use crate::{
     cli::{Common, List},
     exit::Exit,
+    say,
     session::{Session, report_store_error},
-    stdio,
 };
 use futures_util::FutureExt;
 use leasehold::{
@@ -42,7 +42,7 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
     tokio::select! {
         biased;
         created = session.wait_until_created() => created?,
-        _ = signals.next_shutdown() => return Ok(Exit::Done),
+        _ = signals.next_end() => return Ok(Exit::Done),
         () = wait_for_closed_stdout() => return Ok(Exit::Done),
     }
 
@@ -62,7 +62,7 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
         let next_expiry = leases.next_expiry();
         let lines = tokio::select! {
             biased;
-            _ = signals.next_shutdown() => return Ok(Exit::Done),
+            _ = signals.next_end() => return Ok(Exit::Done),
             event = events.next() => match event {
                 WatchEvent::State(record) if !is_selected(&record.name) => continue,
                 WatchEvent::State(record) => {
@@ -73,7 +73,7 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
                 WatchEvent::Trouble(error) => {
                     if !has_reported_outage {
                         has_reported_outage = true;
-                        stdio::report(format_args!(
+                        say::note(format_args!(
                             "the watch is being restored; until then events come late: {error}"
                         ));
                     }
@@ -95,7 +95,7 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
                     Err(error) => {
                         if !has_reported_outage {
                             has_reported_outage = true;
-                            stdio::report(error);
+                            say::note(error);
                         }
                         leases.expiries.insert(name, Instant::now() + READ_RETRY_DELAY);
                         String::new()
@@ -107,11 +107,10 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
         };
 
         // Write on another thread, so that a blocked reader does not delay the exit.
-        let write_task =
-            spawn_blocking(move || stdio::write_stdout(&lines).and_then(|()| stdio::check_stdout_open()));
+        let write_task = spawn_blocking(move || say::out(&lines).and_then(|()| say::still_read()));
         tokio::select! {
             biased;
-            _ = signals.next_shutdown() => return Ok(Exit::Done),
+            _ = signals.next_end() => return Ok(Exit::Done),
             result = write_task => if let Ok(Err(error)) = result {
                 return Ok(error.exit());
             }
@@ -121,7 +120,7 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
 
 /// Returns when standard output has lost its reader.
 async fn wait_for_closed_stdout() {
-    while stdio::check_stdout_open().is_ok() {
+    while say::still_read().is_ok() {
         sleep(READER_CHECK_INTERVAL).await;
     }
 }

@@ -109,7 +109,7 @@ fn the_help_of_a_verb_lists_its_exit_statuses() {
     for (args, codes) in [
         (&["run"][..], &["64", "69", "70", "75", "76", "126", "127", "128+n"][..]),
         (&["elect"], &["0", "64", "69", "70", "75", "76", "126", "127"]),
-        (&["fence", "check"], &["64", "69", "70", "77"]),
+        (&["fence", "check"], &["64", "69", "70", "76", "77"]),
         (&["status"], &["64", "69", "70"]),
     ] {
         let help = output(leasehold().args(args).arg("--help")).1;

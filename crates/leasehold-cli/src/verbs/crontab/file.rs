@@ -13,7 +13,7 @@ use super::{
     sources::Source,
 };
 use crate::{
-    child::{Account, CommandSpec, Variables, display_program},
+    child::{Account, Order, Variables, display_program},
     cli::{Cron, Crontab},
     verbs::{cron::missing_program, timetable},
 };
@@ -61,13 +61,13 @@ pub(super) struct Definition {
 
 impl Job {
     /// Returns the job's command, with its variables, input and user.
-    pub(super) fn spec(&self) -> CommandSpec {
+    pub(super) fn spec(&self) -> Order {
         let Definition { variables, input, user, .. } = &self.definition;
-        CommandSpec::new(self.cron.command[0].clone(), self.cron.command[1..].to_vec())
+        Order::new(self.cron.command[0].clone(), self.cron.command[1..].to_vec())
             .with_variables(variables.clone())
             // `SHELL` is set as in cron. `flock -c` and others start it, and the inherited value is `nologin`
             // under a service account.
-            .with_env("SHELL", &self.cron.command[0])
+            .with("SHELL", &self.cron.command[0])
             .with_input(input)
             .with_user(user.clone())
     }
@@ -252,7 +252,7 @@ impl<'a> Reader<'a> {
         arguments.extend(zone.map(|zone| format!("--tz={zone}")));
         arguments.extend(["--", shell.program(), "-c", &shell.script(&command)].map(str::to_owned));
         let (cron, shown_options) = self.parser.parse(&arguments).map_err(in_comment)?;
-        let timing = cron.lease.timing().map_err(|error| error.to_string())?;
+        let timing = cron.holding.timing().map_err(|error| error.to_string())?;
 
         self.check_for_user_column(job, &shell)?;
         self.warn_of_command(job, &shell, &command);
@@ -383,7 +383,7 @@ impl<'a> Reader<'a> {
     /// Registers the job's name. Fails if it is taken, or too long for the leases `NAME~N` of overlapping
     /// runs.
     fn register_name(&mut self, cron: &Cron) -> Result<(), String> {
-        let name = &cron.lease.name;
+        let name = &cron.holding.name;
         let last_lane = cron.when.overlap().lanes() - 1;
         if last_lane > 0 {
             LeaseName::new(format!("{name}~{last_lane}").as_str()).map_err(|error| error.to_string())?;
@@ -401,7 +401,7 @@ impl<'a> Reader<'a> {
     /// Warns if any of `options` has no effect. Inherited defaults are not checked, because they need not
     /// apply to every job.
     fn warn_of_unused(&mut self, cron: &Cron, options: &[String]) {
-        for warning in [cron.execution.unused_warning(), cron.when.unused_warning()].into_iter().flatten() {
+        for warning in [cron.promised.unused(), cron.when.unused()].into_iter().flatten() {
             // A warning begins with the options that it is about.
             let unused = warning.split(" have no effect").next().unwrap_or_default();
             let mut flags = options.iter().filter_map(|word| word.split('=').next());

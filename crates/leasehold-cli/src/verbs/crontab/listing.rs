@@ -24,7 +24,7 @@ pub(super) fn list(jobs: &[Job], crontab: &Crontab) -> String {
         settings.extend_from_slice(options);
         [
             if has_one_file { line.to_string() } else { format!("{file}:{line}") },
-            cron.lease.name.to_string(),
+            cron.holding.name.to_string(),
             timetable.to_string(),
             timetable.next(now()).map_or_else(table::none, |next| timetable.local(next)),
             promise(job).to_owned(),
@@ -38,7 +38,7 @@ fn job_json(job: &Job) -> serde_json::Value {
     serde_json::json!({
         "file": *job.file,
         "line": job.line,
-        "schedule": job.cron.lease.name.as_str(),
+        "schedule": job.cron.holding.name.as_str(),
         "due": job.timetable,
         "next": job.timetable.next(now()),
         "promise": promise(job),
@@ -49,7 +49,7 @@ fn job_json(job: &Job) -> serde_json::Value {
 
 /// Returns how often the job is guaranteed to run each time it is due, spelled as for `--promise`.
 const fn promise(job: &Job) -> &'static str {
-    match job.cron.execution.promise {
+    match job.cron.promised.promise {
         Promise::AtMostOnce => "at-most-once",
         Promise::AtLeastOnce => "at-least-once",
     }

@@ -1,7 +1,7 @@
 //! The part of `doctor` that checks or creates the database tables of entities (virtual actors).
 
 use super::{finding_json, finding_text, layout};
-use crate::{exit::Exit, stdio};
+use crate::{exit::Exit, say};
 use leasehold::store::Finding;
 use leasehold_entity::extension::admin::Admin;
 use serde_json::{Value, json};
@@ -18,10 +18,7 @@ pub(super) async fn migrate(url: &str) -> Result<Exit, Exit> {
     let admin = Admin::open(url, installs_tables).await?;
     // PostgreSQL only warns if it skips an upgrade, so verify the result.
     admin.need_upgraded_tables().await?;
-    Ok(stdio::print_result(
-        &format!("{} has the tables of entities of this version\n", admin.address()),
-        Exit::Done,
-    ))
+    Ok(say::answer(&format!("{} has the tables of entities of this version\n", admin.address()), Exit::Done))
 }
 
 /// Checks the database without changing it.

@@ -6,7 +6,7 @@
 //! scheduled runs have committed. Entities (virtual actors) have separate tables, possibly in another
 //! database.
 
-use crate::{cli::Common, config, exit::Exit, session, stdio};
+use crate::{cli::Common, config, exit::Exit, say, session};
 use leasehold::store::{Finding, Severity, StoreError, StoreErrorKind, Verb};
 use leasehold_entity::{Storage, extension::admin};
 use leasehold_fence::postgres as fences;
@@ -50,13 +50,12 @@ pub(super) async fn migrate(common: Common) -> Result<Exit, Exit> {
     let config = parse_config(common.store)?;
     match timeout(MIGRATE_TIMEOUT, create_tables(&config)).await {
         Ok(Ok(())) => {
-            stdio::write_stdout(&format!("schema {} has layout version {LAYOUT_VERSION}\n", config.schema()))
-                .ok();
+            say::out(&format!("schema {} has layout version {LAYOUT_VERSION}\n", config.schema())).ok();
             Ok(Exit::Done)
         }
         Ok(Err(error)) => Err(session::report_store_error(&error)),
         Err(_) => {
-            stdio::report(format_args!(
+            say::note(format_args!(
                 "the store did not answer within {MIGRATE_TIMEOUT:?}, so it is unknown whether the schema \
                  was updated; repeating this is harmless"
             ));
@@ -104,7 +103,7 @@ pub(super) fn print_sql(common: Common, database: Option<&str>, role: Option<&st
     if let Some(url) = postgres_database {
         text += &entities_sql(&parse_config(Some(url.to_owned()))?, role)?;
     }
-    Ok(stdio::print_result(&text, Exit::Done))
+    Ok(say::answer(&text, Exit::Done))
 }
 
 /// Returns the SQL for the tables of entities, followed by the grants for `role`.
@@ -138,7 +137,7 @@ fn store_sql(config: &Config, role: Option<&str>) -> Result<String, Exit> {
 /// Returns the `GRANT` statements for the tables of leases. An invalid role name is a usage error.
 fn store_grants(config: &Config, role: &str) -> Result<String, Exit> {
     grants_sql(config.schema(), role).map_err(|problem| {
-        stdio::report(problem);
+        say::note(problem);
         Exit::Usage
     })
 }
@@ -184,7 +183,7 @@ fn parse_config(url: Option<String>) -> Result<Config, Exit> {
     let url = url.filter(|url| !url.is_empty()).unwrap_or_else(config::default_store);
     let scheme = url.split_once(':').map_or("", |(scheme, _)| scheme);
     if !Config::SCHEMES.contains(&scheme) {
-        stdio::report(format_args!(
+        say::note(format_args!(
             "{} needs no schema: --print-sql is for postgres:// stores",
             config::redacted(&url)
         ));

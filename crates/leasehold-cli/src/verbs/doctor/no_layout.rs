@@ -1,6 +1,6 @@
 //! Replaces the module `layout` in a build without the feature `postgres`.
 
-use crate::{cli::Common, exit::Exit, stdio};
+use crate::{cli::Common, exit::Exit, say};
 use leasehold::store::Finding;
 
 /// Finds nothing, because this check applies only to PostgreSQL.
@@ -10,7 +10,7 @@ pub(super) async fn check_old_snapshots(_url: &str, _affected_work: &str) -> Opt
 
 /// Reports `--print-sql` as a usage error.
 pub(super) fn print_sql(_common: Common, _database: Option<&str>, _role: Option<&str>) -> Result<Exit, Exit> {
-    stdio::report(
+    say::note(
         "--print-sql is for postgres:// stores, and this program was built without the feature `postgres`",
     );
     Err(Exit::Usage)

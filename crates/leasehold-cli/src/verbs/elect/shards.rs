@@ -5,12 +5,12 @@
 use super::{REAP_TIMEOUT, StopReason, lead};
 use crate::{
     cli::{Common, Elect},
+    duty::CommandRunner,
     exit::Exit,
-    observability::Observability,
-    runner::CommandRunner,
+    observed::Observed,
+    say,
     session::{Session, report_store_error},
-    stdio,
-    supervise::Forwarding,
+    supervise::Passing,
     systemd,
     verbs::{command_runner, reaper_and_signals, validate_timing},
 };
@@ -26,19 +26,18 @@ pub(super) async fn elect(
     elect: Elect,
     count: u32,
     common: Common,
-    observability: &Observability,
+    observed: &Observed,
 ) -> Result<Exit, Exit> {
-    let Elect { lease, sharding, drain: drain_timeout, command, .. } = elect;
-    let timing = validate_timing(&lease)?;
+    let Elect { holding, sharding, drain: drain_timeout, command, .. } = elect;
+    let timing = validate_timing(&holding)?;
     // Validate the name and the count before waiting for the store.
-    Layout::new(&lease.name, count).map_err(report_shards_error)?;
+    Layout::new(&holding.name, count).map_err(report_shards_error)?;
     crate::child::descriptors::raise_limit();
     let (reaper, mut signals) = reaper_and_signals()?;
     let session = Session::wait_for(common, None, &mut signals).await.map_err(Exit::for_daemon)?;
 
-    let node = session.node(observability).await?;
-    let runner =
-        command_runner(&lease, &timing, command, &session, &reaper, Forwarding::HupAndUsr, observability)?;
+    let node = session.node(observed).await?;
+    let runner = command_runner(&holding, &timing, command, &session, &reaper, Passing::Notices, observed)?;
     let runner = CommandRunner { reports_load: sharding.balance_by_load, ..runner.with_drain(drain_timeout) };
     // The time is doubled, because a handoff may use up to half of it to find a successor.
     let stop_timeout = (runner.grace + REAP_TIMEOUT) * 2;
@@ -49,10 +48,10 @@ pub(super) async fn elect(
 
     let (stop_tx, mut stop_rx) = mpsc::unbounded_channel();
     let join_group = node
-        .shards(&lease.name, count)
+        .shards(&holding.name, count)
         .ttl(timing.ttl())
         .grace(timing.grace())
-        .crash_witness(lease.crash_witness)
+        .crash_witness(holding.crash_witness)
         .weight(sharding.weight)
         .settle(sharding.settle)
         .balance_by_load(sharding.balance_by_load)
@@ -73,13 +72,13 @@ pub(super) async fn elect(
             Ok(group) => joined_group.insert(group),
             Err(error) => return report_shards_error(error),
         };
-        systemd::ready(format!("member of group {}", lease.name));
+        systemd::ready(format!("member of group {}", holding.name));
         report_store_error(&shards.failed().await)
     };
     let exit = tokio::select! {
         biased;
         Some(reason) = stop_rx.recv() => if let StopReason::Fatal(exit) = reason { exit } else { Exit::Done },
-        signal = signals.next_shutdown_with_command(|| false) => {
+        signal = signals.next_end_beside(|| false) => {
             crate::signals::set_shutdown_trigger(&node, signal);
             Exit::Done
         }
@@ -91,7 +90,7 @@ pub(super) async fn elect(
     }
     drop(announcement);
     session.shut_down(&node, stop_timeout).await;
-    reaper.kill_remaining().await;
+    reaper.settle().await;
     session.finish();
     Ok(exit)
 }
@@ -104,6 +103,6 @@ fn report_shards_error(error: ShardsError) -> Exit {
         ShardsError::Start(_) => Exit::Internal,
         _ => Exit::Usage,
     };
-    stdio::report(error);
+    say::note(error);
     exit
 }

@@ -4,7 +4,7 @@
 //! which expires after a retention time.
 
 use super::{EntityCommands, print, print_change};
-use crate::{exit::Exit, stdio, verbs::status::table};
+use crate::{exit::Exit, say, verbs::status::table};
 use leasehold_entity::extension::admin::{Retention, RetentionPreview, Shortening};
 use serde_json::json;
 use std::time::Duration;
@@ -35,7 +35,7 @@ impl EntityCommands {
         let mut reported_at = Instant::now();
         let report_progress = |so_far| {
             if reported_at.elapsed() >= PROGRESS_EVERY {
-                stdio::report(format_args!("so far: {}", summary(so_far)));
+                say::note(format_args!("so far: {}", summary(so_far)));
                 reported_at = Instant::now();
             }
         };

@@ -6,7 +6,7 @@ use super::{EntityCommands, ROWS_PER_PAGE, print, render, selection::to_admin_fi
 use crate::{
     cli,
     exit::Exit,
-    stdio,
+    say,
     verbs::status::table::{self, none},
 };
 use leasehold_entity::extension::admin::{Action, Entity, Filter, Group, MOST_COUNTED, Options, Selection};
@@ -28,13 +28,13 @@ impl EntityCommands {
         }
         if !omitted.is_empty() {
             let count: u64 = omitted.iter().map(Group::count).sum();
-            stdio::report(format!(
+            say::note(format!(
                 "smaller groups are not shown: {}, with {count} failures; raise --limit",
                 omitted.len()
             ));
         }
         if failures.is_partial {
-            stdio::report(
+            say::note(
                 "the search has stopped after 100,000 rows of one sort, so there may be more: narrow it with \
                  --prefix",
             );
@@ -75,7 +75,7 @@ impl EntityCommands {
             print(&self.message_lines(rows))?;
             remaining -= rows.len();
             if !omitted.is_empty() {
-                stdio::report(
+                say::note(
                     "there are more dead letters: raise --limit, or see all causes with `leasehold entity \
                      failures`",
                 );

@@ -7,7 +7,7 @@ use crate::{
     cli::StuckBy,
     escape,
     exit::Exit,
-    stdio,
+    say,
     verbs::status::table::{self, none},
 };
 use leasehold_entity::extension::admin::{Backlog, Cursor, MOST_COUNTED, Order, Stuck, StuckKeys};
@@ -41,10 +41,10 @@ impl EntityCommands {
         self.require_kind(kind).await?;
         let StuckKeys { keys, is_partial, has_more } = self.admin.stuck(kind, order, limit).await?;
         if is_partial {
-            stdio::report("the search has stopped after 1,000,000 rows, so other keys may be worse");
+            say::note("the search has stopped after 1,000,000 rows, so other keys may be worse");
         }
         if has_more {
-            stdio::report(
+            say::note(
                 "these are only the first keys: raise --limit, or see all causes with `leasehold entity \
                  failures`",
             );
@@ -88,7 +88,7 @@ impl EntityCommands {
         }
         if !self.admin.history(kind, key, cursor(last), 1).await?.is_empty() {
             let flag = if after.is_some() { "--after" } else { "--before" };
-            stdio::report(format!("there are more entries: go on with {flag} {last}, or raise --limit"));
+            say::note(format!("there are more entries: go on with {flag} {last}, or raise --limit"));
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use super::{EntityCommands, ROWS_PER_PAGE, print, print_change, render, selectio
 use crate::{
     cli::{OrderedRepair, Repair},
     exit::Exit,
-    stdio,
+    say,
 };
 use leasehold_entity::extension::admin::{
     Action, Filter, MOST_COUNTED, Message, Options, Page, Progress, Scope, Selection,
@@ -74,7 +74,7 @@ impl EntityCommands {
             && let Some(group) = &repair.filter.group
             && self.lacks_group(kind, group).await?
         {
-            stdio::report(format_args!(
+            say::note(format_args!(
                 "nothing was changed, because the kind `{kind}` has no group {group}, or no longer; \
                  `leasehold entity failures` lists its groups"
             ));
@@ -87,7 +87,7 @@ impl EntityCommands {
             return Ok(());
         }
         if progress.changed == 0 && progress.held_back == 0 {
-            stdio::report(NOTHING_CHANGED);
+            say::note(NOTHING_CHANGED);
         } else if progress.examined >= LONG_REPAIR_ROWS {
             self.report_remaining(kind, &progress).await;
         }
@@ -141,7 +141,7 @@ impl EntityCommands {
                 Ok(None) => return Ok(progress),
                 Err(error) => {
                     if changed > 0 && !options.is_dry_run {
-                        stdio::report(format!(
+                        say::note(format!(
                             "stopped after {changed} changes; repeat the command for the rest"
                         ));
                     }
@@ -151,7 +151,7 @@ impl EntityCommands {
 
             if examined >= LONG_REPAIR_ROWS && Instant::now() >= next_note {
                 let what = if options.is_dry_run { "selected" } else { "changed" };
-                stdio::report(format!("{examined} examined and {changed} {what} so far"));
+                say::note(format!("{examined} examined and {changed} {what} so far"));
                 next_note = Instant::now() + PROGRESS_EVERY;
             }
         }
@@ -165,19 +165,19 @@ impl EntityCommands {
             print(&self.line(&counts, &format!("would change {changed}")))?;
         }
         if held_back > 0 {
-            stdio::report(format!(
+            say::note(format!(
                 "messages that are left out, because they would overtake a dead letter of their key: \
                  {held_back}; revive or drop those dead letters and repeat this, or add --overtake"
             ));
         }
         if overtaking > 0 {
-            stdio::report(format!(
+            say::note(format!(
                 "messages that overtake a dead letter of their key: {overtaking}; to keep the order, run \
                  `leasehold entity revive` first"
             ));
         }
         if is_partial {
-            stdio::report(
+            say::note(
                 "only the first 100,000 tasks in a pause were searched for those that no program can read",
             );
         }
@@ -189,10 +189,10 @@ impl EntityCommands {
         let Progress { examined, changed, .. } = progress;
         let summary = format!("done: {examined} examined and {changed} changed");
         // The repair has succeeded, even if this count fails.
-        let Ok(backlog) = self.admin.backlog(kind).await else { return stdio::report(summary) };
+        let Ok(backlog) = self.admin.backlog(kind).await else { return say::note(summary) };
         let [failing, dead] = [backlog.failing, backlog.dead_letters]
             .map(|count| if count >= MOST_COUNTED { format!("at least {count}") } else { count.to_string() });
-        stdio::report(format!(
+        say::note(format!(
             "{summary}; the kind has {dead} dead letters, and {failing} whose latest attempt has failed: see \
              `leasehold entity failures`"
         ));

@@ -7,8 +7,8 @@ use crate::{
     cli::{Common, History},
     escape,
     exit::Exit,
+    say,
     session::Session,
-    stdio,
     verbs::{
         on_failure::failure_reason,
         scheduled::ledger_of,
@@ -69,11 +69,10 @@ pub(super) async fn history(args: History, common: Common) -> Result<Exit, Exit>
             attempt.stderr = None;
         }
     }
-    let exit =
-        stdio::print_result(&if args.named.json { json(&rows) } else { render_text(&rows) }, Exit::Done);
+    let exit = say::answer(&if args.named.json { json(&rows) } else { render_text(&rows) }, Exit::Done);
     match (args.stderr, has_stderr) {
-        (false, true) => stdio::info("--stderr shows the last lines of standard error"),
-        (true, false) => stdio::info("no standard error is kept; a job needs --keep-stderr for that"),
+        (false, true) => say::to_a_person("--stderr shows the last lines of standard error"),
+        (true, false) => say::to_a_person("no standard error is kept; a job needs --keep-stderr for that"),
         _ => {}
     }
     Ok(exit)

@@ -7,8 +7,8 @@ use crate::{
     cli::{Common, ListSchedules},
     escape,
     exit::Exit,
+    say,
     session::{Session, report_store_error},
-    stdio,
     verbs::{
         scheduled::usage_error,
         status::{json, schedules, table},
@@ -88,7 +88,7 @@ pub(super) async fn list(args: ListSchedules, common: Common) -> Result<Exit, Ex
         None if is_failing => Exit::Failing,
         None => Exit::Done,
     };
-    Ok(stdio::print_result(&text, exit))
+    Ok(say::answer(&text, exit))
 }
 
 /// Returns whether a schedule that is still in use has failed, has missed a slot, is overdue, or is ahead of

@@ -7,8 +7,8 @@
 use super::{Report, Row, groups::Group, schedules, seats, semaphores};
 use crate::{
     exit::Exit,
+    say,
     session::{Session, report_store_error},
-    stdio,
 };
 use leasehold::{
     LeaseName, Semaphore, SharedStore,
@@ -143,7 +143,7 @@ async fn warn_of_unknown_shard(record: &LeaseRecord, session: &Session) {
         && let Some(count) = group.count
         && !group.has(record)
     {
-        stdio::report(format_args!(
+        say::note(format_args!(
             "{} is no shard: group {} has the shards 0 to {}",
             record.name,
             masked(name),

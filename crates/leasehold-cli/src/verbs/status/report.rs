@@ -3,8 +3,8 @@
 use super::{Row, groups, json, schedules, semaphores, table};
 use crate::{
     exit::Exit,
+    say::{self, Unwritten},
     session::report_store_error,
-    stdio::{self, StdoutError},
 };
 use leasehold::store::StoreError;
 use std::io::IsTerminal;
@@ -18,7 +18,7 @@ pub(super) struct Report {
     pub(super) schedules: Vec<schedules::Row>,
     table: table::Leases,
     /// The task that is writing a page. It owns the table until it ends.
-    print_task: Option<JoinHandle<(table::Leases, Result<(), StdoutError>)>>,
+    print_task: Option<JoinHandle<(table::Leases, Result<(), Unwritten>)>>,
     /// The exit status so far. It becomes a failure when a record cannot be read.
     exit: Exit,
 }
@@ -55,8 +55,7 @@ impl Report {
         let is_json = self.is_json;
         let mut table = std::mem::take(&mut self.table);
         self.print_task = Some(spawn_blocking(move || {
-            let result =
-                stdio::write_stdout(&if is_json { json(&leases) } else { table.render_rows(&leases) });
+            let result = say::out(&if is_json { json(&leases) } else { table.render_rows(&leases) });
             (table, result)
         }));
         // On a terminal, the progress line must not come between two rows.
@@ -71,7 +70,7 @@ impl Report {
         self.table = table;
         match result {
             Ok(()) => Ok(()),
-            Err(StdoutError::Closed) => Err(self.exit),
+            Err(Unwritten::ReaderGone) => Err(self.exit),
             Err(error) => Err(error.exit()),
         }
     }
@@ -81,7 +80,7 @@ impl Report {
     pub(super) fn finish(self) -> Exit {
         let Self { is_json, groups, semaphores, schedules, table, exit, .. } = self;
         if is_json {
-            return stdio::print_result(&(json(&schedules) + &json(&groups) + &json(&semaphores)), exit);
+            return say::answer(&(json(&schedules) + &json(&groups) + &json(&semaphores)), exit);
         }
         let mut tables = Vec::new();
         if table.has_begun() {
@@ -91,6 +90,6 @@ impl Report {
         }
         let others = [groups::text(&groups), semaphores::text(&semaphores), schedules::text(&schedules)];
         tables.extend(others.into_iter().filter(|text| !text.is_empty()));
-        stdio::print_result(&tables.join("\n"), exit)
+        say::answer(&tables.join("\n"), exit)
     }
 }

@@ -88,7 +88,7 @@ impl Source {
     /// Returns the address for a command, if it is that of a file. Others may need a secret, or a role with
     /// more rights.
     pub(super) fn file(&self) -> Option<String> {
-        self.url.starts_with("sqlite:").then(|| config::with_absolute_paths(&self.url))
+        self.url.starts_with("sqlite:").then(|| config::anchored(&self.url))
     }
 }
 

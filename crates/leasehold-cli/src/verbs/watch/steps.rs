@@ -3,7 +3,7 @@
 //! A lease's record shows only the release and the next term. To see the steps in between, the watch asks
 //! each leader to send them as messages to an inbox in the store.
 
-use crate::{config, session::Session, stdio};
+use crate::{config, say, session::Session};
 use leasehold::{
     Fence, LeaseName, ReplicaId, StoreHandle,
     store::{
@@ -68,7 +68,7 @@ impl Steps {
         let inbox = match session.handle.inbox(&reply_to).await {
             Ok(inbox) => Some(inbox),
             Err(error) => {
-                stdio::report(format_args!("the steps of handoffs cannot be shown: {error}"));
+                say::note(format_args!("the steps of handoffs cannot be shown: {error}"));
                 None
             }
         };
@@ -91,7 +91,7 @@ impl Steps {
         if !self.leaders.contains_key(&record.name) && self.leaders.len() >= MAX_FOLLOWED {
             if !self.has_reported_limit {
                 self.has_reported_limit = true;
-                stdio::report(format_args!(
+                say::note(format_args!(
                     "the steps of handoffs are shown only for the first {MAX_FOLLOWED} held leases; name a \
                      lease to see its steps"
                 ));

@@ -17,16 +17,16 @@ pub(crate) use drain::Drain;
 pub(crate) use health::HealthCheck;
 
 use crate::{
-    child::{Capture, Child, ChildStatus, CommandSpec, HelperThread, Reaper, Tail, Terminal},
+    child::{Capture, Child, ChildStatus, Keeper, Order, Reaper, Tail, Terminal},
     cli::Output,
     escape,
     events::{Event, Events},
     exit::Exit,
     notes::Notes,
-    observability::{CommandSpan, CommandTracer},
+    observed::{CommandSpan, CommandTracer},
+    say,
     signals::Signals,
-    stdio,
-    supervise::{Forwarding, SupervisionEnd, supervise},
+    supervise::{Passing, Supervised, supervise},
 };
 use drain::CommandDrain;
 use futures_util::future::OptionFuture;
@@ -39,13 +39,10 @@ use std::{
 };
 use stop::{KillReport, StopReason};
 
-/// The target is independent of the module path, because users filter logs by it.
-const LOG_TARGET: &str = "leasehold_cli::duty";
-
 /// A command, with the settings for running it under a lease.
 #[derive(Debug, Clone)]
 pub(crate) struct CommandRunner {
-    pub(crate) command: CommandSpec,
+    pub(crate) command: Order,
     /// The URL of the store, for the command's environment.
     pub(crate) url: String,
     /// The time between TERM and KILL.
@@ -69,7 +66,7 @@ pub(crate) struct CommandRunner {
     pub(crate) other_leases: Vec<LeaseName>,
     /// How the output of a slot's command is captured.
     pub(crate) output: Output,
-    pub(crate) forwarding: Forwarding,
+    pub(crate) forwarding: Passing,
     pub(crate) reaper: Reaper,
     pub(crate) events: Events,
     pub(crate) tracer: CommandTracer,
@@ -142,7 +139,7 @@ impl CommandRunner {
     /// Sets a variable for the command and for its health command.
     pub(crate) fn with_env(mut self, name: &'static str, value: String) -> Self {
         self.health = self.health.map(|health| health.with_env(name, &value));
-        self.command = self.command.with_env(name, value);
+        self.command = self.command.with(name, value);
         self
     }
 
@@ -167,7 +164,7 @@ impl CommandRunner {
     pub(crate) async fn run(&self, term: &Term, signals: &mut Signals) -> RunOutcome {
         let drain = self.drain.as_ref().map(Drain::register_command);
         let is_stopping = drain.as_ref().is_some_and(CommandDrain::is_stopping);
-        if let Some(signal) = signals.pending_shutdown().or_else(|| is_stopping.then_some(Signal::TERM)) {
+        if let Some(signal) = signals.pending_end().or_else(|| is_stopping.then_some(Signal::TERM)) {
             // No command will run, so let the next term inherit the note that this one was given.
             for unused_term in self.terms(term) {
                 unused_term.pass_on();
@@ -186,15 +183,15 @@ impl CommandRunner {
 
         let grant = term.grant().clone();
         let start = async {
-            let helper = HelperThread::of_term(term, &self.reaper);
-            let notes = self.open_notes(term, &helper).await;
+            let keeper = Keeper::of_term(term, &self.reaper);
+            let notes = self.open_notes(term, &keeper).await;
             let mut command = self.with_term_env(term, notes.as_ref(), self.command.clone());
             if let Some(notes) = &notes {
                 command = command.with_scratch(notes.directory());
             }
             let span = self.tracer.begin(command.program(), term);
             let terminal = if self.shard.is_some() { None } else { Terminal::of_this_process() };
-            (notes, span, Child::spawn(&helper, command, terminal, || grant.trusted_until()).await)
+            (notes, span, Child::spawn(&keeper, command, terminal, || grant.trusted_until()).await)
         };
         // The notes and the span are dropped after the child, however this function ends.
         let (notes, mut span, spawn_result) = start_permit.run(Box::pin(start)).await;
@@ -209,7 +206,7 @@ impl CommandRunner {
             Err(error) => {
                 span.set_not_started();
                 self.on_not_started(term);
-                stdio::report(&error);
+                say::note(&error);
                 return RunOutcome::NotStarted(error.into());
             }
         };
@@ -218,7 +215,7 @@ impl CommandRunner {
         // If this future is dropped from here on, the command is killed, and this value reports that.
         let kill_report = KillReport::new(term);
         // The guard needs new deadlines until the whole group is gone.
-        let sending_deadlines = child.sync_guard_deadline(move || grant.trusted_until());
+        let sending_deadlines = child.keep_trusted(move || grant.trusted_until());
         let running = self.supervise_until_gone(&mut child, drain.as_ref(), term, signals);
         let end = tokio::select! {
             biased;
@@ -262,7 +259,7 @@ impl CommandRunner {
         signals: &mut Signals,
     ) -> CommandEnd {
         let must_end = self.must_end(term, drain);
-        let SupervisionEnd { why: stop_reason, passed: last_signal } =
+        let Supervised { why: stop_reason, passed: last_signal } =
             supervise(child, signals, self.forwarding, || term.check().is_ok(), must_end).await;
         let had_leftovers = stop_reason.is_none() && !child.is_gone();
         let group_end = self.end(child, stop_reason.as_ref(), drain, term, signals).await;
@@ -275,14 +272,14 @@ impl CommandRunner {
             matches!(end.stop_reason, Some(StopReason::Quiesce(_))) || end.last_signal == Some(Signal::TERM);
         span.set_exited(end.status, was_asked_to_stop);
         if end.had_leftovers && self.is_slot {
-            tracing::warn!(target: LOG_TARGET, lease = %term.name(), "the command left processes in the background, which were ended; let it `wait` for them");
+            tracing::warn!(lease = %term.name(), "the command left processes in the background, which were ended; let it `wait` for them");
         }
     }
 
     /// Records how the command ended, for the next holder of the lease and for `--events`.
     fn record_end(&self, term: &Term, end: &CommandEnd, was_killed_by_guard: bool) {
         if was_killed_by_guard {
-            stdio::report(format_args!("lease {}: {}", term.name(), Child::KILLED_BY_GUARD));
+            say::note(format_args!("lease {}: {}", term.name(), Child::KILLED_BY_GUARD));
         }
 
         let was_stopped = end.stop_reason.is_some();
@@ -319,19 +316,19 @@ impl CommandRunner {
             Some(()) = OptionFuture::from(drain.map(CommandDrain::wait_for_start)) => StopReason::Quiesce(Duration::MAX),
             unhealthy = self.watch_health(term) => {
                 let reason = unhealthy.failure.to_string();
-                stdio::report(format_args!("lease {}: {reason}; giving up the lease; {}", term.name(), unhealthy.advice()));
+                say::note(format_args!("lease {}: {reason}; giving up the lease; {}", term.name(), unhealthy.advice()));
                 self.give_up(term, "health-cmd", reason)
             }
             limit = time_limit(self.at_most_for) => {
                 let reason = format!("the command took longer than {}", humantime::format_duration(limit));
-                stdio::report(format_args!("lease {}: {reason}; giving up the lease", term.name()));
+                say::note(format_args!("lease {}: {reason}; giving up the lease", term.name()));
                 self.give_up(term, "at-most-for", reason)
             }
         }
     }
 
     /// Creates the files for the term's notes. Returns `None` if the command gets none, or if that fails.
-    async fn open_notes(&self, term: &Term, helper: &HelperThread) -> Option<Notes> {
+    async fn open_notes(&self, term: &Term, keeper: &Keeper) -> Option<Notes> {
         if term.is_shared() {
             return None;
         }
@@ -342,12 +339,12 @@ impl CommandRunner {
         }
 
         static WARNED: AtomicBool = AtomicBool::new(false);
-        let notes = Notes::open(term, helper).await;
+        let notes = Notes::open(term, keeper).await;
         // On a read-only file system, each slot would repeat the warning.
         if let Err(error) = &notes
             && !(self.is_slot && WARNED.swap(true, Ordering::Relaxed))
         {
-            tracing::warn!(target: LOG_TARGET, %error, "no directory for notes; this term reads and leaves no note");
+            tracing::warn!(%error, "no directory for notes; this term reads and leaves no note");
         }
         notes.ok()
     }
@@ -371,46 +368,44 @@ impl CommandRunner {
     }
 
     /// Adds the term's environment variables to a command.
-    fn with_term_env(&self, term: &Term, notes: Option<&Notes>, mut spec: CommandSpec) -> CommandSpec {
+    fn with_term_env(&self, term: &Term, notes: Option<&Notes>, mut spec: Order) -> Order {
         // The address may have a password, which is not for other users.
         if spec.other_user().is_none() {
-            spec = spec.with_env("LEASEHOLD_STORE", &*self.url);
+            spec = spec.with("LEASEHOLD_STORE", &*self.url);
         }
         spec = spec
-            .with_env("LEASEHOLD_NAME", term.name().as_str())
-            .with_env("LEASEHOLD_FENCE", term.fence().to_string())
-            .with_env("LEASEHOLD_REPLICA", term.replica().as_str())
-            .with_env("LEASEHOLD_PREDECESSOR", term.predecessor().end_reason().as_str())
-            .with_env("LEASEHOLD_PREDECESSOR_WORK", term.predecessor().work().as_str());
+            .with("LEASEHOLD_NAME", term.name().as_str())
+            .with("LEASEHOLD_FENCE", term.fence().to_string())
+            .with("LEASEHOLD_REPLICA", term.replica().as_str())
+            .with("LEASEHOLD_PREDECESSOR", term.predecessor().end_reason().as_str())
+            .with("LEASEHOLD_PREDECESSOR_WORK", term.predecessor().work().as_str());
 
         if term.is_shared() {
-            spec = spec.with_env("LEASEHOLD_SHARED", "1");
+            spec = spec.with("LEASEHOLD_SHARED", "1");
         }
         if !self.other_leases.is_empty() {
             let fences = self.terms(term).map(|term| (term.name().as_str().to_owned(), term.fence().get()));
-            spec =
-                spec.with_env("LEASEHOLD_FENCES", serde_json::json!(BTreeMap::from_iter(fences)).to_string());
+            spec = spec.with("LEASEHOLD_FENCES", serde_json::json!(BTreeMap::from_iter(fences)).to_string());
         }
         if let Some(ShardPosition { index, count }) = self.shard {
-            spec = spec
-                .with_env("LEASEHOLD_SHARD", index.to_string())
-                .with_env("LEASEHOLD_SHARDS", count.to_string());
+            spec =
+                spec.with("LEASEHOLD_SHARD", index.to_string()).with("LEASEHOLD_SHARDS", count.to_string());
         }
         if self.reports_load {
-            spec = spec.with_env("LEASEHOLD_LOAD_OUT", load::path(notes));
+            spec = spec.with("LEASEHOLD_LOAD_OUT", load::path(notes));
         }
 
         // The command's spans belong to the trace of its term. If the term has none, the inherited one stays.
         if let Some(traceparent) = term.trace().traceparent() {
             spec = spec
-                .with_env("TRACEPARENT", traceparent)
-                .with_env("TRACESTATE", term.trace().tracestate().unwrap_or_default());
+                .with("TRACEPARENT", traceparent)
+                .with("TRACESTATE", term.trace().tracestate().unwrap_or_default());
         }
 
         if let Some(notes) = notes {
-            spec = spec.with_env("LEASEHOLD_NOTE_OUT", notes.outgoing());
+            spec = spec.with("LEASEHOLD_NOTE_OUT", notes.outgoing());
             if let Some(path) = notes.incoming() {
-                spec = spec.with_env("LEASEHOLD_NOTE_IN", path);
+                spec = spec.with("LEASEHOLD_NOTE_IN", path);
             }
         }
         spec

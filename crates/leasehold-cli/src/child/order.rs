@@ -1,4 +1,4 @@
-//! [`CommandSpec`]: a cloneable description of a command, with its environment, streams and user.
+//! [`Order`]: a cloneable description of a command, with its environment, streams and user.
 
 use super::{
     Account, Capture, Tail,
@@ -22,20 +22,20 @@ pub type Variables = Arc<BTreeMap<Arc<str>, Arc<str>>>;
 
 /// A command with its environment, standard streams and user.
 #[derive(Debug, Clone)]
-pub struct CommandSpec {
+pub struct Order {
     program: OsString,
     arguments: Vec<OsString>,
-    /// The variables that leasehold sets. They override `crontab_env`.
-    extra_env: Vec<(&'static str, OsString)>,
-    removed_env: Vec<&'static str>,
+    /// The variables that leasehold sets. They override `shared`.
+    own: Vec<(&'static str, OsString)>,
+    unset: Vec<&'static str>,
     /// The variables of a crontab, which its jobs share.
-    crontab_env: Option<Variables>,
+    shared: Option<Variables>,
     /// The text that the command reads instead of our standard input.
     input: Option<Arc<str>>,
     /// Whether the command inherits our `LEASEHOLD_…` variables, which describe an outer lease.
-    inherits_lease_env: bool,
+    inherits: bool,
     /// Whether the command's standard input and output are the null device.
-    detached: bool,
+    apart: bool,
     /// Whether the command's standard output goes to our standard error.
     output_to_stderr: bool,
     /// A temporary directory that the guard removes if this process is killed.
@@ -44,7 +44,7 @@ pub struct CommandSpec {
     capture: Capture,
 }
 
-impl CommandSpec {
+impl Order {
     /// Creates a command from a program and its arguments. The program is looked up in `PATH` unless it
     /// contains a slash.
     #[must_use]
@@ -52,12 +52,12 @@ impl CommandSpec {
         Self {
             program,
             arguments,
-            extra_env: Vec::new(),
-            removed_env: Vec::new(),
-            crontab_env: None,
+            own: Vec::new(),
+            unset: Vec::new(),
+            shared: None,
             input: None,
-            inherits_lease_env: false,
-            detached: false,
+            inherits: false,
+            apart: false,
             output_to_stderr: false,
             scratch: None,
             user: None,
@@ -67,28 +67,28 @@ impl CommandSpec {
 
     /// Creates a command from the words of a command line, of which the first is the program. Returns `None`
     /// if there are no words.
-    pub fn from_words(words: impl IntoIterator<Item = OsString>) -> Option<Self> {
+    pub fn of_words(words: impl IntoIterator<Item = OsString>) -> Option<Self> {
         let mut words = words.into_iter();
         Some(Self::new(words.next()?, words.collect()))
     }
 
     /// Sets an environment variable for the command, whatever was inherited under its name.
     #[must_use]
-    pub fn with_env(mut self, name: &'static str, value: impl Into<OsString>) -> Self {
-        self.extra_env.push((name, value.into()));
+    pub fn with(mut self, name: &'static str, value: impl Into<OsString>) -> Self {
+        self.own.push((name, value.into()));
         self
     }
 
     /// Keeps the command from inheriting a variable.
     pub(crate) fn without_env(mut self, name: &'static str) -> Self {
-        self.removed_env.push(name);
+        self.unset.push(name);
         self
     }
 
-    /// Adds shared environment variables. Values set by [`with_env`](Self::with_env) take precedence.
+    /// Adds shared environment variables. Values set by [`with`](Self::with) take precedence.
     #[must_use]
     pub fn with_variables(mut self, variables: Variables) -> Self {
-        self.crontab_env = Some(variables);
+        self.shared = Some(variables);
         self
     }
 
@@ -151,7 +151,7 @@ impl CommandSpec {
     /// Returns the user's home directory, which the crontab's `HOME` overrides. `None` if no user is set.
     pub(super) fn home(&self) -> Option<&Path> {
         let user = self.user.as_ref()?;
-        let home_override = self.crontab_env.as_ref().and_then(|shared| shared.get("HOME"));
+        let home_override = self.shared.as_ref().and_then(|shared| shared.get("HOME"));
         Some(home_override.map_or(user.home.as_path(), |home| Path::new(&**home)))
     }
 
@@ -170,7 +170,7 @@ impl CommandSpec {
             }
         }
 
-        let stdout = if self.detached {
+        let stdout = if self.apart {
             Destination::Null
         } else if self.output_to_stderr {
             Destination::Stderr
@@ -182,16 +182,16 @@ impl CommandSpec {
 
     /// Keeps the variables of the lease under which this program runs, for a command under the same lease.
     #[must_use]
-    pub const fn inherit_lease_env(mut self) -> Self {
-        self.inherits_lease_env = true;
+    pub const fn inheriting(mut self) -> Self {
+        self.inherits = true;
         self
     }
 
     /// Gives the command the null device as standard input and output, because ours belong to another
     /// command.
     #[must_use]
-    pub const fn detached(mut self) -> Self {
-        self.detached = true;
+    pub const fn apart(mut self) -> Self {
+        self.apart = true;
         self
     }
 
@@ -206,9 +206,9 @@ impl CommandSpec {
         self.scratch.as_deref()
     }
 
-    /// Returns whether the command is [detached](Self::detached) from our standard input and output.
+    /// Returns whether the command is [detached](Self::apart) from our standard input and output.
     pub(super) const fn is_detached(&self) -> bool {
-        self.detached
+        self.apart
     }
 
     /// Returns the program.
@@ -225,7 +225,7 @@ impl CommandSpec {
         if self.output_to_stderr {
             command.stdout(io::stderr());
         }
-        if self.detached {
+        if self.apart {
             command.stdin(Stdio::null()).stdout(Stdio::null());
         }
         if let Some(user) = &self.user
@@ -241,11 +241,11 @@ impl CommandSpec {
 
     /// Removes the variables of this process that the command must not inherit.
     fn filter_inherited_variables(&self, command: &mut Command) {
-        for name in &self.removed_env {
+        for name in &self.unset {
             command.env_remove(name);
         }
         for (name, _) in env::vars_os() {
-            if !self.inherits_lease_env && name.as_encoded_bytes().starts_with(b"LEASEHOLD_") {
+            if !self.inherits && name.as_encoded_bytes().starts_with(b"LEASEHOLD_") {
                 command.env_remove(name);
             }
         }
@@ -269,13 +269,13 @@ impl CommandSpec {
         {
             command.env("HOME", home).env("LOGNAME", &user.name).env("USER", &user.name);
         }
-        for (name, value) in &self.extra_env {
+        for (name, value) in &self.own {
             command.env(name, value);
         }
     }
 
     fn shared_variables(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.crontab_env.iter().flat_map(|shared| shared.iter()).map(|(name, value)| (&**name, &**value))
+        self.shared.iter().flat_map(|shared| shared.iter()).map(|(name, value)| (&**name, &**value))
     }
 }
 

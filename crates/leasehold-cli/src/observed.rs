@@ -5,7 +5,7 @@ use crate::{
     child::{self, ChildStatus},
     cli::{Common, Verb},
     exit::Exit,
-    stdio,
+    say,
 };
 use leasehold::{NodeBuilder, Term, store::TraceContext};
 use leasehold_otel::{
@@ -24,9 +24,6 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// The target is independent of the module path, because users filter logs by it.
-const LOG_TARGET: &str = "leasehold_cli::observed";
-
 /// How long the end of the program may wait for a collector. Leases are released by then.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -39,9 +36,9 @@ const ENDPOINT_ENV_VARS: [&str; 3] = [
 
 /// The telemetry of this process.
 #[derive(Debug)]
-pub struct Observability(Option<Telemetry>);
+pub struct Observed(Option<Telemetry>);
 
-impl Observability {
+impl Observed {
     /// Starts telemetry, if it is configured. It prints any error itself.
     ///
     /// # Errors
@@ -63,7 +60,7 @@ impl Observability {
             None => setup.start(),
         });
         result.map(|telemetry| Self(Some(telemetry))).map_err(|error| {
-            stdio::report(&error);
+            say::note(&error);
             Exit::Usage
         })
     }
@@ -76,7 +73,6 @@ impl Observability {
             && let Some(address) = self.telemetry().and_then(Telemetry::metrics_address)
         {
             tracing::warn!(
-                target: LOG_TARGET,
                 "leasehold listens on {address} because of OTEL_METRICS_EXPORTER, so its command cannot; to leave that port to the \
                  command, pass --metrics with another address, such as 127.0.0.1:0; to keep it, pass --metrics {address}"
             );
@@ -144,7 +140,7 @@ impl Observability {
             return tracing::Span::none();
         }
         let _attached = parent_context(&inherited).attach();
-        tracing::info_span!(target: LOG_TARGET, "leasehold elect", process.pid = i64::from(std::process::id()))
+        tracing::info_span!("leasehold elect", process.pid = i64::from(std::process::id()))
     }
 
     /// Exports what is still buffered, for at most [`FLUSH_TIMEOUT`].
@@ -152,7 +148,7 @@ impl Observability {
         if let Some(telemetry) = self.0
             && let Err(error) = telemetry.shutdown_blocking(FLUSH_TIMEOUT)
         {
-            tracing::info!(target: LOG_TARGET, %error, "telemetry is incomplete");
+            tracing::info!(%error, "telemetry is incomplete");
         }
     }
 }

@@ -6,8 +6,9 @@
 use super::{CommandRunner, drain::CommandDrain};
 use crate::{
     child::{Child, GroupEnd},
+    say,
     signals::Signals,
-    stdio, supervise,
+    supervise,
 };
 use leasehold::Term;
 use std::time::Duration;
@@ -58,7 +59,7 @@ impl CommandRunner {
         let group_end = child.end(grace.length, signals).await;
         if let Some(kill) = group_end.kill {
             let advice = if kill.is_after_grace() { format!("; {}", grace.advice) } else { String::new() };
-            stdio::report(format_args!("lease {}: {kill}{advice}", term.name()));
+            say::note(format_args!("lease {}: {kill}{advice}", term.name()));
         }
         group_end
     }
@@ -153,6 +154,6 @@ impl Drop for KillReport<'_> {
             Err(lost) if !lost.cause.is_voluntary() => (lost.name, "the lease was lost"),
             _ => (term.name().clone(), "its time to stop was over"),
         };
-        stdio::report(format_args!("lease {name}: the command was killed, because {why}"));
+        say::note(format_args!("lease {name}: the command was killed, because {why}"));
     }
 }

@@ -17,9 +17,6 @@ use std::{
 };
 use tokio::{task::spawn_blocking, time::sleep};
 
-/// The target is independent of the module path, because users filter logs by it.
-const LOG_TARGET: &str = "leasehold_cli::duty::load";
-
 /// How often the file is read. The shard group samples loads every 5 s.
 const READ_EVERY: Duration = Duration::from_secs(2);
 /// Only the end of the file is read, because a command may append to it.
@@ -50,7 +47,7 @@ impl CommandRunner {
             return pending().await;
         }
         if notes.is_none() {
-            tracing::warn!(target: LOG_TARGET, lease = %term.name(), "this term reports no load; set TMPDIR to a writable directory");
+            tracing::warn!(lease = %term.name(), "this term reports no load; set TMPDIR to a writable directory");
             return pending().await;
         }
 
@@ -59,7 +56,7 @@ impl CommandRunner {
         loop {
             sleep(READ_EVERY).await;
             let load_file = path(notes);
-            // The file is not read on the helper thread, which must stay free to end the command.
+            // The file is not read on the keeper thread, which must stay free to end the command.
             match spawn_blocking(move || read(&load_file)).await {
                 Ok(Ok(Some(Report { load, warning }))) => {
                     term.set_load(load);
@@ -67,12 +64,12 @@ impl CommandRunner {
                         && !has_warned_of_value
                     {
                         has_warned_of_value = true;
-                        tracing::warn!(target: LOG_TARGET, lease = %term.name(), load, why, "LEASEHOLD_LOAD_OUT may be misread");
+                        tracing::warn!(lease = %term.name(), load, why, "LEASEHOLD_LOAD_OUT may be misread");
                     }
                 }
                 Ok(Err(error)) if !has_warned_of_error && error.kind() != io::ErrorKind::NotFound => {
                     has_warned_of_error = true;
-                    tracing::warn!(target: LOG_TARGET, lease = %term.name(), %error, "LEASEHOLD_LOAD_OUT cannot be read; the shard keeps its last load");
+                    tracing::warn!(lease = %term.name(), %error, "LEASEHOLD_LOAD_OUT cannot be read; the shard keeps its last load");
                 }
                 _ => {}
             }

@@ -5,22 +5,19 @@
 
 use super::CommandRunner;
 use crate::{
-    child::{Child, ChildStatus, CommandSpec, HelperThread, SpawnError, locate},
+    child::{Child, ChildStatus, Keeper, Order, SpawnError, locate},
     cli::HealthOptions,
     exit::Exit,
-    stdio,
+    say,
 };
 use leasehold::{Term, store::Timing};
 use std::{path::Path, sync::LazyLock, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 
-/// The target is independent of the module path, because users filter logs by it.
-const LOG_TARGET: &str = "leasehold_cli::duty::health";
-
 /// A health command, and when its failures end the command.
 #[derive(Debug, Clone)]
 pub(crate) struct HealthCheck {
-    spec: CommandSpec,
+    spec: Order,
     interval: Duration,
     timeout: Duration,
     /// The number of consecutive failures that end the command.
@@ -45,7 +42,7 @@ impl HealthCheck {
 
     /// Sets a variable for the health command.
     pub(super) fn with_env(self, name: &'static str, value: &str) -> Self {
-        Self { spec: self.spec.with_env(name, value), ..self }
+        Self { spec: self.spec.with(name, value), ..self }
     }
 }
 
@@ -92,20 +89,20 @@ pub(super) enum HealthFailure {
 const SHELL: &str = "/bin/sh";
 
 /// Builds the health command. It runs through the shell, or directly in an image that has no shell.
-fn health_command(script: &str) -> Result<CommandSpec, Exit> {
+fn health_command(script: &str) -> Result<Order, Exit> {
     static HAS_SHELL: LazyLock<bool> = LazyLock::new(|| Path::new(SHELL).exists());
     if *HAS_SHELL {
-        return Ok(CommandSpec::new(SHELL.into(), vec!["-c".into(), script.into()]).detached());
+        return Ok(Order::new(SHELL.into(), vec!["-c".into(), script.into()]).apart());
     }
     let needs_shell = script.contains(['|', '&', ';', '<', '>', '(', '$', '`', '*', '\n']);
     let words = if needs_shell { None } else { shlex::split(script) };
-    let spec = words.and_then(|words| CommandSpec::from_words(words.into_iter().map(Into::into)));
+    let spec = words.and_then(|words| Order::of_words(words.into_iter().map(Into::into)));
     if let Some(spec) = spec
         && locate(spec.program()).is_some()
     {
-        return Ok(spec.detached());
+        return Ok(spec.apart());
     }
-    stdio::report(format_args!(
+    say::note(format_args!(
         "there is no {SHELL} here, so --health-cmd must be a program that exists, with plain arguments"
     ));
     Err(Exit::Usage)
@@ -120,7 +117,7 @@ impl CommandRunner {
             spec: self.with_term_env(term, None, spec),
             timeout: health.timeout,
             term,
-            helper: HelperThread::of_term(term, &self.reaper),
+            keeper: Keeper::of_term(term, &self.reaper),
             has_warned: false,
         };
 
@@ -137,14 +134,14 @@ impl CommandRunner {
                     failures = 0;
                 }
                 Err(failure) if is_starting => {
-                    tracing::info!(target: LOG_TARGET, lease = %term.name(), "{failure}; this does not count in the start period");
+                    tracing::info!(lease = %term.name(), "{failure}; this does not count in the start period");
                 }
                 Err(failure) => {
                     failures += 1;
                     if failures >= health.retries {
                         return Unhealthy { failure, was_healthy };
                     }
-                    tracing::warn!(target: LOG_TARGET, lease = %term.name(), "{failure}; this is failure {failures} of {}", health.retries);
+                    tracing::warn!(lease = %term.name(), "{failure}; this is failure {failures} of {}", health.retries);
                 }
             }
         }
@@ -153,12 +150,12 @@ impl CommandRunner {
 
 /// Runs the checks of one term.
 struct Checker<'a> {
-    spec: CommandSpec,
+    spec: Order,
     timeout: Duration,
     term: &'a Term,
     /// A separate thread for blocking calls, so that a check whose start hangs does not delay the end of the
     /// command.
-    helper: HelperThread,
+    keeper: Keeper,
     /// Whether the warning about background processes was logged, which each check would otherwise repeat.
     has_warned: bool,
 }
@@ -167,7 +164,7 @@ impl Checker<'_> {
     /// Runs the health command once, and kills whatever is left of its process group.
     async fn check(&mut self) -> Result<(), HealthFailure> {
         let grant = self.term.grant();
-        let start = Child::spawn(&self.helper, self.spec.clone(), None, || grant.trusted_until());
+        let start = Child::spawn(&self.keeper, self.spec.clone(), None, || grant.trusted_until());
         let spawn_result =
             timeout(self.timeout, start).await.map_err(|_| HealthFailure::Hung(self.timeout))?;
         let Some(mut child) = spawn_result.map_err(HealthFailure::NotStarted)? else {
@@ -178,7 +175,7 @@ impl Checker<'_> {
         let exit = timeout(self.timeout, child.wait_for_exit()).await;
         if exit.is_ok() && !self.has_warned && !child.is_gone() {
             self.has_warned = true;
-            tracing::warn!(target: LOG_TARGET, lease = %self.term.name(), "the health command left processes in the background, which were killed");
+            tracing::warn!(lease = %self.term.name(), "the health command left processes in the background, which were killed");
         }
         child.kill().await;
         match exit {

@@ -6,7 +6,7 @@
 //! `leasehold handoff` runs in another process, and must allow for the leader's drain. So each replica
 //! announces the length of its drain in a *roster*, a list in the store whose entries expire.
 
-use crate::{session::Session, signals::Signals, stdio, systemd};
+use crate::{say, session::Session, signals::Signals, systemd};
 use leasehold::{
     LeaseName, Node, ReplicaId, RosterEntry,
     store::{AttemptId, Candidacy, StoreError},
@@ -14,9 +14,6 @@ use leasehold::{
 use sha2::{Digest, Sha256};
 use std::time::Duration;
 use tokio::{sync::watch, task::JoinSet, time::sleep};
-
-/// The target is independent of the module path, because users filter logs by it.
-const LOG_TARGET: &str = "leasehold_cli::duty::drain";
 
 /// How long a process that was told to stop looks for successors before it drains anyway. The library would
 /// take up to half of the whole time for that.
@@ -87,7 +84,7 @@ impl Drain {
                     // Keep the entry alive until the task is aborted.
                     Ok(_entry) => std::future::pending().await,
                     Err(error) => {
-                        tracing::debug!(target: LOG_TARGET, %error, "the drain could not be announced");
+                        tracing::debug!(%error, "the drain could not be announced");
                     }
                 }
                 sleep(ANNOUNCEMENT_RETRY).await;
@@ -114,7 +111,9 @@ impl Drain {
         let has_running_commands = !self.stage.is_closed();
         if has_running_commands {
             let within = SUCCESSOR_SEARCH_TIMEOUT + self.limit + stop_time;
-            stdio::info("draining: running commands get TERM and may finish; another TERM or INT ends them");
+            say::to_a_person(
+                "draining: running commands get TERM and may finish; another TERM or INT ends them",
+            );
             systemd::extend_stop_timeout(within);
             let drain_timer = async {
                 sleep(SUCCESSOR_SEARCH_TIMEOUT).await;
@@ -130,7 +129,7 @@ impl Drain {
                 _ = node.shutdown(within * 2) => {}
                 () = drain_timer => {}
                 () = self.stage.closed() => {}
-                _ = signals.next_shutdown_with_command(is_command_running) => {}
+                _ = signals.next_end_beside(is_command_running) => {}
             }
         }
         self.stage.send_replace(Stage::Over);

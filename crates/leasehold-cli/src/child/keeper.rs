@@ -19,31 +19,31 @@ type Job = Box<dyn FnOnce() + Send>;
 /// Runs blocking jobs in order. Its thread returns to tokio's blocking pool when all clones are dropped and
 /// all jobs are done.
 #[derive(Debug, Clone)]
-pub struct HelperThread {
+pub struct Keeper {
     jobs: mpsc::Sender<Job>,
     pub(super) reaper: Reaper,
 }
 
-impl HelperThread {
-    /// Creates a helper thread for a command under a lease. The lease is not released before the last job is
+impl Keeper {
+    /// Creates a keeper thread for a command under a lease. The lease is not released before the last job is
     /// done. If the term is over, no job runs.
     #[must_use]
     pub fn of_term(term: &Term, reaper: &Reaper) -> Self {
-        let (helper, work) = Self::new(reaper);
+        let (keeper, work) = Self::new(reaper);
         // One poll is enough to start the thread. The term then waits for it, even without the future.
         term.spawn_blocking(|_| work()).now_or_never();
-        helper
+        keeper
     }
 
-    /// Creates a helper thread for a command without a lease.
+    /// Creates a keeper thread for a command without a lease.
     #[must_use]
     pub fn without_term(reaper: &Reaper) -> Self {
-        let (helper, work) = Self::new(reaper);
+        let (keeper, work) = Self::new(reaper);
         tokio::task::spawn_blocking(work);
-        helper
+        keeper
     }
 
-    /// Returns a helper thread and its job loop, which the caller must run on a blocking thread.
+    /// Returns a keeper thread and its job loop, which the caller must run on a blocking thread.
     fn new(reaper: &Reaper) -> (Self, impl FnOnce() + Send + use<>) {
         let (jobs, jobs_rx) = mpsc::channel::<Job>();
         let registration = reaper.register_helper();

@@ -12,31 +12,28 @@ use std::{
     time::Duration,
 };
 
-/// The target is independent of the module path, because users filter logs by it.
-const LOG_TARGET: &str = "leasehold_cli::say";
-
 /// How long a slow reader of standard error may delay the exit.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A write to standard output failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum StdoutError {
+pub enum Unwritten {
     /// The reader has closed the pipe, which is not an error.
     #[error("standard output was closed by its reader")]
-    Closed,
+    ReaderGone,
     /// The output is incomplete, for example because the disk is full.
     #[error("cannot write to standard output: {0}")]
     Failed(Errno),
 }
 
-impl StdoutError {
+impl Unwritten {
     /// Returns the exit status after this failure. Prints the cause, unless the reader has gone.
     #[must_use]
     pub fn exit(self) -> Exit {
         match self {
-            Self::Closed => Exit::Done,
+            Self::ReaderGone => Exit::Done,
             Self::Failed(_) => {
-                report(self);
+                note(self);
                 Exit::Internal
             }
         }
@@ -44,45 +41,45 @@ impl StdoutError {
 }
 
 /// Prints a message on standard error, after the program's name. Never blocks.
-pub fn report(text: impl Display) {
-    let was_logged_as_json = log::try_log_as_json(&text);
+pub fn note(text: impl Display) {
+    let was_logged_as_json = log::takes(&text);
     if !was_logged_as_json {
-        write_stderr(&format!("leasehold: {}\n", escape::line(&text.to_string())));
+        raw(&format!("leasehold: {}\n", escape::line(&text.to_string())));
     }
 }
 
-/// Like [`report`] on a terminal, and otherwise logged at the level `info`, so that cron sends no mail.
-pub fn info(text: impl Display) {
+/// Like [`note`] on a terminal, and otherwise logged at the level `info`, so that cron sends no mail.
+pub fn to_a_person(text: impl Display) {
     if std::io::stderr().is_terminal() {
-        report(text);
+        note(text);
     } else {
-        tracing::info!(target: LOG_TARGET, "{text}");
+        tracing::info!("{text}");
     }
 }
 
 /// Queues text for standard error, with control characters escaped.
-pub fn write_stderr(text: &str) {
+pub fn raw(text: &str) {
     BackgroundWriter::stderr().put(escape::lines(text).into_bytes());
 }
 
 /// Writes text to standard output, with control characters escaped, and flushes it.
 ///
 /// # Errors
-/// [`StdoutError`] if not all of it was written.
-pub fn write_stdout(text: &str) -> Result<(), StdoutError> {
+/// [`Unwritten`] if not all of it was written.
+pub fn out(text: &str) -> Result<(), Unwritten> {
     let mut stdout = std::io::stdout().lock();
     stdout.write_all(escape::lines(text).as_bytes()).and_then(|()| stdout.flush()).map_err(|error| {
         match Errno::from_io_error(&error) {
-            None | Some(Errno::PIPE) => StdoutError::Closed,
-            Some(errno) => StdoutError::Failed(errno),
+            None | Some(Errno::PIPE) => Unwritten::ReaderGone,
+            Some(errno) => Unwritten::Failed(errno),
         }
     })
 }
 
 /// Prints the result of a verb. Returns `exit`, unless the write failed.
-pub fn print_result(text: &str, exit: Exit) -> Exit {
-    match write_stdout(text) {
-        Ok(()) | Err(StdoutError::Closed) => exit,
+pub fn answer(text: &str, exit: Exit) -> Exit {
+    match out(text) {
+        Ok(()) | Err(Unwritten::ReaderGone) => exit,
         Err(failed) => failed.exit(),
     }
 }
@@ -90,20 +87,22 @@ pub fn print_result(text: &str, exit: Exit) -> Exit {
 /// Checks that standard output still has a reader, if it is a pipe.
 ///
 /// # Errors
-/// [`StdoutError::Closed`] if not.
-pub fn check_stdout_open() -> Result<(), StdoutError> {
+/// [`Unwritten::ReaderGone`] if not.
+pub fn still_read() -> Result<(), Unwritten> {
     use rustix::event::{PollFd, PollFlags, Timespec, poll};
     let stdout = rustix::stdio::stdout();
     // The write end of a pipe reports POLLERR once its reader has closed it, even if no event is requested.
     let mut state = [PollFd::new(&stdout, PollFlags::empty())];
     let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
     match poll(&mut state, Some(&at_once)) {
-        Ok(_) if state[0].revents().intersects(PollFlags::ERR | PollFlags::NVAL) => Err(StdoutError::Closed),
+        Ok(_) if state[0].revents().intersects(PollFlags::ERR | PollFlags::NVAL) => {
+            Err(Unwritten::ReaderGone)
+        }
         _ => Ok(()),
     }
 }
 
 /// Flushes standard error at the end of the program, for at most half a second.
-pub fn flush_stderr() {
+pub fn finish() {
     BackgroundWriter::flush_stderr(FLUSH_TIMEOUT);
 }
