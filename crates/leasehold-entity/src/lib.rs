@@ -5,7 +5,7 @@
 //! [`docs/guide/entities.md`](https://docs.rs/crate/leasehold-entity/latest/source/docs/guide/entities.md)
 //! and
 //! [`docs/guide/messages.md`](https://docs.rs/crate/leasehold-entity/latest/source/docs/guide/messages.md)
-//! have the guarantees and the limits.
+//! describe the guarantees and the limits.
 //!
 //! ```
 //! use leasehold_entity::prelude::*;
@@ -41,8 +41,8 @@
 //! ```
 //!
 //! # Map
-//! * [`Replica`]: starts one process of a service, and stops it in order. [`prelude`]: what most programs
-//!   import.
+//! * [`Replica`]: starts one process of a service, and shuts it down gracefully. [`prelude`]: what most
+//!   programs import.
 //! * [`Entity`] and [`Turn`]: what you implement, and what its handlers are given, to send messages and set
 //!   timers.
 //! * [`Task`] and [`Run`]: slow work that does not hold up its entity.
@@ -56,8 +56,8 @@
 //!   outside.
 //!
 //! The features `sqlite`, which is on by default, and `postgres` add the databases, also as stores of leases.
-//! A program that only calls needs neither. `tls`, which is on by default, and `telemetry` enable the
-//! features of the same names in [`service`].
+//! A program that only calls entities needs neither. `tls`, which is on by default, and `telemetry` enable
+//! the features of the same names in [`service`].
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 // Without a database, nothing reads a batch.

@@ -1,8 +1,9 @@
-//! Tests that no query plan depends on statistics. Every statement runs on large tables, after analyses that
-//! mislead the planner, and may read only what its request needs.
+//! Tests that no query plan depends on statistics. Every statement runs on large tables, with `ANALYZE`
+//! statistics that mislead the planner, and may read only what its request needs.
 //!
 //! * `tables`: the rows, and the analyses.
 //! * `requests`: what the driver is asked, and how many rows each request may read.
+//! * `rename`: the requests of a rename.
 //! * `postgres` and `sqlite`: each database's own counts of what a statement has read.
 //! * `sources`: the statements in the source code. One that no request runs fails the test.
 
@@ -46,12 +47,12 @@ struct Report {
 }
 
 impl Report {
-    fn add(&mut self, circumstances: &str, request: &str, most_reads: u64, execution: Execution) {
+    fn add(&mut self, circumstances: &str, request: &str, max_reads: u64, execution: Execution) {
         let Execution { sql, reads, plan, is_whole } = execution;
-        if reads > most_reads {
+        if reads > max_reads {
             let key = (request.to_owned(), sql.clone());
             let (_, cases) = self.excesses.entry(key).or_insert_with(|| (plan, Vec::new()));
-            cases.push(format!("{reads} > {most_reads} {circumstances}"));
+            cases.push(format!("{reads} > {max_reads} {circumstances}"));
         }
         if is_whole {
             self.statements.insert(sql);
@@ -59,7 +60,7 @@ impl Report {
     }
 
     /// Fails if a statement has read too much, or an expected one has not run. Each of `expected` is a
-    /// statement or a part of one, as the pieces of text that it must have.
+    /// statement or a part of one, given as substrings that a single executed statement must all contain.
     fn assert_passed(&self, expected: &[Vec<String>]) {
         let mut failures = Vec::new();
         for ((request, sql), (plan, cases)) in &self.excesses {

@@ -42,8 +42,8 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// A term that cannot claim its rows within this time makes way for another replica. By default, a request
-/// times out in half of it.
+/// A term that cannot claim its rows within this time makes way for another replica. It is twice the default
+/// request timeout.
 const CLAIM_WITHIN: Duration = Duration::from_secs(10);
 /// How long to wait for the database to confirm that it has all commits of the term. Without that, a handoff
 /// gives subscribers a *gap*: the notice that events may be missing.
@@ -118,8 +118,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Ends the event stream without a gap, if the database still has all commits of the term. No key may be
-    /// active any more.
+    /// Ends the event stream without a gap, if the database still has all commits of the term. Must be called
+    /// only after all keys have stopped.
     pub(crate) async fn stop(&self) {
         if self.kind.backend.health.failure().is_some() {
             return;
@@ -131,8 +131,7 @@ impl Shard {
         }
     }
 
-    /// Returns the work that may have crashed a process. Only a term with due rows asks for it, and only
-    /// once.
+    /// Returns the work that may have crashed a process. It is loaded on first use, and cached for the term.
     pub(crate) async fn suspects(&self) -> &Suspects {
         let follows_crash =
             !matches!(self.owner.term.predecessor().end_reason(), EndReason::Released | EndReason::HandedOff);

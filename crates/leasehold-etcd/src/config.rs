@@ -15,7 +15,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use tonic::transport::{Channel, Endpoint, Error, Uri};
 use tower::ServiceExt;
 
-/// The shortest lease that a server with the usual election timeout of 1 s grants.
+/// The shortest ttl that etcd grants with its default election timeout of 1 s.
 pub(crate) const MIN_TTL: Duration = Duration::from_secs(2);
 
 /// How often an idle connection is probed. Servers disconnect clients that do so more often than every 5 s.
@@ -111,8 +111,7 @@ impl Route {
         Ok(Self { endpoint: Endpoint::from(plain_uri).origin(uri.clone()), connector, uri })
     }
 
-    /// Opens a channel. `on_dial` runs before each TCP connection, also when the channel reconnects by
-    /// itself.
+    /// Opens a channel. `on_dial` runs before each TCP connection, including automatic reconnections.
     pub(crate) async fn connect(self, on_dial: impl Fn() + Clone + Send + 'static) -> Result<Channel, Error> {
         let Self { endpoint, connector, uri } = self;
         let connector = connector.map_request(move |_: Uri| {

@@ -41,7 +41,7 @@ const MIB: i64 = 1 << 20;
 /// The space quota of a cluster that sets none.
 const DEFAULT_QUOTA: i64 = 2_048 * MIB;
 /// The size from which compaction is checked. A smaller cluster may be too young for its first compaction.
-const MIN_COMPACTED_BYTES: i64 = 8 * MIB;
+const COMPACTION_CHECK_MIN_BYTES: i64 = 8 * MIB;
 
 /// Returns the conditions that endanger leases, the worst first.
 pub(crate) async fn findings(link: &Link, config: &Config) -> Result<Vec<Finding>, Failure> {
@@ -157,7 +157,7 @@ async fn check_history(
         .iter()
         .flatten()
         .max_by_key(|status| status.db_size)
-        .filter(|status| status.db_size >= MIN_COMPACTED_BYTES)?;
+        .filter(|status| status.db_size >= COMPACTION_CHECK_MIN_BYTES)?;
     let (quota, quota_name) = match largest.db_size_quota {
         ..=0 => (DEFAULT_QUOTA, "default quota"),
         quota => (quota, "quota"),
@@ -180,7 +180,8 @@ async fn check_history(
     Some(Finding { severity: Severity::Warning, code, text })
 }
 
-/// Finds the shortest ttl of the cluster, which no request returns, by asking for a shorter one.
+/// Warns if the cluster's minimum ttl exceeds [`MIN_TTL`]. etcd does not report its minimum, so this requests
+/// a 1 s lease and looks at the granted ttl.
 async fn check_min_ttl(link: &Link) -> Option<Finding> {
     let grant = link.call(LeaseGrant { ttl: 1 }).await.ok()?;
     link.call(LeaseRevoke { id: grant.id }).await.ok();
@@ -218,7 +219,7 @@ async fn check_authentication(link: &Link, config: &Config) -> Option<Finding> {
 mod tests {
     use super::*;
 
-    fn found(version: &str, leader: u64, errors: &[&str]) -> Vec<(Severity, &'static str)> {
+    fn findings_for(version: &str, leader: u64, errors: &[&str]) -> Vec<(Severity, &'static str)> {
         let errors = errors.iter().map(|&error| error.to_owned()).collect();
         let status =
             StatusResponse { version: version.to_owned(), leader, errors, ..StatusResponse::default() };
@@ -227,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_tells_its_faults_by_its_version_and_its_alarms() {
+    fn reports_buggy_versions_alarms_and_missing_leader() {
         for (version, expected) in [
             ("3.5.2", Some(Severity::Danger)),
             ("3.5.12", Some(Severity::Warning)),
@@ -241,10 +242,10 @@ mod tests {
             ("", None),
         ] {
             let expected: Vec<_> = expected.map(|severity| (severity, "old-version")).into_iter().collect();
-            assert_eq!(found(version, 1, &[]), expected, "{version}");
+            assert_eq!(findings_for(version, 1, &[]), expected, "{version}");
         }
         let alarms = ["memberID:7 alarm:NOSPACE ", "memberID:7 alarm:CORRUPT ", "etcdserver: no leader"];
         let danger = ["no-leader", "no-space", "corrupt"].map(|code| (Severity::Danger, code));
-        assert_eq!(found("3.6.12", 0, &alarms), danger);
+        assert_eq!(findings_for("3.6.12", 0, &alarms), danger);
     }
 }

@@ -79,7 +79,7 @@ impl EtcdDriver {
     /// Reads the keys of an entry linearizably. This is not a transaction, because before 3.4.20 and 3.5.7 a
     /// full server refuses even read-only transactions.
     async fn range(&self, key: &Key) -> Result<Vec<KeyValue>, DriverError> {
-        Ok(self.link.call(self.keys.entry(key)).await.map_err(read_error)?.kvs)
+        Ok(self.link.call(self.keys.entry(key)).await.map_err(no_effect_error)?.kvs)
     }
 
     /// Returns the etcd lease of an entry, if it is live and has this version.
@@ -93,20 +93,20 @@ impl EtcdDriver {
     async fn to_entry(&self, key: &Key, kvs: &[KeyValue]) -> Found {
         let lease_in = |kvs: &[KeyValue]| find_key(kvs, &self.keys.time(key)).map(|time| time.lease);
         let mut lease = lease_in(kvs);
-        let mut entry = self.with_liveness(key, kvs).await?;
+        let mut entry = self.parse_with_liveness(key, kvs).await?;
         while lease.is_some() && entry.as_ref().is_some_and(|entry| !entry.liveness.is_live()) {
             let kvs = self.range(key).await?;
             if lease_in(&kvs) == lease {
                 break;
             }
             lease = lease_in(&kvs);
-            entry = self.with_liveness(key, &kvs).await?;
+            entry = self.parse_with_liveness(key, &kvs).await?;
         }
         Ok(entry)
     }
 
     /// Parses an entry from its keys. For a permanent entry, also asks how long its etcd lease has left.
-    async fn with_liveness(&self, key: &Key, kvs: &[KeyValue]) -> Found {
+    async fn parse_with_liveness(&self, key: &Key, kvs: &[KeyValue]) -> Found {
         let Some(value) = find_key(kvs, &self.keys.value(key)) else { return Ok(None) };
         let entry = entry::read(&value.key, &value.value)?;
         if !key.collection.is_permanent() {
@@ -121,12 +121,13 @@ impl EtcdDriver {
                     "it has no etcd lease, so leasehold did not write it",
                 ));
             }
-            Some(time) => self.leases.time_to_live(time.lease).await.map_err(read_error)?,
+            Some(time) => self.leases.time_to_live(time.lease).await.map_err(no_effect_error)?,
         };
         Ok(Some(Entry { liveness, ..entry }))
     }
 
-    /// Applies one swap, as far as the space quota allows, and revokes a long etcd lease that it frees.
+    /// Applies one swap, as far as the space quota allows, and revokes any long-lived etcd lease that it
+    /// frees.
     async fn swap(&self, swap: &Swap) -> Result<Swapped, DriverError> {
         let unused_lease = self.leases.take_unused(swap);
         let swapped = match self.change(swap).await {
@@ -167,7 +168,7 @@ impl EtcdDriver {
         loop {
             let (lease, source) = match (prepared.take(), lease_ttl) {
                 (Some(lease), _) => lease,
-                (None, Some(ttl)) => self.leases.lease_for(key, ttl).await.map_err(read_error)?,
+                (None, Some(ttl)) => self.leases.lease_for(key, ttl).await.map_err(no_effect_error)?,
                 (None, None) => (Grant::default(), Source::Unowned),
             };
             let write = self.leases.begin_write(key);
@@ -213,7 +214,7 @@ impl EtcdDriver {
             Box::pin(self.prepare_claim(swap, ttl)).await
         } else if is_renewal() {
             let (lease, source) =
-                Box::pin(self.lease_for_renewal(&swap.key, ttl)).await.map_err(read_error)?;
+                Box::pin(self.lease_for_renewal(&swap.key, ttl)).await.map_err(no_effect_error)?;
             Ok(Preparation::Lease(lease, source))
         } else {
             Ok(Preparation::Skipped)
@@ -303,7 +304,7 @@ impl EtcdDriver {
             Some(lease) => lease,
             None => self.leases.lease_for(key, ttl).await,
         };
-        lease.map(|(grant, source)| Preparation::Lease(grant, source)).map_err(read_error)
+        lease.map(|(grant, source)| Preparation::Lease(grant, source)).map_err(no_effect_error)
     }
 
     /// Returns the operations that write an entry and its attachment. A permanent entry must outlive its
@@ -359,7 +360,7 @@ impl EtcdDriver {
             }
             extended_lease = self.leases.extend(key, ttl).await?;
         }
-        // Each repetition means that another request has changed or moved the entry.
+        // Each further iteration means that another request has changed or moved the entry.
         loop {
             let kvs = self.range(key).await.map_err(|error| error.with_unknown(extended_lease.is_some()))?;
             let Some(attached_id) = self.lease_of(key, version, &kvs) else {
@@ -385,7 +386,7 @@ impl EtcdDriver {
         ttl: Duration,
     ) -> Result<bool, DriverError> {
         self.leases.retire(from, ttl);
-        let lease = self.leases.grant(ttl).await.map_err(read_error)?;
+        let lease = self.leases.grant(ttl).await.map_err(no_effect_error)?;
         let value = if key.collection.is_permanent() { "" } else { &**version };
         let mut compare =
             self.keys.compares(key, &Condition::Unchanged { version: version.clone(), live: true });
@@ -506,7 +507,7 @@ async fn run_concurrently<T>(requests: Vec<impl Future<Output = T>>) -> Vec<T> {
 }
 
 /// Converts the failure of a request that changes no entry, so its outcome is never unknown.
-fn read_error(failure: Failure) -> DriverError {
+fn no_effect_error(failure: Failure) -> DriverError {
     failure.with_no_effect(true).into()
 }
 
@@ -545,7 +546,7 @@ impl Driver for EtcdDriver {
     }
 
     async fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, DriverError> {
-        let answer = self.link.call(self.keys.range_of_attachment(key)).await.map_err(read_error)?;
+        let answer = self.link.call(self.keys.range_of_attachment(key)).await.map_err(no_effect_error)?;
         Ok(answer.kvs.into_iter().next().map(|kv| kv.value.into()))
     }
 
@@ -554,8 +555,11 @@ impl Driver for EtcdDriver {
     }
 
     async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
-        let answer =
-            self.link.call(self.keys.range_of_selection(collection, selection)).await.map_err(read_error)?;
+        let answer = self
+            .link
+            .call(self.keys.range_of_selection(collection, selection))
+            .await
+            .map_err(no_effect_error)?;
         Ok(self.to_entries(answer.kvs).await)
     }
 
@@ -567,7 +571,7 @@ impl Driver for EtcdDriver {
         };
         pages_by_cursor(first, move |range| async move {
             let RangeResponse { mut kvs, more, .. } =
-                self.link.call(range.clone()).await.map_err(read_error)?;
+                self.link.call(range.clone()).await.map_err(no_effect_error)?;
             let mut next = None;
             if more {
                 // The value is the last key of an entry, so no entry is cut in two.
@@ -589,7 +593,7 @@ impl Driver for EtcdDriver {
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
-        diagnose::findings(&self.link, &self.config).await.map_err(read_error)
+        diagnose::findings(&self.link, &self.config).await.map_err(no_effect_error)
     }
 }
 
@@ -609,8 +613,8 @@ impl Connect for EtcdDriver {
     async fn connect(config: &Config) -> Result<Self, DriverError> {
         let link = Arc::new(Link::new(config)?);
         let keys = Keys::new(config.prefix.clone());
-        // Checks that the user may read there, and that the cluster has a leader.
-        let access = link.call(keys.any()).map_err(read_error);
+        // Checks that the user may read keys under the prefix, and that the cluster has a leader.
+        let access = link.call(keys.any()).map_err(no_effect_error);
         let mut capabilities = Capabilities::new("etcd", Reach::Network, Durability::PowerLoss);
         capabilities.min_ttl = MIN_TTL;
         let leases = Arc::new(Leases::new(link.clone()));

@@ -5,8 +5,9 @@
 //! 0f6d9b1c5a3e47d28b90c1f2e3d4a5b6 15000
 //! ```
 //!
-//! A ttl of 0 stands for an entry without a ttl. The stamp makes each written value unique, so the whole
-//! value serves as the version of the entry in a compare-and-swap.
+//! A ttl of 0 stands for an entry that was written without one, as by a release. It is read as expired. The
+//! stamp makes each written value unique, so the whole value serves as the version of the entry in a
+//! compare-and-swap.
 
 use leasehold_core::{
     AttemptId,
@@ -25,7 +26,8 @@ pub(crate) fn is_released(version: &str) -> bool {
     version.ends_with(" 0")
 }
 
-/// Parses a stored value. The liveness is the ttl at the time of the write, not the remaining time.
+/// Parses a stored value. The liveness is the ttl at the time of the write, not the remaining time. `path` is
+/// the etcd key, for the error message.
 pub(crate) fn read(path: &[u8], value: &[u8]) -> Result<Entry, DriverError> {
     parse(value).ok_or_else(|| {
         DriverError::corrupt(String::from_utf8_lossy(path), "its last line was not written by leasehold")

@@ -1,8 +1,8 @@
-//! Detects leader elections in the etcd cluster, from the raft term of its answers.
+//! Detects leader elections in the etcd cluster, from the raft term in the header of each answer.
 //!
-//! Only the leader times etcd leases. A leader that wakes from a freeze may revoke those that have expired by
-//! its own timers, although its successor has kept them alive. So a keep-alive counts only if the cluster had
-//! one leader from before the grant until after that keep-alive.
+//! Only the leader tracks the expiry of etcd leases. A leader that wakes from a freeze may revoke those that
+//! have expired by its own timers, although its successor has kept them alive. So a keep-alive counts only if
+//! the cluster had one leader from before the grant until after that keep-alive.
 
 use leasehold_core::sync::lock;
 use std::sync::Mutex;

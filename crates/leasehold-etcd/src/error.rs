@@ -95,12 +95,12 @@ impl Failure {
         matches!(self.reason, Reason::Timeout(_))
     }
 
-    /// Whether the user lacks permission.
+    /// Whether authentication failed, or the user lacks permission.
     pub(crate) fn is_denial(&self) -> bool {
         self.kind() == StoreErrorKind::Denied
     }
 
-    /// Whether waiting does not help, as with a certificate that is not trusted.
+    /// Whether the failure is not transient, as with an untrusted certificate.
     pub(crate) fn is_permanent(&self) -> bool {
         !self.is_timeout() && self.kind() != StoreErrorKind::Unreachable
     }
@@ -202,7 +202,7 @@ impl From<Failure> for DriverError {
 }
 
 #[test]
-fn a_throttled_request_has_changed_nothing_whatever_its_code() {
+fn throttled_request_has_no_effect_regardless_of_code() {
     for code in [Code::Unknown, Code::ResourceExhausted] {
         let failure = Failure::from(Status::new(code, "etcdserver: too many requests"));
         assert!(failure.is_throttled() && !DriverError::from(failure).is_unknown(), "{code}");

@@ -90,7 +90,7 @@ impl Keys {
         })
     }
 
-    /// Creates the watch of a topic.
+    /// Builds the request that starts a watch on a topic.
     pub(crate) fn watch(&self, topic: &Topic, watch_id: i64) -> Watch {
         let Range { key, range_end, .. } = self.range_of_topic(topic).unwrap_or_default();
         Watch { create: Some(WatchCreate { key, range_end, watch_id }), cancel: None }
@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_name_has_a_key_of_its_own() {
+    fn keys_are_unique_and_round_trip() {
         let keys = Keys::new("leasehold/".into());
         let names = ["feed", "feed/", "a/value", "a%2Fvalue", "%25", "%", "é", "time", "a b"];
         let mut seen = std::collections::BTreeSet::new();
@@ -181,9 +181,9 @@ mod tests {
             }
         }
         assert_eq!(keys.value(&Key::new(Collection::Lease, "feed", "")), "leasehold/lease/feed/value");
-        for strange in ["leasehold/lease/feed", "leasehold/lease/feed/other", "leasehold/x/y/value", "other"]
+        for foreign in ["leasehold/lease/feed", "leasehold/lease/feed/other", "leasehold/x/y/value", "other"]
         {
-            assert_eq!(keys.read(strange.as_bytes()), None, "{strange}");
+            assert_eq!(keys.read(foreign.as_bytes()), None, "{foreign}");
         }
     }
 }

@@ -25,7 +25,7 @@ use std::{
     time::Duration,
 };
 
-/// The cache keeps at least this many etcd leases. Above this number, it removes those that have ended.
+/// Expired etcd leases are not pruned until the cache holds at least this many.
 const MIN_PRUNE_THRESHOLD: usize = 1_024;
 /// Messages that are sent within this period share an etcd lease, and so live longer by up to this time.
 const SHARING_PERIOD: Duration = Duration::from_secs(10);
@@ -221,7 +221,7 @@ impl Leases {
         }
     }
 
-    /// Gives an etcd lease its full time again. Returns whether it now lives for at least `ttl`.
+    /// Sends a keep-alive, which resets an etcd lease's ttl. Returns whether it now lives for at least `ttl`.
     pub(crate) async fn keep_alive(&self, id: i64, ttl: Duration) -> Result<bool, Failure> {
         let response =
             self.link.call_with_failover(LeaseKeepAlive { id }, Some(renewal_patience(ttl))).await?;
@@ -299,8 +299,8 @@ impl Leases {
         lock(&self.cache).by_entry.remove(&cache_key(key));
     }
 
-    /// Revokes the etcd lease of an entry if it is `id`, and returns whether it did. It is not used again, so
-    /// this ends no later claim.
+    /// Removes an entry's etcd lease from the cache, and revokes it if it is `id`. Returns whether it was
+    /// revoked. It is not used again, so this ends no later claim.
     pub(crate) async fn revoke_if_cached(&self, key: &Key, id: i64) -> Result<bool, Failure> {
         if lock(&self.cache).by_entry.remove(key).is_none_or(|lease| lease.grant.id != id) {
             return Ok(false);
@@ -349,7 +349,7 @@ impl Leases {
         let _ = tokio::time::timeout(REVOKE_TIMEOUT, self.link.call(LeaseRevoke { id })).await;
     }
 
-    /// Returns the remaining time of an existing entry.
+    /// Asks the cluster for the remaining time of the etcd lease `id`.
     pub(crate) async fn time_to_live(&self, id: i64) -> Result<Liveness, Failure> {
         let response = self.link.call(LeaseTimeToLive { id }).await?;
         Ok(match u64::try_from(response.ttl.min(response.granted)) {
@@ -368,21 +368,21 @@ mod tests {
     use crate::config::Config;
 
     #[test]
-    fn a_release_that_is_answered_after_the_next_grant_was_sent_detaches_nothing() {
+    fn late_release_response_keeps_lease_of_newer_write() {
         // A link connects only for a request.
         let link = Link::new(&Config::parse("etcd://127.0.0.1").unwrap()).unwrap();
         let leases = Leases::new(Arc::new(link));
         let key = Key::new(Collection::Lease, "feed", "");
         for next_lease in [None, Some(1), Some(2)] {
             leases.remember(&key, Grant { id: 1, ..Grant::default() }, Duration::from_secs(60));
-            let late = leases.begin_write(&key).unwrap();
+            let older_write = leases.begin_write(&key).unwrap();
             if let Some(id) = next_lease {
                 leases.remember(&key, Grant { id, ..Grant::default() }, Duration::from_secs(60));
             }
-            let last = leases.begin_write(&key).unwrap();
-            leases.on_released(&key, late);
+            let newer_write = leases.begin_write(&key).unwrap();
+            leases.on_released(&key, older_write);
             assert!(leases.may_be_attached(&key), "I7");
-            leases.on_released(&key, last);
+            leases.on_released(&key, newer_write);
             assert!(!leases.may_be_attached(&key));
         }
     }

@@ -1,8 +1,8 @@
 //! One key, as a pure state machine. It owns the state, its value, the receipts and the page. It has no
-//! clock, no lock, no randomness and no I/O: what it needs of the world is an argument.
+//! clock, no lock, no randomness and no I/O: all such inputs are passed as arguments.
 //!
 //! **Only [`Key::submit`] lets a turn change the state, or have any other effect.** Until then, a turn can be
-//! dropped at any point. Two further transitions write, and both only move the row of a turn:
+//! dropped at any point. Two further transitions write, and both only reschedule or fail the turn's row:
 //! [`Key::submit_precaution`] before that turn, and [`Key::submit_recovery`] after its rejection. The other
 //! methods choose the next work, take in what the database has, or forget what can be read again. The [parent
 //! module](super) explains pages and allowances.
@@ -74,7 +74,7 @@ pub(super) struct Key<C> {
     keeps_history: bool,
     /// The head of the history, with the entries of all submitted turns. `None` while it is unknown.
     head: Option<Box<Head>>,
-    /// How many bytes a read of the state may bring.
+    /// The byte limit for the next read of the state.
     state_allowance: usize,
     /// What is known of the receipts of queued calls, by their ids: the text, or that there is none.
     receipts: HashMap<Arc<str>, Option<Bytes>>,
@@ -107,13 +107,13 @@ impl From<Option<State>> for KnownState {
     }
 }
 
-/// How far the turn has come that [`Key::next`] has chosen.
+/// The progress of the turn that [`Key::next`] has chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     NoTurn,
     /// The handler may begin as soon as the key knows enough.
     Chosen,
-    /// The row keeps ending its process, and must be set aside.
+    /// The row keeps crashing the process, and must be set aside as a dead letter.
     MustSetAside,
     /// The handler must wait until a precaution is submitted and committed.
     NeedsPrecaution,
@@ -159,7 +159,7 @@ pub(super) struct PendingCommit {
 enum Origin {
     Call,
     Row,
-    /// A row that is set aside, because it keeps ending its process.
+    /// A row that is set aside, because it keeps crashing the process.
     SetAside,
     Precaution,
 }
@@ -191,7 +191,7 @@ pub(super) enum Next<C> {
 pub(super) enum CommitResult {
     Committed,
     Rejected,
-    /// The owner has ended, and the term ends with it.
+    /// The shard's owner has stopped, which ends its term. The commit may or may not have happened.
     Unknown,
 }
 
@@ -245,9 +245,9 @@ impl<C: QueuedCall> Key<C> {
         self.is_compared
     }
 
-    /// Lets a turn take effect. What this returns must go to the batcher at once, and [`end`](Self::end) must
-    /// be called when that is done with it. `took` is the time of the handler. `new_id` names the receipt
-    /// that keeps the error of an alarm.
+    /// Applies a turn. The caller must pass the submission to the batcher at once, and call
+    /// [`end`](Self::end) with the commit's result. `took` is the handler's run time. `new_id` generates the
+    /// id of the receipt that stores an alarm's error.
     pub(super) fn submit(
         &mut self,
         work: &Work<C>,
@@ -278,7 +278,7 @@ impl<C: QueuedCall> Key<C> {
         let (mut submission, value) = match work {
             Work::Call(call) => submission::of_call(&self.name, call, ending, settings.keep_receipts),
             Work::Row(row) => {
-                self.note_turn_of_page(row, &ending, took, settings);
+                self.charge_page(row, &ending, took, settings);
                 submission::of_row(&self.name, row, ending, settings, new_id)
             }
         };
@@ -296,7 +296,7 @@ impl<C: QueuedCall> Key<C> {
         submission
     }
 
-    /// Records the outcome of the oldest submission, and returns what must follow.
+    /// Records the commit result of the oldest submission, and returns what must follow.
     pub(super) fn end(&mut self, commit_result: CommitResult) -> FollowUp {
         let commit = self.uncommitted.pop_front().expect("nothing was submitted");
         match (commit_result, commit.origin) {
@@ -343,7 +343,7 @@ impl<C: QueuedCall> Key<C> {
 
     /// Charges a row's turn to its page. If a message has not succeeded, the later ones are held back, to
     /// keep their order.
-    fn note_turn_of_page(&mut self, row: &Message, ending: &Ending, took: Duration, settings: &Settings) {
+    fn charge_page(&mut self, row: &Message, ending: &Ending, took: Duration, settings: &Settings) {
         let page = self.page.as_mut().expect("a row comes from a page");
         page.spend(took);
         if row.is_message() && !matches!(ending, Ending::Done(_)) {
@@ -539,9 +539,10 @@ impl<C: QueuedCall> Key<C> {
         self.is_settled() && !self.is_recovering()
     }
 
-    /// Chooses what the driver does next. The turn before is over, also if its call was refused.
+    /// Chooses what the driver does next. This ends the previous turn, even if its call was refused.
     ///
-    /// `has_ticket` says whether a page may be read. A call that `is_parked` lets others pass.
+    /// `has_ticket` says whether a page may be read. Calls for which `is_parked` returns `true` are skipped,
+    /// and stay queued.
     pub(super) fn next(
         &mut self,
         has_ticket: bool,
@@ -628,7 +629,7 @@ impl<C: QueuedCall> Key<C> {
         !matches!(self.state, KnownState::Unread)
     }
 
-    /// The size of the state if that is known, and otherwise what a read may bring.
+    /// The size of the state if that is known, and otherwise the byte limit for reading it.
     pub(super) fn state_bytes(&self) -> usize {
         match &self.state {
             KnownState::Present(state) => state.json.len(),
@@ -637,7 +638,7 @@ impl<C: QueuedCall> Key<C> {
         }
     }
 
-    /// Records the size of the state, so that the next read may bring as much.
+    /// Raises the byte limit for the next read of the state to at least `bytes`.
     pub(super) fn expect_state(&mut self, bytes: usize) {
         self.state_allowance = self.state_allowance.max(bytes);
     }
@@ -774,7 +775,8 @@ impl<C: QueuedCall> Key<C> {
         self.uncommitted.iter().cloned().collect()
     }
 
-    /// Takes a page, without what the submissions `before` its read have removed. Returns its tasks.
+    /// Opens a page, and returns its tasks. `before` holds the submissions that were uncommitted when the
+    /// read began. The rows that they remove are left out.
     pub(super) fn open(
         &mut self,
         rows: Rows,

@@ -19,8 +19,8 @@ use tokio::{runtime::Handle, sync::Semaphore, task::yield_now};
 const PERMITS_PER_THREAD: u32 = 2000;
 /// Work of fewer microseconds takes no permits: they would be a large part of its cost.
 const MIN_PACED_MICROS: u32 = 25;
-/// The average follows about this many of the latest times. So it ignores one slow turn, and still adapts
-/// within a burst.
+/// The approximate window of the moving average: long enough to smooth out one slow turn, and short enough to
+/// adapt within a burst.
 const SAMPLES: u32 = 16;
 /// The exclusive upper bounds of the lanes' state sizes, in bytes. One more lane takes all larger states.
 const LANE_LIMITS: [usize; 4] = [1 << 10, 4 << 10, 16 << 10, 64 << 10];
@@ -67,7 +67,7 @@ impl Lane {
         });
     }
 
-    /// Records how long a piece of work has kept its thread.
+    /// Records how long a piece of work occupied its thread.
     pub(super) fn record(&self, took: Duration) {
         // Cap the sample, so that one long stall of the process does not inflate the average for long.
         let micros = took.as_micros().min((PERMITS_PER_THREAD * SAMPLES).into()) as u32;

@@ -6,7 +6,7 @@ use std::{cmp::Reverse, collections::VecDeque, time::Duration};
 
 /// A queue whose handlers have taken this long leaves its other rows to the next page. So the key soon gives
 /// way to others, and sees what has become due since.
-const PAGE_TIME: Duration = Duration::from_millis(250);
+const QUEUE_TIME_BUDGET: Duration = Duration::from_millis(250);
 /// The byte limit with which a read can return a full page.
 const FULL_ALLOWANCE: usize = PAGE_BYTES as usize + PAGE_ROWS as usize * ROW_BYTES;
 
@@ -42,7 +42,7 @@ impl Queue {
     }
 
     fn has_next(&self) -> bool {
-        !self.rows.is_empty() && self.spent < PAGE_TIME
+        !self.rows.is_empty() && self.spent < QUEUE_TIME_BUDGET
     }
 
     /// Drops the rows, and frees their memory. Returns whether there were any.
@@ -149,7 +149,7 @@ impl Page {
         self.leftover
     }
 
-    /// Counts the time of the handler of the row that was popped last.
+    /// Charges a handler's run time to the queue of the row that was popped last.
     pub(super) fn spend(&mut self, time: Duration) {
         self.last_queue_mut().spent += time;
     }
@@ -164,7 +164,7 @@ impl Page {
         self.leave_for_next();
     }
 
-    /// Drops all rows. The next page brings them again.
+    /// Drops all rows. They stay in the database, and are read again with the next page.
     pub(super) fn leave_for_next(&mut self) {
         self.leftover.has_alarm |= self.alarm.discard();
         self.leftover.has_rows |= self.timers.discard();
@@ -197,6 +197,7 @@ impl Page {
     }
 }
 
+/// Whether `mail`, a turn's changes to the message table, cancels this timer or task.
 pub(super) fn is_cancelled(row: &Message, mail: &Mail) -> bool {
     row.name().is_some_and(|name| mail.cancels(name))
 }

@@ -1,10 +1,10 @@
 //! The stored format of a *receipt*, which answers the repetitions of a call. It is the JSON of the reply,
 //! followed by a *suffix* that identifies the request.
 //!
-//! The suffix is a hash of the request's variant if the id is a user's, and one space if it is a proxy's.
-//! Receipts of earlier releases may have none. Release 0.1.4 shares the table, and passes the whole text on
-//! to callers. So the suffix is white space, which JSON ignores, and which a reply does not end with
-//! otherwise.
+//! The suffix is a hash of the request's variant if the user chose the call id, and one space if the caller's
+//! proxy generated it. Receipts of earlier releases may have none. Release 0.1.4 shares the table, and passes
+//! the whole text on to callers. So the suffix is white space, which JSON ignores, and which a reply does not
+//! end with otherwise.
 
 use super::CallId;
 use crate::error::turn_error;
@@ -14,7 +14,7 @@ use leasehold_service::Reason;
 use std::time::Duration;
 
 /// The time for which the receipt of a call without [`once`](crate::EntityRef::once) is kept. It must outlast
-/// each repetition by a proxy.
+/// a proxy's last retry.
 pub(crate) const KEEP_RECEIPT: Duration = Duration::from_mins(5);
 /// The suffix for a proxy's id. Owners of earlier releases take it for the hash of another variant, so they
 /// refuse a user's call with that id too.
@@ -31,8 +31,8 @@ pub(super) fn encode(reply: &Bytes, id: &CallId, variant: Option<&str>) -> Bytes
     }
 }
 
-/// Whether a receipt is erased or has a hash. Such a receipt cannot come from a [pack](super::call_id) of
-/// release 0.1.6.
+/// Whether a receipt is known to belong to a user-chosen id, because it is erased or has a hash. A receipt
+/// from a [pack](super::call_id) of release 0.1.6 is neither.
 pub(super) fn is_of_user(receipt: &[u8]) -> bool {
     let (_reply, suffix) = split(receipt);
     receipt.is_empty() || is_hash(suffix)

@@ -13,14 +13,14 @@ use leasehold_service::extension::{Attempt, Header};
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// The arrival of each repetition, by its id. The oldest comes first.
+/// The arrival time of each retry ([`Attempt::Repeated`]) by call id, oldest first.
 #[derive(Default)]
 pub(super) struct Repetitions {
     arrivals: LinkedHashMap<Arc<str>, Instant>,
 }
 
 impl Repetitions {
-    /// Records a call if it is a repetition, and forgets those whose receipts may have expired.
+    /// Records a call if it is a retry, and evicts the retries whose receipts may have expired.
     pub(super) fn on_arrival(&mut self, header: &Header, now: Instant) {
         if header.attempt == Attempt::Repeated {
             self.arrivals.insert(header.id.clone(), now);

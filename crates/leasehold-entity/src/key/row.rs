@@ -21,7 +21,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// Failing work is tried at least this often, so that it goes on soon after its cause is mended.
+/// Failing work is tried at least this often, so that it resumes soon after the cause is fixed.
 const LONGEST_RETRY_PAUSE: Duration = Duration::from_mins(5);
 /// The error of an alarm is kept for much longer than its longest pause, so that a failing alarm always shows
 /// one.
@@ -37,15 +37,15 @@ const MAX_WAIT_FOR_DEPLOY: Duration = Duration::from_hours(1);
 const SHORTEST_UNREADABLE_PAUSE: Duration = Duration::from_secs(1);
 /// The pause of such work also delays the program that can read it, so it stays below that of failing work.
 const LONGEST_UNREADABLE_PAUSE: Duration = Duration::from_mins(1);
-/// A longer chain of messages continues in a linked trace. Otherwise a chain without an end would make a
-/// trace without one.
+/// A longer chain of messages continues in a linked trace. Otherwise an endless chain would produce an
+/// endless trace.
 const HOPS_PER_TRACE: i64 = 32;
 
 /// Whether a *suspect*, which is work that may have crashed a process, may run again.
 pub(super) enum Verdict {
     Run,
     RunAfter(Precaution),
-    /// The work keeps ending its process. The text is the error of its dead letter.
+    /// The work keeps crashing the process. The text is the error of its dead letter.
     SetAside(String),
 }
 
@@ -101,7 +101,7 @@ pub(super) fn failure(
     failure_with_pause(key, row, error, retry_pause(row.failures), new_id)
 }
 
-/// Counts a failure, and lets the row pause. A task may have chosen that pause.
+/// Counts a failure, and schedules the retry after `pause`.
 pub(super) fn failure_with_pause(
     key: &str,
     row: &Message,
@@ -112,9 +112,9 @@ pub(super) fn failure_with_pause(
     pause_row(key, row, row.failures.saturating_add(1), error, pause, new_id)
 }
 
-/// Whether a row whose turn this program could not begin may be meant for another program, as during a
-/// deploy, and must not use up its attempts. Timers, results and alarms have no limit of attempts. A message
-/// from SQL may be a mistake, which no program can read.
+/// Whether an unreadable message should be postponed without using up an attempt, because another version of
+/// the program may be able to read it, as during a deploy. Other rows have unlimited attempts anyway. An
+/// unreadable body that was sent from SQL has no version, and does not qualify: it may simply be malformed.
 pub(super) fn awaits_other_program(row: &Message, unreadable: Unreadable, now: SystemTime) -> bool {
     let is_from_program = unreadable == Unreadable::State || row.version.is_some();
     // Without its age, a message could hold up its key for ever.
@@ -136,7 +136,7 @@ fn age(row: &Message, now: SystemTime) -> Option<Duration> {
     row.sent_at.map(|sent_at| now.duration_since(sent_at).unwrap_or_default())
 }
 
-/// Lets a row pause, and counts no further failure.
+/// Delays a row by `pause` without counting another failure.
 pub(super) fn postpone(
     key: &str,
     row: &Message,

@@ -66,7 +66,7 @@ impl<'a, T> Steps<'a, T> {
     }
 
     /// Waits until the future is woken, and fails if its time limit is reached first. While
-    /// `waits_for_commit` returns `true`, a slice costs only [`COMMIT_WAIT_CHARGE`].
+    /// `waits_for_commit` returns `true`, a slice costs at most [`COMMIT_WAIT_CHARGE`].
     pub(super) async fn until_ready(&mut self, waits_for_commit: impl Fn() -> bool) -> Result<(), String> {
         let signal = &*self.signal;
         // Yield if the future has woken itself, so that it cannot monopolize the thread.
@@ -76,14 +76,14 @@ impl<'a, T> Steps<'a, T> {
         while self.spent < self.limit {
             let began = Instant::now();
             let slice = SLICE.min(self.limit - self.spent);
-            let max_counted = if waits_for_commit() { COMMIT_WAIT_CHARGE } else { slice };
+            let max_charge = if waits_for_commit() { COMMIT_WAIT_CHARGE } else { slice };
             let wakeup = poll_fn(|cx| {
                 signal.task.register(cx.waker());
                 if signal.is_set.load(SeqCst) { Poll::Ready(()) } else { Poll::Pending }
             });
-            let is_ready = timeout(slice, wakeup).await.is_ok();
-            self.spent += began.elapsed().min(max_counted);
-            if is_ready {
+            let was_woken = timeout(slice, wakeup).await.is_ok();
+            self.spent += began.elapsed().min(max_charge);
+            if was_woken {
                 return Ok(());
             }
         }

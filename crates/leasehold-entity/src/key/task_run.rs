@@ -30,10 +30,10 @@ use tracing::{Span, field::Empty};
 
 /// How long an uncommitted result may delay the handoff of its shard. The batcher allows a failing change the
 /// same time.
-const COMMIT_WITHIN: Duration = Duration::from_secs(2);
+const MAX_HANDOFF_DELAY: Duration = Duration::from_secs(2);
 
-/// One run of a task. It commits beside the machine of its key, which may be idle meanwhile: it writes only
-/// the task's own row.
+/// One run of a task. It writes only the task's own row, so it commits independently of the key's state
+/// machine, which may be idle meanwhile.
 struct TaskRun {
     keys: Arc<Keys>,
     key: Arc<str>,
@@ -148,11 +148,11 @@ impl TaskRun {
 
         let chosen_pause = *lock(&pause_slot);
         // A handoff of the shard waits for the commit, so that the successor need not repeat the task. After
-        // `COMMIT_WITHIN`, the handoff is let through, and the commit goes on.
+        // `MAX_HANDOFF_DELAY`, the handoff is let through, and the commit goes on.
         let mut store_future = pin!(self.store(result, chosen_pause, task, &span));
-        let in_time = timeout(COMMIT_WITHIN, &mut store_future).await;
+        let timeout_result = timeout(MAX_HANDOFF_DELAY, &mut store_future).await;
         drop(handoff_guard);
-        match in_time {
+        match timeout_result {
             Ok(has_result) => has_result,
             Err(_) => store_future.await,
         }
@@ -179,7 +179,8 @@ impl TaskRun {
         }
     }
 
-    /// Commits the result, or else the failure. Returns `true` if a result was committed.
+    /// Commits the result, or else the failure. `chosen_pause` is the retry delay that the task asked for, if
+    /// any. Returns `true` if a result was committed.
     async fn store(
         &self,
         result: Result<TaskOutput, TaskError>,
@@ -247,7 +248,8 @@ impl TaskRun {
         }
     }
 
-    /// Makes a lineage for one commit, because no commit of a run builds on another.
+    /// Starts a new *lineage*, a chain of commits that depend on each other. Each commit gets its own,
+    /// because no commit of a run builds on another.
     fn new_lineage(&self) -> Arc<Lineage> {
         Lineage::new(self.key.clone(), WorkClass::Announced)
     }

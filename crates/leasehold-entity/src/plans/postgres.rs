@@ -25,12 +25,12 @@ const DIALECT: Dialect = Dialect {
 /// The log line that marks the end of a request's statements.
 const END: &str = "the request has ended";
 
-struct Log {
+struct LogObserver {
     session: Session,
     lines: Lines,
 }
 
-impl Observer for Log {
+impl Observer for LogObserver {
     const IS_POSTGRES: bool = true;
 
     async fn run(&mut self, sql: &str) {
@@ -43,7 +43,7 @@ impl Observer for Log {
         loop {
             let line = self.lines.next_line().await.expect("the server runs");
             if line.ends_with(END) {
-                return entries.iter().filter_map(|entry| execution(entry)).collect();
+                return entries.iter().filter_map(|entry| parse_execution(entry)).collect();
             }
             // All lines of an entry but its first begin with a tab.
             match (line.strip_prefix('\t'), entries.last_mut()) {
@@ -55,7 +55,7 @@ impl Observer for Log {
 }
 
 /// Parses an entry of the log. A statement's reads are those of its largest scan of a table or an index.
-fn execution(entry: &str) -> Option<Execution> {
+fn parse_execution(entry: &str) -> Option<Execution> {
     let text = entry.strip_prefix("Query Text: ")?;
     let start_of_plan = text[..text.find("  (cost=")?].rfind('\n')?;
     let (sql, plan) = text.split_at(start_of_plan);
@@ -73,8 +73,8 @@ fn execution(entry: &str) -> Option<Execution> {
             execution.is_whole = false;
             continue;
         };
-        let rows_of_loop = number_after("rows=", actual) + number_after("Removed by Filter: ", details);
-        let rows = rows_of_loop * number_after("loops=", actual);
+        let rows_per_loop = number_after("rows=", actual) + number_after("Removed by Filter: ", details);
+        let rows = rows_per_loop * number_after("loops=", actual);
         let buffers = details.lines().find(|line| line.contains("Buffers: ")).unwrap_or_default();
         let pages = number_after("hit=", buffers) + number_after("read=", buffers);
         execution.reads = execution.reads.max(rows.max(pages) as u64);
@@ -117,6 +117,7 @@ async fn statements_of_functions(session: &mut Session) -> Vec<Vec<String>> {
     statements
 }
 
+/// Truncates `text` at the first semicolon or unmatched closing parenthesis.
 fn to_end_of_query(text: &str) -> &str {
     let mut depth = 0;
     for (at, c) in text.char_indices() {
@@ -135,7 +136,7 @@ async fn connect(url: &str) -> Arc<dyn Database> {
 }
 
 /// Runs the statements that no driver sends while all goes well.
-async fn run_rare_statements(requests: &mut Requests<'_, Log>) {
+async fn run_rare_statements(requests: &mut Requests<'_, LogObserver>) {
     requests.query("send from SQL", LOOKUP, "SELECT CAST(@send('k', 'a', '0') AS text)", &[]).await;
 
     let part = sources::constant("database/postgres/counts.rs", "PART");
@@ -147,7 +148,8 @@ async fn run_rare_statements(requests: &mut Requests<'_, Log>) {
         .query("commit a pack, like release 0.1.6", LOOKUP, WITH_PACK, &[&new_number().to_string()])
         .await;
 
-    // A commit that has waited for a lock asks whether that was one of its rows.
+    // After a lock wait, a commit checks whether one of its own rows is locked. Lock a receipt to trigger
+    // that query.
     requests
         .observer
         .run("BEGIN; INSERT INTO leasehold_entity.receipt VALUES ('held', 'k', 'a', '', now())")
@@ -173,7 +175,7 @@ async fn check_plans(flavour: Flavour) {
         .await
         .unwrap();
     let pooler = PgBouncer::new(PoolMode::Transaction).in_front_of(&server).await.unwrap();
-    let mut log = Log { session: server.session(), lines: server.process().stderr() };
+    let mut log = LogObserver { session: server.session(), lines: server.process().stderr() };
     log.run("SET auto_explain.log_min_duration = -1").await;
 
     let mut report = Report::default();
@@ -184,13 +186,13 @@ async fn check_plans(flavour: Flavour) {
         // A session keeps the plans that its functions have made for the tables as they are now.
         let mut unmeasured = Report::default();
         let mut requests = Requests::new(direct.clone(), &mut log, &mut unmeasured, String::new()).await;
-        requests.run_those_of_replicas().await;
+        requests.run_replica_requests().await;
         run_rare_statements(&mut requests).await;
         analysis.fill(&mut log, &DIALECT).await;
 
         let circumstances = format!("{analysis}, with kept plans");
         let mut requests = Requests::new(direct, &mut log, &mut report, circumstances).await;
-        requests.run_those_of_replicas().await;
+        requests.run_replica_requests().await;
         run_rare_statements(&mut requests).await;
 
         // The sessions of a pooler make new plans, and lack the settings of the driver's own sessions.

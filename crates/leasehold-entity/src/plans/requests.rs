@@ -1,5 +1,7 @@
 //! The requests of the test of query plans. They cover all that a driver does, each with a bound on the rows
 //! that its statements may read.
+//!
+//! A *sort* is a category of fixture rows, such as due timers or dead letters. Each has [`ROWS`] rows.
 
 use super::{
     Observer, Report, sources,
@@ -41,8 +43,8 @@ use std::{
 const LIMIT: u32 = 4;
 /// What a statement may read for a few keys, or up to [`LIMIT`]. That is a few descents of an index.
 pub(super) const LOOKUP: u64 = 30;
-/// The page of a key has a fixed size. Each of its rows can be on another page of the table, and SQLite reads
-/// two sorts with one statement.
+/// The bound for reading a full page of a key's due rows. Each row can be in a different disk block, and
+/// SQLite reads two sorts with one statement.
 const PAGE: u64 = 2 * PAGE_ROWS as u64;
 /// The bound for a statement that must read all rows of one sort by its nature. Each use says why.
 const ONE_SORT: u64 = ROWS + ROWS / 4;
@@ -103,12 +105,12 @@ impl<'a, O: Observer> Requests<'a, O> {
         Self { database, admin, observer, report, circumstances, layout, sequence: 0, cold }
     }
 
-    /// Bounds each statement since the last check.
-    async fn check(&mut self, request: &str, most_reads: u64) {
+    /// Checks each statement that has run since the last check against `max_reads`.
+    async fn check(&mut self, request: &str, max_reads: u64) {
         let executions = self.observer.take_executions().await;
         assert!(!executions.is_empty(), "no statement of `{request}` was seen");
         for execution in executions {
-            self.report.add(&self.circumstances, request, most_reads, execution);
+            self.report.add(&self.circumstances, request, max_reads, execution);
         }
     }
 
@@ -116,30 +118,30 @@ impl<'a, O: Observer> Requests<'a, O> {
     async fn check_pages(&mut self, request: &str, key: Option<&str>) {
         for execution in self.observer.take_executions().await {
             let has = |text| execution.sql.contains(text);
-            let most_reads = if O::IS_POSTGRES && key == Some(HOT) && has("due_at IS NULL AND (key, id) >") {
+            let max_reads = if O::IS_POSTGRES && key == Some(HOT) && has("due_at IS NULL AND (key, id) >") {
                 // The index of dead letters on PostgreSQL has no ids, so a page of them reads all of its key.
                 ONE_SORT
             } else if O::IS_POSTGRES && has("failures > 0 AND key >=") {
-                // No order sets the index of failing alarms apart, and an update has none. So this may read
-                // all alarms of the kind.
+                // No `ORDER BY` favours the index of failing alarms, and an `UPDATE` cannot have one. So this
+                // may read all alarms of the kind.
                 2 * ONE_SORT
             } else if has("CASE WHEN failures = 0 AND key >=") {
-                // The tasks that are put off have no index apart from the others that pause.
+                // Postponed tasks share their index with all other paused tasks.
                 2 * ONE_SORT
             } else {
                 LOOKUP
             };
-            self.report.add(&self.circumstances, request, most_reads, execution);
+            self.report.add(&self.circumstances, request, max_reads, execution);
         }
     }
 
-    pub(super) async fn query(&mut self, request: &str, most_reads: u64, sql: &'static str, values: &[&str]) {
+    pub(super) async fn query(&mut self, request: &str, max_reads: u64, sql: &'static str, values: &[&str]) {
         ok(self.database.query(sql, values).await);
-        self.check(request, most_reads).await;
+        self.check(request, max_reads).await;
     }
 
     pub(super) async fn run_all(&mut self) {
-        self.run_those_of_replicas().await;
+        self.run_replica_requests().await;
         self.constants().await;
         self.inspections().await;
         self.samples().await;
@@ -149,7 +151,7 @@ impl<'a, O: Observer> Requests<'a, O> {
     }
 
     /// Runs the requests that replicas send. On PostgreSQL, they call the installed functions.
-    pub(super) async fn run_those_of_replicas(&mut self) {
+    pub(super) async fn run_replica_requests(&mut self) {
         self.claims().await;
         self.commits().await;
         self.reads().await;
@@ -224,13 +226,13 @@ impl<'a, O: Observer> Requests<'a, O> {
     async fn write_busy_key(&mut self) {
         const ENTRIES: u32 = 500;
         /// One descent of the index, and one page of the table.
-        const READS_OF_ENTRY: u64 = 4;
+        const READS_PER_ENTRY: u64 = 4;
         let key: Arc<str> = format!("5 busy {}", new_number()).into();
         let entries = (1..=ENTRIES).map(|sequence| (key.clone(), entry(sequence.into()))).collect();
         let part = Part { entries, ..self.next_part() };
         self.sequence = part.sequence;
         assert!(ok(self.database.commit([part].into()).await).is_empty());
-        self.check("commit many entries of one key", u64::from(ENTRIES) * READS_OF_ENTRY).await;
+        self.check("commit many entries of one key", u64::from(ENTRIES) * READS_PER_ENTRY).await;
     }
 
     /// Gives the cold key a state, an alarm that has failed, two messages, a dead letter, a timer and a task.
@@ -272,9 +274,9 @@ impl<'a, O: Observer> Requests<'a, O> {
         self.check("commit beside a lock", LOOKUP).await;
     }
 
-    async fn read(&mut self, request: &str, most_reads: u64, key: &str, of: Table) -> Option<Record> {
+    async fn read(&mut self, request: &str, max_reads: u64, key: &str, of: Table) -> Option<Record> {
         let mut records = ok(self.database.read(vec![Read::whole("k".into(), key.into(), of)]).await);
-        self.check(request, most_reads).await;
+        self.check(request, max_reads).await;
         records.remove(0)
     }
 
@@ -357,9 +359,9 @@ impl<'a, O: Observer> Requests<'a, O> {
         self.check("sweep receipts", LOOKUP).await;
         ok(self.database.sweep(Swept::Histories, LIMIT).await);
         self.check("sweep histories", LOOKUP).await;
-        for (kind, most_reads) in [("idle", LOOKUP), ("k", WHOLE_KIND)] {
+        for (kind, max_reads) in [("idle", LOOKUP), ("k", WHOLE_KIND)] {
             ok(self.database.count(kind.into()).await);
-            self.check(&format!("count the messages of {kind}"), most_reads).await;
+            self.check(&format!("count the messages of {kind}"), max_reads).await;
         }
     }
 
@@ -396,8 +398,8 @@ impl<'a, O: Observer> Requests<'a, O> {
             (CHECKPOINTS, "STORE", LOOKUP, &["5", "5\n"]),
             (CHECKPOINTS, "STORE", LOOKUP, &["5 absent", "5 absent\n"]),
         ];
-        for (file, name, most_reads, values) in statements {
-            self.query(&format!("{name} in {file}"), most_reads, sources::constant(file, name), values).await;
+        for (file, name, max_reads, values) in statements {
+            self.query(&format!("{name} in {file}"), max_reads, sources::constant(file, name), values).await;
         }
     }
 
@@ -428,17 +430,17 @@ impl<'a, O: Observer> Requests<'a, O> {
             ok(samples::read_rows(&*self.database, kind, &rows[..limit]).await);
             self.check("sample the rows of a kind", LOOKUP).await;
         }
-        // SQLite ignores a range of ids in a table that had one row at its last analysis. No start sends
-        // this.
-        let most_reads = if O::IS_POSTGRES { LOOKUP } else { ROWS };
+        // SQLite ignores a range of ids in a table that had one row at its last analysis. A replica does not
+        // send this statement at startup.
+        let max_reads = if O::IS_POSTGRES { LOOKUP } else { ROWS };
         ok(samples::list_rows(&*self.database, "k", 700, limit).await);
-        self.check("list all rows for a check", most_reads).await;
+        self.check("list all rows for a check", max_reads).await;
     }
 
     async fn counts(&mut self) {
-        for (kind, most_reads) in [("idle", LOOKUP), ("k", WHOLE_KIND)] {
+        for (kind, max_reads) in [("idle", LOOKUP), ("k", WHOLE_KIND)] {
             self.admin.backlog(kind).await.unwrap();
-            self.check(&format!("count the backlog of {kind}"), most_reads).await;
+            self.check(&format!("count the backlog of {kind}"), max_reads).await;
         }
         for order in [Order::Failures, Order::Oldest, Order::Most] {
             self.admin.stuck("idle", order, 1).await.unwrap();
@@ -457,9 +459,9 @@ impl<'a, O: Observer> Requests<'a, O> {
         self.check("list versions", LOOKUP).await;
 
         // No index has the sender, so a long mailbox is read as a whole.
-        for (key, most_reads) in [("5", LOOKUP), (HOT, 2 * ONE_SORT)] {
+        for (key, max_reads) in [("5", LOOKUP), (HOT, 2 * ONE_SORT)] {
             ok(database::bulk::has_waiting(&*self.database, "k", "job", &[slot_of(key)].into(), limit).await);
-            self.check(&format!("count the messages of a bulk send to {key}"), most_reads).await;
+            self.check(&format!("count the messages of a bulk send to {key}"), max_reads).await;
         }
 
         let highest = ok(newest::highest_id(&*self.database).await);

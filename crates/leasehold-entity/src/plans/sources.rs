@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// A text with one of these is SQL, or a part from which a macro makes it.
+/// A string literal that contains one of these is SQL, or a fragment that a macro assembles into SQL.
 const SIGNS_OF_SQL: [&str; 8] =
     ["SELECT ", "INSERT ", "UPDATE ", "DELETE ", "WHERE ", " AND ", " NULL", " > "];
 
@@ -33,7 +33,7 @@ const EXEMPT: &[&str] = &[
     "SELECT ''",
 ];
 
-fn source() -> PathBuf {
+fn src_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
 }
 
@@ -53,6 +53,7 @@ fn files_in(folder: &Path) -> Vec<PathBuf> {
 /// Returns the values of the string literals in `code`.
 fn literals(code: &str) -> Vec<String> {
     let mut literals = Vec::new();
+    // A double quote in a character literal must not start a string.
     let code = code.replace("'\"'", "");
     let mut chars = code.chars().peekable();
     while let Some(next) = chars.next() {
@@ -75,18 +76,18 @@ fn literals(code: &str) -> Vec<String> {
 
 /// The text of a constant that is private to its module.
 pub(super) fn constant(file: &str, name: &str) -> &'static str {
-    let code = fs::read_to_string(source().join(file)).unwrap();
+    let code = fs::read_to_string(src_dir().join(file)).unwrap();
     let (_, rest) =
         code.split_once(&format!("const {name}: &str")).unwrap_or_else(|| panic!("{file} has no {name}"));
     literals(rest).swap_remove(0).leak()
 }
 
-/// Returns all SQL outside the modules `skipped`, each as the pieces that a driver does not replace. `prefix`
-/// is what it puts before tables.
+/// Returns all SQL outside the modules `skipped`, each statement split into its [`pieces`]. `prefix` is the
+/// driver's prefix for table names.
 pub(super) fn statements(skipped: &[&str], prefix: &str) -> Vec<Vec<String>> {
     let mut statements = Vec::new();
-    for file in files_in(&source()) {
-        let module = file.strip_prefix(source()).unwrap().with_extension("");
+    for file in files_in(&src_dir()) {
+        let module = file.strip_prefix(src_dir()).unwrap().with_extension("");
         let is_test = module.starts_with("plans") || module.ends_with("tests");
         if is_test || skipped.iter().any(|skipped| module.starts_with(skipped)) {
             continue;
@@ -108,6 +109,7 @@ fn names_large_table(text: &str) -> bool {
     })
 }
 
+/// Splits `sql` at the placeholders that a driver expands, and returns the fixed text between them.
 fn pieces(sql: &str, prefix: &str) -> Vec<String> {
     const GAP: &str = "\0";
     let mut sql = sql.to_owned();

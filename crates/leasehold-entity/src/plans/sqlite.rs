@@ -19,8 +19,9 @@ use std::{
 
 /// A statement that returns all columns of a row takes about this many steps for it. One that passes over a
 /// row takes at least three.
-const STEPS_OF_ROW: u64 = 30;
+const STEPS_PER_ROW: u64 = 30;
 
+/// The initial Unix time of the database's clock. `DIALECT.now` is the same time in milliseconds.
 const START: Duration = Duration::from_secs(1_000_000);
 const DIALECT: Dialect =
     Dialect { prefix: "leasehold_entity_", now: "1000000000", second: "1000", epoch: "0" };
@@ -40,7 +41,7 @@ impl Observer for Counters {
         for sql in PREPARED.take() {
             let steps = db.prepare_cached(&sql).unwrap().reset_status(StatementStatus::VmStep);
             assert!(steps > 0, "the counter was lost: {sql}");
-            let reads = steps as u64 / STEPS_OF_ROW;
+            let reads = steps as u64 / STEPS_PER_ROW;
             executions.push(Execution {
                 sql: one_line(&sql).replace('?', "$"),
                 reads,
@@ -70,6 +71,7 @@ async fn no_statement_reads_more_than_it_needs() {
         requests.renaming().await;
     }
     let mut expected = sources::statements(&["database/postgres"], DIALECT.prefix);
+    // Normalize the parameter markers, as `take_executions` does.
     for piece in expected.iter_mut().flatten() {
         *piece = piece.replace('?', "$");
     }

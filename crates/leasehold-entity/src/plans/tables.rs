@@ -1,16 +1,16 @@
 //! The data for the test of query plans: the rows of the large tables, and the misleading subsets of them on
 //! which `ANALYZE` runs.
 //!
-//! The requests concern the kind `k`. It has many keys with one row of each sort, and the key [`HOT`] with
-//! many. The kind `idle` has only timers and alarms that are not due. Keys are long, so that few rows make an
-//! index of many pages.
+//! A *sort* is a category of rows, such as due timers or dead letters. The requests concern the kind `k`. It
+//! has many keys with one row of each sort, and the key [`HOT`] with many. The kind `idle` has only timers
+//! and alarms that are not due. Keys are long, so that few rows make an index of many pages.
 
 use super::Observer;
 use crate::database::slot_of;
 use std::{fmt, ops::RangeInclusive};
 
-/// The rows of each sort. The page of a key has far fewer, and an index of them has more pages than a lookup
-/// may read.
+/// The number of rows of each sort. It is far more than a key reads at once, and enough for an index to have
+/// more pages than a lookup may read.
 pub(super) const ROWS: u64 = 1500;
 /// This many rows leave a table and its indexes with one page each.
 const FEW: u64 = 3;
@@ -105,7 +105,7 @@ pub(super) struct Dialect {
     pub(super) epoch: &'static str,
 }
 
-/// What the tables have while they are analysed.
+/// The contents of the tables at the time of `ANALYZE`.
 #[derive(Clone, Copy)]
 pub(super) enum Analysis {
     Never,
@@ -132,8 +132,8 @@ impl Analysis {
         all.push(Self::Skewed { sort: 0, rows: 1 });
         // Only messages are left, or only timers.
         all.extend([Self::Drained { sort: 0 }, Self::Drained { sort: 2 }]);
-        let most_sorts = TABLES.iter().map(|table| table.sorts.len()).max().unwrap();
-        for sort in 0..most_sorts {
+        let max_sorts = TABLES.iter().map(|table| table.sorts.len()).max().unwrap();
+        for sort in 0..max_sorts {
             // Both sizes for each sort would take twice as long.
             let rows = if sort % 2 == 0 { FEW } else { ROWS };
             all.push(Self::Skewed { sort, rows });
@@ -141,8 +141,8 @@ impl Analysis {
         all
     }
 
-    fn rows_of(self, table: &LargeTable, of_sort: usize) -> u64 {
-        let is_chosen = |sort| sort % table.sorts.len() == of_sort;
+    fn rows_of(self, table: &LargeTable, sort_index: usize) -> u64 {
+        let is_chosen = |sort| sort % table.sorts.len() == sort_index;
         match self {
             Self::Even { rows } => rows,
             Self::Skewed { sort, rows } if is_chosen(sort) => rows,
@@ -201,6 +201,7 @@ async fn insert(
             if first > last {
                 continue;
             }
+            // The offset of an hour exceeds `ROWS` seconds, so `<past>` is in the past for every row.
             let values = values
                 .replace("<key>", &format!("(n || '{}')", "-".repeat(150)))
                 .replace("<hot>", &format!("'{HOT}'"))

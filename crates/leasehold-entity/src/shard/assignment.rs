@@ -49,12 +49,12 @@ const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// the same time.
 const CHECKS_TO_TAKE_BACK: u32 = 3;
 /// Replaces [`CHECKS_TO_TAKE_BACK`] for a replacing group that was unfit when it last had work. Both groups
-/// may have one fault that only work shows, and the kind would swing between them. But the group may have
-/// recovered, so it must try within the time in which all work is promised to be served again (invariant
+/// may share a fault that appears only under load, and the kind would flap between them. But the group may
+/// have recovered, so it must try within the time in which all work is promised to be served again (invariant
 /// I19).
 const CHECKS_AFTER_OWN_FAULT: u32 = 20;
 
-/// What the table `assignment` says to one group about its kind.
+/// A kind's row in the `assignment` table, from the point of view of one group.
 enum Assignment {
     ThisGroup,
     Other(Layout),
@@ -103,8 +103,8 @@ impl Assignment {
 }
 
 impl Kind {
-    /// Asks the database whether the kind belongs to another group or store, and returns what callers are
-    /// then told.
+    /// Asks the database whether the kind belongs to another group or store, and if so returns the reason to
+    /// refuse calls with. Also updates the kind's readiness and retirement.
     pub(super) async fn check_assignment(&self) -> Result<Option<Reason>, StorageError> {
         let assignment = Assignment::read(&*self.backend.database, &self.name, &self.layout).await?;
         self.apply_assignment(&assignment).await
@@ -169,15 +169,15 @@ impl Kind {
     }
 
     /// Returns the fitness of the other group, if it is known to be below that of this one. Between equals
-    /// the kind stays where it is, also if the store has just lost the members of both.
+    /// the kind stays where it is, even if the store has just lost the members of both.
     async fn lower_fitness_of(&self, other: &Layout) -> Option<Fitness> {
         let store = self.node.store_handle();
-        let theirs = successor::fitness(store, other).await.ok()?;
-        if theirs == Fitness::Fit {
+        let other_fitness = successor::fitness(store, other).await.ok()?;
+        if other_fitness == Fitness::Fit {
             return None;
         }
-        let ours = successor::fitness(store, &self.layout).await.ok()?;
-        if theirs < ours { Some(theirs) } else { None }
+        let own_fitness = successor::fitness(store, &self.layout).await.ok()?;
+        if other_fitness < own_fitness { Some(other_fitness) } else { None }
     }
 
     /// Adds the replicas of the rival groups to this replica's reachability checks. Otherwise nobody would

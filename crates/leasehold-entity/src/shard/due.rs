@@ -2,7 +2,7 @@
 //!
 //! That work waits in the database, and there can be more than fits into memory. So a key reads it one *page*
 //! at a time, and only when it has reserved memory in the [`MemoryBudget`] for that page and for its
-//! state. This file keeps the keys that wait for their turn to do so.
+//! state. This module queues the keys that are waiting for that memory. A *turn* is one run of a handler.
 //!
 //! ```text
 //!         wake            memory is granted        the ticket is dropped
@@ -79,7 +79,7 @@ impl Source {
     pub(super) const ALL: [Self; 3] = [Self::Messages, Self::Tasks, Self::Alarms];
 }
 
-/// What a key is to read, and what its earlier page has shown.
+/// What a key is to read, with size hints from its previous page.
 #[derive(Default)]
 pub(crate) struct PageRequest {
     /// Whether the key is to read its messages, timers and tasks.
@@ -178,8 +178,7 @@ struct State {
 struct DueKey {
     /// What the key's next page is to read.
     request: PageRequest,
-    /// In the lines of which classes the key waits, or will wait when it is no longer open. The index is that
-    /// of [`CLASSES`].
+    /// For each of [`CLASSES`], whether the key is queued for it, or will be once it is no longer open.
     classes: [bool; CLASSES.len()],
     /// What the key's current page reads. `None` while the key is waiting.
     open: Option<PageContents>,
@@ -239,7 +238,7 @@ impl DueKey {
 /// The right of a key to read one page. The key is open while this lives.
 pub(crate) struct PageTicket {
     pub(crate) key: Arc<str>,
-    /// The class of the line in which the key has come first.
+    /// The class of the line from which the key was dispatched.
     pub(crate) class: WorkClass,
     pub(crate) request: PageRequest,
     /// One of the [`MAX_CONCURRENT_PAGES`] permits of that line, until the key releases it.
@@ -330,7 +329,7 @@ impl DueKeys {
         let State { keys, lines } = &mut *lock(&self.state);
         let key = lines[line.index()].pop_front()?;
         let due_key = keys.get_mut(&key)?;
-        // The entry begins anew, and collects the wake-ups that come while the key is open.
+        // Reset the entry, so that it collects the wake-ups that arrive while the key is open.
         let DueKey { request, classes, .. } = std::mem::take(due_key);
         due_key.open = Some(PageContents { rows: request.rows, alarm: request.alarm });
 

@@ -36,7 +36,7 @@ use tracing::Span;
 /// them.
 const SPARE_BYTES: usize = 16 << 20;
 
-/// The placeholder in the [`Layout`] of a group of which only the name is known and needed.
+/// A placeholder shard count, for a [`Layout`] that is used only for its name.
 pub(super) const UNKNOWN_SHARD_COUNT: u32 = 1;
 
 /// The settings of a kind. The methods of `Host` document them.
@@ -117,7 +117,7 @@ pub(crate) struct Kind {
     /// The refusal for callers, while the kind belongs to another group or store.
     pub(super) retirement: Mutex<Option<Reason>>,
     pub(super) readiness: Readiness,
-    /// Set while calls to the kind fail until an operator acts.
+    /// Fails the readiness check while the kind is unassigned or misconfigured.
     pub(super) unready: Mutex<Option<Unready>>,
     /// Keeps this replica's database and kind visible in the lease store, for other replicas to compare.
     _announced: Vec<RosterEntry>,
@@ -215,7 +215,7 @@ impl Kind {
         if self.settings.has_keys_in_spans { Some(key) } else { None }
     }
 
-    /// Makes `span` a child of the one that has sent the row, or else links it to that.
+    /// Connects `span` to the span that sent `row`: as a child if `is_child`, and otherwise with a link.
     pub(crate) fn continue_trace(&self, span: Span, row: &Message, is_child: bool) -> Span {
         if is_child {
             return self.instruments.child(span, &row.trace());

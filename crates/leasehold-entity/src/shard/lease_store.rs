@@ -43,8 +43,8 @@ const OBJECT_EVERY: Duration = Duration::from_secs(1);
 const CONTEST_READS: u32 = 12;
 /// The pause before each of these reads. Together they take 3 s.
 const CONTEST_PAUSE: Duration = Duration::from_millis(250);
-/// How often the row is read before a check gives up. Each change of the row, also by the check itself, needs
-/// another round.
+/// How many rounds a check makes before it gives up. Every change of the binding needs another round, even a
+/// change by the check itself.
 const MAX_ROUNDS: usize = 4;
 
 /// A store of leases, as one database knows it. While this lives, it objects to other stores that want its
@@ -52,7 +52,7 @@ const MAX_ROUNDS: usize = 4;
 pub(crate) struct LeaseStore {
     database: Arc<dyn Database>,
     store: StoreHandle,
-    /// The ids of the store that this process has met. A store has several if processes have chosen one at
+    /// The ids of the store that this process has seen. A store has several if processes have chosen one at
     /// the same time.
     ids: Mutex<BTreeSet<AttemptId>>,
 }
@@ -111,7 +111,9 @@ impl LeaseStores {
         });
         stores.push(Arc::downgrade(&new));
         let weak = Arc::downgrade(&new);
-        backend.health.supervise("the search for contests", move |check| defend(weak.clone(), check));
+        backend
+            .health
+            .supervise("the search for contests", move |check| answer_contests(weak.clone(), check));
         new
     }
 }
@@ -139,7 +141,8 @@ impl LeaseStore {
         Err(StorageError::Database(format!("{} keeps changing", self.database.table("lease_store"))))
     }
 
-    /// Marks the binding as contested, and waits for objections. Succeeds if the binding is to be read again.
+    /// Marks the binding as contested, and waits for objections. Takes the binding over if there are none and
+    /// the addresses match. `Ok` means that the caller must read the binding again.
     async fn contest(&self, scope: Scope<'_>, binding: Binding) -> Result<(), StorageError> {
         lease_stores::contest(&*self.database, scope.key()).await?;
         let mut has_replicas = false;
@@ -267,7 +270,7 @@ impl LeaseStore {
 
 /// Objects to contests, and refreshes the ids in the store's roster. A failed refresh is not logged, because
 /// the store's other users report its failures.
-async fn defend(weak: Weak<LeaseStore>, check: Check) {
+async fn answer_contests(weak: Weak<LeaseStore>, check: Check) {
     let mut upkeep = Upkeep::new(check);
     let mut announced_at = Instant::now();
     loop {

@@ -16,14 +16,14 @@ use crate::{
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::Instant;
 
-/// The shortest time between two searches. The mailbox search asks much more often, and each search reads
-/// [`OVERLAP`] rows again.
+/// The shortest time between two searches. The regular search calls this one much more often, and each search
+/// reads [`OVERLAP`] rows again.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
 /// A search begins this many ids below the highest one of the search before it, because ids can commit out of
 /// order.
 const OVERLAP: i64 = 4096;
 /// The maximum number of ids that a search looks at. A large transaction can bury a new message under its own
-/// rows, so this is more than SQL can insert between two searches.
+/// rows, so this is more than a bulk `INSERT` can add between two searches.
 const MAX_DEPTH: i64 = 128 << 10;
 /// A transaction that has sent more messages than this is a backlog itself. A search finds only its last
 /// ones.

@@ -81,14 +81,15 @@ struct Holder {
 }
 
 impl TypeShare {
-    /// The first queued key that may take one of the places that are `left` for this type.
-    fn next_key(&self, left: usize) -> Option<&Arc<str>> {
-        if left == 0 {
+    /// The first queued key that may take one of the places that are `available` for this type.
+    fn next_key(&self, available: usize) -> Option<&Arc<str>> {
+        if available == 0 {
             return None;
         }
-        let is_last_quarter = left <= (self.held + left) / 4;
+        // The last quarter is reserved for keys that hold no place.
+        let is_last_quarter = available <= (self.held + available) / 4;
         let may_take = |key: &&Arc<str>| match self.holders.get(*key) {
-            Some(holder) => holder.held < left && !is_last_quarter,
+            Some(holder) => holder.held < available && !is_last_quarter,
             None => true,
         };
         self.queue.keys().find(may_take)
@@ -107,8 +108,7 @@ pub(crate) struct RunningTask {
 }
 
 impl Allocation {
-    /// Lets one more task of a key wait. Returns false if the key is new, and the queue already has
-    /// `max_keys`.
+    /// Queues one more task for a key. Returns false if the key is new, and the queue already has `max_keys`.
     fn enqueue(&mut self, task: &str, key: Arc<str>, max_keys: usize) -> bool {
         let queue = &mut self.types.entry(task.into()).or_default().queue;
         let has_room = queue.len() < max_keys;
@@ -129,8 +129,8 @@ impl Allocation {
         let candidates = self.types.iter_mut().filter_map(|(task, share)| {
             // One of several types stops when it holds as many places as are free, so half of the difference
             // is left for it.
-            let left = if is_shared { free.saturating_sub(share.held).div_ceil(2) } else { free };
-            let key = share.next_key(left)?.clone();
+            let available = if is_shared { free.saturating_sub(share.held).div_ceil(2) } else { free };
+            let key = share.next_key(available)?.clone();
             Some((task, share, key))
         });
         let (task, share, key) = candidates.min_by_key(|(_, share, _)| (share.held, share.last_grant))?;
@@ -204,7 +204,7 @@ impl TaskPlaces {
         }
     }
 
-    /// Lets the new tasks of a committed turn wait for places.
+    /// Queues the tasks that a committed turn (a run of a handler) has started.
     pub(crate) fn add_started(self: &Arc<Self>, key: &Arc<str>, mail: &Mail) {
         let mut tasks = mail.sent.iter().filter_map(|new| new.task.as_ref()).peekable();
         if tasks.peek().is_some() {
@@ -217,8 +217,8 @@ impl TaskPlaces {
         }
     }
 
-    /// Takes the key and the type of each task that a search has found. Returns whether any could join its
-    /// queue.
+    /// Queues the tasks that a search has found, given as `(key, task type)`. Returns whether any could join
+    /// its queue.
     pub(super) fn add_found(self: &Arc<Self>, found: Vec<(String, String)>) -> bool {
         self.update_and_grant(|allocation| {
             let mut has_any_joined = false;

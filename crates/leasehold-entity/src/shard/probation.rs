@@ -36,16 +36,16 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-/// With this many crashes within its steps, work is set aside. Kills from outside hardly ever fall into so
-/// many steps of one run.
+/// Work becomes a dead letter after this many crashes during its steps. Unrelated kills are very unlikely to
+/// hit its steps so often.
 pub(crate) const MAX_CRASHES: i64 = 4;
 /// How many suspects without a crash step together, and share one write of their marks. A crash counts
 /// against all of them, and they then step alone. So a larger group would slow down more innocent work.
 const GROUP_SIZE: usize = 16;
-/// The rest after a lone step is this many times as long as the step. A kill at a random moment then meets a
-/// step once in twenty.
+/// The rest after a lone step is this many times as long as the step. A kill at a random moment then has a 1
+/// in 20 chance of hitting a step.
 const REST_FACTOR: u32 = 19;
-/// A step counts as at least this long, because timers resolve no shorter time.
+/// A step counts as at least this long, because that is the timer resolution.
 const SHORTEST_STEP: Duration = Duration::from_millis(1);
 /// The longest rest after a lone step. Without a limit, one stall of the database would stop the lone
 /// suspects for minutes.
@@ -116,7 +116,7 @@ pub(crate) struct Suspect {
 pub(crate) struct CrashCounts {
     /// How many crashes have come within its steps.
     pub(crate) crashes: i64,
-    /// How many of its runs have ended with their process, whoever was the cause.
+    /// How many of its runs were cut short by a crash, whatever caused it.
     pub(crate) interruptions: i64,
 }
 
@@ -342,7 +342,7 @@ impl StepScheduler {
         self.unwritten.insert((mark.kind.clone(), mark.work.clone()), mark);
     }
 
-    /// Marks the suspects, and waits until each has had its step. They step also if their marks cannot be
+    /// Marks the suspects, and waits until each has had its step. They step even if their marks cannot be
     /// written. A crash is then not counted.
     async fn run_steps(&mut self, database: &dyn Database, requests: Vec<StepRequest>) {
         for request in &requests {

@@ -33,14 +33,14 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// How many keys of each class one search finds. It pauses while this many of them wait, because more would
 /// only lengthen the line.
-const SEARCH_KEYS: usize = 256;
-/// A search pauses for this many times as long as it took, and for this fraction of the time since it has
-/// last found something. So it gets about a tenth of the time, and slows down as its kind gets idle.
+const MAX_KEYS_PER_SEARCH: usize = 256;
+/// The pause is the search time multiplied by this ratio, or the idle time divided by it, whichever is
+/// longer. So searching takes about a tenth of the time, and slows down while nothing is found.
 const PAUSE_RATIO: u32 = 10;
 /// The shortest pause of the searches for messages and tasks, even if they are asked for. It keeps them from
 /// spinning.
 const MIN_PAUSE: Duration = Duration::from_millis(5);
-/// The longest pause of a search. This is how late work can be found that nothing announces.
+/// The longest pause of a search. It bounds the polling delay for work that comes without a notification.
 pub(crate) const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// The name of a search in the log.
@@ -55,7 +55,7 @@ pub(super) const fn name(source: Source) -> &'static str {
 /// Polls `source` for due work until the kind is dropped.
 pub(super) async fn run(source: Source, kind: Weak<Kind>, due: Arc<DueKeys>, check: Check) {
     let mut search = Search {
-        limit: Limit::new(SEARCH_KEYS),
+        limit: Limit::new(MAX_KEYS_PER_SEARCH),
         after: Position::default(),
         newest: Newest::default(),
         found_at: None,
@@ -90,11 +90,11 @@ async fn pause(source: Source, due: &DueKeys, search_time: Duration, idle: Durat
     let _ = tokio::join!(sleep(min_pause), timeout(max_pause, due.search_requested(source)));
 }
 
-/// Waits until fewer keys wait for one of these classes than a search finds.
+/// Waits until the line of one of `classes` is shorter than [`MAX_KEYS_PER_SEARCH`].
 async fn until_line_is_short(due: &DueKeys, classes: &[WorkClass]) {
     loop {
         let key_dequeued = due.key_dequeued.notified();
-        if classes.iter().any(|class| due.waiting(*class) < SEARCH_KEYS) {
+        if classes.iter().any(|class| due.waiting(*class) < MAX_KEYS_PER_SEARCH) {
             return;
         }
         key_dequeued.await;
@@ -223,8 +223,8 @@ impl Search {
 
         // If the line cannot take all these keys, the next search begins at the same position, so that no
         // mailbox is skipped.
-        let do_all_fit = kind.due.waiting(WorkClass::Mailbox) + mailboxes.len() <= MAX_WAITING;
-        if do_all_fit {
+        let line_has_capacity = kind.due.waiting(WorkClass::Mailbox) + mailboxes.len() <= MAX_WAITING;
+        if line_has_capacity {
             self.after = match mailboxes.last() {
                 Some(last) if !is_round_complete => last.position.clone(),
                 _ => Position::default(),
@@ -236,7 +236,7 @@ impl Search {
         self.wake(kind, WorkClass::Mailbox, keys);
         self.wake(kind, WorkClass::Timer, timers);
 
-        let has_backlog = !is_round_complete || kind.due.waiting(WorkClass::Mailbox) >= SEARCH_KEYS;
+        let has_backlog = !is_round_complete || kind.due.waiting(WorkClass::Mailbox) >= MAX_KEYS_PER_SEARCH;
         if has_backlog {
             self.wake_newest(kind, &shards).await;
         }

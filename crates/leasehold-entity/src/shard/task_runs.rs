@@ -13,18 +13,18 @@ use crate::{
 use std::{sync::Weak, time::Duration};
 use tokio::time::sleep;
 
-/// How often the running tasks are listed. A run whose row an operator has removed goes on for up to this
+/// How often the running tasks are published. A run whose row an operator has removed goes on for up to this
 /// time.
-const LIST_EVERY: Duration = Duration::from_secs(2);
-/// The waiting tasks are counted only once in this many lists, because a count reads up to 10,000 rows.
-const LISTS_PER_COUNT: u32 = 3;
+const PUBLISH_EVERY: Duration = Duration::from_secs(2);
+/// The waiting tasks are counted only once in this many rounds, because a count reads up to 10,000 rows.
+const ROUNDS_PER_COUNT: u32 = 3;
 
 /// Periodically cancels the removed tasks, and lists and counts the others, until the kind is dropped.
 pub(super) async fn follow(kind: Weak<Kind>) {
     let mut has_stored_list = false;
     let mut has_failed = false;
-    for round in (0..LISTS_PER_COUNT).cycle() {
-        sleep(LIST_EVERY).await;
+    for round in (0..ROUNDS_PER_COUNT).cycle() {
+        sleep(PUBLISH_EVERY).await;
         let Some(kind) = kind.upgrade() else { return };
         let update = async {
             kind.cancel_removed_tasks().await?;
@@ -77,9 +77,9 @@ impl Kind {
             task_runs::count_waiting(database, &self.name, self.layout.count(), &shards, &self.running_rows())
                 .await?
         };
-        let are_slow = self.places.visit(|running| running.began.elapsed() > running.timeout / 2);
-        let running = are_slow.len() as u64;
-        let slow = are_slow.iter().filter(|is_slow| **is_slow).count() as u64;
+        let slow_flags = self.places.visit(|running| running.began.elapsed() > running.timeout / 2);
+        let running = slow_flags.len() as u64;
+        let slow = slow_flags.iter().filter(|is_slow| **is_slow).count() as u64;
         let counts = [running, slow, waiting.tasks];
         self.instruments.entity_tasks(self.layout.name(), counts, waiting.longest);
         Ok(())

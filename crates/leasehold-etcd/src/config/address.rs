@@ -67,7 +67,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn an_address_says_which_members_and_shows_no_secret() {
+    fn parses_addresses_and_redacts_passwords() {
         for (address, shown) in [
             ("etcd://h", "etcd://h:2379"),
             ("etcd://a,b:7,[::1]:8/", "etcd://a:2379,b:7,[::1]:8"),
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused_with_the_reason_and_no_secret() {
+    fn rejects_invalid_addresses_without_leaking_passwords() {
         for (address, reason) in [
             ("h:2379", "not the address"),
             ("http://u:canary@h", "not a scheme"),

@@ -29,7 +29,7 @@ pub(super) fn endpoints() -> Result<Endpoints, StoreErrorKind> {
     Ok(parsed)
 }
 
-/// Whether the environment names a TLS file, or turns the insecure transport off.
+/// Whether the environment names a TLS file, or sets `ETCDCTL_INSECURE_TRANSPORT` to false.
 fn asks_for_tls() -> bool {
     let has_tls_file = TLS_FILE_VARIABLES.iter().any(|(_, name)| variable(name).is_some());
     // `etcdctl` is written in Go, which accepts `false`, `False`, `FALSE`, `f`, `F` and `0` for false.
@@ -40,7 +40,7 @@ fn asks_for_tls() -> bool {
 /// Adds the TLS settings and the login that the address lacks, unless the environment describes another
 /// cluster. `members` and `is_encrypted` are those of the address.
 pub(super) fn fill(members: &[Host], is_encrypted: bool, parameters: &mut Parameters, login: &mut Login) {
-    if !applies_to(members, is_encrypted) {
+    if !env_applies_to(members, is_encrypted) {
         return;
     }
     if is_encrypted {
@@ -51,7 +51,7 @@ pub(super) fn fill(members: &[Host], is_encrypted: bool, parameters: &mut Parame
 
 /// Whether the variables are meant for the cluster with these members. This check keeps their password from
 /// being sent to another cluster, or in plain text to one for which they require TLS.
-fn applies_to(members: &[Host], is_encrypted: bool) -> bool {
+fn env_applies_to(members: &[Host], is_encrypted: bool) -> bool {
     if variable("ETCDCTL_ENDPOINTS").is_none() {
         // The variables are not tied to any cluster.
         return true;

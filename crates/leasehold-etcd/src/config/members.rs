@@ -5,7 +5,7 @@ use leasehold_core::{
     driver::address::{Host, refuse},
 };
 
-/// The default port of a server.
+/// etcd's default client port.
 const DEFAULT_PORT: u16 = 2379;
 
 /// How the connections to the members are secured.
@@ -18,7 +18,7 @@ pub(super) enum Transport {
 /// A parsed list of members.
 pub(super) struct Endpoints {
     pub(super) members: Vec<Host>,
-    /// The transport that is asked for, or `None` if none is specified.
+    /// The transport that the URL schemes or the environment require, or `None` if none is specified.
     pub(super) transport: Option<Transport>,
 }
 

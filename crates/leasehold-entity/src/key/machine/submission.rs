@@ -29,6 +29,7 @@ pub(in crate::key) trait QueuedCall {
     fn header(&self) -> &Header;
     fn header_mut(&mut self) -> &mut Header;
     fn id(&self) -> &CallId;
+    /// The name of the request's enum variant, if known.
     fn variant(&self) -> Option<&'static str>;
 }
 
@@ -80,14 +81,14 @@ pub(super) fn of_call(
         }
         Ending::Done(outcome) => {
             let receipt = receipt_of(call, &outcome, keep_receipts);
-            return with_effects(key, outcome, receipt);
+            return from_outcome(key, outcome, receipt);
         }
         Ending::Repeated(answer) => answer,
         Ending::Failed { error, .. } | Ending::Postponed { error, .. } | Ending::SetAside(error) => {
             Err(turn_error(error))
         }
     };
-    without_effect(Writes::default(), answer)
+    without_outcome(Writes::default(), answer)
 }
 
 /// Returns the receipt to store for a successful call, or `None` for a first attempt that only reads.
@@ -119,14 +120,14 @@ pub(super) fn of_row(
     let writes = match ending {
         Ending::Done(mut outcome) => {
             remove_row(row, &mut outcome);
-            return with_effects(key, outcome, None);
+            return from_outcome(key, outcome, None);
         }
         Ending::Failed { error, .. } => row::failure(key, row, &error, settings.max_failures, new_id),
         Ending::Postponed { error, pause } => row::postpone(key, row, &error, pause, new_id),
         Ending::SetAside(cause) => row::dead_letter(settings.kind, key, row, &cause),
         Ending::Repeated(_) => Writes::default(),
     };
-    without_effect(writes, Ok(Bytes::new()))
+    without_outcome(writes, Ok(Bytes::new()))
 }
 
 /// Adds the deletion of the handled row to `outcome`.
@@ -144,7 +145,8 @@ fn remove_row(row: &Message, outcome: &mut Outcome) {
     }
 }
 
-fn with_effects(key: &str, outcome: Outcome, receipt: Option<Receipt>) -> (Submission, Option<Value>) {
+/// Builds the submission of a successful turn.
+fn from_outcome(key: &str, outcome: Outcome, receipt: Option<Receipt>) -> (Submission, Option<Value>) {
     let Outcome { state, value, alarm, mail, events, entry, reply, has_blanks: _ } = outcome;
     let writes = Writes {
         state,
@@ -161,7 +163,8 @@ fn with_effects(key: &str, outcome: Outcome, receipt: Option<Receipt>) -> (Submi
     (Submission { writes, events, answer: Ok(reply), keeps_mark: false }, value)
 }
 
-fn without_effect(writes: Writes, answer: Result<Bytes, Reason>) -> (Submission, Option<Value>) {
+/// Builds a submission that leaves the state unchanged. `writes` may still reschedule or fail a row.
+fn without_outcome(writes: Writes, answer: Result<Bytes, Reason>) -> (Submission, Option<Value>) {
     let writes = Writes { held_bytes: answer.as_ref().map_or(0, Bytes::len), ..writes };
     (Submission { writes, events: Vec::new(), answer, keeps_mark: false }, None)
 }

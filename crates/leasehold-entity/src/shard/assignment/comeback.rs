@@ -9,8 +9,8 @@ use super::start::Takeover;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long the group must be fit before it takes the kind again. The time doubles each time, because a group
-/// without work can seem fitter than it is.
+/// How long the group must be fit before it takes the kind again. The backoff doubles after each such
+/// takeover, because a group without work can seem fitter than it is.
 const INITIAL_BACKOFF: Duration = Duration::from_secs(30);
 const MAX_BACKOFF: Duration = Duration::from_mins(16);
 /// Losing the kind within this time of being unfit is attributed to that fault. A later loss is taken for a
@@ -53,18 +53,18 @@ impl TakeoverPolicy {
     /// Updates the state after a periodic check, and returns whether to take the kind now. `is_ready` means
     /// that the group is fit, and another process has connected to this replica.
     pub(super) fn on_check(&mut self, has_kind: bool, is_ready: bool) -> bool {
-        let fit_for = self.last_unfit.map_or(Duration::MAX, |at| at.elapsed());
+        let since_unfit = self.last_unfit.map_or(Duration::MAX, |at| at.elapsed());
         if has_kind {
             if self.state == State::LostByFault {
                 self.backoff = MAX_BACKOFF.min(self.backoff * 2);
             }
             self.state = State::Serving;
         } else if self.state == State::Serving {
-            self.state = if fit_for < FAULT_WINDOW { State::LostByFault } else { State::Replaced };
+            self.state = if since_unfit < FAULT_WINDOW { State::LostByFault } else { State::Replaced };
         }
         match self.state {
             State::Postponed => is_ready,
-            State::LostByFault => fit_for >= self.backoff,
+            State::LostByFault => since_unfit >= self.backoff,
             State::Serving | State::Replaced => false,
         }
     }

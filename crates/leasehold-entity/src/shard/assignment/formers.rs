@@ -28,7 +28,7 @@ pub(super) struct FormerGroups {
 }
 
 impl FormerGroups {
-    /// Counts a group among the former ones for as long as it has members.
+    /// Treats a rival as a former group for as long as it has members.
     pub(super) fn add_rival(&mut self, group: &Layout) {
         self.rivals.insert(group.name().as_str().to_owned(), group.clone());
     }
@@ -47,8 +47,8 @@ impl FormerGroups {
         self.rivals.values()
     }
 
-    /// Announces `serving_group` as the successor of each former group. `serving_group` is the group that has
-    /// the kind, if callers can use it. A step that fails is tried again by the next call.
+    /// Announces `serving_group` as the successor of each former group. `None` means that no usable group has
+    /// the kind, and withdraws all announcements. A step that fails is tried again by the next call.
     pub(super) async fn announce_successor(&mut self, serving_group: Option<&Layout>, kind: &Kind) {
         self.announced.retain(|_, announcement| Some(&announcement.successor) == serving_group);
         let Some(serving_group) = serving_group else { return };

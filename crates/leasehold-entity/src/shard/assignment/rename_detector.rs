@@ -17,7 +17,7 @@ use tokio::time::Instant;
 /// The pause before each check. It gives the program time to start its other kinds, which would otherwise
 /// look abandoned.
 const CHECK_EVERY: Duration = Duration::from_secs(30);
-/// This many checks cover ten minutes, in which a rolling deploy stops the replicas of the former program.
+/// Ten minutes of checks, which gives a rolling deploy time to stop the old replicas.
 const MAX_CHECKS: u32 = 20;
 
 /// Looks for kinds without replicas during the first minutes of a new kind.
@@ -39,14 +39,14 @@ impl RenameDetector {
         }
         self.checked_at = Instant::now();
         self.checks_left -= 1;
-        let Ok(mut others) = waits::of_all_kinds(&*kind.backend.database).await else { return };
-        others.retain(|other| other.kind != *kind.name);
-        if others.is_empty() {
+        let Ok(mut other_kinds) = waits::of_all_kinds(&*kind.backend.database).await else { return };
+        other_kinds.retain(|other| other.kind != *kind.name);
+        if other_kinds.is_empty() {
             // There is no kind that this one could have been renamed from.
             self.checks_left = 0;
         }
         let mut unserved = Vec::new();
-        for other in others {
+        for other in other_kinds {
             let Ok(group) = Layout::new(other.group, UNKNOWN_SHARD_COUNT) else { continue };
             let has_no_replicas =
                 matches!(successor::has_members(kind.node.store_handle(), &group).await, Ok(false));

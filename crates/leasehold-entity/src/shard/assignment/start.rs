@@ -24,7 +24,7 @@ const ASSIGN_TRIES: u32 = 5;
 const READY_WITHIN: Duration = Duration::from_secs(5);
 const READY_CHECK_EVERY: Duration = Duration::from_millis(250);
 
-/// What a start has done about the group that it replaces.
+/// The result of taking the kind over from a replaced group at startup.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Takeover {
     /// No such group has the kind any more.
@@ -78,8 +78,8 @@ impl Applicant {
     }
 
     /// Notices a new kind whose former or later group has another kind, as when `KIND` changes together with
-    /// the group. The name of a former group may be used again on purpose, so only a strict program is
-    /// refused.
+    /// the group. The name of a former group may be used again on purpose, so this is an error only if
+    /// `is_strict` is set, and otherwise a warning.
     pub(crate) async fn check_related_groups(
         &self,
         store: &StoreHandle,
@@ -136,7 +136,8 @@ impl Applicant {
         )))
     }
 
-    /// Gives the kind to the group, if it has none, or one that this group replaces.
+    /// Assigns the kind to this group if it is unassigned, or belongs to a group that this one replaces. The
+    /// takeover is postponed if that group is fit and this one does not become ready in time.
     pub(crate) async fn assign(self, store: &StoreHandle, health: &Health) -> Result<Takeover, StorageError> {
         let mut assignment = self.assign_in_place_of(None).await?;
         while let Assignment::Other(former) = &assignment
