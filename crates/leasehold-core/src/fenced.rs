@@ -3,6 +3,8 @@
 //! A resource remembers the highest fencing token that it has accepted from the terms of a lease: its *mark*.
 //! It accepts writes with that token or a higher one, and refuses lower ones. No clock is involved, so this
 //! works however late a write arrives.
+//!
+//! The resource stores that token itself. The type [`Mark`] is only the key that identifies it.
 
 use crate::{Fence, Grant, LeaseName, Lost, NameError, Permit, ResourceName, Stale, causes};
 use std::{error::Error, fmt, sync::Arc, time::Duration};
@@ -33,7 +35,7 @@ pub struct Mark {
 }
 
 impl Mark {
-    /// Creates the mark of `resource` for the terms of `lease`.
+    /// Creates the key of the mark that `resource` keeps for `lease`.
     ///
     /// # Errors
     /// [`NameError`] if one of the names is not valid.
@@ -54,8 +56,8 @@ impl Mark {
         Ok(writer.present()?)
     }
 
-    /// Compares a fencing token with this mark, like [`compare`], and logs a refusal so that metrics count
-    /// it.
+    /// Compares the writer's token, `presented`, with `highest`, the token stored for this mark, like
+    /// [`compare`]. Logs a stale token so that metrics count it.
     ///
     /// # Errors
     /// Like [`compare`].
@@ -160,16 +162,19 @@ impl FencedError {
 /// Constructors for the adapters of resources.
 impl FencedError {
     /// Creates the error for a failure of the resource after which certainly nothing was written.
-    pub fn failed(why: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
-        Self::Failed(why.into().into())
+    pub fn failed(cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        Self::Failed(cause.into().into())
     }
 
     /// Creates the error for a write whose outcome is unknown.
-    pub fn unknown(why: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
-        Self::Unknown(why.into().into())
+    pub fn unknown(cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        Self::Unknown(cause.into().into())
     }
 
     /// Creates the error for a stored mark that cannot be parsed as a fencing token.
+    ///
+    /// `problem` is the parser's message. If it reports a newer record format, the mark is not damaged, so
+    /// the result is [`Failed`](Self::Failed), with a request to upgrade.
     pub fn unreadable(mark: &Mark, problem: impl Into<Arc<str>>) -> Self {
         let problem = problem.into();
         match crate::format::newer(&format!("the record of {mark}"), &problem) {

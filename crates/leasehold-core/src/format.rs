@@ -15,7 +15,7 @@ use serde_json::Value;
 use std::sync::Arc;
 
 /// The format that this program writes.
-const FORMAT: u64 = 1;
+const CURRENT_FORMAT: u64 = 1;
 /// The initial capacity of the output buffer. A typical lease record fits without a reallocation.
 const USUAL_RECORD_BYTES: usize = 512;
 /// The parse error for a record of a newer format ends with this text, followed by the format's number.
@@ -40,11 +40,14 @@ pub fn checksum(text: &str) -> u32 {
 /// of reporting a damaged record.
 pub fn check(text: &[u8]) -> Result<(), String> {
     #[derive(Deserialize)]
-    struct Preface {
+    struct Header {
         v: u64,
     }
-    match Preface::deserialize(&mut serde_json::Deserializer::from_slice(text)) {
-        Ok(Preface { v }) if v > FORMAT && text.starts_with(b"{") => Err(format!("{NEWER_FORMAT_PREFIX}{v}")),
+    // Serde also deserializes a struct from an array, so check that the text is an object.
+    match Header::deserialize(&mut serde_json::Deserializer::from_slice(text)) {
+        Ok(Header { v }) if v > CURRENT_FORMAT && text.starts_with(b"{") => {
+            Err(format!("{NEWER_FORMAT_PREFIX}{v}"))
+        }
         _ => Ok(()),
     }
 }
@@ -53,7 +56,7 @@ pub fn check(text: &[u8]) -> Result<(), String> {
 /// needed because the public parsers return text, which drivers in other crates pass on.
 pub(crate) fn newer(key: &str, problem: &str) -> Option<StoreErrorKind> {
     let found = problem.rsplit_once(NEWER_FORMAT_PREFIX)?.1.parse().ok()?;
-    Some(StoreErrorKind::NewerFormat { key: key.into(), found, known: FORMAT })
+    Some(StoreErrorKind::NewerFormat { key: key.into(), found, known: CURRENT_FORMAT })
 }
 
 /// Returns the error for a store whose data still has layout version 1, and must be migrated first.
@@ -92,7 +95,7 @@ impl Format {
     /// The current format, without unknown fields.
     pub(crate) const NEW: Self = Self(None);
 
-    /// Parses a record, and returns it with the value for its field `v`.
+    /// Parses a record, and returns it with the `Format` that preserves its unknown fields.
     pub(crate) fn read<T: Serialize + DeserializeOwned>(text: &str) -> Result<(T, Self), String> {
         Self::parse(text).map_err(|error| describe_parse_error(text, &error))
     }
@@ -185,15 +188,15 @@ impl Eq for Format {}
 
 impl Serialize for Format {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_u64(FORMAT)
+        serializer.serialize_u64(CURRENT_FORMAT)
     }
 }
 
 impl<'de> Deserialize<'de> for Format {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         match u64::deserialize(deserializer)? {
-            FORMAT => Ok(Self::NEW),
-            found => Err(D::Error::custom(format_args!("it has format {found}, not {FORMAT}"))),
+            CURRENT_FORMAT => Ok(Self::NEW),
+            found => Err(D::Error::custom(format_args!("it has format {found}, not {CURRENT_FORMAT}"))),
         }
     }
 }

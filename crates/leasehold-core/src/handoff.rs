@@ -12,11 +12,13 @@
 //!    │ ◄─────────────────────────────────│─────────────── Starting │ if the worker's start is slow
 //!    │ ◄─────────────────────────────────│─── Assumed │ NotStarted │
 //! ```
+//! The release reserves the lease for the successor for the duration `window`, and stores the `note`, the
+//! bytes that the old worker leaves for the new one.
 //!
 //! Messages only speed things up: the record in the store decides who holds the lease. A lost, late,
 //! duplicate or forged message costs time, but never safety.
 
-// Released paths of the state machines and their messages; see `lib.rs`.
+// Earlier releases exported the state machines and their messages here. `lib.rs` explains the attributes.
 #[doc(hidden)]
 #[deprecated = "internal to leasehold"]
 #[doc(no_inline)]

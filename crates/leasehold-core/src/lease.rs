@@ -37,7 +37,7 @@ pub struct Lease {
     /// The highest fencing token that was issued; the holder's, if there is one. `None` only if the lease is
     /// unknown.
     pub fence: Option<Fence>,
-    /// The replica that the entry's remaining time belongs to.
+    /// Who holds the lease, or has it reserved, until the entry expires.
     pub owner: Owner,
     /// How the previous term ended. While the lease is held, this is the value that the holder got with its
     /// grant.
@@ -51,15 +51,15 @@ pub struct Lease {
     shared: Option<Arc<SharedTerm>>,
 }
 
-/// The replica that a lease's remaining time belongs to.
+/// The replica that holds a lease, or for which it is reserved.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Owner {
     /// The lease is vacant.
     #[default]
     Nobody,
-    /// The successor that the last holder named. Only this replica is granted the lease until the time has
-    /// passed.
+    /// The successor that the last holder named. Only this replica is granted the lease until the reservation
+    /// expires.
     Successor(ReplicaId),
     /// The holder.
     Holder(Holder),

@@ -14,8 +14,8 @@
 //!   [`Defeat`].
 //! * Time: [`Clock`] and [`Moment`]; [`Timing`], the checked durations of a lease; [`Stalls`] of a runtime;
 //!   [`backoff`].
-//! * [`fenced`]: what resources compare. [`handoff`]: how a handoff goes. [`schedule`]: slots, and which of
-//!   them have run.
+//! * [`fenced`]: fencing token checks for resources. [`handoff`]: the handoff protocol. [`schedule`]: the
+//!   times at which a job is due, and which of them have run.
 
 #[doc(hidden)]
 mod compat;
@@ -42,8 +42,9 @@ pub use compat::*;
 pub use contract::{
     bounds, capabilities, error, gate, listing, message, outcome, record, roster, store, watch,
 };
-// The state machines were released, so their paths stay. On a re-export, `deprecated` causes no warning. It
-// makes cargo-semver-checks go on comparing these items, which it would otherwise report as removed.
+// Published versions export the state machines, so their paths must stay. On a re-export, `deprecated` causes
+// no warning. It makes cargo-semver-checks go on comparing these items, which it would otherwise report as
+// removed.
 #[doc(hidden)]
 #[deprecated = "internal to leasehold"]
 pub use machines::{campaign, tenure, term_end};

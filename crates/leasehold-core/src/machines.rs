@@ -1,7 +1,7 @@
-//! The state machines of a lease, and the views of their state that a holder gets (`grant`, `standing`).
+//! The state machines of a lease, and a holder's read-only views of their state (`grant`, `standing`).
 //!
-//! A machine has no clock and does no I/O: it takes an event and the time, and returns actions for its caller
-//! to carry out.
+//! A state machine reads no clock and does no I/O: it takes an event and the time, and returns actions for
+//! its caller to carry out.
 
 pub mod campaign;
 pub mod grant;

@@ -1,4 +1,4 @@
-//! A store in memory: for tests, for examples, and for leases between the tasks of one process.
+//! An in-memory store: for tests, for examples, and for leases between the tasks of one process.
 //!
 //! Fencing works as in any other store. But the store ends with its process, and other processes cannot see
 //! it.
@@ -27,7 +27,7 @@ use std::{
 const WAKE_UP_LATENCY: Duration = Duration::from_millis(2);
 const NANOS_PER_MILLI: u64 = 1_000_000;
 
-/// A store in memory. Clones share the same store, which ends with the last clone.
+/// An in-memory store. Clones share the same store, which ends with the last clone.
 ///
 /// # Examples
 /// [`LeaseStore`](crate::LeaseStore) shows how to acquire and release a lease.
@@ -87,8 +87,9 @@ impl DriverStore<MemoryDriver> {
         Self::on(self.driver().clone())
     }
 
-    /// Ends the claims of `replica` that have a crash witness, as if its process had ended, and returns the
-    /// names of their leases. The next holders are told [`Crashed`](crate::Predecessor::Crashed).
+    /// Ends the claims of `replica` that asked for [crash detection](crate::AcquireRequest::crash_witness),
+    /// as if its process had ended, and returns the names of their leases. The next holders are told
+    /// [`Crashed`](crate::Predecessor::Crashed).
     ///
     /// The store runs in the same process as its holders, so it cannot detect a crash. The caller reports one
     /// with this function.

@@ -1,4 +1,4 @@
-//! Names, tokens and the other plain values of a lease.
+//! Names, fencing tokens and the other value types that describe a lease.
 
 pub mod claim;
 pub mod fence;

@@ -18,7 +18,7 @@ use std::time::Duration;
 pub enum Decision<A> {
     /// No change. The answer is only as current as the state that it was decided on.
     Answer(A),
-    /// No change, for this reason.
+    /// No change. The request fails with this error.
     Refuse(StoreErrorKind),
     /// Extend the claim by this time, counted from now.
     Extend(Duration, A),
@@ -177,7 +177,8 @@ impl Lease {
         }
     }
 
-    /// Ends the present claim. A lease that is reserved for a successor has no claim, and stays as it is.
+    /// Decides a forced release, which ends the current claim and records who forced it (`by`) and the
+    /// `reason`. A lease that is reserved for a successor has no claim, and stays as it is.
     pub fn force_release(&self, liveness: Liveness, by: &ReplicaId, reason: &str) -> Decision<Force> {
         if !liveness.is_live() {
             return Decision::Answer(Force::Vacant);
@@ -228,6 +229,7 @@ impl Lease {
             fence: Some(fence),
             owner: Owner::Nobody,
             predecessor: to_predecessor(Ended { fence, replica: holder.replica.clone(), work, trace }),
+            // Keep only the attempts of the last two terms.
             spent: std::iter::once(holder.attempt).chain(self.spent.first().copied()).collect(),
             note: None,
             shared: None,

@@ -5,8 +5,8 @@
 //!
 //! 1. Every change is a write, never an extension. So each is sent after the one before it was applied, and a
 //!    late one cannot shorten another sharer's time.
-//! 2. Every write that keeps the term gives it the whole `ttl_ms`, which covers each sharer that has not
-//!    left, dead or alive.
+//! 2. Every write that continues the term resets its expiry to the term's full ttl, which covers each sharer
+//!    that has not left, dead or alive.
 
 mod term;
 
@@ -25,8 +25,8 @@ use crate::{
 };
 use std::sync::Arc;
 
-/// No seat is added beyond this size. It is below an entry's limit of 4,096 bytes, because the counters in
-/// the record gain digits over time.
+/// The serialized size of a lease beyond which no seat is added. It is below an entry's limit of 4,096 bytes,
+/// because the counters in the record gain digits over time.
 const MAX_SEATED_BYTES: usize = 4_000;
 
 /// The time of a change, in milliseconds.
@@ -93,14 +93,14 @@ impl Lease {
         request: &AcquireRequest,
         floor: Option<Fence>,
     ) -> Decision<Acquire> {
-        let holder = AcquireRequest {
+        let placeholder_request = AcquireRequest {
             replica: ReplicaId::shared(),
             attempt: placeholder_attempt(request.attempt),
             floor,
             crash_witness: false,
             ..request.clone()
         };
-        match self.acquire(liveness, now.store, &holder) {
+        match self.acquire(liveness, now.store, &placeholder_request) {
             Decision::Write(new_term, Acquire::Granted(granted)) => {
                 let mut term = SharedTerm::default();
                 term.join(request.attempt, &request.replica, request.ttl, now.stamp);
@@ -239,7 +239,7 @@ impl Lease {
     }
 
     /// Builds the next state of a shared term that continues. Every such write goes through here, and so gets
-    /// the whole ttl.
+    /// the full ttl. If the entry is too large, the seats' ttls and timestamps are dropped.
     fn keep_shared(&self, mut term: SharedTerm) -> Box<Next> {
         term.prepare_write();
         let ttl = Some(term.ttl());
@@ -259,7 +259,7 @@ impl Lease {
 
 /// Derives the attempt id of the placeholder holder from the first sharer's.
 ///
-/// The ids have the same beginning, so that queues see which waiter was served. They must differ, or undoing
+/// The ids share a prefix, so that queues see which waiter was served. They must differ, or undoing
 /// the sharer's attempt would release all sharers.
 fn placeholder_attempt(first: AttemptId) -> AttemptId {
     let mut bytes = *first.as_bytes();

@@ -21,7 +21,8 @@ impl Lease {
         Self { format, ..lease }.validate()
     }
 
-    /// Like [`from_text`](Self::from_text), for a lease that is not written back.
+    /// Like [`from_text`](Self::from_text), for a lease that is not written back. Unknown fields are
+    /// discarded.
     pub(crate) fn read_only(text: &str) -> Result<Self, String> {
         Format::read_only::<Self>(text)?.validate()
     }
@@ -36,8 +37,9 @@ impl Lease {
 /// The serialized form of a [`Lease`].
 ///
 /// The sharers of a shared term are nested in the holder, although the public [`Holder`] has no field for
-/// them. Earlier versions of leasehold do not know this field. Inside the holder, they drop it when the term
-/// ends. At the top level they would preserve it, and a sharer could then join a later, exclusive term.
+/// them. Earlier versions of leasehold do not know this field. Because it is nested in the holder, they drop
+/// it when the term ends. At the top level they would preserve it, and a sharer could then join a later,
+/// exclusive term.
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "Lease", expecting = "struct Lease")]
 pub(super) struct StoredLease {

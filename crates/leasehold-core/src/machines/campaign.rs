@@ -11,8 +11,8 @@
 //! ```
 //!
 //! Waiters do not poll. They sleep until the watch reports a change, or until the leader's claim expires at
-//! the store. Then the first candidate in the roster asks at once and the others follow one step apart, so N
-//! waiters make O(1) requests per vacancy.
+//! the store. Then the first candidate in the roster asks at once and the others follow one `stride` apart,
+//! so N waiters make O(1) requests per vacancy.
 //!
 //! The *roster* is the store's ordered list of waiters, and a candidate's *rank* is its position there. An
 //! attempt is *unsettled* while it is unknown whether the store granted it. It is then repeated under the
@@ -85,21 +85,21 @@ enum Phase {
     },
     /// The record is being read, to learn whether the lease was renewed or is vacant.
     Reading,
-    /// This candidate lets those ahead of it go first, until `at`. If the vacancy was `seen`, it then asks
+    /// This candidate lets those ahead of it go first, until `at`. If `vacancy_seen` is set, it then asks
     /// for the lease. If the vacancy is only expected, it reads the record first.
     InTurn {
         at: Moment,
-        seen: bool,
+        vacancy_seen: bool,
     },
     Over,
 }
 
-/// A store that has not returned an error that needs an operator for this long counts as repaired.
+/// The store counts as repaired after this long without a [`Retry::AfterRepair`] error.
 const REPAIRED_AFTER: Duration = Duration::from_secs(30);
 /// How long a single try repeats a request whose answer was lost: enough to connect again, not to wait for an
 /// outage to end.
 const SETTLE_WITHIN: Duration = Duration::from_secs(5);
-/// Candidates of a higher rank share one time window, so that a vacancy does not stay open only to keep the
+/// Candidates beyond this rank share one time window, so that a vacancy does not stay open only to keep the
 /// order.
 const MAX_STRIDES: u32 = 16;
 /// The initial back-off after a failure of the store, unless the ttl is shorter.
@@ -255,7 +255,7 @@ impl Campaign {
             self.store_backoff.reset();
         }
         self.raise_floor(held.fence);
-        let expiry = self.expiry(now, held.remaining);
+        let expiry = self.next_check_at(now, held.remaining);
         self.last_obstacle = Some(Obstacle::Held(held.clone()));
         if self.is_single_try {
             self.give_up(Defeat::Busy(held), actions);
@@ -266,7 +266,7 @@ impl Campaign {
         if self.vacated_fence >= Some(held.fence) {
             // The term in this answer ended while the request was in flight, so do not wait for its expiry.
             let delay = if self.is_successor { Duration::ZERO } else { self.rank_delay() };
-            self.phase = Phase::InTurn { at: self.expiry(now, delay), seen: true };
+            self.phase = Phase::InTurn { at: self.next_check_at(now, delay), vacancy_seen: true };
         }
         if !self.is_enlisted {
             self.is_enlisted = true;
@@ -345,7 +345,7 @@ impl Campaign {
                 self.wait_for_expiry(now, record, successor, record.counter);
             }
             // Reserved for us: the store grants it to no other replica, so there is no order to keep.
-            LeaseState::Reserved { .. } => self.phase = Phase::InTurn { at: now, seen: true },
+            LeaseState::Reserved { .. } => self.phase = Phase::InTurn { at: now, vacancy_seen: true },
             LeaseState::Vacant => self.on_vacancy(now, record.counter),
         }
     }
@@ -363,20 +363,22 @@ impl Campaign {
             let reserved = matches!(record.state, LeaseState::Reserved { .. });
             self.last_obstacle = Some(Obstacle::Held(Held { by: owner.clone(), fence, remaining, reserved }));
         }
-        self.phase = Phase::Waiting { expiry: self.expiry(now, remaining) };
+        self.phase = Phase::Waiting { expiry: self.next_check_at(now, remaining) };
     }
 
     /// Schedules this candidate's turn to ask for a vacant lease, whose last fencing token was `counter`.
     fn on_vacancy(&mut self, now: Moment, counter: Option<Fence>) {
         // If the counter is below the floor, either this observation is outdated or the store lost its
         // counter. The vacancy then does not count as seen, so the record is read before the next request.
-        let seen = counter >= self.floor;
+        let vacancy_seen = counter >= self.floor;
         self.phase = match self.phase {
             // Observing the vacancy again must not delay our turn.
-            Phase::InTurn { at, seen: was_seen } => Phase::InTurn { at, seen: seen || was_seen },
+            Phase::InTurn { at, vacancy_seen: was_vacancy_seen } => {
+                Phase::InTurn { at, vacancy_seen: vacancy_seen || was_vacancy_seen }
+            }
             // Our turn had already come; we were only reading the record.
-            Phase::Reading => Phase::InTurn { at: now, seen: true },
-            _ => Phase::InTurn { at: now.after(self.rank_delay()), seen },
+            Phase::Reading => Phase::InTurn { at: now, vacancy_seen: true },
+            _ => Phase::InTurn { at: now.after(self.rank_delay()), vacancy_seen },
         };
     }
 
@@ -388,16 +390,16 @@ impl Campaign {
                 self.is_successor = true;
             }
             Phase::Waiting { .. } | Phase::Reading | Phase::InTurn { .. } => {
-                self.phase = Phase::InTurn { at: now, seen: true };
+                self.phase = Phase::InTurn { at: now, vacancy_seen: true };
             }
             Phase::Pausing { .. } | Phase::Over => {}
         }
     }
 
-    /// Returns when the holder's claim expires. A store that keeps answering "expires now" would be asked in
-    /// a hot loop, so the delay grows. The first few delays are tiny, so that a lease about to expire is
-    /// still taken promptly.
-    fn expiry(&mut self, now: Moment, remaining: Duration) -> Moment {
+    /// Returns when to check the lease again, normally after `remaining`. A store that keeps answering
+    /// "expires now" would be asked in a hot loop, so the delay grows. The first few delays are tiny, so that
+    /// a lease about to expire is still taken promptly.
+    fn next_check_at(&mut self, now: Moment, remaining: Duration) -> Moment {
         if remaining >= IMMINENT_EXPIRY.min(self.timing.ttl() / 4) {
             self.expiry_backoff.reset();
             return now.after(remaining);
@@ -407,13 +409,13 @@ impl Campaign {
 
     /// Returns how long to let the candidates before us go first.
     fn rank_delay(&mut self) -> Duration {
-        let steps = u32::try_from(self.rank).unwrap_or(u32::MAX);
-        if steps == 0 {
+        let strides = u32::try_from(self.rank).unwrap_or(u32::MAX);
+        if strides == 0 {
             return Duration::ZERO;
         }
         let spread =
-            if steps > MAX_STRIDES { self.stride.saturating_mul(MAX_STRIDES) } else { self.stride / 2 };
-        self.stride.saturating_mul(steps.min(MAX_STRIDES)).saturating_add(self.store_backoff.jitter(spread))
+            if strides > MAX_STRIDES { self.stride.saturating_mul(MAX_STRIDES) } else { self.stride / 2 };
+        self.stride.saturating_mul(strides.min(MAX_STRIDES)).saturating_add(self.store_backoff.jitter(spread))
     }
 
     /// Handles the deadlines that have passed, and schedules the next wake-up.
@@ -432,15 +434,17 @@ impl Campaign {
         if let Phase::Waiting { expiry } = self.phase
             && now >= expiry
         {
-            self.phase = Phase::InTurn { at: now.after(self.rank_delay()), seen: false };
+            self.phase = Phase::InTurn { at: now.after(self.rank_delay()), vacancy_seen: false };
         }
 
         match self.phase {
             Phase::Pausing { until, last_attempt } if now >= until => {
                 self.send_acquire(last_attempt, actions);
             }
-            Phase::InTurn { at, seen: true } if now >= at => self.send_acquire(LastAttempt::Settled, actions),
-            Phase::InTurn { at, seen: false } if now >= at => {
+            Phase::InTurn { at, vacancy_seen: true } if now >= at => {
+                self.send_acquire(LastAttempt::Settled, actions);
+            }
+            Phase::InTurn { at, vacancy_seen: false } if now >= at => {
                 self.phase = Phase::Reading;
                 actions.push(Action::ReadRecord);
             }

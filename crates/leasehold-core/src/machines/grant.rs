@@ -187,11 +187,11 @@ impl Grant {
 
     /// Returns the grant whose trust ends first. Among ended grants, a lost one comes before a released one,
     /// because the loss is the cause.
-    fn weakest(&self) -> &GrantState {
+    fn first_to_end(&self) -> &GrantState {
         let Some(all) = &self.all else { return &self.state };
-        let order =
+        let sort_key =
             |grant: &&Self| (grant.trusted_until(), grant.cause().is_some_and(LostCause::is_voluntary));
-        &all.iter().min_by_key(order).unwrap_or(self).state
+        &all.iter().min_by_key(sort_key).unwrap_or(self).state
     }
 
     /// Returns the fencing token, to be sent with every write.
@@ -274,15 +274,16 @@ impl Grant {
         }
     }
 
-    /// Returns why the term is over, if it is.
+    /// Returns the cause that was passed to [`GrantWriter::end`]. Until that call it is `None`, even if the
+    /// deadline has passed.
     #[must_use]
     pub fn cause(&self) -> Option<&LostCause> {
-        self.weakest().cause.get()
+        self.first_to_end().cause.get()
     }
 
     #[cold]
     fn to_lost(&self) -> Lost {
-        let GrantState { claim, cause, .. } = self.weakest();
+        let GrantState { claim, cause, .. } = self.first_to_end();
         Lost {
             name: claim.name.clone(),
             fence: claim.fence,

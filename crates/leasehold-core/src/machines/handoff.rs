@@ -1,7 +1,7 @@
 //! The protocol of a [handoff](crate::handoff).
 //!
-//! Two pure state machines, [`TermEnd`](crate::term_end::TermEnd) and [`Successor`], exchange
-//! [`HandoffMessage`]s.
+//! Two pure state machines, the leader's [`TermEnd`](crate::term_end::TermEnd) and the candidate's
+//! [`Successor`], exchange [`HandoffMessage`]s.
 //!
 //! # Map
 //! * [`Ask`] and [`Plan`]: the request for a handoff, and how long each step may take.
@@ -9,7 +9,7 @@
 //!   handoff by message; [`follow`]: subscribing to the handoffs of a term.
 //! * [`Preference`]: when leadership moves to a candidate of higher priority without a request.
 //! * [`Ending`]: how a handoff ended. The leader's side is part of the [end of a term](crate::term_end).
-//! * [`Successor`] with [`successor::Event`] and [`successor::Action`].
+//! * [`Successor`]: the candidate's side, which turns [`successor::Event`]s into [`successor::Action`]s.
 
 pub mod ask;
 pub mod ending;

@@ -22,8 +22,8 @@ pub enum Standing {
         /// What went wrong.
         cause: JeopardyCause,
     },
-    /// The lease is held, and is being handed over. This is the latest step. Renewals continue until the
-    /// worker has ended. The stream ends with the release; events report which replica took over.
+    /// The lease is held, and is being handed over. `step` is the handoff's latest step. Renewals continue
+    /// until the worker has ended. The stream ends with the release; events report which replica took over.
     HandingOver {
         /// The end of trust.
         until: Moment,
@@ -94,7 +94,8 @@ pub enum LostCause {
     /// released, and expires.
     #[error("the worker did not end in time; its lease was not released, and expires")]
     Overrun,
-    /// The database session that held the lock ended, or could not be proved in time. The text says which.
+    /// The database session that held the lock ended, or could not be confirmed to be alive in time. The text
+    /// says which.
     #[error("its session has ended: {0}")]
     SessionEnded(Arc<str>),
     /// This replica released the lease.

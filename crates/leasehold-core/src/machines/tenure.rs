@@ -11,8 +11,8 @@
 //!            └──────────► Over ◄──────┘
 //! ```
 //!
-//! The machine is pure: each event comes with the present time, and the answer is a list of actions. The
-//! renewer runs it.
+//! The machine is pure: each event comes with the present time, and the result is a list of actions for the
+//! caller to carry out. A *tenure* tracks one term, an unbroken hold of the lease.
 //!
 //! The *end of trust* is the local deadline until which the holder may rely on the lease. The lease is in
 //! *jeopardy* from a failed renewal to the next successful one. If only the grace period is left before the
@@ -140,7 +140,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 impl Tenure {
     /// Begins a tenure whose acquire was sent at `sent` and answered at `now`, with `remaining` left by the
-    /// store's clock.
+    /// store's clock. `seed` seeds the jitter of retries.
     ///
     /// Trust is counted from `sent`, because the store may have started the ttl at any time after it. If the
     /// answer came too late to be trusted, the tenure is over immediately, and only that is announced.
@@ -283,9 +283,9 @@ impl Tenure {
     fn on_failure(&mut self, now: Moment, cause: JeopardyCause, actions: &mut Vec<Action>) {
         // Wait at most a third of the remaining trust, so that more attempts fit. The minimum prevents a hot
         // loop.
-        let floor = (self.timing.renew_every() / 16).clamp(MIN_RETRY_FLOOR, MAX_RETRY_FLOOR);
+        let min_delay = (self.timing.renew_every() / 16).clamp(MIN_RETRY_FLOOR, MAX_RETRY_FLOOR);
         let remaining_trust = self.trusted_until.since(now);
-        let delay = self.backoff.next_delay().min(remaining_trust / 3).max(floor);
+        let delay = self.backoff.next_delay().min(remaining_trust / 3).max(min_delay);
         self.next_attempt = now.after(delay);
 
         let is_announced = self.jeopardy.as_ref().is_some_and(|previous| same_kind(previous, &cause));
@@ -361,8 +361,8 @@ impl Tenure {
     }
 
     fn next_deadline(&self) -> Moment {
-        let next_try = self.in_flight.map_or(self.next_attempt, |attempt| attempt.give_up_at);
-        let deadline = next_try.min(self.trusted_until);
+        let renewal_deadline = self.in_flight.map_or(self.next_attempt, |attempt| attempt.give_up_at);
+        let deadline = renewal_deadline.min(self.trusted_until);
         self.last_call_at().map_or(deadline, |at| deadline.min(at))
     }
 

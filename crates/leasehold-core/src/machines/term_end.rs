@@ -19,8 +19,8 @@
 //! A lease is released only after its worker has ended (I6 in `docs/invariants.md`): [`Action::Release`]
 //! never comes before [`Event::WorkerJoined`]. Renewals continue until then.
 //!
-//! This file has the steps of every end. `term_end/search.rs` and `term_end/handoff.rs` have those that a
-//! handoff adds.
+//! This file has the transitions that all terms share. Those specific to a handoff are in
+//! `term_end/search.rs` and `term_end/handoff.rs`.
 
 mod event;
 mod handoff;
@@ -72,8 +72,8 @@ impl Term {
     }
 }
 
-/// What [`Transition::stop_working`] found.
-enum Worker {
+/// What [`Transition::exit_running_state`] found.
+enum WorkerStatus {
     /// The worker was running. Contains the handoff in progress, if any.
     WasRunning(Option<Box<Handoff>>),
     /// The worker had already ended or been killed. Contains the unchanged state.
@@ -101,7 +101,7 @@ impl TermEnd {
         self.state.phase()
     }
 
-    /// Returns when the time of the handoff in progress is over.
+    /// Returns the deadline of the handoff in progress.
     #[must_use]
     pub fn handoff_deadline(&self) -> Option<Moment> {
         self.state.handoff().map(|handoff| handoff.until)
@@ -145,8 +145,8 @@ impl TermEnd {
     }
 
     /// Ends the term within the time of `ask`, and hands over to any candidate that is ready within `limits`.
-    /// A search that is under way goes on, with the candidates of a new [`Action::ReadCandidates`]. Of
-    /// several calls, the shortest times count.
+    /// A search that is under way goes on, with the candidates of a new [`Action::ReadCandidates`]. If called
+    /// repeatedly, the shortest limits apply.
     #[doc(hidden)]
     pub fn depart(&mut self, now: Moment, id: HandoffId, ask: Ask, limits: SearchLimits) -> Vec<Action> {
         self.apply(now, |transition, state| transition.depart(state, id, ask, limits))
@@ -310,45 +310,45 @@ impl Transition<'_> {
     }
 
     fn on_worker_ended(&mut self, state: State) -> State {
-        match self.stop_working(state) {
+        match self.exit_running_state(state) {
             // Tasks that the worker started are killed and joined too.
-            Worker::WasRunning(handoff) => self.kill(handoff),
-            Worker::AlreadyStopped(State::Reporting { handoff, .. }) => {
+            WorkerStatus::WasRunning(handoff) => self.kill(handoff),
+            WorkerStatus::AlreadyStopped(State::Reporting { handoff, .. }) => {
                 self.stop_renewer_and_release(Renewer::Running, handoff)
             }
-            Worker::AlreadyStopped(state) => state,
+            WorkerStatus::AlreadyStopped(state) => state,
         }
     }
 
     fn on_worker_joined(&mut self, state: State) -> State {
-        match self.stop_working(state) {
-            Worker::WasRunning(handoff) => {
+        match self.exit_running_state(state) {
+            WorkerStatus::WasRunning(handoff) => {
                 State::Reporting { until: self.now.after(self.term.plan.join), handoff }
             }
-            Worker::AlreadyStopped(State::Joining { renewer, handoff, .. }) => {
+            WorkerStatus::AlreadyStopped(State::Joining { renewer, handoff, .. }) => {
                 self.stop_renewer_and_release(renewer, handoff)
             }
-            Worker::AlreadyStopped(state) => state,
+            WorkerStatus::AlreadyStopped(state) => state,
         }
     }
 
     /// Handles the loss of the claim. The worker must end, whether or not the renewer still runs.
     fn on_lost(&mut self, state: State, renewer: Renewer) -> State {
         let join_deadline = self.now.after(self.term.plan.join_after_loss);
-        match self.stop_working(state) {
-            Worker::WasRunning(handoff) => {
+        match self.exit_running_state(state) {
+            WorkerStatus::WasRunning(handoff) => {
                 self.fail_handoff(handoff);
                 self.actions.push(Action::KillWorker);
                 let until = Some(join_deadline);
                 State::Joining { since: self.now, until, renewer, handoff: None }
             }
-            Worker::AlreadyStopped(State::Joining { since, until, renewer: last_known, handoff }) => {
+            WorkerStatus::AlreadyStopped(State::Joining { since, until, renewer: last_known, handoff }) => {
                 self.fail_handoff(handoff);
                 let until = until.map(|until| until.min(join_deadline));
                 let renewer = if last_known == Renewer::Ended { Renewer::Ended } else { renewer };
                 State::Joining { since, until, renewer, handoff: None }
             }
-            Worker::AlreadyStopped(State::Reporting { handoff, until }) => {
+            WorkerStatus::AlreadyStopped(State::Reporting { handoff, until }) => {
                 self.fail_handoff(handoff);
                 if renewer == Renewer::Running {
                     State::Reporting { until, handoff: None }
@@ -357,7 +357,7 @@ impl Transition<'_> {
                 }
             }
             // The worker has ended. The release is conditional on the claim, so the store's answer decides.
-            Worker::AlreadyStopped(state) => state,
+            WorkerStatus::AlreadyStopped(state) => state,
         }
     }
 
@@ -370,13 +370,13 @@ impl Transition<'_> {
 
     /// Leaves any state in which the worker runs. A search for a successor ends, and its proposals are
     /// withdrawn.
-    fn stop_working(&mut self, state: State) -> Worker {
+    fn exit_running_state(&mut self, state: State) -> WorkerStatus {
         match state {
-            State::Leading => Worker::WasRunning(None),
-            State::Searching(search) => Worker::WasRunning(Some(self.end_search(*search))),
-            State::Quiescing { handoff, .. } => Worker::WasRunning(handoff),
-            State::Resuming { handoff, .. } => Worker::WasRunning(Some(handoff)),
-            state => Worker::AlreadyStopped(state),
+            State::Leading => WorkerStatus::WasRunning(None),
+            State::Searching(search) => WorkerStatus::WasRunning(Some(self.end_search(*search))),
+            State::Quiescing { handoff, .. } => WorkerStatus::WasRunning(handoff),
+            State::Resuming { handoff, .. } => WorkerStatus::WasRunning(Some(handoff)),
+            state => WorkerStatus::AlreadyStopped(state),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The entries of the store in memory, and their subscriptions.
+//! The entries of the in-memory store, and their subscriptions.
 //!
 //! No timer removes entries. Each read checks for expiry, and an occasional write sweeps the expired entries
 //! away. Entries of permanent collections, such as leases, are kept after they expire.
@@ -161,7 +161,7 @@ impl Entries {
                 };
                 self.stored.insert(swap.key.clone(), stored);
                 self.notify(&swap.key);
-                self.sweep();
+                self.sweep_if_due();
             }
         }
         Swapped::Done(self.writes.to_string().into())
@@ -179,8 +179,9 @@ impl Entries {
         });
     }
 
-    /// Removes expired entries. This runs so rarely that its cost per write is constant.
-    fn sweep(&mut self) {
+    /// Removes expired entries. The interval grows with the store, so the amortized cost per write is
+    /// constant.
+    fn sweep_if_due(&mut self) {
         if self.writes >= self.sweep_at {
             let now = self.now;
             self.stored.retain(|key, stored| key.collection.is_permanent() || stored.liveness(now).is_live());

@@ -5,7 +5,7 @@ use crate::driver::{DriverError, Event, Subscription, Topic};
 use std::sync::Arc;
 use tokio::sync::Notify;
 
-/// The changes of a [`MemoryDriver`].
+/// A subscription to the changes of a [`MemoryDriver`].
 #[derive(Debug)]
 pub struct MemorySubscription {
     driver: MemoryDriver,
@@ -20,13 +20,13 @@ impl MemorySubscription {
         Self { driver, waker }
     }
 
-    /// Runs `act` under the store's lock on this subscription's [`Listener`], which has its topics and queued
+    /// Runs `f` under the store's lock on this subscription's [`Listener`], which has its topics and queued
     /// changes. The listener stays registered for as long as the subscription exists.
-    fn with_listener<T>(&self, act: impl FnOnce(&mut Listener) -> T) -> Option<T> {
+    fn with_listener<T>(&self, f: impl FnOnce(&mut Listener) -> T) -> Option<T> {
         let mut entries = self.driver.entries();
         let listener =
             entries.listeners.iter_mut().find(|listener| listener.waker.as_ptr() == Arc::as_ptr(&self.waker));
-        listener.map(act)
+        listener.map(f)
     }
 }
 

@@ -10,7 +10,8 @@ use std::{fmt, time::Duration};
 /// A random 128-bit number that distinguishes one acquisition from every other, even if names are reused.
 ///
 /// The same attempt id always gets the same answer: if the reply to an acquire was lost, asking again with
-/// the same id settles it. It is the only secret of a claim: `Debug` and `Display` show 8 hex digits.
+/// the same id reveals the outcome. The id is the only secret of a claim, so `Debug` and `Display` show only
+/// its first 8 hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Deserialize)]
 #[serde(try_from = "String")]
 pub struct AttemptId([u8; 16]);
@@ -172,15 +173,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_attempt_id_survives_its_hex_form_and_shows_only_a_quarter() {
+    fn attempt_id_round_trips_as_hex_and_is_displayed_truncated() {
         let id = AttemptId::random();
         assert_eq!(AttemptId::from_hex(&id.to_hex()), Some(id));
         assert_eq!(format!("{id}").len(), 8);
         assert!(!format!("{id:?}").contains(&id.to_hex()));
         let signed = format!("+{}", "a".repeat(31));
-        for damaged in ["", "zz", &"g".repeat(32), &"é".repeat(16), &"a".repeat(33), &"A".repeat(32), &signed]
+        for invalid in ["", "zz", &"g".repeat(32), &"é".repeat(16), &"a".repeat(33), &"A".repeat(32), &signed]
         {
-            assert_eq!(AttemptId::from_hex(damaged), None);
+            assert_eq!(AttemptId::from_hex(invalid), None);
         }
     }
 }

@@ -119,17 +119,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_next_fence_is_above_the_store_and_above_whoever_remembers_more() {
-        let f = |n| Fence::new(n).ok();
-        assert_eq!(Fence::after(None, None), f(1));
-        assert_eq!(Fence::after(f(7), None), f(8));
-        assert_eq!(Fence::after(None, f(41)), f(42), "a store that lost its counter is repaired");
-        assert_eq!(Fence::after(f(7), f(3)), f(8));
-        assert_eq!(Fence::after(f(Fence::MAX.get()), None), None, "exhausted, never wrapped");
+    fn next_fence_exceeds_counter_and_floor() {
+        let fence = |n| Fence::new(n).ok();
+        assert_eq!(Fence::after(None, None), fence(1));
+        assert_eq!(Fence::after(fence(7), None), fence(8));
+        assert_eq!(Fence::after(None, fence(41)), fence(42), "a store that lost its counter is repaired");
+        assert_eq!(Fence::after(fence(7), fence(3)), fence(8));
+        assert_eq!(Fence::after(fence(Fence::MAX.get()), None), None, "exhausted, never wrapped");
     }
 
     #[test]
-    fn damaged_numbers_are_not_fences() {
+    fn rejects_out_of_range_numbers() {
         for n in [0, 1 << 53, u64::MAX] {
             assert_eq!(Fence::new(n), Err(FenceRangeError(n)));
         }

@@ -234,7 +234,7 @@ impl ReplicaId {
         self.as_str() == SHARED
     }
 
-    /// Generates an id of the form `process id-8 hex digits`, for a process without a configured name.
+    /// Generates an id of the form `<pid>-<8 random hex digits>`, for a process without a configured name.
     ///
     /// # Panics
     /// If the operating system's random number generator fails, like
@@ -252,7 +252,7 @@ mod tests {
 
     /// The conformance suite tests names that are unusual in other ways.
     #[test]
-    fn names_that_only_look_like_secrets_are_ordinary() {
+    fn accepts_names_that_only_resemble_credentials() {
         for text in [
             "'\"",
             "user:alice@example.com",
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_store_can_keep_is_refused_with_its_reason() {
+    fn rejects_empty_names_long_names_and_control_characters() {
         assert_eq!(LeaseName::new(""), Err(NameError::Empty { what: "lease" }));
         assert_eq!(LeaseName::new("é".repeat(101)), Err(NameError::TooLong { what: "lease", bytes: 202 }));
         for (text, found, at) in

@@ -1,7 +1,7 @@
 //! Keeps the topics of the driver's subscription in step with the open watches and inboxes.
 //!
 //! A watch of all leases needs [`Topic::Leases`], which makes the topics of single leases redundant. Those
-//! are removed then, unless the store sends no events for `Topic::Leases`, and it has to be polled.
+//! are then removed, unless `Topic::Leases` delivers no events and the leases must be polled.
 
 use super::{inboxes::Inboxes, refusals::Refusals, watches::Watches};
 use crate::{
@@ -20,7 +20,7 @@ pub(super) struct Topics {
     leases: BTreeSet<Topic>,
     /// The subscribed topics of the holders' sessions.
     sessions: BTreeSet<Topic>,
-    /// The leases whose topics may have to be added or removed; `None` if that may be all.
+    /// The leases whose topics may have to be added or removed; `None` if all leases must be compared.
     changed: Option<BTreeSet<LeaseName>>,
     /// The topics that the store has refused. They stay in the sets above as if they were subscribed, so
     /// that each update does not ask for them again.
@@ -70,9 +70,9 @@ impl Topics {
             return Ok(false);
         }
 
-        let was_polling = self.polls_leases(subscription);
+        let was_polling = self.must_poll_leases(subscription);
         let mut result = self.try_to_update(subscription, watches, inboxes).await;
-        if result.is_ok() && self.polls_leases(subscription) && !was_polling {
+        if result.is_ok() && self.must_poll_leases(subscription) && !was_polling {
             // The per-lease topics were replaced by the topic for all leases, which the store has refused.
             // Subscribe to them again.
             self.has_gap = true;
@@ -87,7 +87,7 @@ impl Topics {
 
     /// Returns whether [`Topic::Leases`] delivers no events, because the driver polls it or the store refuses
     /// it.
-    fn polls_leases(&self, subscription: &dyn DynSubscription) -> bool {
+    fn must_poll_leases(&self, subscription: &dyn DynSubscription) -> bool {
         subscription.polls_leases() || self.refusals.get(&Topic::Leases).is_some()
     }
 
@@ -105,14 +105,14 @@ impl Topics {
         }
         let others = Difference::between(&self.others, &required_topics);
 
-        let all_leases_covered = watches.watches_all() && !self.polls_leases(subscription);
+        let all_leases_covered = watches.watches_all() && !self.must_poll_leases(subscription);
         let leases = self.lease_difference(watches, all_leases_covered);
 
-        let both = Difference {
+        let combined = Difference {
             add: others.add.iter().chain(&leases.add).cloned().collect(),
             remove: others.remove.iter().chain(&leases.remove).cloned().collect(),
         };
-        self.refusals.update(subscription, &both.add, &both.remove).await?;
+        self.refusals.update(subscription, &combined.add, &combined.remove).await?;
         others.apply(&mut self.others);
         leases.apply(&mut self.leases);
         // While every lease is covered, single leases are not tracked.
@@ -151,7 +151,7 @@ impl Topics {
             && pairs.all(|(topic, required_id)| matches!(topic, Topic::Session(id) if id == *required_id))
     }
 
-    /// Sets the sessions whose end is reported.
+    /// Subscribes to the end of exactly these `sessions`, which should be sorted.
     pub(super) async fn update_sessions(
         &mut self,
         subscription: &mut dyn DynSubscription,

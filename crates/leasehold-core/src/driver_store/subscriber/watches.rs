@@ -159,8 +159,8 @@ impl Watches {
         self.index.is_watched_by_name(name)
     }
 
-    /// Takes the leases whose watches by name have begun or ended since the last call, so that the caller
-    /// need not compare all topics of its subscription.
+    /// Takes the leases that gained their first named watch, or lost their last one, since the last call, so
+    /// that the caller need not compare all topics of its subscription.
     pub(super) fn take_changed(&mut self) -> BTreeSet<LeaseName> {
         std::mem::take(&mut self.index.changed)
     }
@@ -198,8 +198,8 @@ impl Watches {
         self.needs_listing
     }
 
-    /// Returns whether any lease of a scope must still be read. A [live](Scope::Live) scope does not promise
-    /// present states.
+    /// Returns whether any lease of a scope must still be read. A [live](Scope::Live) scope is never unread,
+    /// because it does not guarantee an initial snapshot.
     pub(super) fn is_unread(&self, scope: &Scope) -> bool {
         match scope {
             Scope::All => self.needs_listing || !self.unread.is_empty(),
@@ -225,7 +225,7 @@ impl Watches {
         self.last_reports.get(&record.name).is_none_or(|report| report.progress <= Progress::of(record))
     }
 
-    /// Reports the state of a lease to its watches.
+    /// Reports the state of a lease to its watches. `session` is the holder's, if the lease ends with it.
     pub(super) fn publish(&mut self, record: LeaseRecord, session: Option<SessionId>) {
         let name = record.name.clone();
         self.damaged.remove(&name);

@@ -1,8 +1,8 @@
 //! The stored part of a shared term: its seats, and the ttl that they need.
 //!
 //! In a shared term, several *sharers* hold a lease together, like the readers of a read-write lock. Each has
-//! an entry in the record, called its *seat*. The store expires the term as a whole, so the term's ttl must
-//! be the longest that any sharer relies on.
+//! a *seat* in the stored lease, usually with a [`SeatRecord`] of its ttl and last write. The store expires
+//! the term as a whole, so the term's ttl must be the longest that any sharer relies on.
 
 use crate::{AttemptId, ReplicaId};
 use serde::{Deserialize, Serialize};
@@ -26,7 +26,7 @@ pub(in crate::lease) struct SharedTerm {
     /// The ttl and the last write of each seat. A seat that version 0.1.8 added has no record.
     #[serde(default, rename = "own", skip_serializing_if = "BTreeMap::is_empty")]
     records: BTreeMap<AttemptId, SeatRecord>,
-    /// Counts those writes that were joins or releases. Each write of version 0.1.8 counts as a renewal.
+    /// How many of `writes` were joins or releases. Each write of version 0.1.8 counts as a renewal.
     #[serde(default, rename = "visits", skip_serializing_if = "is_zero")]
     membership_changes: u64,
     /// Whether records were dropped to make room for seats.
@@ -73,7 +73,7 @@ impl SharedTerm {
         })
     }
 
-    /// Returns the replicas of the seats whose records are overdue, in order.
+    /// Returns the replicas of the seats whose records are overdue, sorted by id.
     pub(super) fn overdue_seats(&self, now_ms: u64) -> Vec<ReplicaId> {
         let overdue = self.records.iter().filter(|(_, record)| record.is_overdue(now_ms));
         let mut replicas: Vec<_> = overdue.filter_map(|(seat, _)| self.seats.get(seat).cloned()).collect();

@@ -23,10 +23,11 @@ pub struct Config {
     pub timing: Timing,
     /// How long to campaign.
     pub patience: Patience,
-    /// The delay between two neighbouring ranks when the lease becomes vacant: the time in which a waiter
-    /// usually learns that another one took it.
+    /// The delay between the requests of consecutive waiters when the lease becomes vacant. It should be the
+    /// time in which a waiter usually learns that another one has acquired the lease.
     pub stride: Duration,
-    /// The highest fencing token of this lease that this process has ever seen.
+    /// The highest fencing token of this lease that this process has ever seen. The store must issue a higher
+    /// one.
     pub floor: Option<Fence>,
     /// Seeds the jitter.
     pub seed: u64,

@@ -13,7 +13,7 @@ pub enum Defeat {
     /// The lease was not won within the time limit.
     #[error("the time limit has passed; {}", .last.as_ref().map_or_else(|| "no answer came".to_owned(), ToString::to_string))]
     TimedOut {
-        /// The last obstacle.
+        /// The last obstacle, or `None` if the store never answered.
         last: Option<Obstacle>,
     },
     /// The store cannot be used.
@@ -35,7 +35,7 @@ impl Defeat {
     }
 }
 
-/// What stood in the way of a candidate.
+/// Why an attempt to acquire the lease failed.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Obstacle {

@@ -19,7 +19,7 @@ pub enum Event {
     Observed(LeaseRecord),
     /// The record could not be read.
     ReadFailed(StoreError),
-    /// The number of candidates ahead of this one in the roster.
+    /// The number of candidates ahead of this one in the roster, the store's ordered list of waiters.
     Ranked(usize),
     /// The holder reports that it released the lease in our favour. This is not a grant and may be outdated;
     /// only a request can tell.
@@ -43,7 +43,7 @@ pub enum Action {
     Enlist,
     /// Send [`Event::Wake`] at this moment. A later `WakeAt` replaces an earlier one.
     WakeAt(Moment),
-    /// The lease is ours. This is the last action.
+    /// The lease was acquired. This is the last action.
     Won {
         /// When the granted request was sent.
         sent: Moment,

@@ -4,7 +4,7 @@ use super::HandoffId;
 use crate::{ReplicaId, TraceContext};
 use std::{sync::Arc, time::Duration};
 
-/// A request that the leader hand over.
+/// A request for the leader to hand over its lease.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Ask {
     /// The replica that should take over.
@@ -16,7 +16,7 @@ pub struct Ask {
     /// What the leader does if no candidate takes over.
     pub otherwise: Otherwise,
     /// How long leadership then stays with the successor, even if another candidate is
-    /// [preferred](super::Preference). For handoffs that an operator requested; zero otherwise.
+    /// [preferred](super::Preference). It is zero unless an operator requested the handoff.
     pub stay: Duration,
     /// The requester, in readable form.
     pub by: Arc<str>,

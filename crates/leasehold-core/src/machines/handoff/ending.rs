@@ -16,12 +16,12 @@ pub enum Ending {
     /// The old leader still leads, under the same fencing token, and its worker continues.
     Aborted(Kept),
     /// The old leader no longer leads, and the successor is not known to lead. Any candidate may lead as soon
-    /// as the store grants the lease.
+    /// as the store grants the lease. This includes a lease that was lost or left to expire.
     Released(Vacated),
 }
 
 impl Ending {
-    /// Returns the outcome's name: `done`, `aborted`, `vacated`.
+    /// Returns the outcome's name: `done`, `aborted`, or `vacated` for [`Released`](Self::Released).
     #[must_use]
     pub const fn as_str(&self) -> &'static str {
         match self {
@@ -69,7 +69,7 @@ pub enum Kept {
     Withdrawn,
 }
 
-/// Why no leader is known.
+/// Why the successor is not known to lead, although the old leader's term has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum Vacated {

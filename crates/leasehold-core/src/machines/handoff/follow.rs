@@ -25,10 +25,10 @@ pub fn encode(lease: &LeaseName, from: &ReplicaId) -> Message {
     }
 }
 
-/// Checks that this program supports the message's version. The body has no other content.
+/// Validates the kind, size and version of a subscription message. The body has no other content.
 ///
 /// # Errors
-/// [`Unreadable`]. Ignore the message then.
+/// [`Unreadable`] if a check fails. The caller should ignore the message.
 pub fn decode(message: &Message) -> Result<(), Unreadable> {
     if &*message.kind != FOLLOW {
         return Err(Unreadable::NotOurs);

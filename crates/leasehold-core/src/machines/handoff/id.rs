@@ -24,10 +24,10 @@ impl HandoffId {
         Self(number)
     }
 
-    /// Derives the id of a proposal to a candidate that has already had `earlier` proposals in this handoff.
+    /// Derives the id of a proposal to a candidate that has already had `prior_proposals` in this handoff.
     /// A candidate ignores an id that it has declined, so each proposal needs a new one.
-    pub(crate) const fn of_repetition(self, earlier: usize) -> Self {
-        Self(self.0.wrapping_add(earlier as u128))
+    pub(crate) const fn of_repetition(self, prior_proposals: usize) -> Self {
+        Self(self.0.wrapping_add(prior_proposals as u128))
     }
 
     /// Parses the 32 lower-case hex digits that `Display` writes; `None` for anything else.

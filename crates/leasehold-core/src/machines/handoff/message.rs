@@ -34,7 +34,7 @@ pub enum MessageKind {
     },
     /// From the successor: it will take over as soon as the lease is released.
     Ready,
-    /// From the successor: it will not take over, or no longer.
+    /// From the successor: it refuses to take over, or withdraws an earlier [`Ready`](Self::Ready).
     Decline {
         /// The reason, in readable form. Cut to [`MAX_WHY_BYTES`](super::wire::MAX_WHY_BYTES) when it is
         /// sent.
@@ -50,8 +50,8 @@ pub enum MessageKind {
     },
     /// From the leader: it continues to lead, or has asked another candidate.
     Abort,
-    /// From the successor: [`Ready`](Self::Ready), and its worker has a start that can take time or fail. The
-    /// leader then waits longer for the first report of it.
+    /// From the successor: like [`Ready`](Self::Ready), but its worker may be slow to start, or fail to. The
+    /// leader therefore waits longer for the first progress report.
     ReadyToStart,
     /// From the successor: it has acquired the lease, and its worker is still starting. Repeated while that
     /// lasts.

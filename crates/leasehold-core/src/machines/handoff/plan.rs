@@ -13,8 +13,8 @@ pub struct Plan {
     /// How long to wait for a new candidate to appear in the roster. The roster is read repeatedly while it
     /// has no candidate to ask.
     pub enlist: Duration,
-    /// How long a candidate may take to answer, or to report that it warms up, before the next is asked as
-    /// well.
+    /// How long a candidate may take to answer, or to report that it is warming up, before the next is asked
+    /// as well.
     pub answer: Duration,
     /// How long the worker may take to finish its unit of work in a handoff. This much of a request's
     /// `within` is reserved for the worker, but at most half of it. The worker also gets the time that the
@@ -34,7 +34,7 @@ pub struct Plan {
 }
 
 /// The lower bound of each step.
-const SHORTEST: Duration = Duration::from_millis(1);
+const MIN_STEP_TIMEOUT: Duration = Duration::from_millis(1);
 /// The upper bound of each step, and of a handoff's `within`. A worker may need hours to finish its batch,
 /// but no step may wait forever.
 pub(crate) const LONGEST: Duration = Duration::from_hours(24);
@@ -58,7 +58,7 @@ impl Plan {
     /// Returns `plan` with every value clamped to between a millisecond and a day.
     #[must_use]
     pub fn new(plan: Self) -> Self {
-        let clamp = |limit: Duration| limit.clamp(SHORTEST, LONGEST);
+        let clamp = |limit: Duration| limit.clamp(MIN_STEP_TIMEOUT, LONGEST);
         Self {
             enlist: clamp(plan.enlist),
             answer: clamp(plan.answer),
@@ -78,8 +78,8 @@ impl Plan {
         within.min(LONGEST) + self.after_quiesce()
     }
 
-    /// Returns the longest time after the worker's limit: join, commit, window, and one last read of the
-    /// record.
+    /// Returns the longest time that the steps after quiescing can take: join, commit, window, and one last
+    /// read of the record.
     pub(crate) fn after_quiesce(&self) -> Duration {
         self.join + self.commit + self.window + self.answer
     }

@@ -18,9 +18,9 @@ pub struct Preference {
     /// Default 30 s. The leader reads the roster twice in this time, but at most once a second and at least
     /// once a minute.
     pub settle: Duration,
-    /// How long a leader leads before it hands over to a preferred candidate, and the pause before it asks a
-    /// preferred candidate again that did not take over. Default 5 min. So a preferred replica that fails
-    /// every minute leads for one minute in five.
+    /// How long a leader leads before it hands over to a preferred candidate, and the delay before it retries
+    /// a handoff that failed. Default 5 min. So a preferred replica that fails every minute leads for one
+    /// minute in five.
     pub cool_down: Duration,
     /// How long the leader stays after a handoff that an operator requested. Default 1 h.
     pub stay: Duration,
@@ -72,8 +72,8 @@ impl Preferring {
         self.not_before = self.not_before.max(now.after(at_least.min(MAX_DELAY)));
     }
 
-    /// Takes the latest roster, in its order. Returns the replica to hand over to now, if there is one. It is
-    /// not returned again before a cool-down has passed, whatever came of the handoff.
+    /// Records the latest roster, and returns the first replica in it that should take over now, if any. That
+    /// starts a cool-down during which no replica is returned, even if the handoff fails.
     pub fn preferred(&mut self, now: Moment, roster: &[Candidacy]) -> Option<ReplicaId> {
         let previous = std::mem::take(&mut self.first_seen);
         self.first_seen = roster

@@ -78,7 +78,8 @@ pub enum Outcome {
 }
 
 impl News {
-    /// Creates the report of a step. The last step includes the time without a leader, if it is known.
+    /// Creates the report of a step. `elapsed` is the time since the request was accepted. `gap` is the time
+    /// without a leader, which only the last step can have.
     #[must_use]
     pub fn of(id: HandoffId, step: &Step, elapsed: Duration, gap: Option<Duration>) -> Self {
         let fence = match step {
@@ -99,6 +100,7 @@ impl News {
     /// Returns the outcome, if this is the last step.
     #[must_use]
     pub fn outcome(&self) -> Option<Outcome> {
+        // These are the wire names that `Ending::as_str` and `refusal` produce.
         match self.step.as_str() {
             "done" => Some(Outcome::Done),
             "aborted" | "refused" => Some(Outcome::Aborted),
@@ -167,7 +169,7 @@ pub fn encode(request: &Request, from: &ReplicaId) -> Message {
 /// Decodes a request.
 ///
 /// # Errors
-/// [`Unreadable`]. Ignore the message then.
+/// [`Unreadable`] if the kind, size, version or body is not valid. The caller should ignore the message.
 pub fn decode(message: &Message) -> Result<Request, Unreadable> {
     let body: RequestBody = parse_body(message, ASK)?;
     let to = match body.to {
@@ -198,7 +200,7 @@ pub fn encode_news(news: &News, lease: &LeaseName, from: &ReplicaId, trace: &Tra
 /// Decodes a progress report.
 ///
 /// # Errors
-/// [`Unreadable`]. Ignore the message then.
+/// [`Unreadable`] if the kind, size, version or body is not valid. The caller should ignore the message.
 pub fn decode_news(message: &Message) -> Result<News, Unreadable> {
     let NewsBody { news, .. } = parse_body(message, NEWS)?;
     if news.fence.is_some_and(|fence| Fence::new(fence).is_err()) {

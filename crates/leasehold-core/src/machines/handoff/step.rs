@@ -4,7 +4,8 @@ use super::{Ending, To};
 use crate::ReplicaId;
 use std::sync::Arc;
 
-/// One step of a handoff, as events and spans show it. The leader's steps come first, then the successor's.
+/// One step of a handoff, as events and spans show it. The successor reports the variants from `WarmingUp` to
+/// `Assumed`, and the leader reports all others.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Step {
@@ -98,7 +99,7 @@ impl Step {
         }
     }
 
-    /// Returns details in readable form: why a candidate declined, or how the handoff ended.
+    /// Returns details in readable form: why a candidate declined, or why the handoff did not succeed.
     #[must_use]
     pub fn why(&self) -> Option<String> {
         match self {

@@ -23,9 +23,9 @@ use super::{HandoffId, HandoffMessage, MessageKind};
 use crate::{Fence, LeaseName, LeaseRecord, LeaseState, Moment, ReplicaId, TraceContext};
 use std::{sync::Arc, time::Duration};
 
-/// A worker that starts within this time costs no `Starting` message.
+/// No `Starting` message is sent for a worker that starts within this time.
 const SLOW_START: Duration = Duration::from_millis(250);
-/// A warm-up that ends within this time costs no `WarmingUp` message.
+/// No `WarmingUp` message is sent for a warm-up that ends within this time.
 const SLOW_WARM_UP: Duration = Duration::from_secs(1);
 /// The interval between two `Starting` messages.
 pub(crate) const REPORT_EVERY: Duration = Duration::from_secs(2);
@@ -34,9 +34,9 @@ pub(crate) const REPORT_EVERY: Duration = Duration::from_secs(2);
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Readiness {
-    /// The leader's worker still runs.
+    /// The candidate is still warming up, and the leader's worker still runs.
     WarmingUp,
-    /// The leader may have stopped its worker already.
+    /// The candidate has warmed up or been chosen, so the leader may already have stopped its worker.
     Ready,
 }
 
@@ -51,7 +51,7 @@ pub struct Successor {
     highest_fence: Option<Fence>,
     /// The observed holder and its fencing token. A proposal for that term from any other replica is forged.
     holder: Option<(ReplicaId, Fence)>,
-    engagement: Option<Engagement>,
+    active: Option<ActiveHandoff>,
     /// The last handoff that ended here. Its late messages are ignored.
     last_ended: Option<HandoffId>,
     /// The fencing token of the term whose reservation was last reported to the campaign, so that each
@@ -61,7 +61,7 @@ pub struct Successor {
 
 /// The handoff in which this replica takes part.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-struct Engagement {
+struct ActiveHandoff {
     handoff: HandoffId,
     /// The leader that proposed the handoff.
     leader: ReplicaId,
@@ -108,7 +108,7 @@ impl Successor {
             is_willing: true,
             highest_fence: None,
             holder: None,
-            engagement: None,
+            active: None,
             last_ended: None,
             reported_reservation: None,
         }
@@ -117,15 +117,15 @@ impl Successor {
     /// Returns the handoff that this replica takes part in.
     #[must_use]
     pub fn handoff(&self) -> Option<HandoffId> {
-        self.engagement.as_ref().map(|engagement| engagement.handoff)
+        self.active.as_ref().map(|active| active.handoff)
     }
 
     /// Returns how far this replica has come, or `None` if it takes part in no handoff.
     #[doc(hidden)]
     #[must_use]
     pub fn readiness(&self) -> Option<Readiness> {
-        let engagement = self.engagement.as_ref()?;
-        let is_ready = engagement.warm_up == WarmUp::Done || engagement.is_chosen;
+        let active = self.active.as_ref()?;
+        let is_ready = active.warm_up == WarmUp::Done || active.is_chosen;
         Some(if is_ready { Readiness::Ready } else { Readiness::WarmingUp })
     }
 
@@ -135,7 +135,7 @@ impl Successor {
     #[must_use]
     pub fn is_requested(&self) -> bool {
         // Only an operator's handoff has a stay.
-        self.engagement.as_ref().is_some_and(|engagement| !engagement.stay.is_zero())
+        self.active.as_ref().is_some_and(|active| !active.stay.is_zero())
     }
 
     /// Reports that another candidate has won the term under `fence`. A record does not show that if both
@@ -162,7 +162,7 @@ impl Successor {
             Event::Unwilling { why } => {
                 self.is_willing = false;
                 // Once the lease is acquired, it is too late to decline.
-                if self.engagement.as_ref().is_some_and(|engagement| engagement.starting.is_none()) {
+                if self.active.as_ref().is_some_and(|active| active.starting.is_none()) {
                     self.decline(now, why, &mut actions);
                 }
             }
@@ -179,12 +179,12 @@ impl Successor {
     /// starts at once.
     pub fn acquired(&mut self, now: Moment, fence: Fence) -> Vec<Action> {
         let mut actions = Vec::new();
-        if let Some(engagement) = &mut self.engagement
-            && fence > engagement.fence
+        if let Some(active) = &mut self.active
+            && fence > active.fence
         {
-            engagement.starting = Some(WorkerStart { fence, report_at: now.after(SLOW_START) });
+            active.starting = Some(WorkerStart { fence, report_at: now.after(SLOW_START) });
             // Apply the stay now, because the worker's start may outlast the handoff.
-            let at_least = std::mem::take(&mut engagement.stay);
+            let at_least = std::mem::take(&mut active.stay);
             if !at_least.is_zero() {
                 actions.push(Action::Stay { at_least });
             }
@@ -196,9 +196,7 @@ impl Successor {
     /// Reports that the worker of the [acquired](Self::acquired) term has ended before it had started.
     pub fn not_started(&mut self, now: Moment, why: Arc<str>) -> Vec<Action> {
         let mut actions = Vec::new();
-        if let Some(WorkerStart { fence, .. }) =
-            self.engagement.as_ref().and_then(|engagement| engagement.starting)
-        {
+        if let Some(WorkerStart { fence, .. }) = self.active.as_ref().and_then(|active| active.starting) {
             self.reply(now, MessageKind::NotStarted { fence, why }, &mut actions);
             self.stand_down(&mut actions);
         }
@@ -207,26 +205,26 @@ impl Successor {
 
     /// Handles the deadlines that have passed, and schedules the next wake-up.
     fn handle_deadlines(&mut self, now: Moment, actions: &mut Vec<Action>) {
-        let Some(engagement) = &mut self.engagement else { return };
-        match engagement.starting {
+        let Some(active) = &mut self.active else { return };
+        match active.starting {
             // The leader no longer waits for the start, so stop reporting. The worker is kept.
-            Some(_) if now >= engagement.until => {
-                self.last_ended = self.engagement.take().map(|engagement| engagement.handoff);
+            Some(_) if now >= active.until => {
+                self.last_ended = self.active.take().map(|active| active.handoff);
             }
             Some(WorkerStart { fence, report_at }) if now >= report_at => {
-                engagement.starting = Some(WorkerStart { fence, report_at: now.after(REPORT_EVERY) });
+                active.starting = Some(WorkerStart { fence, report_at: now.after(REPORT_EVERY) });
                 self.reply(now, MessageKind::Starting { fence }, actions);
                 self.handle_deadlines(now, actions);
             }
             Some(WorkerStart { report_at, .. }) => actions.push(Action::WakeAt(report_at)),
-            None if now < engagement.until => match engagement.warm_up {
+            None if now < active.until => match active.warm_up {
                 WarmUp::ReportAt(at) if now >= at => {
-                    engagement.warm_up = WarmUp::Reported;
+                    active.warm_up = WarmUp::Reported;
                     self.reply(now, MessageKind::WarmingUp, actions);
                     self.handle_deadlines(now, actions);
                 }
-                WarmUp::ReportAt(at) => actions.push(Action::WakeAt(at.min(engagement.until))),
-                WarmUp::Reported | WarmUp::Done => actions.push(Action::WakeAt(engagement.until)),
+                WarmUp::ReportAt(at) => actions.push(Action::WakeAt(at.min(active.until))),
+                WarmUp::Reported | WarmUp::Done => actions.push(Action::WakeAt(active.until)),
             },
             // The leader has given up or died. This replica is an ordinary candidate again.
             None => self.stand_down(actions),
@@ -253,25 +251,23 @@ impl Successor {
             return;
         }
 
-        let is_idle = self.engagement.is_none();
-        let current = self
-            .engagement
-            .as_mut()
-            .filter(|engagement| engagement.handoff == message.handoff && engagement.leader == from);
+        let is_idle = self.active.is_none();
+        let current =
+            self.active.as_mut().filter(|active| active.handoff == message.handoff && active.leader == from);
         match (&message.kind, current) {
-            // The leader asks again, because the answer may have been lost, or because a stop has given the
-            // handoff more time.
-            (MessageKind::Propose { .. }, Some(engagement)) => {
-                engagement.until = engagement.until.max(now.after(message.remaining));
-                match engagement.warm_up {
+            // The leader asks again, because the answer may have been lost, or because its shutdown has
+            // extended the handoff's deadline.
+            (MessageKind::Propose { .. }, Some(active)) => {
+                active.until = active.until.max(now.after(message.remaining));
+                match active.warm_up {
                     WarmUp::ReportAt(_) => {}
                     WarmUp::Reported => self.reply(now, MessageKind::WarmingUp, actions),
                     WarmUp::Done => self.reply(now, MessageKind::Ready, actions),
                 }
             }
             (MessageKind::Propose { stay }, None) => self.on_proposal(now, from, message, *stay, actions),
-            (MessageKind::Yours, Some(engagement)) => {
-                engagement.is_chosen = true;
+            (MessageKind::Yours, Some(active)) => {
+                active.is_chosen = true;
                 actions.push(Action::Acquire);
             }
             // Either we were asked before a restart, or our wait has ended. The record shows whether the
@@ -296,14 +292,14 @@ impl Successor {
         actions: &mut Vec<Action>,
     ) {
         // Of two competing handoffs, the one of the later term counts; within one term, the later proposal.
-        if self.engagement.as_ref().is_some_and(|engagement| message.fence < engagement.fence) {
+        if self.active.as_ref().is_some_and(|active| message.fence < active.fence) {
             return;
         }
 
         self.stand_down(actions);
         let until = now.after(message.remaining);
         let within = message.remaining;
-        self.engagement = Some(Engagement {
+        self.active = Some(ActiveHandoff {
             handoff: message.handoff,
             leader: from,
             fence: message.fence,
@@ -323,11 +319,11 @@ impl Successor {
     }
 
     fn on_warmed_up(&mut self, now: Moment, handoff: HandoffId, actions: &mut Vec<Action>) {
-        if let Some(engagement) = &mut self.engagement
-            && engagement.handoff == handoff
-            && now < engagement.until
+        if let Some(active) = &mut self.active
+            && active.handoff == handoff
+            && now < active.until
         {
-            engagement.warm_up = WarmUp::Done;
+            active.warm_up = WarmUp::Done;
             self.reply(now, MessageKind::Ready, actions);
         }
     }
@@ -355,13 +351,13 @@ impl Successor {
 
     fn on_granted(&mut self, now: Moment, fence: Fence, actions: &mut Vec<Action>) {
         self.highest_fence = self.highest_fence.max(Some(fence));
-        if self.engagement.as_ref().is_some_and(|engagement| fence > engagement.fence) {
+        if self.active.as_ref().is_some_and(|active| fence > active.fence) {
             self.reply(now, MessageKind::Assumed { fence }, actions);
             // End the handoff without `StandDown`, because the warmed-up worker is now in use.
-            if let Some(engagement) = self.engagement.take() {
-                self.last_ended = Some(engagement.handoff);
-                if !engagement.stay.is_zero() {
-                    actions.push(Action::Stay { at_least: engagement.stay });
+            if let Some(active) = self.active.take() {
+                self.last_ended = Some(active.handoff);
+                if !active.stay.is_zero() {
+                    actions.push(Action::Stay { at_least: active.stay });
                 }
             }
         }
@@ -369,7 +365,7 @@ impl Successor {
 
     /// Leaves the handoff in progress if `fence` belongs to a later term than the one being handed over.
     fn stand_down_if_superseded(&mut self, fence: Fence, actions: &mut Vec<Action>) {
-        if self.engagement.as_ref().is_some_and(|engagement| fence > engagement.fence) {
+        if self.active.as_ref().is_some_and(|active| fence > active.fence) {
             self.stand_down(actions);
         }
     }
@@ -378,8 +374,8 @@ impl Successor {
     fn on_reservation(&mut self, fence: Fence, actions: &mut Vec<Action>) {
         if self.reported_reservation.is_none_or(|reported| reported < fence) {
             self.reported_reservation = Some(fence);
-            if let Some(engagement) = &mut self.engagement {
-                engagement.is_chosen |= fence >= engagement.fence;
+            if let Some(active) = &mut self.active {
+                active.is_chosen |= fence >= active.fence;
             }
             actions.push(Action::Acquire);
         }
@@ -392,23 +388,23 @@ impl Successor {
 
     /// Sends a message to the leader of the handoff in progress, if there is one.
     fn reply(&self, now: Moment, kind: MessageKind, actions: &mut Vec<Action>) {
-        let Some(engagement) = &self.engagement else { return };
+        let Some(active) = &self.active else { return };
         let message = HandoffMessage {
-            handoff: engagement.handoff,
+            handoff: active.handoff,
             lease: self.lease.clone(),
-            fence: engagement.fence,
-            remaining: engagement.until.since(now),
-            trace: engagement.trace.clone(),
+            fence: active.fence,
+            remaining: active.until.since(now),
+            trace: active.trace.clone(),
             kind,
         };
-        actions.push(Action::Send { to: engagement.leader.clone(), message });
+        actions.push(Action::Send { to: active.leader.clone(), message });
     }
 
     /// Leaves the handoff in progress without a takeover, so that the caller can discard the warm-up.
     fn stand_down(&mut self, actions: &mut Vec<Action>) {
-        if let Some(engagement) = self.engagement.take() {
-            self.last_ended = Some(engagement.handoff);
-            actions.push(Action::StandDown { handoff: engagement.handoff });
+        if let Some(active) = self.active.take() {
+            self.last_ended = Some(active.handoff);
+            actions.push(Action::StandDown { handoff: active.handoff });
         }
     }
 }

@@ -30,13 +30,13 @@ pub const OLDEST_READER: u32 = 1;
 pub const MAX_BODY_BYTES: usize = 4096;
 /// The longest `why` of a [`MessageKind::Decline`], in bytes. A longer one is cut at a character boundary.
 pub const MAX_WHY_BYTES: usize = 500;
-/// The longest accepted `remaining`. No plan is longer, and the reader must not wait forever.
+/// The limit to which `remaining` is clamped. No plan is longer, and the reader must not wait forever.
 pub const MAX_REMAINING: Duration = Duration::from_hours(48);
 
-/// The longest accepted `stay`.
+/// The limit to which `stay` is clamped.
 pub const MAX_STAY: Duration = Duration::from_hours(24 * 7);
 
-const PREFIX: &str = "handoff.";
+const KIND_PREFIX: &str = "handoff.";
 /// This kind lacks the prefix, because releases up to 0.1.8 warn of an unknown kind that has it.
 const WARMING_UP: &str = "handoff-warming-up";
 
@@ -101,7 +101,7 @@ const fn is_zero(number: &u64) -> bool {
 
 /// The only part of a body that stays readable in all versions.
 #[derive(Deserialize)]
-struct Preface {
+struct Header {
     min: u32,
 }
 
@@ -162,11 +162,11 @@ const fn encode_kind(kind: &MessageKind) -> &'static str {
 /// Decodes a message. Invalid bytes give an error, never a panic.
 ///
 /// # Errors
-/// [`Unreadable`]. Ignore the message then.
+/// [`Unreadable`] if the kind, size, version or body is not valid. The caller should ignore the message.
 pub fn decode(message: &Message) -> Result<HandoffMessage, Unreadable> {
     let kind_name = match &*message.kind {
         WARMING_UP => WARMING_UP,
-        kind => kind.strip_prefix(PREFIX).ok_or(Unreadable::NotOurs)?,
+        kind => kind.strip_prefix(KIND_PREFIX).ok_or(Unreadable::NotOurs)?,
     };
     if message.body.len() > MAX_BODY_BYTES {
         return Err(Unreadable::TooLarge(message.body.len()));
@@ -217,7 +217,7 @@ fn decode_fence(number: u64) -> Result<Fence, Unreadable> {
 
 /// Checks that this version may read a body.
 pub(super) fn check_version(body: &[u8]) -> Result<(), Unreadable> {
-    let Preface { min } = serde_json::from_slice(body)
+    let Header { min } = serde_json::from_slice(body)
         .map_err(|_| Unreadable::Damaged("its body is not JSON with a version"))?;
     if min > VERSION { Err(Unreadable::TooNew { min }) } else { Ok(()) }
 }

@@ -41,13 +41,14 @@ pub enum Event {
     /// The worker and everything that it started have certainly ended. Send this only when that is certain,
     /// because it allows the release.
     WorkerJoined,
-    /// The claim is lost, or can no longer be trusted. The renewer has not ended yet.
+    /// The claim is lost, or can no longer be trusted. The *renewer*, which renews the lease, has not ended
+    /// yet.
     Lost,
     /// The renewer has ended. Unless it was asked to, the claim is lost.
     RenewerEnded,
     /// The store's answer to [`Action::Release`].
     Released(Release),
-    /// The record was observed: the holder and its fencing token.
+    /// The lease's record was observed. Contains the holder and its fencing token, if it is held.
     Observed(Option<(ReplicaId, Fence)>),
 }
 

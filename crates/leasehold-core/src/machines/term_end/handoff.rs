@@ -63,6 +63,7 @@ impl Transition<'_> {
         }
     }
 
+    /// Marks the successor as ready, notes whether it will report its worker's start, and tells observers.
     pub(super) fn record_ready(&mut self, handoff: &mut Handoff, from: &ReplicaId, answer: &MessageKind) {
         handoff.is_ready = true;
         handoff.reports_start = *answer == MessageKind::ReadyToStart;
@@ -122,7 +123,7 @@ impl Transition<'_> {
             State::Assuming(mut assuming) => {
                 assuming.takeover = Some(Takeover { fence, start });
                 if start == Start::Pending {
-                    assuming.until = self.silent_at();
+                    assuming.until = self.silence_deadline();
                 }
                 self.await_start(assuming)
             }
@@ -143,8 +144,8 @@ impl Transition<'_> {
         }
     }
 
-    /// Returns when a successor that reports on its start counts as silent.
-    fn silent_at(&self) -> Moment {
+    /// Returns the deadline for the successor's next progress report.
+    fn silence_deadline(&self) -> Moment {
         self.now.after(self.term.plan.answer.max(REPORT_EVERY) * SILENT_AFTER_INTERVALS)
     }
 
@@ -281,7 +282,7 @@ impl Transition<'_> {
             None if *holder == assuming.successor => {
                 assuming.takeover = Some(Takeover { fence, start: Start::Unknown });
                 assuming.until = if assuming.handoff.reports_start {
-                    self.silent_at().min(self.deadline_of(&assuming.handoff))
+                    self.silence_deadline().min(self.deadline_of(&assuming.handoff))
                 } else {
                     assuming.until.min(self.now.after(self.term.plan.answer))
                 };

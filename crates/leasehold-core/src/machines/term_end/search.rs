@@ -37,7 +37,7 @@ pub struct SearchLimits {
     pub within: Duration,
     /// How long a candidate may take to answer, if that is longer than the plan's `answer`.
     pub answer: Duration,
-    /// How long a roster without a candidate is read again.
+    /// How long to keep polling the roster while it has no candidate.
     pub enlist: Duration,
 }
 
@@ -51,8 +51,12 @@ impl Transition<'_> {
             // A replica that has just started, or has just led, appears in the roster with a delay. Wait for
             // it for a quarter of the time, which leaves enough to ask it. A process that is about to exit
             // does not wait.
-            let enlist = if ask.otherwise == Otherwise::Leave { Duration::ZERO } else { within / 4 };
-            let limits = SearchLimits { within: within - plan.reserve(within), answer: plan.answer, enlist };
+            let poll_timeout = if ask.otherwise == Otherwise::Leave { Duration::ZERO } else { within / 4 };
+            let limits = SearchLimits {
+                within: within - plan.reserve(within),
+                answer: plan.answer,
+                enlist: poll_timeout,
+            };
             return self.begin_search(id, ask, limits);
         }
 
@@ -131,15 +135,15 @@ impl Transition<'_> {
         }
     }
 
-    /// Creates a search that polls a roster without candidates for at most `enlist`.
-    fn new_search(&self, handoff: Box<Handoff>, enlist: Duration) -> Box<Search> {
-        let reads = self.term.plan.enlist.min(enlist).as_millis() / ROSTER_POLL_INTERVAL.as_millis();
+    /// Creates a search that polls a roster without candidates for at most `poll_timeout`.
+    fn new_search(&self, handoff: Box<Handoff>, poll_timeout: Duration) -> Box<Search> {
+        let reads = self.term.plan.enlist.min(poll_timeout).as_millis() / ROSTER_POLL_INTERVAL.as_millis();
         Box::new(Search {
             handoff,
             since: self.now,
             roster_read: RosterRead::InFlight,
             reads_left: u32::try_from(reads).unwrap_or(0),
-            read_until: self.now.after(enlist),
+            read_until: self.now.after(poll_timeout),
             queue: VecDeque::new(),
             proposals: Vec::new(),
             failed_reads: 0,
@@ -462,7 +466,7 @@ impl Search {
             // Skip the candidate that was asked first: it has had the most time, so it is the likeliest to
             // hang. Of the others, prefer one that has answered, and then the one that was asked last.
             let others = live.filter(|(_, proposal)| Some(&proposal.to) != self.handoff.asked.first());
-            others.max_by_key(|(index, proposal)| (proposal.is_alive(), *index))?
+            others.max_by_key(|(index, proposal)| (proposal.is_responsive(), *index))?
         };
         Some(index)
     }

@@ -84,7 +84,7 @@ pub(super) struct Handoff {
     pub(super) asked: Vec<ReplicaId>,
     /// When a successor must have been found.
     pub(super) search_until: Moment,
-    /// The deadline of the replica's stop. It is later than `until` if the stop began during a shorter
+    /// The replica's shutdown deadline. It is later than `until` if the shutdown began during a shorter
     /// handoff.
     pub(super) leave_by: Moment,
     /// Whether the leader is stopping, and so accepts any candidate, even one that appears later, has
@@ -109,9 +109,9 @@ pub(super) struct Search {
     /// When the first candidate was asked.
     pub(super) since: Moment,
     pub(super) roster_read: RosterRead,
-    /// How many more times a roster without a candidate is read again.
+    /// How many more times to poll the roster while it has no candidate.
     pub(super) reads_left: u32,
-    /// The deadline for reading a roster without candidates again. Slow reads would otherwise use up the time
+    /// When to stop that polling, even if reads are left. Slow reads would otherwise use up the time
     /// for the handoff.
     pub(super) read_until: Moment,
     /// The candidates that are asked next.
@@ -152,7 +152,7 @@ pub(super) struct Proposal {
 
 impl Proposal {
     /// Returns whether the candidate has answered, and has not gone silent since.
-    pub(super) const fn is_alive(&self) -> bool {
+    pub(super) const fn is_responsive(&self) -> bool {
         matches!(self.response, Response::WarmingUp | Response::AskedAgain)
     }
 }
@@ -201,7 +201,8 @@ pub(super) enum Start {
     Unknown,
     /// The successor has reported that its worker is starting.
     Pending,
-    /// Like `Pending`, but the handoff's time ends before the successor would count as silent.
+    /// Like `Pending`, but the handoff's deadline comes before the successor would count as silent. If that
+    /// deadline passes, the handoff counts as done.
     Overdue,
     /// The record shows that the successor's term has failed. The message that its worker had started may
     /// still come.

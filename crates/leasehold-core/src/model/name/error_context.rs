@@ -1,5 +1,5 @@
 //! Details of a hold's error that travel in its [`LeaseName`]: whether the work never began, and which
-//! callers blocked it.
+//! callers blocked it. A *hold* runs one job under a lease.
 //!
 //! These details belong in `HoldError::Stopped` and `HoldError::NotAcquired`, but adding them there would be
 //! a breaking change. Programs match `Stopped { name }`, so the variant cannot get another field. They also
@@ -28,7 +28,7 @@ pub(super) enum ErrorContext {
 
 #[doc(hidden)]
 impl LeaseName {
-    /// Records whether the work of the failed hold never began.
+    /// Records whether the work of the failed hold never began. Clears any recorded blockers.
     #[must_use]
     pub fn with_unbegun(self, is_unbegun: bool) -> Self {
         let Self(text, _) = self;
@@ -62,6 +62,7 @@ impl LeaseName {
     }
 }
 
+// All contexts are equal, so that the derived traits of `LeaseName` depend only on its text.
 impl PartialEq for ErrorContext {
     fn eq(&self, _: &Self) -> bool {
         true

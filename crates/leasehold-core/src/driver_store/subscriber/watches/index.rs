@@ -25,7 +25,7 @@ pub(super) struct WatchIndex {
     live: BTreeMap<WatchId, Option<u64>>,
     /// The watches that name each lease, in a fixed or a live scope. No list is empty.
     by_name: BTreeMap<LeaseName, Vec<WatchId>>,
-    /// The leases whose watches by name have begun or ended.
+    /// The leases that were added to or removed from `by_name` since this set was last taken.
     pub(super) changed: BTreeSet<LeaseName>,
     /// Notified when a watch is dropped.
     pub(super) on_drop: Arc<Notify>,
@@ -33,7 +33,7 @@ pub(super) struct WatchIndex {
     dropped: Arc<Mutex<Vec<WatchId>>>,
 }
 
-/// Names whose watches have begun or ended.
+/// The names that were added to or removed from live scopes.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
     pub(super) added: Vec<LeaseName>,
@@ -107,7 +107,8 @@ impl WatchIndex {
         changes
     }
 
-    /// Removes the watches that were dropped, and returns their names; `None` if there were none.
+    /// Removes the watches that were dropped, and returns the leases that they named; `None` if no watch was
+    /// dropped.
     pub(super) fn sweep(&mut self) -> Option<Vec<LeaseName>> {
         let dropped_ids = std::mem::take(&mut *lock(&self.dropped));
         if dropped_ids.is_empty() {

@@ -4,7 +4,7 @@ use super::super::{HandoffId, HandoffMessage};
 use crate::{Fence, LeaseRecord, Moment, ReplicaId, TraceContext};
 use std::{sync::Arc, time::Duration};
 
-/// An event of a successor.
+/// An input to the [`Successor`](super::Successor) state machine.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
     /// The moment of [`Action::WakeAt`] has come. Waking too early or too often does no harm.
@@ -55,8 +55,8 @@ pub enum Action {
         /// The handoff.
         handoff: HandoffId,
     },
-    /// Let the campaign ask at once: the lease is probably reserved for us. There is one for each `Yours`,
-    /// and one for each reservation in the record.
+    /// Make the campaign send an acquire request now, because the lease is probably reserved for this
+    /// replica. Emitted for each `Yours` message, and once for each reservation seen in the record.
     Acquire,
     /// Send a message.
     Send {
