@@ -1,13 +1,13 @@
 //! Batches the database requests of one process. All its terms (the periods in which it holds a lease) share
 //! one stream of commits, and one of reads.
 //!
-//! Each stream has one batch in flight. No timer collects a batch: the next one has what has arrived in the
-//! meantime.
+//! Each stream has one batch in flight. There is no batching delay: the next batch is made of the requests
+//! that arrived in the meantime.
 //!
-//! This layer knows neither shards nor keys. An [`Owner`] reserves [memory](budget) for a [`change`], and
-//! submits it. The [`queue`] chooses the changes of the next batch, within a [`limit`]. The [`batcher`]
-//! commits them, and calls each sender back when its change has ended. The [`reader`] batches reads with a
-//! queue of its own. Both report to [`health`], as do the jobs of [`upkeep`].
+//! This layer treats shards and keys as opaque names. An [`Owner`] reserves [memory](budget) for a
+//! [`change`], and submits it. The [`queue`] chooses the changes of the next batch, within a [`limit`]. The
+//! [`batcher`] commits them, and calls each sender back when its change has ended. The [`reader`] batches
+//! reads with a queue of its own. Both report to [`health`], as do the jobs of [`upkeep`].
 
 mod batcher;
 pub(crate) mod budget;
@@ -44,8 +44,8 @@ const UNCOMMITTED_BYTES: usize = 16 << 20;
 /// after a key has handled one page of its due rows.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum WorkClass {
-    /// A caller waits for the work. What a term does for itself, and the save of a checkpoint, count as calls
-    /// too.
+    /// A caller waits for the work. A term's own bookkeeping, such as claiming its rows, and checkpoint saves
+    /// count as calls too.
     Call,
     /// Work that a local commit or a notification from another replica has announced.
     Announced,
@@ -93,7 +93,8 @@ impl Backend {
         })
     }
 
-    /// Starts the background jobs: the sweeps, and the count of messages.
+    /// Starts the background jobs: deleting expired receipts and history entries, and counting waiting
+    /// messages.
     pub(crate) fn start_upkeep(self: &Arc<Self>) {
         let sweeps =
             [("the sweep of receipts", Swept::Receipts), ("the sweep of histories", Swept::Histories)];

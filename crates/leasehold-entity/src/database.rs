@@ -55,13 +55,13 @@ pub(crate) const CHECKPOINT: &str = "checkpoint";
 /// A key's *slot* is its shard in a group of this many. So its shard in any group is its slot modulo the
 /// count.
 pub(crate) const SLOTS: u32 = 4096;
-/// A random id that distinguishes this process from another with the same fencing token, which a store of
-/// leases issues if it has lost its data.
+/// A random id that distinguishes this process from another with the same fencing token, which a lease store
+/// can reissue after losing its data.
 pub(crate) static PROCESS: LazyLock<String> = LazyLock::new(|| AttemptId::random().to_hex());
 
 /// The group that serves a kind, as the table `assignment` has it.
 pub(crate) struct AssignedGroup {
-    /// During a [renaming](rename), this begins with a mark, and is not the name of any real group.
+    /// During a [renaming](rename), this has a reserved prefix, and is not the name of any real group.
     pub(crate) name: String,
     pub(crate) shard_count: u32,
 }
@@ -84,7 +84,7 @@ pub(crate) async fn ping(database: &dyn Database) -> Result<(), Fault> {
 }
 
 /// Whether erasures can find the receipts of a key. A migration on PostgreSQL leaves that index to the
-/// operator if there are many.
+/// operator if there are many receipts.
 pub(crate) async fn has_receipt_index(database: &dyn Database) -> Result<bool, Fault> {
     const FIND: &str = "SELECT '' WHERE to_regclass('@receipt_key') IS NOT NULL";
     if !database.is_postgres() {
@@ -210,8 +210,8 @@ pub(crate) trait Database: Send + Sync {
     ///   where the statement runs without the planner settings of the installed functions.
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>>;
 
-    /// Gives a kind to a group, if it has none, or has the group `replacing`. Returns the name and count of
-    /// the kind's group.
+    /// Assigns `kind` to the group `to`, if it is unassigned or belongs to the group `replacing`. Returns the
+    /// name and shard count of the group that it belongs to afterwards.
     fn assign<'a>(
         &'a self,
         kind: &'a str,
@@ -237,8 +237,8 @@ pub(crate) trait Database: Send + Sync {
     /// Finds the key and the type of due tasks, the oldest first.
     fn due_tasks(&self, search: TaskSearch) -> Answer<'_, Vec<(String, String)>>;
 
-    /// Writes each mark, or deletes it if it has no interruption. The change need not survive a crash of the
-    /// database.
+    /// Stores each [`Mark`] (a crash counter), or deletes it if its `interruptions` is 0. The change need not
+    /// survive a crash of the database.
     fn mark(&self, marks: Vec<Mark>) -> Answer<'_, ()>;
 
     /// Counts the waiting messages and the dead letters of a kind.
@@ -248,7 +248,8 @@ pub(crate) trait Database: Send + Sync {
     /// be left.
     fn sweep(&self, swept: Swept, limit: u32) -> Answer<'_, u32>;
 
-    /// Takes one step of a correction of expiries. It needs the current tables.
+    /// Updates one batch of expiry times after a change of [retention]. Requires the current revision of the
+    /// tables.
     fn correct_expiries(&self, step: ExpiryStep) -> Answer<'_, Corrected>;
 }
 
@@ -442,9 +443,9 @@ pub(crate) enum Record {
 pub(crate) struct Mark {
     pub(crate) kind: Arc<str>,
     pub(crate) work: Arc<str>,
-    /// How many crashes have come while its own code ran.
+    /// How many times the process crashed while executing this work's own code.
     pub(crate) crashes: i64,
-    /// How many of its runs have ended with a crash, also while they waited.
+    /// How many runs of this work a crash has interrupted, including those that were only waiting.
     pub(crate) interruptions: i64,
 }
 

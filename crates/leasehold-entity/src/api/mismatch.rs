@@ -1,5 +1,6 @@
 //! Reports *mismatches*: stored values that the user's types would drop, or cannot read. Each cause is logged
-//! once. In strict mode, a mismatch also fails the turn or the save.
+//! once. In strict mode, a mismatch also fails the entity's *turn* (a run of its handler) or the checkpoint's
+//! save.
 //!
 //! An unknown field that is *blank* (empty, zero or `false`) is not a mismatch. It is preserved where
 //! possible, and only logged otherwise.
@@ -35,7 +36,7 @@ pub(super) enum Confidence {
     Guess,
 }
 
-/// How a value that the program can read fits its type.
+/// The result of comparing a stored value with what the program would write back.
 #[derive(Default)]
 pub(super) struct Comparison {
     pub(super) findings: Vec<Finding>,
@@ -58,12 +59,12 @@ impl Finding {
 }
 
 /// The causes that have been logged, so that each is logged once.
-struct Causes {
+struct LoggedCauses {
     /// The `stored` and the `name` of each [`Finding`].
     seen: Mutex<BTreeSet<(&'static str, String)>>,
 }
 
-impl Causes {
+impl LoggedCauses {
     const fn new() -> Self {
         Self { seen: Mutex::new(BTreeSet::new()) }
     }
@@ -77,18 +78,25 @@ impl Causes {
 
 /// The mismatches of one kind, or of one checkpoint, in this process.
 pub(crate) struct Mismatches {
+    /// The entity kind that the log lines name.
     kind: &'static str,
     /// Whether a finding is an error, and not only a warning.
     pub(super) is_strict: bool,
-    logged: Causes,
-    logged_blanks: Causes,
-    /// Where mismatches are counted, and for which group. The term of a checkpoint has no instruments.
+    logged: LoggedCauses,
+    logged_blanks: LoggedCauses,
+    /// Where mismatches are counted, and for which group. `None` for a checkpoint, which has no metrics.
     pub(super) metric: Option<(Instruments, LeaseName)>,
 }
 
 impl Mismatches {
     pub(super) const fn new(kind: &'static str) -> Self {
-        Self { kind, is_strict: false, logged: Causes::new(), logged_blanks: Causes::new(), metric: None }
+        Self {
+            kind,
+            is_strict: false,
+            logged: LoggedCauses::new(),
+            logged_blanks: LoggedCauses::new(),
+            metric: None,
+        }
     }
 
     /// Logs and counts a finding, unless one with the same cause was logged before.

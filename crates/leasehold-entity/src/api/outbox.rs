@@ -34,14 +34,14 @@ const MAX_NAMES: usize = 2 * MAX_ROWS;
 pub(crate) struct Outbox {
     mail: Mail,
     /// How many of the new rows came before the latest [`cancel_all`](Self::cancel_all).
-    before_cancel_all: usize,
+    rows_before_cancel_all: usize,
     /// The total size of the bodies of the new rows.
     bytes: usize,
-    /// The first failure. Nothing is kept after it.
+    /// The first failure. No rows are added after it.
     failure: Option<String>,
 }
 
-/// What a timer or task has beyond a message.
+/// The fields that timers and tasks have in addition to those of a message.
 pub(crate) struct NamedRow<'a> {
     pub(crate) name: &'a str,
     pub(crate) due: Due,
@@ -72,16 +72,17 @@ fn encode_body<T: Serialize + DeserializeOwned>(
     mismatches: &Mismatches,
     compare: fn(&[u8], &T) -> Comparison,
 ) -> Result<Bytes, String> {
-    let (json, read_again) = round_trip(what, value)?;
+    let (json, read_back) = round_trip(what, value)?;
     // A program that is not strict warns when it reads the row instead.
     if mismatches.is_strict {
-        mismatches.admit_new_value(&compare(&json, &read_again).findings)?;
+        mismatches.admit_new_value(&compare(&json, &read_back).findings)?;
     }
     Ok(json)
 }
 
 impl Outbox {
     /// Adds a row for the entity `key`: a timer or task if there is a `named_row`, and otherwise a message.
+    /// An invalid key, an error in `body` or an exceeded limit is recorded for [`finish`](Self::finish).
     pub(crate) fn push<To: Entity>(
         &mut self,
         key: &str,
@@ -153,15 +154,15 @@ impl Outbox {
         };
         let removed = self.mail.sent.remove(index);
         self.bytes -= removed.body.len();
-        if index < self.before_cancel_all {
-            self.before_cancel_all -= 1;
+        if index < self.rows_before_cancel_all {
+            self.rows_before_cancel_all -= 1;
         }
     }
 
     /// Cancels all timers and tasks that have been set so far.
     pub(crate) const fn cancel_all(&mut self) {
         self.mail.cancels_all = true;
-        self.before_cancel_all = self.mail.sent.len();
+        self.rows_before_cancel_all = self.mail.sent.len();
     }
 
     /// Records an error for [`finish`](Self::finish), unless there is an earlier one.
@@ -183,7 +184,7 @@ impl Outbox {
         let mut mail = self.mail;
         // `cancel_all` also cancels the timers and tasks that this turn has set before it. Its messages are
         // still sent.
-        mail.sent.extract_if(..self.before_cancel_all, |new| new.name.is_some()).for_each(drop);
+        mail.sent.extract_if(..self.rows_before_cancel_all, |new| new.name.is_some()).for_each(drop);
         let is_empty = mail.sent.is_empty() && mail.cancelled.is_empty() && !mail.cancels_all;
         if is_empty { Ok(None) } else { Ok(Some(Box::new(mail))) }
     }

@@ -12,7 +12,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 /// The longest time limit of a call. It is well below the time for which a reply stays stored, so a retry
 /// always finds that reply, and does not run the handler again.
-const LONGEST_TIMEOUT: Duration = Duration::from_mins(2);
+const MAX_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Calls the entities of one group, on whichever replicas they run. `P` is their
 /// [protocol](crate::Entity::Protocol).
@@ -29,8 +29,8 @@ impl<P: Protocol> Entities<P> {
     /// Creates a proxy for the group `name`, which has `count` shards.
     ///
     /// # Errors
-    /// [`NetworkError`] for an invalid name, a count that is no power of two up to 4,096, or a limit that is
-    /// out of range.
+    /// [`NetworkError`] for an invalid name, a count that is not a power of two up to 4,096, or a limit that
+    /// is out of range.
     pub fn new(network: &Network, name: impl AsRef<str>, count: u32) -> Result<Self, NetworkError> {
         check_count(count).map_err(NetworkError::Config)?;
         Ok(Self { shards: extension::entities(network, name.as_ref(), count)? })
@@ -119,8 +119,9 @@ impl<P: Protocol> EntityRef<P> {
     /// whatever their arguments. That holds for [24 hours](crate::Host::keep_receipts), and for all
     /// processes. An id has 1 to 200 bytes, and no NUL.
     ///
-    /// Another variant of the protocol under a used id is refused as [`Malformed`](Reason::Malformed). That
-    /// needs serde's default form of an enum, without `tag` or `untagged`.
+    /// A call that reuses an id with a different variant of the protocol is refused as
+    /// [`Malformed`](Reason::Malformed). That needs serde's default form of an enum, without `tag` or
+    /// `untagged`.
     ///
     /// Each entity has its own ids. Two calls to one entity need two ids, even if they come from different
     /// entities. Within a task, [`Run::id`](crate::Run::id) is such an id.
@@ -132,11 +133,11 @@ impl<P: Protocol> EntityRef<P> {
         Self { id: Some(CallId::of_user(id.as_ref())), ..self.clone() }
     }
 
-    /// Returns a clone with another time limit for each call, which includes the wait for a leader. Default:
-    /// 30 s. More than 2 minutes count as 2 minutes.
+    /// Returns a clone with a different timeout per call, which includes the wait for a leader. The timeout
+    /// defaults to 30 s, and is capped at 2 minutes.
     #[must_use]
     pub fn timeout(&self, timeout: Duration) -> Self {
-        Self { proxy: self.proxy.timeout(timeout.min(LONGEST_TIMEOUT)), ..self.clone() }
+        Self { proxy: self.proxy.timeout(timeout.min(MAX_TIMEOUT)), ..self.clone() }
     }
 
     /// Returns a clone whose calls carry this metadata. See [`Proxy::metadata`].
@@ -145,8 +146,9 @@ impl<P: Protocol> EntityRef<P> {
         Self { proxy: self.proxy.metadata(key, value), ..self.clone() }
     }
 
-    /// Sends the request that `request` builds around a [`Reply`], and waits for the answer, which means that
-    /// the turn is committed. [`call!`](leasehold_service::call) is short for this.
+    /// Sends the request that `request` builds around a [`Reply`], and waits for the reply. It arrives only
+    /// after the *turn* (the run of the entity's handler) has been committed.
+    /// [`call!`](leasehold_service::call) is short for this.
     ///
     /// If the owner is lost, the call is repeated at the next one, up to three times, and takes effect at
     /// most once. If you drop the future, the outcome is unknown.
@@ -184,7 +186,7 @@ impl<P: Protocol> EntityRef<P> {
     /// Asks like [`ask`](Self::ask), and follows the entity from there: the [`Watch`] yields the reply, and
     /// then exactly the [events](crate::Turn::publish) of later turns, also through handoffs. Wherever a
     /// subscription would have a gap, it asks again, and yields the fresh reply. So the request must only
-    /// read. An id of [`once`](Self::once) is ignored.
+    /// read. An id set with [`once`](Self::once) is ignored.
     ///
     /// # Errors
     /// Like [`ask`](Self::ask). [`CallError::Failed`] if the turn would have an effect. An owner of release

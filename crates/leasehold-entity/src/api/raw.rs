@@ -7,7 +7,7 @@ use std::{
     hash::{DefaultHasher, Hash, Hasher},
 };
 
-/// The recursion limit of `serde_json`, which reads no type that is nested deeper.
+/// The recursion limit of `serde_json`, which refuses to deserialize more deeply nested values.
 pub(super) const MAX_NESTING: usize = 128;
 
 /// Returns the value without the white space around it, or `None` if it is not JSON.
@@ -15,13 +15,13 @@ pub(super) fn root(json: &[u8]) -> Option<&str> {
     serde_json::from_slice::<&RawValue>(json).ok().map(RawValue::get)
 }
 
-/// Returns the fields of an object, or none for any other JSON.
+/// Returns the fields of an object, or an empty map for any other JSON.
 pub(super) fn fields(json: &str) -> BTreeMap<String, &str> {
     let fields: BTreeMap<String, &RawValue> = serde_json::from_str(json).unwrap_or_default();
     fields.into_iter().map(|(name, value)| (name, value.get())).collect()
 }
 
-/// Returns the elements of an array, or none for any other JSON.
+/// Returns the elements of an array, or an empty vector for any other JSON.
 pub(super) fn elements(json: &str) -> Vec<&str> {
     let elements: Vec<&RawValue> = serde_json::from_str(json).unwrap_or_default();
     elements.into_iter().map(RawValue::get).collect()

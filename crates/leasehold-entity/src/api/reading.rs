@@ -99,7 +99,7 @@ pub(super) fn dropped_of_state<E: Entity>(
         rewrite: &|json| serde_json::to_vec(&read_version::<E>(version, json.as_bytes()).ok()?).ok(),
         names: &|| inspect::names(entity),
         removed: E::REMOVED_FIELDS,
-        // An `upgrade` may well convert several texts to one.
+        // An `upgrade` may deliberately merge several variants into one.
         must_keep_variants: !is_upgraded,
     };
     // An `upgrade` that only tests a field for one value seems to ignore it, so its findings may be wrong.
@@ -113,6 +113,7 @@ pub(super) fn dropped_of_message<E: Entity>(body: &[u8], message: &E::Protocol) 
 
 pub(super) fn dropped_of_task<T: Task>(body: &[u8], task: &T) -> Comparison {
     let mut comparison = dropped_of("task", body, task, T::REMOVED_FIELDS);
+    // Qualify each name with the task's kind, because different tasks may have fields of the same name.
     for finding in &mut comparison.findings {
         finding.name = format!("{}.{}", T::KIND, finding.name);
         finding.description += &format!(" `{}`", T::KIND);
@@ -127,11 +128,11 @@ pub(super) fn dropped_of_checkpoint<T: Serialize + DeserializeOwned>(saved: &[u8
     dropped_of("checkpoint", saved, value, &[])
 }
 
-/// Finds what was dropped when `value` was read from `json`. `stored` names the sort of row in the findings.
-/// A fallback to `#[serde(other)]` is not reported, because the user's code receives that variant and can
-/// handle it.
+/// Finds what was dropped when `value` was read from `json`. `row_label`, such as `message`, describes the
+/// row in the findings, and `removed` lists the fields that are dropped on purpose. A fallback to
+/// `#[serde(other)]` is not reported, because the user's code receives that variant and can handle it.
 fn dropped_of<T: Serialize + DeserializeOwned>(
-    stored: &'static str,
+    row_label: &'static str,
     json: &[u8],
     value: &T,
     removed: &[&str],
@@ -143,15 +144,16 @@ fn dropped_of<T: Serialize + DeserializeOwned>(
         removed,
         must_keep_variants: false,
     };
-    to_comparison(stored, dropped::find(json, &written, &program), Confidence::Certain)
+    to_comparison(row_label, dropped::find(json, &written, &program), Confidence::Certain)
 }
 
-fn to_comparison(stored: &'static str, dropped: Dropped, field_confidence: Confidence) -> Comparison {
+fn to_comparison(row_label: &'static str, dropped: Dropped, field_confidence: Confidence) -> Comparison {
     let Dropped { fields, variants, blanks, has_removed } = dropped;
 
-    let field_findings = fields.into_iter().map(|path| Finding::dropped(stored, path, field_confidence));
+    let field_findings = fields.into_iter().map(|path| Finding::dropped(row_label, path, field_confidence));
     // A deserializer that shortens or rounds a string looks like `#[serde(other)]`, so these are always
     // guesses.
-    let variant_findings = variants.into_iter().map(|path| Finding::dropped(stored, path, Confidence::Guess));
+    let variant_findings =
+        variants.into_iter().map(|path| Finding::dropped(row_label, path, Confidence::Guess));
     Comparison { findings: field_findings.chain(variant_findings).collect(), blanks, has_removed }
 }

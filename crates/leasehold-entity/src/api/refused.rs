@@ -13,8 +13,8 @@ use super::{
 use bytes::Bytes;
 use std::{collections::VecDeque, ops::Range};
 
-/// How many sets of kept fields are tried at most, because each attempt reads the whole row. Fields that are
-/// not yet accepted then count as refused.
+/// The maximum number of attempts to restore kept fields, since each one parses the whole row. Fields that
+/// have not been restored by then count as refused.
 const MAX_ATTEMPTS: usize = 64;
 
 /// A stored value as the program has read it.
@@ -71,8 +71,8 @@ fn find_refused(row: &str, accepts: &mut dyn FnMut(&[u8]) -> bool) -> Option<(By
         return None;
     }
 
-    // Fields of one name are mostly all accepted or all refused, so they are tried together, and then in
-    // halves.
+    // Fields with the same name are usually all accepted or all refused, so restore them as a set, and bisect
+    // the set if that fails.
     let mut by_name: Vec<_> = (0..kept_fields.len()).collect();
     by_name.sort_by_key(|index| &kept_fields[*index].blank.name);
     let mut sets: VecDeque<_> =
@@ -105,6 +105,7 @@ fn find_kept_fields(row: &str) -> Vec<KeptField> {
             level.extend(elements(parent));
             for (name, value) in fields(parent) {
                 let end = offset(row, value) + value.len();
+                // A field was kept if the text from the preceding delimiter is exactly its marked form.
                 match row[..end].strip_suffix(&marked_field(&name, value)) {
                     Some(before) if before.ends_with(['{', ',']) && is_blank(value) => {
                         let path = shown_name(&name).to_owned();

@@ -66,7 +66,8 @@ impl Replica {
         Ok(Self { storage, service: replica })
     }
 
-    /// Creates a replica from parts that you have started yourself. It has no telemetry, and 20 s to stop.
+    /// Creates a replica from parts that you have started yourself. It has no telemetry, and a shutdown
+    /// timeout of 20 s.
     #[must_use]
     pub fn new(node: Node, network: Network, storage: Storage) -> Self {
         Self { storage, service: service::Replica::new(node, network) }
@@ -75,15 +76,15 @@ impl Replica {
     /// Starts a replica for tests like [`service::Replica::in_memory`], with a database in memory.
     ///
     /// # Errors
-    /// Without the feature `sqlite`.
+    /// Fails if the feature `sqlite` is disabled.
     pub async fn in_memory() -> Result<Self, BoxError> {
         let storage = Storage::connect("memory:").await?;
         let replica = service::Replica::in_memory_with(storage.database().clock()).await?;
         Ok(Self { storage, service: replica })
     }
 
-    /// Serves one kind of entity like [`Host::serve`], and returns a proxy for it. The replica keeps the
-    /// group. See [`Host`] for an example.
+    /// Serves one kind of entity like [`Host::serve`], and returns a proxy for it. `shards` gives the name
+    /// and size of the shard group, which keeps running until the replica stops. See [`Host`] for an example.
     ///
     /// # Errors
     /// Like [`Host::serve`].
@@ -92,6 +93,7 @@ impl Replica {
         shards: ShardsBuilder,
         host: Host<E>,
     ) -> Result<Entities<E::Protocol>, ServeError> {
+        // A missing shard count becomes 0, which `Entities::new` rejects.
         let entities = Entities::new(&self.network, shards.group(), shards.count().unwrap_or_default())?;
         self.keep(Box::pin(host.serve(&self.network, shards)).await?);
         Ok(entities)

@@ -46,10 +46,11 @@ use std::{any::TypeId, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 /// How many bytes the events of one turn may have. They wait in memory until its commit.
 const MAX_EVENT_BYTES: usize = 1 << 20;
-/// What an event counts as beyond its JSON. Each is sent with its key, which has up to 200 bytes.
+/// The bytes charged for an event in addition to its JSON. Each is sent with its key, which has up to 200
+/// bytes.
 const EVENT_OVERHEAD: usize = 256;
 
-/// What a handler has asked for.
+/// The side effects that a handler has requested during its turn.
 #[derive(Default)]
 pub(crate) struct Effects {
     pub(crate) alarm: AlarmChange,
@@ -74,7 +75,7 @@ impl Effects {
     }
 
     fn try_record(&mut self, json: &[u8]) -> Result<(), String> {
-        // The two further bytes are the one before the value, and the closing bracket.
+        // The two extra bytes are the leading `[` or `,`, and the closing bracket.
         check_size("list of recorded values", self.recorded.len() + json.len() + 2)?;
         let separator = if self.recorded.is_empty() { b'[' } else { b',' };
         self.recorded.push(separator);
@@ -120,7 +121,7 @@ pub(crate) struct TaskEntry<E: Entity> {
     pub(crate) type_id: TypeId,
     timeout: Duration,
     code: fn(Bytes, Run<E>) -> TaskCode,
-    /// Reads a stored task without running it.
+    /// Parses a stored task without running it, and returns the fields that this program would drop.
     pub(super) compare: CompareTask,
 }
 
@@ -185,6 +186,7 @@ impl<E: Entity> Runner for RunnerOf<E> {
     }
 
     fn task_timeout(&self, kind: &str) -> Duration {
+        // An unregistered task fails immediately, so it needs no timeout.
         self.setup.task(kind).map_or(Duration::MAX, |task| task.timeout)
     }
 
@@ -379,6 +381,7 @@ async fn run_turn<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<
     if deletes {
         outcome.state = StateChange::Delete;
     } else {
+        // Never lower the version: a newer program would run `upgrade` on the row a second time.
         let version = stored.map_or(0, |stored| stored.version).max(E::VERSION.into());
         baseline.store_if_changed(&entity, version, &setup.mismatches, &mut outcome).map_err(turn_error)?;
     }
@@ -400,6 +403,7 @@ fn check_reply(sent: Result<Bytes, Reason>) -> Result<Bytes, Reason> {
             Ok(json)
         }
         Err(Reason::NoReply) => Err(turn_error("the handler returned without sending its reply")),
+        // Nothing has been committed, so report a refusal that the caller can safely retry.
         Err(Reason::LeaderLost) => Err(Reason::NotReady),
         Err(reason) => Err(turn_error(format_args!("its reply cannot be sent: {reason}"))),
     }
@@ -407,7 +411,7 @@ fn check_reply(sent: Result<Bytes, Reason>) -> Result<Bytes, Reason> {
 
 /// Builds the entry of a turn in the history of its key.
 fn history_entry<E: Entity>(trigger: Trigger<'_>, mut recorded: Vec<u8>, keep: Duration) -> NewEntry {
-    let bare = |trigger| NewEntry {
+    let base_entry = |trigger| NewEntry {
         head: Head::default(),
         trigger,
         variant: None,
@@ -417,12 +421,12 @@ fn history_entry<E: Entity>(trigger: Trigger<'_>, mut recorded: Vec<u8>, keep: D
         keep,
     };
     let mut entry = match trigger {
-        Trigger::Call(call, _) => NewEntry { variant: call.variant::<E::Protocol>(), ..bare("call") },
-        Trigger::Row(row) if row.is_alarm() => bare("alarm"),
+        Trigger::Call(call, _) => NewEntry { variant: call.variant::<E::Protocol>(), ..base_entry("call") },
+        Trigger::Row(row) if row.is_alarm() => base_entry("alarm"),
         Trigger::Row(row) => NewEntry {
             variant: variant::<E::Protocol>(&row.body),
             sender: row.sender.clone(),
-            ..bare(row.trigger())
+            ..base_entry(row.trigger())
         },
     };
     if !recorded.is_empty() {

@@ -24,7 +24,7 @@ use std::{
 ///
 /// Make one for each process, and clone it: it commits the turns of all kinds and shards together. On
 /// PostgreSQL, it has three connections. They run on the runtime on which it was made, until the last clone
-/// and the last term that uses it are gone.
+/// and the last term (tenure of a lease) that uses it are gone.
 ///
 /// # Example
 /// This saves a checkpoint under a lease. To serve entities, see [`Host`](crate::Host).
@@ -85,7 +85,7 @@ impl Storage {
     /// # Errors
     /// [`StorageError`] if the address is invalid, if the database cannot be reached, if row security may
     /// hide rows from the role, or if the tables are missing, are older than those of release 0.1.6, or
-    /// belong to a release that shuts this one out. No error shows a password.
+    /// belong to a newer release that is incompatible with this one. No error shows a password.
     pub async fn connect(url: &str) -> Result<Self, StorageError> {
         Box::pin(Self::open(url, Install::ByAddress)).await
     }
@@ -115,13 +115,13 @@ impl Storage {
     /// # Errors
     /// Like [`connect`](Self::connect).
     pub async fn connect_read_only(url: &str) -> Result<Self, StorageError> {
-        let database = Box::pin(database::open(&for_read_only_role(url), Install::Never)).await?;
+        let database = Box::pin(database::open(&with_allow_read_only(url), Install::Never)).await?;
         Ok(Self { is_read_only: true, ..Self::without_upkeep(database) })
     }
 
-    /// Returns the SQL that [`install`](Self::install) runs on PostgreSQL, for your own migrations, whose
-    /// settings it leaves as they were. It begins with the rights that other roles need. `schema` is that of
-    /// the address, by default `leasehold`.
+    /// Returns the SQL that [`install`](Self::install) runs on PostgreSQL, for use in your own migrations.
+    /// The script preserves the session's settings, and begins by listing the privileges that other roles
+    /// need. `schema` is the `schema` parameter of the address, by default `leasehold`.
     ///
     /// # Errors
     /// [`StorageError::Config`] for an invalid name.
@@ -174,7 +174,7 @@ impl Storage {
 
 /// Adds `allow_read_only=true` to a PostgreSQL address. Without it, the driver takes a read-only session for
 /// a sign of the wrong server.
-fn for_read_only_role(url: &str) -> String {
+fn with_allow_read_only(url: &str) -> String {
     match normalize(url) {
         Ok(url) if url.starts_with("postgres") && !url.contains("allow_read_only=") => {
             let separator = if url.contains('?') { '&' } else { '?' };

@@ -22,7 +22,7 @@ use std::sync::Arc;
 const MAX_ATTEMPTS: usize = 10;
 
 /// Reads, resets or deletes a [`Checkpoint`](crate::Checkpoint) without holding its lease. Created by
-/// [`Storage::stored_checkpoint`]. Its methods do not wait for a database that fails.
+/// [`Storage::stored_checkpoint`]. Its methods return database errors immediately instead of retrying.
 ///
 /// # Example
 /// ```
@@ -61,11 +61,11 @@ impl Storage {
     /// [`StorageError::Database`] if the database fails.
     pub async fn checkpoints(&self, prefix: &str) -> Result<Vec<StoredCheckpoint>, StorageError> {
         let keys = checkpoints::list(&**self.database(), prefix).await?;
-        let stored = |key: String| match key.split_once(SEPARATOR) {
+        let to_handle = |key: String| match key.split_once(SEPARATOR) {
             Some((lease, name)) => self.stored_checkpoint(lease).named(name),
             None => self.stored_checkpoint(key),
         };
-        Ok(keys.into_iter().map(stored).collect())
+        Ok(keys.into_iter().map(to_handle).collect())
     }
 
     /// Removes the bookkeeping rows of a checkpoint whose value was deleted under `fence`, unless another
@@ -109,8 +109,9 @@ impl StoredCheckpoint {
         }
     }
 
-    /// Replaces the value. A running worker can save nothing from then on. Its term ends as outranked, and
-    /// the next one loads this value. The messages that it has sent still arrive.
+    /// Replaces the value, and tags it with the format `version` that readers must ask for. This fences off a
+    /// running worker: its saves fail, its term ends as outranked, and the next term loads this value.
+    /// Messages that the worker has already sent still arrive.
     ///
     /// # Errors
     /// [`StorageError::Invalid`] for a value that could not be saved, and [`StorageError::Config`] for an
@@ -147,8 +148,8 @@ impl StoredCheckpoint {
     }
 }
 
-/// Claims an owner row as the next term would, and writes in the same commit. Returns the fencing token that
-/// it has used.
+/// Claims the owner row named `row` as the next term would, and applies the result of `writes` in the same
+/// commit. Returns the fencing token that it has used.
 ///
 /// A running term can then neither commit nor answer. It ends as outranked, and its cache is of no use to the
 /// next one.

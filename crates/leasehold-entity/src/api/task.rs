@@ -8,9 +8,9 @@ use leasehold_service::Protocol;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{fmt, sync::Arc, time::Duration};
 
-/// Work that takes long, such as a payment or a model's answer, and so must not hold up its entity. A turn
-/// [starts](crate::Turn::start) it, and its result comes to [`Entity::handle`] as a message. Register it with
-/// [`Host::task`](crate::Host::task).
+/// Long-running work, such as a payment or a request to a language model, that must not block its entity. A
+/// turn [starts](crate::Turn::start) it, and its result comes to [`Entity::handle`] as a message. Register it
+/// with [`Host::task`](crate::Host::task).
 ///
 /// The value is stored as JSON with the turn. It runs after that commit, on the replica that has the entity,
 /// and at least once unless it is cancelled. It runs again after a failure or a change of the owner, and runs
@@ -67,7 +67,7 @@ use std::{fmt, sync::Arc, time::Duration};
 /// # }
 /// ```
 pub trait Task: Serialize + DeserializeOwned + Send + 'static {
-    /// Names this type in the database, so keep it while rows have it. 1 to 200 bytes.
+    /// Names this type in the database, so do not change it while such tasks are stored. 1 to 200 bytes.
     const KIND: &'static str;
 
     /// How long a run may take before it is dropped and fails.
@@ -79,9 +79,9 @@ pub trait Task: Serialize + DeserializeOwned + Send + 'static {
     /// The entity that starts the task, and gets its result.
     type Entity: Entity;
 
-    /// Does the work. After an error or a panic, it runs again, with a pause that grows from 1 s to 5
-    /// minutes, and without end. It can [choose](Run::retry_in) another pause. To give up, return a message
-    /// that says so. Only a task that keeps ending its process becomes a dead letter.
+    /// Does the work. After an error or a panic, it is retried indefinitely, with a pause that grows from 1 s
+    /// to 5 minutes. It can [choose](Run::retry_in) another pause. To give up, return a message that says so.
+    /// Only a task that keeps crashing its process becomes a dead letter.
     fn run(
         self,
         run: &Run<Self::Entity>,
@@ -121,9 +121,9 @@ impl<E: Entity> Run<E> {
         self.context.failures.try_into().unwrap_or(u32::MAX)
     }
 
-    /// Chooses the pause before the next run, if this one fails, as a server asks for with `Retry-After`. The
-    /// task keeps its [id](Self::id), and needs no place while it pauses. The next run can be a second late.
-    /// More than 100 years count as 100 years.
+    /// Chooses the pause before the next run, if this one fails, for example to honour a `Retry-After`
+    /// header. The task keeps its [id](Self::id), and does not count against the limit of concurrent tasks
+    /// while it waits. The next run can be a second late. `pause` is capped at 100 years.
     pub fn retry_in(&self, pause: Duration) {
         *lock(&self.context.pause) = Some(pause.min(LONGEST_DELAY));
     }

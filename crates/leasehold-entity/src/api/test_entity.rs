@@ -129,8 +129,8 @@ impl<E: Entity> TestEntity<E> {
     /// Runs one turn, like [`EntityRef::ask`](crate::EntityRef::ask).
     ///
     /// # Errors
-    /// [`CallError::Failed`] if the turn fails; another if the request or the reply does not get through
-    /// JSON.
+    /// [`CallError::Failed`] if the turn fails; [`CallError::NotDelivered`] if the request does not
+    /// round-trip through JSON, and [`CallError::Unknown`] if the reply does not.
     pub async fn ask<T: DeserializeOwned>(
         &mut self,
         request: impl FnOnce(Reply<T>) -> E::Protocol,
@@ -149,17 +149,18 @@ impl<E: Entity> TestEntity<E> {
     }
 
     /// Runs the turn of a message from the entity of type `From` with the key `sender`, which was sent at
-    /// this time.
+    /// `sent_at`.
     ///
     /// # Errors
-    /// [`CallError::Failed`] if the turn fails; [`CallError::NotDelivered`] if the message does not get
-    /// through JSON.
+    /// [`CallError::Failed`] if the turn fails; [`CallError::NotDelivered`] if the message does not
+    /// round-trip through JSON.
     pub async fn receive<From: Entity>(
         &mut self,
         sender: &str,
         sent_at: SystemTime,
         message: E::Protocol,
     ) -> Result<(), CallError> {
+        // The braces move the message, so that it is dropped before the `await`.
         let json = to_json("message", &{ message })
             .map_err(|why| CallError::NotDelivered(Reason::Malformed(why)))?;
         let row = Message {
@@ -194,7 +195,7 @@ impl<E: Entity> TestEntity<E> {
     ///
     /// # Errors
     /// [`CallError::Failed`] if the turn fails; [`CallError::NotDelivered`] if there is no task of that name,
-    /// or the result does not get through JSON.
+    /// or the result does not round-trip through JSON.
     pub async fn finish_task(&mut self, name: &str, result: E::Protocol) -> Result<(), CallError> {
         let json =
             to_json("result", &{ result }).map_err(|why| CallError::NotDelivered(Reason::Malformed(why)))?;
@@ -226,7 +227,8 @@ impl<E: Entity> TestEntity<E> {
         self.rows.iter().find(|row| row.name.as_deref() == Some(name))
     }
 
-    /// The delay with which a timer was set, or the time until it if it was set for a time.
+    /// Returns the delay with which the timer `name` was set, if it exists. For a timer with an absolute
+    /// deadline, returns the time remaining.
     #[must_use]
     pub fn timer(&self, name: &str) -> Option<Duration> {
         let due: Due = self.find_timer(name)?.due;

@@ -15,10 +15,10 @@ use std::fmt;
 /// What a [`Watch`] yields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Update<T, E> {
-    /// The answer to the request. It comes first, and again wherever events may be missing. It replaces all
+    /// The reply to the request. It comes first, and again wherever events may be missing. It replaces all
     /// earlier updates.
     Reply(T),
-    /// The next event since that answer.
+    /// The next event since that reply.
     Event(E),
 }
 
@@ -35,7 +35,7 @@ pub enum Progress<T, E> {
     TaskStarted(String),
 }
 
-/// What a watch begins with, and begins anew with after a gap: a subscription, and then a reply.
+/// The subscription and the reply from which a watch starts, or restarts after a gap.
 pub(super) struct Start<T, E> {
     pub(super) events: Subscription<E>,
     pub(super) reply: T,
@@ -93,7 +93,7 @@ type StartFuture<T, E> = BoxFuture<'static, Result<Option<Start<T, E>>, CallErro
 #[must_use = "dropping it unsubscribes"]
 pub struct Watch<T, E> {
     /// Subscribes anew, and repeats the request.
-    ask: Box<dyn Fn() -> StartFuture<T, E> + Send>,
+    subscribe_and_ask: Box<dyn Fn() -> StartFuture<T, E> + Send>,
     /// The request for a fresh reply. It is kept here, so that a `recv` that is dropped again and again still
     /// gets its reply.
     pending_start: Option<StartFuture<T, E>>,
@@ -106,16 +106,16 @@ pub struct Watch<T, E> {
 
 impl<T, E: DeserializeOwned + Send + 'static> Watch<T, E> {
     pub(super) async fn start(
-        ask: impl Fn() -> StartFuture<T, E> + Send + 'static,
+        subscribe_and_ask: impl Fn() -> StartFuture<T, E> + Send + 'static,
     ) -> Result<Self, CallError> {
         let Start { events, reply, position } = loop {
-            let pending_start = ask();
+            let pending_start = subscribe_and_ask();
             if let Some(start) = pending_start.await? {
                 break start;
             }
         };
         Ok(Self {
-            ask: Box::new(ask),
+            subscribe_and_ask: Box::new(subscribe_and_ask),
             pending_start: None,
             reply: Some(reply),
             events,
@@ -138,9 +138,9 @@ impl<T, E: DeserializeOwned + Send + 'static> Watch<T, E> {
         }
     }
 
-    /// Like [`recv`](Self::recv), but also tells when a task starts, or starts over after a failure, a
-    /// handoff or a crash. If a task's events follow a reply without that, their beginning is missing. An
-    /// owner of release 0.1.5 does not tell.
+    /// Like [`recv`](Self::recv), but also reports when a task starts, or starts over after a failure, a
+    /// handoff or a crash. If a task's events follow a reply without a [`Progress::TaskStarted`], the earlier
+    /// events of that run were missed. A replica on release 0.1.5 does not report task starts.
     ///
     /// # Errors
     /// Like [`recv`](Self::recv).
@@ -150,7 +150,7 @@ impl<T, E: DeserializeOwned + Send + 'static> Watch<T, E> {
                 return Ok(Progress::Reply(reply));
             }
             let Some(position) = self.position else {
-                let answer = self.pending_start.get_or_insert_with(&self.ask).await;
+                let answer = self.pending_start.get_or_insert_with(&self.subscribe_and_ask).await;
                 self.pending_start = None;
                 if let Some(start) = answer? {
                     self.restart_from(start);
@@ -161,7 +161,7 @@ impl<T, E: DeserializeOwned + Send + 'static> Watch<T, E> {
                 Ok(event) if position.precedes(&event) => {
                     return Ok(match event.value {
                         Ok(value) => Progress::Event(value),
-                        // This is no failure: the stream marks the start of a task with its name.
+                        // This is not a failure: the stream marks the start of a task with its name.
                         Err(task_name) => Progress::TaskStarted(task_name),
                     });
                 }

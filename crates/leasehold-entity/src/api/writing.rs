@@ -32,9 +32,9 @@ pub(super) struct NewRow {
     pub(super) has_blanks: bool,
 }
 
-/// Makes the row for `json`, which the program has written, and has read again as `value`. `compare` gets a
-/// JSON, the value that is read from it, and the JSON of that value. Fails if the program is strict, and
-/// would refuse the row.
+/// Builds the row that replaces `previous`. `json` is the newly serialized data, `value` is the result of
+/// deserializing it again, and `what` names it in the log. `compare` takes a JSON text, the value parsed from
+/// it, and that value's own serialization. Fails if the program is strict, and would refuse the row.
 pub(super) fn new_row<T: Serialize + DeserializeOwned>(
     what: &'static str,
     json: Bytes,
@@ -44,11 +44,11 @@ pub(super) fn new_row<T: Serialize + DeserializeOwned>(
     compare: impl Fn(&[u8], &T, &[u8]) -> Comparison,
 ) -> Result<NewRow, String> {
     let mut written = Vec::with_capacity(json.len());
-    let is_written = serde_json::to_writer(&mut written, value).is_ok();
-    let is_exact = is_written && written == json;
+    let is_serialized = serde_json::to_writer(&mut written, value).is_ok();
+    let is_exact = is_serialized && written == json;
     // A hash map is written in a different order each time. To save such states the expensive comparison, it
     // is skipped if both texts consist of the same bytes.
-    let may_differ = is_written && !is_exact && count_bytes(&json) != count_bytes(&written);
+    let may_differ = is_serialized && !is_exact && byte_histogram(&json) != byte_histogram(&written);
     let self_check = if may_differ { compare(&json, value, &written) } else { Comparison::default() };
     mismatches.admit_new_value(&self_check.findings)?;
     if previous.blanks.is_empty() {
@@ -57,7 +57,7 @@ pub(super) fn new_row<T: Serialize + DeserializeOwned>(
 
     // A row with added blanks is acceptable if it is within the size limit, causes no new findings, and the
     // program ignores each added field.
-    let ignores_blanks = |row: &[u8], added_blanks: usize| {
+    let is_acceptable = |row: &[u8], added_blanks: usize| {
         let Ok(parsed) = parse::<T>(row) else { return false };
         let Ok(rewritten) = serde_json::to_vec(&parsed) else { return false };
         let comparison = compare(row, &parsed, &rewritten);
@@ -66,13 +66,13 @@ pub(super) fn new_row<T: Serialize + DeserializeOwned>(
             && comparison.blanks.len() >= self_check.blanks.len() + added_blanks
     };
     let rewrite = Rewrite { stored: &previous.stored, before: &previous.written, after: &json };
-    let CarriedOver { json: merged, lost } = carry_over(rewrite, &previous.blanks, &ignores_blanks);
+    let CarriedOver { json: merged, lost } = carry_over(rewrite, &previous.blanks, &is_acceptable);
     mismatches.log_lost(what, lost);
     Ok(NewRow { json: merged.into_boxed_slice().into(), is_exact: false, has_blanks: true })
 }
 
 /// Counts how often each byte occurs. Two JSON texts that differ only in their order have equal counts.
-fn count_bytes(json: &[u8]) -> [usize; 256] {
+fn byte_histogram(json: &[u8]) -> [usize; 256] {
     let mut counts = [0; 256];
     for byte in json {
         counts[usize::from(*byte)] += 1;

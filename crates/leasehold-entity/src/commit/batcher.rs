@@ -49,8 +49,8 @@ const REJECT_AFTER_FAILURES: u32 = 5;
 /// How long a change must fail while other keys succeed, before it is rejected. Quick failures can all fall
 /// into one short fault.
 const REJECT_CAUSE_AFTER: Duration = Duration::from_secs(5);
-/// How long a change must fail before it is rejected if no other key is written, so that nothing shows it to
-/// be the cause.
+/// How long a change must fail before it is rejected, when no other key has succeeded in the meantime to show
+/// that this change is at fault.
 const REJECT_ANYWAY_AFTER: Duration = Duration::from_mins(1);
 /// The pause between attempts while all keys fail. Each key backs off on its own, so without this pause, many
 /// keys together would retry continuously.
@@ -77,7 +77,7 @@ pub(super) fn start(database: Arc<dyn Database>, health: &Arc<Health>) -> mpsc::
 struct Batcher<'a> {
     database: Arc<dyn Database>,
     queue: Queue<'a, Change>,
-    /// The latest batch. Its senders are told while the database works on the next one.
+    /// The latest successful batch. Its callbacks run while the database works on the next one.
     written_batch: Vec<Change>,
     /// The parts in doubt, in the order in which they are to be settled.
     in_doubt_parts: Vec<InDoubtPart>,
@@ -112,7 +112,7 @@ struct InDoubtPart {
     settling_sequence: i64,
     /// Whether the owner row has shown that the part was written.
     is_written: bool,
-    /// Whether the log has said that the outcome is still unknown.
+    /// Whether the warning about the unknown outcome has been logged.
     is_logged: bool,
 }
 
@@ -286,7 +286,8 @@ impl<'a> Batcher<'a> {
         answer
     }
 
-    /// Finds out why a batch has failed, and gives it back to the queue.
+    /// Finds out why a batch has failed, and returns it to the queue. A change that was refused or keeps
+    /// failing on its own is marked for rejection. In an outage, this waits until the database is back.
     async fn recover(
         &mut self,
         mut changes: Vec<Change>,
@@ -310,7 +311,7 @@ impl<'a> Batcher<'a> {
                 // The time of an outage does not count against the change.
                 lone_key.first().failing_since = None;
             }
-            let keeps_failing = !was_widespread && has_failed_for_long(lone_key);
+            let keeps_failing = !was_widespread && has_exhausted_retries(lone_key);
             if cause == Cause::Row || keeps_failing {
                 let change = lone_key.first();
                 log_rejection(change, &why);
@@ -504,7 +505,7 @@ impl<'a> Batcher<'a> {
         // One pass does both, so that a rejection reaches the later changes of its lineage, and not the
         // earlier ones.
         let aborted_changes = self.queue.extract(|change| {
-            end_lineage_or_owner(change, outage_began, &self.last_error);
+            abort_if_due(change, outage_began, &self.last_error);
             change.is_aborted()
         });
         for change in aborted_changes {
@@ -514,24 +515,25 @@ impl<'a> Batcher<'a> {
 }
 
 /// Whether the first change of a key has failed alone often enough, and for long enough, to be rejected.
-fn has_failed_for_long(key: &mut IsolatedKey<Change>) -> bool {
+fn has_exhausted_retries(key: &mut IsolatedKey<Change>) -> bool {
     let reject_after = if key.is_cause { REJECT_CAUSE_AFTER } else { REJECT_ANYWAY_AFTER };
     let failing_since = key.first().failing_since;
     key.failed_alone >= REJECT_AFTER_FAILURES
         && failing_since.is_some_and(|since| since.elapsed() >= reject_after)
 }
 
-/// Rejects the lineage of a change that is to be rejected. Ends an owner that has lost its term, or holds up
-/// a handoff.
-fn end_lineage_or_owner(change: &Change, outage_began: Option<Instant>, last_error: &str) {
+/// Applies a change's pending rejection to its lineage. Also ends its owner if that has lost its lease, or if
+/// the failing change has delayed a handoff for too long.
+fn abort_if_due(change: &Change, outage_began: Option<Instant>, last_error: &str) {
     let failing_since = change.failing_since.or(outage_began);
-    let has_waited = failing_since.is_some_and(|since| since.elapsed() >= HANDOFF_COMMIT_TIMEOUT);
+    let is_past_handoff_timeout =
+        failing_since.is_some_and(|since| since.elapsed() >= HANDOFF_COMMIT_TIMEOUT);
     // A blocked change is not rejected yet, because its part may turn out to be written.
     if let Some(rejection) = &change.rejection
         && !change.is_blocked()
     {
         change.lineage.rejection.get_or_init(|| rejection.clone());
-    } else if has_waited && change.owner.is_leaving() {
+    } else if is_past_handoff_timeout && change.owner.is_leaving() {
         change.owner.end(StorageError::Database(last_error.to_owned()));
     }
     change.owner.end_if_lost();

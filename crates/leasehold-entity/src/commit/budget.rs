@@ -52,8 +52,8 @@ pub(crate) struct Reservation {
 
 #[derive(Default)]
 struct Accounts {
-    /// The account of each party. No user chooses a party, and nothing depends on their order, so a quick
-    /// hash will do.
+    /// The account of each party. The keys are not user input, so the hasher need not resist collision
+    /// attacks.
     parties: HashMap<Party, Account, DefaultHashBuilder>,
     /// The parties that wait. The first one is served next.
     waiting: BTreeMap<Rank, Party>,
@@ -201,8 +201,8 @@ impl Reservation {
         self.bytes
     }
 
-    /// Whether the budget has been overdrawn since this was granted, and its party has other reservations to
-    /// go on with.
+    /// Whether the budget is over its limit, and this party holds other reservations with which it can make
+    /// progress.
     pub(crate) fn is_overdrawn(&self) -> bool {
         let has_other_reservations = || {
             lock(&self.budget.accounts)
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn each_party_gets_half_of_what_the_others_have_left_and_a_small_one_at_least_one_share() {
+    fn party_gets_half_of_free_bytes_and_at_least_one_small_request() {
         let budget = MemoryBudget::new(8);
         let held: Vec<_> = (0..6).map(|owner| take_all(&budget, party(owner))).collect();
         assert_eq!(held.iter().map(Vec::len).collect::<Vec<_>>(), [4, 2, 1, 1, 1, 1]);
@@ -281,20 +281,20 @@ mod tests {
     }
 
     #[test]
-    fn what_is_given_back_goes_to_the_party_that_holds_the_least_and_passes_over_those_who_have_left() {
+    fn release_serves_lowest_usage_and_skips_abandoned_requests() {
         let budget = MemoryBudget::new(16);
-        let mut rich = take_all(&budget, party(0));
-        let _poor = take_all(&budget, party(1));
-        let [mut of_rich, mut gone, mut of_poor] =
+        let mut heavy_reservations = take_all(&budget, party(0));
+        let _light_reservations = take_all(&budget, party(1));
+        let [mut heavy_request, mut abandoned, mut light_request] =
             [0, 1, 1].map(|owner| Box::pin(budget.take(party(owner), 1)));
         assert!(
-            [&mut of_rich, &mut gone, &mut of_poor]
+            [&mut heavy_request, &mut abandoned, &mut light_request]
                 .into_iter()
-                .all(|reservation| reservation.now_or_never().is_none())
+                .all(|request| request.now_or_never().is_none())
         );
-        assert!(rich[0].has_waiters());
-        drop((gone, rich.pop()));
-        let granted = of_poor.now_or_never();
-        assert!(granted.is_some() && of_rich.now_or_never().is_none());
+        assert!(heavy_reservations[0].has_waiters());
+        drop((abandoned, heavy_reservations.pop()));
+        let granted = light_request.now_or_never();
+        assert!(granted.is_some() && heavy_request.now_or_never().is_none());
     }
 }

@@ -41,8 +41,8 @@ pub(crate) struct Lineage {
 pub(crate) struct Rejection {
     pub(crate) why: String,
     pub(crate) fault: FaultKind,
-    /// Whether the refused turn was not a call. The calls that are rejected along with it may well succeed
-    /// without it, so their callers are told to retry.
+    /// Whether calls that are rejected along with this change should be retried instead of failed. Set if the
+    /// refused turn was not itself a call, since they may well succeed without it.
     pub(crate) spares_calls: bool,
 }
 
@@ -203,8 +203,8 @@ impl Change {
         self.finish(Err(error));
     }
 
-    /// Ends a change whose part the database has answered. If that part was not written, the owner has ended
-    /// by now.
+    /// Reports success to the sender, or the owner's error if it has one. An owner whose part was not written
+    /// has always ended with an error by this point.
     pub(super) fn confirm(self) {
         let result = match self.owner.error() {
             Some(error) => Err(error.clone()),
@@ -213,6 +213,7 @@ impl Change {
         self.finish(result);
     }
 
+    /// Runs the callback and releases the memory. After a commit, also wakes the receivers of its messages.
     fn finish(mut self, result: Result<(), StorageError>) {
         // Binding the reservation keeps the memory reserved until the end of this function.
         let Some(Completion { callback, reservation: _reservation }) = self.completion.take() else { return };

@@ -43,7 +43,7 @@ const COUNT_TTL: Duration = Duration::from_mins(1);
 /// rare.
 const UNSERVED_REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// A kind that this process serves.
+/// The local host of one kind, through which its entities are woken and its metrics are reported.
 pub(crate) trait Receiver: Send + Sync {
     fn kind(&self) -> &str;
 
@@ -144,10 +144,10 @@ impl Destinations {
                 continue;
             }
             // Any served kind can send hints to any group.
-            let Some(hinter) = served.last() else { continue };
+            let Some(hint_sender) = served.last() else { continue };
             let group = lock(&self.by_kind).get(batch[0].kind).map(|destination| destination.group.clone());
             if let Some(group) = group {
-                hinter.hint(&group, remote_keys);
+                hint_sender.hint(&group, remote_keys);
             }
         }
     }
@@ -165,15 +165,15 @@ fn wake_locally(served: &[Arc<dyn Receiver>], message: &NewMessage) -> bool {
 }
 
 impl Backend {
-    /// Fails if one of these rows is for a kind that the database has never had. While the database fails,
-    /// this waits.
+    /// Fails if one of these rows is for a kind that the database does not know. Database errors are retried
+    /// indefinitely.
     pub(crate) async fn check_destinations(&self, sent: &[NewMessage]) -> Result<(), StorageError> {
         let first_unknown_kind = || {
             let by_kind = lock(&self.destinations.by_kind);
             sent.iter().map(|message| message.kind).find(|kind| !by_kind.contains_key(*kind))
         };
         while let Some(kind) = first_unknown_kind() {
-            if !retry_until_answered(|| self.find_group(kind)).await {
+            if !retry_until_answered(|| self.refresh_group(kind)).await {
                 return Err(StorageError::Config(format!(
                     "this database has never had entities of the kind `{kind}`: serve it before you send to it"
                 )));
@@ -183,7 +183,7 @@ impl Backend {
     }
 
     /// Reads and remembers the group of a kind. Returns false if the database has none.
-    async fn find_group(&self, kind: &str) -> Result<bool, Fault> {
+    async fn refresh_group(&self, kind: &str) -> Result<bool, Fault> {
         let Some(row) = group_of(&*self.database, kind).await? else { return Ok(false) };
         let Ok(group) = Layout::new(row.name, row.shard_count) else { return Ok(false) };
         self.destinations.set_group(kind, group);
@@ -193,7 +193,7 @@ impl Backend {
     /// Counts the waiting messages of `kind`, and updates the metrics and the cache.
     async fn refresh_count(&self, kind: Arc<str>) -> Result<(), Fault> {
         let destinations = &self.destinations;
-        let exists = self.find_group(&kind).await?;
+        let exists = self.refresh_group(&kind).await?;
         // A kind disappears when it is renamed. Further messages to it would wait for ever, so forget the
         // kind, which makes `check_destinations` fail for their senders.
         if !exists && destinations.served().iter().all(|receiver| receiver.kind() != &*kind) {
@@ -208,6 +208,7 @@ impl Backend {
             }
         }
 
+        // `admitted` caps each key's share, so that one flooded mailbox cannot make the whole kind full.
         let Backlog { admitted, full_keys, .. } = backlog;
         if let Some(destination) = lock(&destinations.by_kind).get_mut(&kind) {
             let full_keys = full_keys.into_iter().collect();

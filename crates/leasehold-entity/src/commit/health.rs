@@ -25,8 +25,8 @@ const UNFIT_AFTER: Duration = Duration::from_secs(5);
 /// How long a failure counts if no other follows. Without an expiry, a request that is not sent again would
 /// leave the replica unfit.
 const FORGET_AFTER: Duration = Duration::from_secs(15);
-/// How often the log repeats that an outage lasts. Each failure would be too often, because requests are
-/// retried twice a second.
+/// How often the log repeats that an outage lasts. Logging each failure would be too noisy, because requests
+/// are retried twice a second.
 const REMIND_EVERY: Duration = Duration::from_secs(30);
 /// The period of the watchdog. Waits are counted in ticks, because a pause of the process is then only one
 /// tick.
@@ -40,8 +40,8 @@ const STILL_HANGS_AFTER_TICKS: u32 = 2;
 
 /// The health of one database, as this process sees it.
 pub(crate) struct Health {
-    /// The evidence of each [`Check`], by its number.
-    checks: Mutex<BTreeMap<u64, Evidence>>,
+    /// The state of each [`Check`], by its number.
+    checks: Mutex<BTreeMap<u64, CheckState>>,
     /// Why the replica is unfit, or `None` while it is fit.
     pub(crate) unfit: watch::Sender<Option<Unfit>>,
     /// The runtime on which the storage was created.
@@ -50,15 +50,15 @@ pub(crate) struct Health {
     is_down: watch::Sender<bool>,
 }
 
-/// Reports on one sort of request. Each can fail alone, so the success of another proves nothing.
+/// Reports on one type of request. Each can fail alone, so the success of another proves nothing.
 pub(crate) struct Check {
     health: Arc<Health>,
     number: u64,
 }
 
 /// What one [`Check`] has observed.
-struct Evidence {
-    /// The name of the sort of request, for the log.
+struct CheckState {
+    /// The name of the type of request, for the log.
     name: &'static str,
     /// The ticks since the running request was sent. `None` if no request runs.
     pending_ticks: Option<u32>,
@@ -95,7 +95,7 @@ impl Health {
         health
     }
 
-    /// The latest error of a request that still fails.
+    /// The latest error of the first check that has an outage, if any.
     pub(crate) fn failure(&self) -> Option<String> {
         lock(&self.checks).values().find_map(|check| Some(check.outage.as_ref()?.why.clone()))
     }
@@ -117,7 +117,7 @@ impl Health {
     pub(crate) fn check(self: &Arc<Self>, name: &'static str) -> Check {
         let mut checks = lock(&self.checks);
         let number = checks.last_key_value().map_or(0, |(last, _)| last + 1);
-        checks.insert(number, Evidence { name, pending_ticks: None, outage: None });
+        checks.insert(number, CheckState { name, pending_ticks: None, outage: None });
         Check { health: self.clone(), number }
     }
 
@@ -143,8 +143,8 @@ impl Health {
     }
 
     /// Publishes whether the replica is unfit, if that has changed.
-    fn publish_fitness(&self, checks: &BTreeMap<u64, Evidence>) {
-        let cause = checks.values().find_map(Evidence::why_unfit);
+    fn publish_fitness(&self, checks: &BTreeMap<u64, CheckState>) {
+        let cause = checks.values().find_map(CheckState::why_unfit);
         let was_unfit = self.unfit.borrow().is_some();
         if cause.is_some() != was_unfit {
             if let Some(error) = &cause {
@@ -155,7 +155,7 @@ impl Health {
     }
 }
 
-impl Evidence {
+impl CheckState {
     /// Returns the reason if this check's outage makes the replica unfit.
     fn why_unfit(&self) -> Option<String> {
         let outage = self.outage.as_ref()?;
@@ -219,7 +219,7 @@ impl Drop for OutageGuard {
 
 impl Check {
     pub(crate) fn name(&self) -> &'static str {
-        lock(&self.health.checks).get(&self.number).map_or("", |evidence| evidence.name)
+        lock(&self.health.checks).get(&self.number).map_or("", |state| state.name)
     }
 
     /// Declares that nothing can be committed, until the result is dropped. Only the batcher may call this.
@@ -244,8 +244,8 @@ impl Check {
     /// Sets the tick count of the running request, and returns the previous count.
     fn replace_pending_ticks(&self, ticks: Option<u32>) -> Option<u32> {
         let mut checks = lock(&self.health.checks);
-        let evidence = checks.get_mut(&self.number)?;
-        std::mem::replace(&mut evidence.pending_ticks, ticks)
+        let state = checks.get_mut(&self.number)?;
+        std::mem::replace(&mut state.pending_ticks, ticks)
     }
 
     /// Awaits an answer, and records it.
@@ -255,11 +255,11 @@ impl Check {
         answer
     }
 
-    /// Records a failure that no other replica can escape. It is logged, but does not make this replica
-    /// unfit.
+    /// Records a failure that affects all replicas, such as a full disk. It is logged, but does not make this
+    /// replica unfit.
     pub(crate) fn record_shared(&self, why: &str) {
-        if let Some(evidence) = lock(&self.health.checks).get_mut(&self.number) {
-            evidence.fail(why.to_owned(), OutageScope::AllReplicas);
+        if let Some(state) = lock(&self.health.checks).get_mut(&self.number) {
+            state.fail(why.to_owned(), OutageScope::AllReplicas);
         }
     }
 
@@ -276,12 +276,12 @@ impl Check {
     /// Records the error of a request, or with `None` its success.
     fn record(&self, failure: Option<&str>) {
         let mut checks = lock(&self.health.checks);
-        let Some(evidence) = checks.get_mut(&self.number) else { return };
+        let Some(state) = checks.get_mut(&self.number) else { return };
         if let Some(why) = failure {
-            evidence.fail(why.to_owned(), OutageScope::ThisReplica);
-        } else if evidence.outage.is_some() {
-            evidence.outage = None;
-            tracing::info!(target: TARGET, request = evidence.name, "the database of the entities answers again");
+            state.fail(why.to_owned(), OutageScope::ThisReplica);
+        } else if state.outage.is_some() {
+            state.outage = None;
+            tracing::info!(target: TARGET, request = state.name, "the database of the entities answers again");
         } else {
             return;
         }
@@ -295,7 +295,7 @@ impl Drop for Check {
     }
 }
 
-/// Notices requests that hang, so that they need no timers, and lets evidence expire.
+/// Notices requests that hang, so that they need no timers, and lets old failures expire.
 struct Watchdog(Weak<Health>);
 
 impl Watchdog {
@@ -304,9 +304,9 @@ impl Watchdog {
             sleep(TICK).await;
             let Some(health) = self.0.upgrade() else { return };
             let mut checks = lock(&health.checks);
-            for evidence in checks.values_mut() {
-                evidence.on_tick();
-                evidence.log_reminder();
+            for state in checks.values_mut() {
+                state.on_tick();
+                state.log_reminder();
             }
             health.publish_fitness(&checks);
         }
@@ -328,7 +328,7 @@ impl Drop for Watchdog {
 
 #[cfg(test)]
 #[tokio::test(start_paused = true)]
-async fn a_request_that_hangs_is_evidence_and_evidence_expires() {
+async fn hanging_request_makes_replica_unfit_until_failure_expires() {
     let health = Health::start();
     let check = health.check("reads");
     let is_unfit = || health.unfit.borrow().is_some();

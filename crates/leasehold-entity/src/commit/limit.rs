@@ -16,7 +16,7 @@ pub(crate) const BUDGET: Duration = Duration::from_millis(500);
 /// One batch shrinks the limit by at least this factor if it fails, and raises it to at most this multiple of
 /// its own size.
 const RESIZE_FACTOR: usize = 4;
-/// The lowest value of the [`ShortLimit`]. Smaller batches would spend most of their time on being sent.
+/// The lowest value of the [`ShortLimit`]. Smaller batches would be dominated by per-request overhead.
 const MIN_SHORT_LIMIT: usize = 32;
 /// How long after a call the [`ShortLimit`] applies. A backlog without any calls gets full batches again
 /// after that.
@@ -166,11 +166,12 @@ impl ShortLimit {
 }
 
 #[test]
-fn the_time_of_one_large_row_does_not_pass_for_latency_that_more_rows_could_share() {
+fn growth_is_cautious_when_large_row_inflates_latency() {
     let mut limit = Limit::new(1024);
-    let row = Duration::from_millis(800);
+    let large_row_time = Duration::from_millis(800);
     limit.shrink(800, 10 * BUDGET);
-    limit.adapt(50, 1, row);
-    limit.adapt(55, 2, row);
+    limit.adapt(50, 1, large_row_time);
+    limit.adapt(55, 2, large_row_time);
+    // The latency and the budget are both 800 ms, so the limit only doubles the last batch of 55.
     assert_eq!(limit.get(), 110);
 }

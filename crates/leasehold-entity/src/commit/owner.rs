@@ -48,7 +48,8 @@ pub(crate) struct Owner {
     handles: Option<ShardHandles>,
     /// The sequence number of the owner's last part that wrote. 0 if there is none.
     pub(super) last_sequence: AtomicI64,
-    /// Whether a later part may have been written, or may still be.
+    /// Whether a part after `last_sequence` has an unknown outcome: it may have been written, or may still
+    /// be.
     pub(super) is_in_doubt: AtomicBool,
     /// Why the owner can commit no more.
     error: SetOnce<StorageError>,
@@ -102,8 +103,8 @@ impl Owner {
         self.confirm(&self.lineage()).await
     }
 
-    /// Waits until all earlier changes of the lineage are committed, and the term is found to own its rows
-    /// still.
+    /// Waits until all earlier changes of the lineage are committed, and the database has confirmed that the
+    /// term still owns its rows.
     pub(crate) async fn confirm(self: &Arc<Self>, lineage: &Arc<Lineage>) -> Result<(), StorageError> {
         self.commit(lineage, Writes::default()).await
     }
@@ -176,8 +177,8 @@ impl Owner {
         let _ = self.error.set(error);
     }
 
-    /// Waits for the error after which the owner can commit no more. All errors but rejections come here, so
-    /// no caller has to pass one on.
+    /// Waits for the error after which the owner can commit no more. Every error except a rejection is
+    /// reported here, so submitters need not propagate it.
     pub(crate) async fn ended(&self) -> StorageError {
         self.error.wait().await.clone()
     }
@@ -280,11 +281,12 @@ impl Owner {
             Err(stale.into())
         } else {
             // The row is older than this owner's last commit.
-            Err(self.lost_commits())
+            Err(self.report_lost_commits())
         }
     }
 
-    fn lost_commits(&self) -> StorageError {
+    /// Logs that the database has lost confirmed commits, and returns the error that should end the owner.
+    fn report_lost_commits(&self) -> StorageError {
         let why = "the database has lost commits that it had confirmed, as after a restore or a failover to a lagging server";
         tracing::error!(target: TARGET, lease = %self.term.name(), "{why}");
         StorageError::Unclaimed(why.into())
@@ -314,7 +316,7 @@ impl Owner {
         }
         // The read has missed a confirmed commit, so neither its results nor its connection can be trusted.
         self.backend.database.reconnect_reads();
-        let error = self.error().cloned().unwrap_or_else(|| self.lost_commits());
+        let error = self.error().cloned().unwrap_or_else(|| self.report_lost_commits());
         self.end(error.clone());
         Err(error)
     }

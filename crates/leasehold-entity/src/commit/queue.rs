@@ -113,7 +113,7 @@ pub(crate) enum Cause {
 /// The items that wait for a batch. The module documentation explains how they are scheduled.
 pub(crate) struct Queue<'a, T> {
     /// The channel of new items. It is borrowed, so that it outlasts a panic of the queue's task.
-    arrivals: &'a mut UnboundedReceiver<T>,
+    items_rx: &'a mut UnboundedReceiver<T>,
     /// Takes the successes and failures as evidence for the health of the replica.
     pub(crate) check: Check,
     /// The items that have left the channel, and are in no lane yet.
@@ -128,8 +128,8 @@ pub(crate) struct Queue<'a, T> {
     last_isolated_kind: Option<Arc<str>>,
     limit: Limit,
     short_limit: ShortLimit,
-    /// How many batches with rows of keys have succeeded. A key compares this to learn whether any has since
-    /// its own failure.
+    /// How many batches with rows of keys have succeeded. This shows whether other keys have succeeded since
+    /// an isolated key last failed.
     successes: u64,
     /// How many batches have failed. This is also the number of the latest failure.
     failures: u64,
@@ -165,9 +165,9 @@ pub(crate) struct IsolatedKey<T> {
 impl<'a, T: Item> Queue<'a, T> {
     /// Creates an empty queue. `max_size` bounds the sum of the [sizes](Item::size) in a batch. A batch ends
     /// with the item that reaches the bound.
-    pub(crate) fn new(arrivals: &'a mut UnboundedReceiver<T>, check: Check, max_size: usize) -> Self {
+    pub(crate) fn new(items_rx: &'a mut UnboundedReceiver<T>, check: Check, max_size: usize) -> Self {
         Self {
-            arrivals,
+            items_rx,
             check,
             arrived: Vec::new(),
             waiting: Lanes::default(),
@@ -183,7 +183,7 @@ impl<'a, T: Item> Queue<'a, T> {
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.arrivals.is_closed()
+        self.items_rx.is_closed()
     }
 
     pub(crate) fn has_isolated_items(&self) -> bool {
@@ -193,16 +193,16 @@ impl<'a, T: Item> Queue<'a, T> {
     /// Waits until an item arrives, an isolated key may be ready, or `until` has come. Returns false if the
     /// channel is closed.
     pub(crate) async fn wait(&mut self, until: Option<Instant>) -> bool {
-        let checks = self.isolated.values().filter_map(IsolatedKey::next_check);
-        let deadline = checks.chain(until).min();
+        let poll_times = self.isolated.values().filter_map(IsolatedKey::next_poll_at);
+        let deadline = poll_times.chain(until).min();
         // Only a closed channel yields 0 items.
-        let arrival = self.arrivals.recv_many(&mut self.arrived, usize::MAX);
+        let recv = self.items_rx.recv_many(&mut self.arrived, usize::MAX);
         match deadline {
-            Some(deadline) => match timeout_at(deadline, arrival).await {
+            Some(deadline) => match timeout_at(deadline, recv).await {
                 Ok(count) => count > 0,
                 Err(_elapsed) => true,
             },
-            None => arrival.await > 0,
+            None => recv.await > 0,
         }
     }
 
@@ -244,10 +244,10 @@ impl<'a, T: Item> Queue<'a, T> {
 
     /// Moves the items that are in the channel now to `arrived`.
     fn receive(&mut self) {
-        let count = self.arrivals.len();
+        let count = self.items_rx.len();
         self.arrived.reserve(count);
         for _ in 0..count {
-            let Ok(item) = self.arrivals.try_recv() else { break };
+            let Ok(item) = self.items_rx.try_recv() else { break };
             self.arrived.push(item);
         }
     }
@@ -263,7 +263,7 @@ impl<'a, T: Item> Queue<'a, T> {
             && others <= self.short_limit.get().max(calls)
     }
 
-    /// Takes the oldest arrivals, up to half of the items in circulation. If one batch had them all, the
+    /// Takes the oldest new items, up to half of the items in circulation. If one batch had them all, the
     /// senders and the database would take turns, and each would idle while the other works.
     fn next_arrived(&mut self, answered: usize) -> Vec<T> {
         let count = self.arrived.len();
@@ -440,7 +440,7 @@ impl<'a, T: Item> Queue<'a, T> {
         cause: Cause,
         why: &str,
     ) -> Option<&mut IsolatedKey<T>> {
-        let is_excused = self.is_excused(&batch, took, cause);
+        let should_retry_whole = self.should_retry_whole(&batch, took, cause);
         let lone_key = match &batch[..] {
             [item] => Some(KeyName::of(item)),
             _ => None,
@@ -448,7 +448,7 @@ impl<'a, T: Item> Queue<'a, T> {
         let size = total_size(&batch);
         // The size is not the cause if a row was refused, or if the batch cannot get smaller.
         let may_be_too_large = cause != Cause::Row && lone_key.is_none() && size > 0;
-        if !is_excused && may_be_too_large {
+        if !should_retry_whole && may_be_too_large {
             self.limit.shrink(size, took);
         }
         self.failures += 1;
@@ -456,22 +456,22 @@ impl<'a, T: Item> Queue<'a, T> {
         // kind.
         let is_mixed = batch.iter().any(|item| item.kind() != batch[0].kind());
         self.max_retry_items =
-            if is_excused || is_mixed { batch.len() } else { batch.len().div_ceil(SPLIT_INTO) };
+            if should_retry_whole || is_mixed { batch.len() } else { batch.len().div_ceil(SPLIT_INTO) };
         self.pause_keys(&batch, took, cause, why);
         self.put_back(batch);
         self.report_failure(cause, why);
         self.isolated.get_mut(&lone_key?)
     }
 
-    /// Whether a failure is not held against the batch. It is then retried whole, and the limit stays.
-    fn is_excused(&self, batch: &[T], took: Duration, cause: Cause) -> bool {
+    /// Whether a failed batch should be retried as it is, without splitting it or shrinking the limit.
+    fn should_retry_whole(&self, batch: &[T], took: Duration, cause: Cause) -> bool {
         let has_failed_before =
             |item| self.isolated.get(&KeyName::of(item)).is_some_and(|key| key.last_failure.is_some());
         let is_first_failure = || !batch.iter().any(has_failed_before);
         match cause {
             Cause::Full => true,
             Cause::Row => false,
-            // An outage is excused only once, or a batch that causes it would be sent whole for ever.
+            // Retry whole only once, or a batch that causes the outage would never be split.
             Cause::Outage => is_first_failure(),
             // After a quick failure, a second attempt costs little.
             Cause::Unknown => is_first_failure() && took < BUDGET,
@@ -565,7 +565,7 @@ impl<T: Item> IsolatedKey<T> {
     /// When the queue's user should look at this key again, or `None` if it has no items. Nothing signals
     /// that an item was aborted or unblocked, so this polls at least every [`LONGEST_BACKOFF`], even during a
     /// longer pause.
-    fn next_check(&self) -> Option<Instant> {
+    fn next_poll_at(&self) -> Option<Instant> {
         let soon = Instant::now() + LONGEST_BACKOFF;
         let first = self.items.front()?;
         if first.is_blocked() { Some(soon) } else { Some(self.paused_until.min(soon)) }

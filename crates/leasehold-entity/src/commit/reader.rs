@@ -24,8 +24,8 @@ const MAX_BATCH_KEYS: usize = 256;
 
 /// The reads of one key, while they wait for a batch.
 pub(super) struct ReadRequest {
-    /// The rows of the key, followed by the *owner row* of its shard, which shows who may write them. This is
-    /// never empty.
+    /// The reads of the key's rows, followed by that of the *owner row* of its shard, which shows who may
+    /// write them. This is never empty.
     reads: Vec<Read>,
     /// Receives one answer for each element of `reads`.
     reply: oneshot::Sender<Vec<Option<Record>>>,
@@ -41,19 +41,19 @@ impl ReadRequest {
 
 /// Spawns the reader under supervision, and returns the channel on which it receives requests.
 pub(super) fn start(database: Arc<dyn Database>, health: &Arc<Health>) -> mpsc::UnboundedSender<ReadRequest> {
-    let (sender, read_requests) = mpsc::unbounded_channel();
+    let (requests_tx, requests_rx) = mpsc::unbounded_channel();
     // The receiver is shared, so that a restarted reader can take it over after a panic.
-    let read_requests = Arc::new(Mutex::new(read_requests));
+    let requests_rx = Arc::new(Mutex::new(requests_rx));
     health.supervise("reads", move |check| {
         let database = database.clone();
-        let read_requests = read_requests.clone();
+        let requests_rx = requests_rx.clone();
         async move {
-            let mut read_requests = read_requests.lock().await;
-            let queue = Queue::new(&mut read_requests, check, MAX_BATCH_KEYS);
+            let mut requests_rx = requests_rx.lock().await;
+            let queue = Queue::new(&mut requests_rx, check, MAX_BATCH_KEYS);
             run_reader(&*database, queue).await;
         }
     });
-    sender
+    requests_tx
 }
 
 impl Backend {
@@ -125,7 +125,8 @@ async fn run_reader(database: &dyn Database, mut queue: Queue<'_, ReadRequest>) 
     }
 }
 
-/// Sends one batch and delivers its results. A failed batch goes back to the queue.
+/// Sends one batch and delivers its results. A failed batch goes back to the queue. In an outage, this then
+/// waits until the database is back.
 async fn read_batch(database: &dyn Database, queue: &mut Queue<'_, ReadRequest>, batch: Vec<ReadRequest>) {
     let reads = batch.iter().flat_map(|request| &request.reads).cloned().collect();
     let sent_at = Instant::now();

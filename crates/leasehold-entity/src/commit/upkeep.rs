@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 /// works.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 /// The pause after a sweep that was refused. It is longer, because each attempt leaves an error in the
-/// server's log, or waits for a lock.
+/// database server's log, or waits for a lock.
 const SWEEP_RETRY_DELAY: Duration = Duration::from_secs(15);
 /// How many rows one request deletes at most, so that no commit waits long behind it.
 const MAX_SWEEP_ROWS: usize = 5000;
@@ -56,7 +56,7 @@ impl Upkeep {
             }
             Err(fault) => fault,
         };
-        // The check records the outcome of this empty request, and not that of the job.
+        // The check records the outcome of the ping, and not that of the job.
         let is_reachable = self.check.run(ping(database)).await.is_ok();
         if is_reachable && self.warned_at.is_none_or(|at| at.elapsed() >= REMIND_EVERY) {
             tracing::warn!(target: TARGET, job, error = fault.why, "a job of upkeep has failed; calls go on");
@@ -66,8 +66,8 @@ impl Upkeep {
     }
 }
 
-/// Deletes the rows that have expired. This also finds out whether the database works while nothing else is
-/// sent.
+/// Periodically deletes the expired rows of `table`, until the backend is dropped. This doubles as the
+/// database health check of an idle replica.
 pub(super) async fn sweep(backend: Weak<Backend>, table: Swept, check: Check) {
     let mut upkeep = Upkeep::new(check);
     let mut limit = Limit::new(MAX_SWEEP_ROWS);

@@ -4,7 +4,7 @@
 //! * `entities`: kinds, keys, states and alarms.
 //! * `rows`: whole rows of the table `message`, and their changes.
 //! * `work`: searches that go through the work of a kind, page by page.
-//! * `backlog`: the counts of a kind, and its worst keys.
+//! * `backlog`: the counts of a kind, and the keys with the most, oldest or most often failing work.
 //! * `catalog`: what PostgreSQL says about the tables and the role.
 
 #![allow(
@@ -20,14 +20,15 @@ pub(crate) mod work;
 
 use super::{Database, Fault, FaultKind, Revision, columns::Columns};
 
-/// The tables of a database, as an operator uses them.
+/// A database handle with the administrative queries, which the submodules implement.
 #[derive(Clone, Copy)]
 pub(crate) struct Tables<'a> {
     pub(crate) database: &'a dyn Database,
 }
 
 impl Tables<'_> {
-    /// Runs a statement, and converts each row with `read`.
+    /// Runs a statement, and converts each row with `read`. A failed `SELECT` is never reported as an unknown
+    /// outcome.
     async fn query<T>(
         &self,
         sql: &'static str,

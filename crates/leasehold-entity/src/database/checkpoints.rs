@@ -11,15 +11,16 @@ pub(crate) async fn list(database: &dyn Database, prefix: &str) -> Result<Vec<St
     Columns::read_all(database.query(LIST, &[prefix]).await?, Columns::get)
 }
 
-/// Removes the owner row of the checkpoint `key`, if this process has last claimed it with `fence`. With the
-/// last checkpoint of a lease, its binding to a store of leases goes too.
+/// Removes the owner row of the checkpoint `key`, if this process has last claimed it with `fence`. If
+/// `lease` has no checkpoints left, also removes the row that binds it to a lease store.
 pub(crate) async fn forget(database: &dyn Database, lease: &str, key: &str, fence: i64) -> Result<(), Fault> {
-    const OWNER: &str = "DELETE FROM @owner WHERE kind = 'checkpoint' AND lease = $1 AND CAST(fence AS text) = $2 AND process = $3";
-    const STORE: &str = "DELETE FROM @lease_store WHERE kind = 'checkpoint' AND lease = $1 AND NOT EXISTS (
+    const DELETE_OWNER: &str = "DELETE FROM @owner WHERE kind = 'checkpoint' AND lease = $1 AND CAST(fence AS text) = $2 AND process = $3";
+    const DELETE_BINDING: &str =
+        "DELETE FROM @lease_store WHERE kind = 'checkpoint' AND lease = $1 AND NOT EXISTS (
         SELECT 1 FROM @owner WHERE kind = 'checkpoint' AND lease BETWEEN $1 AND $2)";
-    database.query(OWNER, &[key, &fence.to_string(), &PROCESS]).await?;
+    database.query(DELETE_OWNER, &[key, &fence.to_string(), &PROCESS]).await?;
     // The key of a named checkpoint is the lease, a tab and the name. A line feed is the next character after
     // the tab, so this range covers all checkpoints of the lease.
-    database.query(STORE, &[lease, &format!("{lease}\n")]).await?;
+    database.query(DELETE_BINDING, &[lease, &format!("{lease}\n")]).await?;
     Ok(())
 }

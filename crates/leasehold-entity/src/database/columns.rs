@@ -42,13 +42,14 @@ impl Columns {
         self.parse(&text)
     }
 
-    /// Takes a column that has a value. The default only stands in for an unreadable one, whose row is never
-    /// returned.
+    /// Takes a required column. If it is unreadable, returns `T::default()` as a placeholder, and
+    /// [`read_all`](Self::read_all) fails.
     pub(crate) fn get<T: FromStr + Default>(&mut self) -> T {
         let text = self.take();
         text.and_then(|text| self.parse(&text)).unwrap_or_default()
     }
 
+    /// Advances to the next column, and records a problem if the row has no more.
     fn take(&mut self) -> Option<String> {
         self.taken += 1;
         let text = self.texts.next();

@@ -13,7 +13,7 @@ use std::{sync::Arc, time::Duration};
 /// The maximum number of entries in a page. A page also ends with the entry whose recorded values make it
 /// reach `PAGE_BYTES`.
 pub(crate) const PAGE_ENTRIES: usize = 1000;
-/// 1 MiB, as a string because it is a query parameter.
+/// The soft size limit of a page, 1 MiB. It is a string because it is a query parameter.
 const PAGE_BYTES: &str = "1048576";
 /// How many erased entries one statement deletes.
 pub(crate) const ERASED_AT_ONCE: u32 = 5000;
@@ -34,9 +34,9 @@ pub(crate) struct Head {
     /// The number of the latest entry. If that entry has expired, this is at least the number of any swept
     /// entry, so that no number is reused.
     pub(crate) sequence: i64,
-    /// The expiry of that entry, since 1970. No later entry may expire before this, or the history would have
-    /// a hole. Only PostgreSQL's functions of release 0.1.6 take it from here. All others look it up, because
-    /// an operator may have corrected it since.
+    /// The expiry of that entry, in Unix milliseconds. No later entry may expire before this, or the history
+    /// would have a hole. Only PostgreSQL's functions of release 0.1.6 take it from here. All others look it
+    /// up, because an operator may have corrected it since.
     #[cfg_attr(not(feature = "postgres"), allow(dead_code, reason = "SQLite always looks it up"))]
     pub(crate) expires_at_ms: i64,
 }
@@ -68,7 +68,7 @@ impl NewEntry {
 #[allow(missing_docs, reason = "its fields are those of `HistoryEntry`")]
 pub struct HistoryRow {
     pub sequence: i64,
-    /// The time of its commit, since 1970.
+    /// The time of its commit, in Unix milliseconds.
     pub at_ms: i64,
     pub trigger: String,
     pub variant: Option<String>,
@@ -82,9 +82,9 @@ pub struct HistoryRow {
 /// Where a page begins. The entry with that number is left out.
 #[derive(Debug, Clone, Copy)]
 pub enum Cursor {
-    /// The oldest entry comes first.
+    /// The entries after this sequence number, oldest first.
     After(i64),
-    /// The newest entry comes first.
+    /// The entries before this sequence number, newest first.
     Before(i64),
 }
 

@@ -27,7 +27,8 @@ pub(crate) async fn find(database: &dyn Database, key: Key<'_>) -> Result<Option
     Ok(rows.pop())
 }
 
-/// Binds the key to a store, if it has none or still has the store `former_id`.
+/// Binds the key to the store `id` at `address`, and ends any contest. Does nothing unless the key is
+/// unbound, is still bound to `former_id`, or has a binding that was copied from another database.
 pub(crate) async fn put(
     database: &dyn Database,
     key: Key<'_>,
@@ -60,7 +61,7 @@ pub(crate) async fn contested(database: &dyn Database) -> Result<Vec<String>, Fa
     Columns::read_all(database.query(CONTESTED, &[]).await?, Columns::get)
 }
 
-/// Ends all contests for the rows of a store.
+/// Objects on behalf of the store `id`: clears the flag of each contested binding, and counts the objection.
 pub(crate) async fn object(database: &dyn Database, id: &str) -> Result<(), Fault> {
     const OBJECT: &str = "UPDATE @lease_store @indexed_by(lease_store_contested)
         SET is_contested = false, objections = objections + 1 WHERE is_contested AND id = $1";

@@ -13,13 +13,14 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// The maximum number of messages in a page, and likewise of timers and of tasks. The rows of each sort also
-/// end with the one that reaches `PAGE_BYTES`.
+/// The maximum number of messages in a page, and likewise of timers and of tasks. See also [`PAGE_BYTES`].
 pub(crate) const PAGE_ROWS: u32 = 256;
+/// The soft size limit of a page, for each of those types. The row that reaches it is still included.
 pub(crate) const PAGE_BYTES: u32 = 64 << 10;
 /// The assumed overhead of a row in addition to its body, in memory and in the database.
 pub(crate) const ROW_BYTES: usize = 256;
-/// A key is full with this many waiting messages, and never counts with more towards the limit of its kind.
+/// A key is full with this many waiting messages, and any further ones do not count towards the limit of its
+/// kind.
 pub(crate) const MAX_WAITING_PER_KEY: u32 = 10_000;
 /// The count of a kind's messages stops here.
 pub(crate) const MAX_COUNTED: u32 = 2_000_000;
@@ -184,8 +185,8 @@ pub(crate) enum RowType {
     },
     /// The row of the key in the table of alarms.
     Alarm,
-    /// An alarm that had become a dead letter, and so has a row in this table. That has the empty name, which
-    /// no user can give.
+    /// An alarm that had become a dead letter, and so has a row in this table. The row's name is empty, which
+    /// is not a valid name for a user's timer.
     RevivedAlarm,
 }
 
@@ -203,7 +204,7 @@ impl RowType {
     }
 }
 
-/// A row that is due.
+/// A due row of any [`RowType`]: a message, timer, task, task result or alarm.
 #[derive(Default)]
 pub(crate) struct Message {
     /// The id of the row, or 0 for a row of the alarm table, which has none.

@@ -22,8 +22,8 @@ pub(crate) struct NewestSearch<'a> {
 
 /// Returns the highest message id of any kind, or 0 if the table is empty.
 pub(crate) async fn highest_id(database: &dyn Database) -> Result<i64, Fault> {
-    const HIGHEST: &str = "SELECT id FROM @message ORDER BY id DESC LIMIT 1";
-    let rows = database.query(HIGHEST, &[]).await?;
+    const HIGHEST_ID: &str = "SELECT id FROM @message ORDER BY id DESC LIMIT 1";
+    let rows = database.query(HIGHEST_ID, &[]).await?;
     Ok(Columns::read_all(rows, Columns::get)?.pop().unwrap_or(0))
 }
 
@@ -33,7 +33,7 @@ pub(crate) async fn keys(
     search: NewestSearch<'_>,
 ) -> Result<Vec<(String, i64)>, Fault> {
     // The innermost query reads the newest rows, down to the id `$4`. It uses a limit for that, because
-    // SQLite ignores a range of ids in a table that was small at its last analysis.
+    // SQLite ignores a range of ids in a table that was small when `ANALYZE` last ran.
     //
     // The middle query pairs each message's transaction (`own`) with that of the message `$5` places newer
     // (`of_newer`).

@@ -84,8 +84,8 @@ macro_rules! oldest_failing_keys {
 /// Sums up the rows of the key `$2`, which has the slot `$3`: their number, the most failures, the oldest
 /// time, and the error of the row with the most failures.
 ///
-/// Only the first message of a mailbox can have failed, unless dead letters were revived before it. So 100
-/// messages are enough.
+/// Only the first message of a mailbox can have failed, unless dead letters were revived before it. So the
+/// statement only inspects the first 100 messages for failures.
 macro_rules! key_summary {
     ($failing_since:literal) => {
         concat!(
@@ -119,10 +119,11 @@ pub struct Backlog {
     /// The tasks that run, wait or pause.
     pub tasks: u64,
     pub dead_letters: u64,
-    /// The messages, timers, tasks and alarms whose latest attempt has failed.
+    /// The messages, timers, tasks and alarms whose latest attempt has failed, plus the tasks that are put
+    /// off.
     pub failing: u64,
-    /// The earliest time at which a message was sent, a timer or alarm was due, or failing work first failed.
-    /// It counts from 1970.
+    /// The earliest time at which a message was sent, a timer or alarm was due, or failing work first failed,
+    /// in Unix milliseconds.
     pub oldest_due_at_ms: Option<i64>,
     /// Whether a count has stopped at its bound.
     pub is_partial: bool,
@@ -146,10 +147,11 @@ pub struct Stuck {
     pub key: String,
     /// How many such messages, timers, tasks and alarms the key has.
     pub waiting: u64,
-    /// The failures of the work that has failed most often.
+    /// The highest failure count among the key's work.
     pub failures: i64,
-    /// When its oldest work was sent, was due, or first failed, counted from 1970.
+    /// When its oldest work was sent, was due, or first failed, in Unix milliseconds.
     pub since_ms: Option<i64>,
+    /// The latest error of the work with that count.
     pub error: Option<String>,
 }
 

@@ -10,7 +10,7 @@ use crate::database::{Fault, columns::Columns};
 impl Tables<'_> {
     /// Lists the rights that the role needs to serve entities and does not have, such as `DELETE on message`.
     pub(crate) async fn missing_rights(&self) -> Result<Vec<String>, Fault> {
-        const DENIED: &str = "SELECT concat(string_agg(p, ', '), ' on ', t)
+        const MISSING_RIGHTS: &str = "SELECT concat(string_agg(p, ', '), ' on ', t)
             FROM unnest('{state,alarm,receipt,assignment,owner,lease_store,message,suspect,history,history_floor,task_run}'::text[]) t,
                 unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) p
             WHERE NOT has_table_privilege(to_regclass('@' || t), p) GROUP BY t
@@ -18,7 +18,7 @@ impl Tables<'_> {
             WHERE pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('@layout'))
                 AND proname ~ '^(assign|(commit|append|read|due|count|sweep|mark)_.*)$' AND NOT has_function_privilege(oid, 'EXECUTE')
             ORDER BY 1";
-        self.query(DENIED, &[], Columns::get).await
+        self.query(MISSING_RIGHTS, &[], Columns::get).await
     }
 
     /// Lists the indexes that cannot be used, as after a failed `CREATE INDEX CONCURRENTLY`.
@@ -28,8 +28,8 @@ impl Tables<'_> {
         self.query(INVALID, &[], Columns::get).await
     }
 
-    /// Finds the publications that have the table `owner` but not all others, and returns the statements that
-    /// complete them.
+    /// Finds the publications that include the table `owner` but omit others of its schema. Returns the
+    /// `ALTER PUBLICATION` statements that add those.
     pub(crate) async fn missing_publications(&self) -> Result<Vec<String>, Fault> {
         const MISSING: &str = "SELECT format('ALTER PUBLICATION %I ADD TABLE %s', p.pubname, string_agg(c.oid::regclass::text, ', ' ORDER BY c.relname))
             FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid JOIN pg_class o ON o.oid = r.prrelid
@@ -42,10 +42,10 @@ impl Tables<'_> {
 
     /// Lists the tables whose replica identity was an index that has been dropped.
     pub(crate) async fn tables_without_replica_identity(&self) -> Result<Vec<String>, Fault> {
-        const LOST: &str = "SELECT c.oid::regclass::text FROM pg_class c
+        const NO_REPLICA_IDENTITY: &str = "SELECT c.oid::regclass::text FROM pg_class c
             WHERE relnamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('@layout')) AND relreplident = 'i'
                 AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisreplident) ORDER BY 1";
-        self.query(LOST, &[], Columns::get).await
+        self.query(NO_REPLICA_IDENTITY, &[], Columns::get).await
     }
 
     /// Lists the tables whose row security may hide rows from the role.

@@ -23,14 +23,14 @@ pub struct Stored {
     pub json: String,
 }
 
-/// The alarm of an entity. Times are counted from 1970.
+/// The alarm of an entity. Times are in Unix milliseconds.
 #[derive(Debug, Serialize)]
 pub struct Alarm {
     pub due_at_ms: Option<i64>,
     pub failures: i64,
     /// The error of its latest failure, which is kept for an hour.
     pub error: Option<String>,
-    /// When the first of these failures came.
+    /// When the first of these failures occurred.
     pub failing_since_at_ms: Option<i64>,
     #[serde(skip)]
     pub is_due: bool,
@@ -61,7 +61,7 @@ macro_rules! alarm_failing_since {
 }
 pub(super) use alarm_failing_since;
 
-/// Reads the column of `alarm_error`. The reply of an erased key is empty.
+/// Reads the column of `alarm_error`. Returns `None` if there is no error, or an erasure has emptied it.
 pub(super) fn read_alarm_error(row: &mut Columns) -> Option<String> {
     let json: Option<String> = row.optional();
     // A damaged error is shown as it is.
@@ -128,7 +128,7 @@ impl Tables<'_> {
         Ok(self.query(ALARM, &[kind, ALARM_ERROR, key], read).await?.pop())
     }
 
-    /// Ends the pause of the failing alarms from the key `first` to the key `last`. Returns their keys.
+    /// Makes the failing alarms of the keys `first..=last` due now. Returns their keys.
     pub(crate) async fn retry_alarms(
         &self,
         kind: &str,

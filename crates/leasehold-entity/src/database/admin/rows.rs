@@ -12,7 +12,8 @@ use serde_json::json;
 /// failed writes.
 const RUN_LIST_TTL_MS: &str = "10000";
 
-/// An SQL expression for the error of a row. The dead letter of an alarm has it in its body.
+/// An SQL expression for the error of a row. The dead letter of an alarm, whose name is empty, stores it in
+/// its body.
 macro_rules! error_of_row {
     () => {
         "coalesce(error, CASE WHEN name = '' THEN trim(body, '\"') END)"
@@ -42,8 +43,8 @@ macro_rules! columns {
     };
 }
 
-/// A `WHERE` clause for the rows with the ids `$2` that meet a condition. No index but that of the ids fits
-/// this form.
+/// A `WHERE` clause for the rows with the ids `$2` that meet a condition. It is written so that the planner
+/// can only use the primary key.
 macro_rules! by_ids {
     ($condition:literal) => {
         concat!(" WHERE id = @each($2) AND kind || '' = $1 AND (", $condition, ") IS TRUE")
@@ -53,12 +54,12 @@ pub(super) use by_ids;
 
 /// Changes the rows with the ids `$2` that meet a condition. The condition is checked under their locks.
 macro_rules! change {
-    ($verb:literal, $condition:literal) => {
-        concat!($verb, by_ids!($condition), " RETURNING", columns!())
+    ($statement:literal, $condition:literal) => {
+        concat!($statement, by_ids!($condition), " RETURNING", columns!())
     };
 }
 
-/// A message, a timer, a task or a dead letter. Times are counted from 1970.
+/// A message, a timer, a task or a dead letter. Times are in Unix milliseconds.
 #[derive(Debug, Serialize)]
 pub struct Message {
     pub id: i64,
@@ -153,7 +154,8 @@ impl Operation {
 }
 
 impl Tables<'_> {
-    /// Returns the rows to which the operation has applied, as they are then, by key and id.
+    /// Applies `operation` to the rows with these `ids`. Returns the affected rows with their new values,
+    /// sorted by key and id.
     pub(crate) async fn apply(
         &self,
         operation: Operation,

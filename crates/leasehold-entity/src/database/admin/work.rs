@@ -31,8 +31,8 @@ pub struct Work {
     pub name: Option<String>,
     pub failures: i64,
     pub error: Option<String>,
-    /// When the work first failed, counted from 1970. Without that time, a message or a task has the time
-    /// when it was sent.
+    /// When the work first failed, in Unix milliseconds. If that is unknown, a message or a task falls back
+    /// to the time when it was sent.
     pub since_at_ms: Option<i64>,
     /// Whether it is a dead letter, which is kept but no longer delivered.
     pub is_dead: bool,
@@ -46,7 +46,8 @@ pub struct Work {
 }
 
 impl Work {
-    /// Whether an attempt has gone wrong. A task that is put off has an error, but no failure.
+    /// Whether an attempt was unsuccessful. This includes a task that is [put off](Source::PutOffTasks),
+    /// which has an error but a failure count of 0.
     pub(crate) const fn has_failed(&self) -> bool {
         self.is_dead || self.failures > 0 || self.error.is_some()
     }
@@ -220,13 +221,13 @@ pub(crate) struct Search<'a> {
     /// The last row that was found.
     after: Option<Position>,
     /// The highest id when the search began. Senders may never stop, so later rows are left out.
-    last_id: Option<i64>,
+    max_id: Option<i64>,
     /// The tasks that were put off when the search began, in the order of their ids.
     put_off_ids: Option<Vec<i64>>,
     has_ended: bool,
     /// How many rows the pages so far were chosen from.
     pub(crate) examined: u64,
-    /// Whether a bound has hidden some of the source.
+    /// Whether the search has hit [`MOST_COUNTED`], and so may have missed rows.
     pub(crate) is_partial: bool,
 }
 
@@ -239,7 +240,7 @@ impl<'a> Search<'a> {
             source,
             revision: None,
             after: None,
-            last_id: None,
+            max_id: None,
             put_off_ids: None,
             has_ended: false,
             examined: 0,
@@ -344,12 +345,12 @@ impl<'a> Search<'a> {
     async fn find_in_mailbox(&mut self, limit: usize) -> Result<Vec<Position>, Fault> {
         const MAILBOX: &str = "SELECT key, id FROM @message WHERE kind = $1 AND slot = CAST($3 AS bigint) AND key BETWEEN $2 AND $2
             AND name IS NULL AND due_at IS NOT NULL AND id > CAST($4 AS bigint) ORDER BY key, id LIMIT CAST($5 AS bigint)";
-        let last_id = self.last_id().await?;
+        let max_id = self.max_id().await?;
         let key = &self.keys.first;
         let slot = slot_of(key).to_string();
         let values = [self.kind, key, &slot, &self.after_id().to_string(), &limit.to_string()];
         let mut positions = self.tables.query(MAILBOX, &values, Position::from_row).await?;
-        positions.retain(|position| position.id <= last_id);
+        positions.retain(|position| position.id <= max_id);
         Ok(positions)
     }
 
@@ -357,19 +358,19 @@ impl<'a> Search<'a> {
     /// skip many.
     async fn find_by_id(&mut self, limit: usize) -> Result<Vec<Position>, Fault> {
         const IDS: &str = "SELECT id FROM @message WHERE id > CAST($1 AS bigint) ORDER BY id LIMIT (SELECT CAST($2 AS bigint))";
-        let last_id = self.last_id().await?;
+        let max_id = self.max_id().await?;
         let values = [&*self.after_id().to_string(), &limit.to_string()];
         let ids: Vec<i64> = self.tables.query(IDS, &values, Columns::get).await?;
-        Ok(ids.into_iter().filter(|id| *id <= last_id).map(Position::of_id).collect())
+        Ok(ids.into_iter().filter(|id| *id <= max_id).map(Position::of_id).collect())
     }
 
     /// The highest id that the search includes, which is read on first use. 0 if the table is empty.
-    async fn last_id(&mut self) -> Result<i64, Fault> {
-        const LAST: &str = "SELECT id FROM @message ORDER BY id DESC LIMIT 1";
-        if self.last_id.is_none() {
-            self.last_id = self.tables.query(LAST, &[], Columns::get).await?.pop();
+    async fn max_id(&mut self) -> Result<i64, Fault> {
+        const MAX_ID: &str = "SELECT id FROM @message ORDER BY id DESC LIMIT 1";
+        if self.max_id.is_none() {
+            self.max_id = self.tables.query(MAX_ID, &[], Columns::get).await?.pop();
         }
-        Ok(self.last_id.unwrap_or(0))
+        Ok(self.max_id.unwrap_or(0))
     }
 
     /// Finds the next tasks that are put off. No index has them in a stable order, so the first call reads
