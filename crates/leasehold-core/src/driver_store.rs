@@ -187,7 +187,8 @@ impl Shared {
         self.driver.pages(collection, prefix).try_concat().await
     }
 
-    /// Returns the expiring entries of at least these groups.
+    /// Lists `groups` in a collection whose entries expire. Falls back to the whole collection if the driver
+    /// cannot list several groups at once.
     async fn list_groups(
         &self,
         collection: Collection,
@@ -208,7 +209,7 @@ struct GroupListing {
     is_complete: bool,
 }
 
-/// An answer that can report a failure.
+/// The result type of a store operation, which distinguishes a definite failure from an unknown outcome.
 trait Outcome: Sized {
     fn refused(error: StoreError) -> Self;
     fn unknown(error: StoreError) -> Self;

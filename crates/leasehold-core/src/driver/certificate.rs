@@ -41,16 +41,16 @@ const ADVICE: &[Advice] = &[
     },
 ];
 
-/// Turns a TLS client's error message into an error with advice. Returns `None` if the message is not about
-/// the server's certificate.
+/// Turns a TLS client's error message into an error with advice. Returns `None` if the message reports
+/// neither an invalid server certificate nor a server without TLS.
 #[must_use]
 pub fn untrusted(message: &str) -> Option<StoreErrorKind> {
     // The server has answered in plain text. A closed connection does not count here, because the server may
     // be restarting.
-    if ["does not support TLS", "InvalidContentType"].iter().any(|word| message.contains(word)) {
-        let why =
+    if ["does not support TLS", "InvalidContentType"].iter().any(|pattern| message.contains(pattern)) {
+        let reason =
             "it has none, because it does not support TLS; enable it there, or use an address without TLS";
-        return Some(StoreErrorKind::Untrusted(why.into()));
+        return Some(StoreErrorKind::Untrusted(reason.into()));
     }
     if !message.contains("invalid peer certificate") {
         return None;
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_trouble_has_its_advice_and_another_failure_none() {
+    fn gives_advice_only_for_server_certificate_errors() {
         for (message, advice) in [
             ("invalid peer certificate: UnknownIssuer", "that authority's certificate"),
             ("x: invalid peer certificate: Other(OtherError(UnsupportedCertVersion))", "-extfile"),

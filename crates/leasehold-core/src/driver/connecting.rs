@@ -6,8 +6,8 @@ struct Advice {
     text: &'static str,
 }
 
-/// Messages of the system, the TLS library and clients of servers, and the advice for each. The first match
-/// counts. Windows translates its messages, so its errors are recognised by their numbers.
+/// Error messages from the OS, the TLS library and client libraries, with advice for each. The first match
+/// wins. Windows translates its messages, so its errors are recognised by their numbers.
 const ADVICE: &[Advice] = &[
     Advice {
         patterns: &["failed to lookup address", "(os error 11001)"],
@@ -74,8 +74,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trouble_that_is_known_is_a_sentence_and_any_other_stays_as_it_was_told() {
-        for (message, sentence) in [
+    fn explains_known_errors_and_passes_others_through() {
+        for (message, expected) in [
             ("error connecting to server: No route to host (os error 113)", "there is no route"),
             ("connecting - Io: Connection refused (os error 111)", "connection refused; check"),
             ("received fatal alert: CertificateRequired", "requires a client certificate"),
@@ -83,7 +83,7 @@ mod tests {
             ("FATAL: the database system is starting up", "FATAL: the database system is starting up"),
         ] {
             let explanation = unreachable(message.to_owned());
-            assert!(explanation.contains(sentence), "{message}: {explanation}");
+            assert!(explanation.contains(expected), "{message}: {explanation}");
         }
     }
 }

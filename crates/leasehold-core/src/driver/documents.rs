@@ -36,8 +36,9 @@ pub trait Documents: Send + Sync + fmt::Debug + 'static {
         None
     }
 
-    /// Returns when a document seems to have been renewed, in milliseconds since 1970. No entry expires by
-    /// it; it only decides whether one is [overdue](crate::LeaseStore::is_overdue).
+    /// Returns when a document seems to have been renewed, in milliseconds since 1970. This timestamp never
+    /// causes an entry to expire; it only decides whether the entry is
+    /// [overdue](crate::LeaseStore::is_overdue).
     fn renewed(&self, document: &Document) -> Option<u64> {
         document.content.written
     }
@@ -119,7 +120,7 @@ pub struct Content {
     pub version: Version,
     /// How long the entry is live after each write. With `None`, it is never live.
     pub ttl: Option<Duration>,
-    /// How often the document was written with this version. The count makes every content unique.
+    /// How many times the document was written with this version. The count makes every content unique.
     pub writes: u64,
     /// When the document was written, in milliseconds since 1970 by the store's clock, if the writer knew
     /// that.
@@ -199,7 +200,7 @@ pub enum Change {
 }
 
 /// The changes of documents. Like a [`Subscription`](super::Subscription), but it reports every write of a
-/// document, even one that only extends its time, because expiry is judged by these writes.
+/// document, even one that only renews it, because each observed write restarts the entry's expiry timer.
 pub trait Changes: Send + 'static {
     /// Like [`Subscription::update`](super::Subscription::update).
     ///

@@ -8,14 +8,14 @@ use tokio::time::timeout;
 
 /// A renewal that is unanswered after 1/8 of its ttl is retried over another connection.
 const TTL_DIVISOR: u32 = 8;
-/// The lower bound of the wait, because even a healthy server may take this long.
-const MIN_WAIT: Duration = Duration::from_millis(50);
+/// The minimum patience. Even a healthy server may take this long.
+const MIN_PATIENCE: Duration = Duration::from_millis(50);
 
 /// Returns how long to wait for the answer to a renewal for `ttl` before the connection is suspected to be
 /// dead. See [`or_doubt`].
 #[must_use]
 pub fn renewal_patience(ttl: Duration) -> Duration {
-    (ttl / TTL_DIVISOR).max(MIN_WAIT)
+    (ttl / TTL_DIVISOR).max(MIN_PATIENCE)
 }
 
 /// Waits for the answer to a request, and calls `doubt` once that takes longer than `patience`. `doubt` must
@@ -23,7 +23,7 @@ pub fn renewal_patience(ttl: Duration) -> Duration {
 /// be slow. If `patience` is `None`, `doubt` is never called.
 ///
 /// A firewall that has dropped its state for a connection discards all packets on it, but lets new
-/// connections through. The connection's own timeout would be too late for a renewal.
+/// connections through. The connection's own timeout would detect that too late to renew the lease.
 pub async fn or_doubt<T>(
     patience: Option<Duration>,
     answer: impl Future<Output = T>,

@@ -51,7 +51,7 @@ impl Collection {
         !matches!(self, Self::Lease | Self::Schedule)
     }
 
-    /// Returns the collection with this name in keys.
+    /// Returns the collection called `name`. This is the inverse of [`Self::as_str`].
     #[doc(hidden)]
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
@@ -78,9 +78,9 @@ impl Collection {
 pub struct Key {
     /// The kind of the entry.
     pub collection: Collection,
-    /// The lease or the replica: 1 to 200 bytes of UTF-8 without control characters.
+    /// The name of the lease, replica or schedule: 1 to 200 bytes of UTF-8 without control characters.
     pub group: Arc<str>,
-    /// The item within the group. The same limits as for the group apply; empty for a lease.
+    /// The item within the group. The same limits as for the group apply; empty for a lease or a schedule.
     pub item: Arc<str>,
 }
 
@@ -122,7 +122,7 @@ impl Selection<'_> {
     pub fn covers(&self, group: &str) -> bool {
         match self {
             Self::Prefix(prefix) => group.starts_with(prefix),
-            Self::Group(one) => group == *one,
+            Self::Group(selected) => group == *selected,
         }
     }
 }
@@ -136,7 +136,7 @@ pub struct Entry {
     pub value: Arc<str>,
     /// How much of its time to live is left.
     pub liveness: Liveness,
-    /// The session that the entry ends with, if it was written as [ephemeral](super::Swap::ephemeral).
+    /// The session that the entry is bound to, if it was written as [ephemeral](super::Swap::ephemeral).
     pub session: Option<SessionId>,
 }
 
@@ -147,7 +147,7 @@ pub enum Liveness {
     Live(Duration),
     /// The entry has expired, or never had a time to live.
     Expired,
-    /// The entry has not expired, but the store does not see the session that it ends with.
+    /// The entry has not expired, but the store does not see the session that it is bound to.
     Orphaned,
 }
 

@@ -71,7 +71,9 @@ impl DriverError {
         self
     }
 
-    /// Converts this into the error that the store returns to its callers.
+    /// Converts this into the error that the store returns to its callers. `verb` is the operation that
+    /// failed, `store` the store's address, and `lease` the affected lease, if any. The outcome stays unknown
+    /// only if the operation writes.
     #[must_use]
     pub fn into_store_error(mut self, verb: Verb, store: &str, lease: Option<&LeaseName>) -> StoreError {
         // If a DNS lookup is stuck, name it as the cause. The driver sees only that connecting took too long,
@@ -108,7 +110,7 @@ pub fn root_cause(error: &(dyn Error + 'static)) -> String {
 }
 
 #[test]
-fn the_error_of_the_store_is_as_certain_as_that_of_the_driver() {
+fn conversion_preserves_unknown_outcome_only_for_writes() {
     let is_unknown = |error: DriverError, verb| error.into_store_error(verb, "store", None).is_unknown();
     assert!(is_unknown(DriverError::unknown(StoreErrorKind::Full), Verb::Send));
     assert!(!is_unknown(DriverError::refused(StoreErrorKind::Unreachable), Verb::Send));

@@ -6,7 +6,8 @@ impl Finding {
     /// The log target, below [`LOG_TARGET`](Self::LOG_TARGET), for findings of [`Severity::Danger`].
     pub const DANGER_LOG_TARGET: &'static str = "leasehold::findings::danger";
 
-    /// Logs a warning about the store at this address, unless the finding is only information.
+    /// Logs the finding as a warning, unless its severity is [`Severity::Info`]. `store` is the store's
+    /// address.
     pub fn log(&self, store: &str) {
         let Self { severity, code, text } = self;
         match severity {
@@ -16,7 +17,7 @@ impl Finding {
         }
     }
 
-    /// Returns the finding for a `setting` that turns off the check of the server's certificate.
+    /// Returns the finding for a `setting` that disables verification of the server's certificate.
     #[must_use]
     pub fn unverified_server(setting: &str) -> Self {
         let text = format!(

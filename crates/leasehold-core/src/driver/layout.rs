@@ -5,14 +5,15 @@ use crate::StoreErrorKind;
 use serde::Deserialize;
 
 /// The layout that this version uses. A store without a marker has this layout.
-const LAYOUT: i64 = 1;
+const CURRENT_LAYOUT: i64 = 1;
 
 #[derive(Deserialize)]
 struct LayoutMarker {
     layout: i64,
 }
 
-/// Refuses a store whose entries a newer version keeps elsewhere: this program would find every lease vacant.
+/// Checks that the store's layout is supported, and returns the driver if so. A newer version of leasehold
+/// may keep its entries under other keys, so that every lease would look vacant to this one.
 ///
 /// Such a version writes a marker, such as `{"layout":2}`, under a fixed key of [`Collection::FenceMark`].
 /// The ordinary entries of that collection are plain numbers, so one that happens to have this key is not
@@ -30,8 +31,8 @@ pub async fn check_layout<D: Driver>(driver: D) -> Result<D, DriverError> {
         Ok(entry) => entry.flatten(),
     };
     match entry.and_then(|entry| serde_json::from_str(&entry.value).ok()) {
-        Some(LayoutMarker { layout }) if layout > LAYOUT => {
-            Err(StoreErrorKind::NewerSchema { found: layout, known: LAYOUT }.into())
+        Some(LayoutMarker { layout }) if layout > CURRENT_LAYOUT => {
+            Err(StoreErrorKind::NewerSchema { found: layout, known: CURRENT_LAYOUT }.into())
         }
         _ => Ok(driver),
     }

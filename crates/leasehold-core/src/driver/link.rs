@@ -1,5 +1,5 @@
-//! Building blocks for drivers that talk to a server: time limits, batches, hedged requests, pools of
-//! connections, lookups of names, and credentials.
+//! Building blocks for drivers that talk to a server: time limits, batches, hedged requests, connection
+//! pools, DNS lookups, and credentials.
 //!
 //! Not part of the stable API.
 
@@ -23,7 +23,8 @@ pub use renewal::{as_renewal, inherit_renewal, is_renewal};
 use crate::{AttemptId, backoff::Backoff};
 use std::time::Duration;
 
-/// Creates a back-off with a random seed, so that processes do not retry in step.
+/// Creates a back-off that grows from `base` to `cap`. Its jitter is randomly seeded, so that processes do
+/// not retry in lockstep.
 #[must_use]
 pub fn backoff(base: Duration, cap: Duration) -> Backoff {
     let mut seed = [0; size_of::<u64>()];

@@ -15,8 +15,8 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// The time from which a lookup counts as slow: half of the shortest connect timeout. Faster answers are not
-/// cached, so a name that moves in a failover is followed at once.
+/// A lookup that takes at least this long counts as slow. This is half of the shortest connect timeout.
+/// Faster answers are not cached, so a name that moves in a failover is followed at once.
 const SLOW_THRESHOLD: Duration = Duration::from_millis(500);
 /// How long a slow answer is used, unless a later one replaces it. This outlasts the pauses between attempts.
 const CACHE_TTL: Duration = Duration::from_secs(60);
@@ -74,7 +74,7 @@ struct CachedAnswer {
     expires_at: Moment,
 }
 
-/// A lookup for which connections are waiting.
+/// An error that names a slow DNS lookup as the reason why a store cannot connect.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error(
     "the lookup of the name {host} has had no answer for {waited:.1?}; check the DNS servers of this host"
@@ -187,10 +187,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_lookup_that_hangs_does_not_keep_back_a_later_attempt() {
-        let (_answer, asked) = mpsc::channel();
+    async fn hung_lookup_does_not_block_later_attempts() {
+        let (_answer_tx, answer_rx) = mpsc::channel();
         let mut first =
-            Box::pin(lookup_with("hung.invalid", move |_| asked.recv().map_err(io::Error::other)));
+            Box::pin(lookup_with("hung.invalid", move |_| answer_rx.recv().map_err(io::Error::other)));
         assert!((&mut first).now_or_never().is_none());
         sleep(SLOW_THRESHOLD).await;
         lookup_with("hung.invalid", |_| Ok(Vec::new())).await.unwrap();
@@ -198,20 +198,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_slow_lookup_is_named_and_serves_later_attempts_until_the_next_answer() {
+    async fn slow_lookup_is_reported_in_errors_and_cached_until_refreshed() {
         let [old, new] = [1, 2].map(|last| vec![SocketAddr::from(([127, 0, 0, last], 0))]);
-        let (answer, asked) = mpsc::channel();
-        assert!(lookup_with(HOST, move |_| Ok(asked.recv().unwrap())).now_or_never().is_none());
+        let (answer_tx, answer_rx) = mpsc::channel();
+        assert!(lookup_with(HOST, move |_| Ok(answer_rx.recv().unwrap())).now_or_never().is_none());
         sleep(SLOW_THRESHOLD).await;
-        let names_the_lookup = |store| {
+        let error_blames_lookup = |store| {
             let error = DriverError::refused(StoreErrorKind::TimedOut(SLOW_THRESHOLD));
             let error = error.into_store_error(Verb::Renew, store, None);
             crate::driver::root_cause(&error).contains("the lookup of the name slow.invalid")
         };
-        assert!(names_the_lookup("etcd://a:2379,slow.invalid:2379"));
-        assert!(!names_the_lookup("etcd://not-slow.invalid:2379"));
+        assert!(error_blames_lookup("etcd://a:2379,slow.invalid:2379"));
+        assert!(!error_blames_lookup("etcd://not-slow.invalid:2379"));
 
-        answer.send(old.clone()).unwrap();
+        answer_tx.send(old.clone()).unwrap();
         wait_for_the_lookup().await;
         for expected in [&old, &new] {
             let moved = new.clone();

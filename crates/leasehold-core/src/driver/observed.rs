@@ -26,8 +26,8 @@ use tokio::time::Instant;
 
 /// How many requests of one batch are in flight at once.
 const MAX_IN_FLIGHT: usize = 64;
-/// How often a change is retried because another client wrote first. Each time, that other client made
-/// progress.
+/// The maximum number of attempts per swap. A swap is retried when another client wrote first, so some client
+/// always makes progress.
 const MAX_ATTEMPTS: usize = 64;
 
 /// A [`Driver`] on top of [`Documents`], in which each process decides for itself when an entry has expired.
@@ -73,7 +73,7 @@ struct Attempts {
     /// The version that a [`Write::Put`] gives the entry. It is the same in every attempt.
     new_version: Version,
     /// Whether a write has been attempted.
-    was_tried: bool,
+    write_attempted: bool,
     /// The error of a write that may have taken effect. Only one such write is retried.
     unknown_error: Option<DriverError>,
     /// The content that was sent last.
@@ -83,12 +83,12 @@ struct Attempts {
 impl Attempts {
     fn new() -> Self {
         let new_version = Version::from(AttemptId::random().to_hex());
-        Self { new_version, was_tried: false, unknown_error: None, last_content: None }
+        Self { new_version, write_attempted: false, unknown_error: None, last_content: None }
     }
 
     /// Returns whether `current` shows that an earlier attempt has succeeded, whatever its answer was.
     fn have_written(&self, current: &DocumentEntry) -> bool {
-        let has_new_version = self.was_tried && current.entry.version == self.new_version;
+        let has_new_version = self.write_attempted && current.entry.version == self.new_version;
         // An extension keeps the version, so it is recognized by its content.
         has_new_version || self.last_content.as_ref().is_some_and(|sent| current.has_content(sent))
     }
@@ -99,7 +99,7 @@ impl Attempts {
     /// client may have sent it twice. But if the document is damaged, nothing of that write is left.
     fn read_error(&self, error: DriverError) -> DriverError {
         let is_damaged = matches!(error.kind(), StoreErrorKind::Corrupt { .. });
-        error.with_unknown(self.was_tried && !is_damaged)
+        error.with_unknown(self.write_attempted && !is_damaged)
     }
 }
 
@@ -165,8 +165,9 @@ impl<D: Documents> Shared<D> {
         }
         let documents = self.documents.list(key.collection, Selection::Group(&key.group)).await;
         let documents = documents.map_err(|error| error.with_unknown(false))?;
-        let places = documents.iter().filter_map(|(_, document)| Some(document.as_ref().ok()?.content.place));
-        Ok(places.max().map_or(0, |last| last.saturating_add(1)))
+        let positions =
+            documents.iter().filter_map(|(_, document)| Some(document.as_ref().ok()?.content.place));
+        Ok(positions.max().map_or(0, |last| last.saturating_add(1)))
     }
 
     /// Implements a compare-and-swap as a read and a conditional write, and retries if another client writes
@@ -201,16 +202,16 @@ impl<D: Documents> Shared<D> {
             }
             // A new message has a unique name, so its write can only have conflicted with a duplicate of
             // itself. Writing it again could deliver it twice.
-            if attempts.was_tried && swap.sends_message() && swap.condition == Condition::Absent {
+            if attempts.write_attempted && swap.sends_message() && swap.condition == Condition::Absent {
                 return Ok(Swapped::Conflict(None));
             }
 
-            let previous = if entry.is_some() { read.as_ref() } else { None };
+            let visible = if entry.is_some() { read.as_ref() } else { None };
             let sent_at = Instant::now();
-            match self.try_write(swap, read.as_ref(), previous, &mut attempts).await {
+            match self.try_write(swap, read.as_ref(), visible, &mut attempts).await {
                 Ok(true) => {
-                    let version = match previous {
-                        Some(previous) if swap.write == Write::Extend => previous.entry.version.clone(),
+                    let version = match visible {
+                        Some(visible) if swap.write == Write::Extend => visible.entry.version.clone(),
                         _ => attempts.new_version,
                     };
                     return Ok(Swapped::Done(version));
@@ -224,15 +225,15 @@ impl<D: Documents> Shared<D> {
                 }
                 Err(error) => return Err(error.with_unknown(attempts.unknown_error.is_some())),
             }
-            attempts.was_tried = true;
+            attempts.write_attempted = true;
         }
         let error = DriverError::from(StoreErrorKind::Locked(Duration::ZERO));
         Err(error.with_unknown(attempts.unknown_error.is_some()))
     }
 
     /// Returns whether a slow renewal has lost against another write of this process, such as the holder's
-    /// previous attempt. Such a renewal is not retried. The retry could make the holder's next attempt fail,
-    /// which began later, and so would let the holder rely on the lease for longer.
+    /// previous attempt. Such a renewal is not retried. A retry could in turn make the holder's next attempt
+    /// fail, and that attempt is worth more: it began later, so it extends the holder's deadline further.
     fn is_superseded(&self, swap: &Swap, read: Option<&DocumentEntry>, sent_at: Instant) -> bool {
         let is_slow = swap.ttl.is_some_and(|ttl| sent_at.elapsed() > renewal_patience(ttl));
         let has_other_revision = |cached_document: Document| {
@@ -258,19 +259,20 @@ impl<D: Documents> Shared<D> {
         }
     }
 
-    /// Makes a change, unless the document was written since it was read. `previous` is the previous entry,
-    /// or `None` if it counts as absent. Returns whether the change was made.
+    /// Applies `swap`, unless the document was written since it was read. Returns whether it was applied.
+    /// `read` is the stored document, expired or not. `visible` is the same, or `None` if its entry counts as
+    /// absent.
     ///
     /// The content that is sent is recorded in `attempts`, so that a later read can be compared with it.
     async fn try_write(
         &self,
         swap: &Swap,
         read: Option<&DocumentEntry>,
-        previous: Option<&DocumentEntry>,
+        visible: Option<&DocumentEntry>,
         attempts: &mut Attempts,
     ) -> Result<bool, DriverError> {
         let key = &swap.key;
-        let before = previous.map(|previous| &previous.document.content);
+        let before = visible.map(|visible| &visible.document.content);
         let (value, version, writes) = match (&swap.write, before) {
             (Write::Delete, _) => {
                 let Some(read) = read else { return Ok(true) };
@@ -392,7 +394,7 @@ impl<D: Documents> Driver for ObservedDriver<D> {
         let documents = self.shared.documents.list(collection, selection).await;
         let documents = documents.map_err(|error| error.with_unknown(false))?;
         let keys = documents.iter().map(|(key, _)| key.clone()).collect();
-        self.shared.observations.forget_others(collection, selection, &keys);
+        self.shared.observations.forget_unlisted(collection, selection, &keys);
 
         let mut listed = Vec::new();
         let mut expired = Vec::new();

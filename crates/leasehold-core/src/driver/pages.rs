@@ -9,14 +9,14 @@ use futures_util::{
 /// The usual number of entries in a page.
 pub const PAGE: usize = 1_000;
 
-/// A listing in parts. A page is requested when it is polled for, and may be empty. Readers stop at the first
+/// A paginated listing. Pages are fetched lazily, and may be empty. Readers stop at the first
 /// error.
 pub type Pages<'a, T = Entry> = BoxStream<'a, Result<Page<T>, DriverError>>;
 
 type Page<T> = Vec<(Key, Result<T, DriverError>)>;
 
-/// Creates the stream of pages for a store that lists with a cursor. `read` returns a page, and where the
-/// next one begins, or `None` after the last page.
+/// Creates the stream of pages for a store that lists with a cursor. `first` is the initial cursor. `read`
+/// returns the page at a cursor, and the next cursor, which is `None` after the last page.
 pub fn pages_by_cursor<'a, C, T, F>(first: C, read: impl Fn(C) -> F + Send + 'a) -> Pages<'a, T>
 where
     C: Send + 'a,
@@ -32,8 +32,8 @@ where
     pages.boxed()
 }
 
-/// Creates the stream of pages for a store that lists its keys first. `read` is given [`PAGE`] of them at a
-/// time, in order.
+/// Creates the stream of pages for a store that lists its keys first. `read` is given up to [`PAGE`] keys at
+/// a time, sorted and deduplicated.
 pub fn pages_by_keys<'a, T, F>(
     keys: impl Future<Output = Result<Vec<Key>, DriverError>> + Send + 'a,
     read: impl Fn(Vec<Key>) -> F + Send + 'a,

@@ -14,7 +14,7 @@ pub fn of(key: &Key) -> String {
     if key.item.is_empty() { path } else { path + "/" + &encode(&key.item) }
 }
 
-/// Parses a path into a key. Returns `None` if another program wrote it.
+/// Parses a path into a key. Returns `None` if [`of`] could not have produced it.
 #[must_use]
 pub fn read(path: &str) -> Option<Key> {
     let mut parts = path.split('/');
@@ -39,8 +39,9 @@ pub fn encode(name: &str) -> String {
 
 /// Returns the name that [`encode`] turns into this text, or `None` if there is no such name.
 #[must_use]
-pub fn decode(name: &str) -> Option<String> {
-    let decoded = percent_decode_str(name).decode_utf8().ok()?.into_owned();
-    // Accept only the canonical encoding, so that a path of another program cannot map to one of our keys.
-    if encode(&decoded) == name { Some(decoded) } else { None }
+pub fn decode(encoded: &str) -> Option<String> {
+    let decoded = percent_decode_str(encoded).decode_utf8().ok()?.into_owned();
+    // Accept only the canonical encoding, so that a path written by another program cannot alias a leasehold
+    // key.
+    if encode(&decoded) == encoded { Some(decoded) } else { None }
 }

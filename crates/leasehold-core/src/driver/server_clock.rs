@@ -93,55 +93,58 @@ mod tests {
     #[test]
     fn the_estimate_is_never_behind_the_servers_clock() {
         assert_eq!(ServerClock::default().time(), None);
-        let tenth = Duration::from_micros(100);
+        let step = Duration::from_micros(100);
         let (boot, since_1970) = (Moment::from_nanos(5_000 * 1_000_000), Duration::from_hours(490_000));
-        let servers = |part: u32, at: Moment| {
-            u64::try_from((since_1970 + part * tenth + at.since(boot)).as_millis()).unwrap()
+        let server_millis = |phase: u32, at: Moment| {
+            u64::try_from((since_1970 + phase * step + at.since(boot)).as_millis()).unwrap()
         };
-        for (part, asking, answering, later) in
+        for (phase, send_steps, reply_steps, idle_steps) in
             (0..10_000).map(|n| (n % 10, n / 10 % 10, n / 100 % 10, n / 1_000))
         {
             let clock = ServerClock::default();
-            let asked = boot.after(asking * tenth);
-            let answered = asked.after(answering * tenth);
-            clock.learn(Duration::from_millis(servers(part, answered)), asked);
-            let now = answered.after(later * tenth);
-            let (estimate, is) = (clock.time_at(now).unwrap(), servers(part, now));
-            assert!((is..=is + 2).contains(&estimate), "{estimate} at {is}");
+            let sent_at = boot.after(send_steps * step);
+            let answered_at = sent_at.after(reply_steps * step);
+            clock.learn(Duration::from_millis(server_millis(phase, answered_at)), sent_at);
+            let now = answered_at.after(idle_steps * step);
+            let (estimate, actual) = (clock.time_at(now).unwrap(), server_millis(phase, now));
+            assert!((actual..=actual + 2).contains(&estimate), "{estimate} at {actual}");
         }
     }
 
     #[test]
-    fn a_new_process_takes_the_fraction_of_a_second_from_a_host_that_agrees() {
+    fn first_estimate_uses_host_clock_if_within_reported_second() {
         let host = || SystemWallClock.time().duration_since(SystemTime::UNIX_EPOCH).unwrap();
         let estimate = |ahead: u64| {
-            let (clock, asked) = (ServerClock::default(), BootClock.now());
-            clock.learn_seconds(Duration::from_secs(host().as_secs() + ahead), asked);
+            let (clock, sent_at) = (ServerClock::default(), BootClock.now());
+            clock.learn_seconds(Duration::from_secs(host().as_secs() + ahead), sent_at);
             Duration::from_millis(clock.time().unwrap())
         };
-        // Not every time: a second may end between two readings.
+        // Retry, because two readings may straddle a second boundary.
         assert!((0..10).any(|_| estimate(0) <= host() + 2 * MILLISECOND));
         assert!(estimate(3_600) > host() + Duration::from_secs(3_000));
     }
 
     #[test]
-    fn from_whole_seconds_it_comes_close_and_is_never_behind() {
+    fn whole_second_reports_converge_from_above() {
         let (clock, day) = (ServerClock::default(), Duration::from_hours(24));
         let at = |ms: u64| Moment::from_nanos(ms * 1_000_000);
-        let mut was_ahead = 1_001;
+        let mut previous_lead = 1_001;
         for now in (300..20_000).step_by(170) {
-            let says = Duration::from_secs((day + Duration::from_millis(now)).as_secs());
-            clock.learn_seconds_at(says, at(now), at(now + 3));
+            let reported = Duration::from_secs((day + Duration::from_millis(now)).as_secs());
+            clock.learn_seconds_at(reported, at(now), at(now + 3));
             let ahead = clock.time_at(at(now)).unwrap() - u64::try_from(day.as_millis()).unwrap() - now;
-            assert!(ahead <= was_ahead, "{ahead} ms ahead after {was_ahead}");
-            was_ahead = ahead;
+            assert!(ahead <= previous_lead, "{ahead} ms ahead after {previous_lead}");
+            previous_lead = ahead;
         }
-        assert!(was_ahead < 20, "{was_ahead} ms ahead");
-        // Somebody has set the server's clock.
-        for is in [Duration::from_hours(30), Duration::from_hours(20)] {
-            clock.learn_seconds_at(is, at(20_000), at(20_000));
+        assert!(previous_lead < 20, "{previous_lead} ms ahead");
+        // The estimate follows when the server's clock is stepped forward or back.
+        for actual in [Duration::from_hours(30), Duration::from_hours(20)] {
+            clock.learn_seconds_at(actual, at(20_000), at(20_000));
             let estimate = Duration::from_millis(clock.time_at(at(20_000)).unwrap());
-            assert!(estimate >= is && estimate - is < Duration::from_millis(1_100), "{estimate:?} at {is:?}");
+            assert!(
+                estimate >= actual && estimate - actual < Duration::from_millis(1_100),
+                "{estimate:?} at {actual:?}"
+            );
         }
     }
 }

@@ -53,8 +53,8 @@ pub trait Subscription: Send + 'static {
     ///
     /// # Errors
     /// If the store refuses a topic. The earlier topics stay; the new ones may or may not have been added.
-    /// After [`Denied`](crate::StoreErrorKind::Denied), they are added in parts, and those that the store
-    /// refuses are polled.
+    /// After [`Denied`](crate::StoreErrorKind::Denied), the caller retries with subsets of the topics, and
+    /// polls those that the store still refuses.
     fn update(
         &mut self,
         add: &[Topic],
@@ -76,7 +76,8 @@ pub trait Subscription: Send + 'static {
         std::future::ready(Ok(()))
     }
 
-    /// Returns whether [`Topic::Leases`] is only polled at present. Single leases then keep their own topics.
+    /// Returns whether [`Topic::Leases`] is currently served by polling. If so, the caller also stays
+    /// subscribed to individual leases, although that topic covers them.
     fn polls_leases(&self) -> bool {
         false
     }

@@ -21,7 +21,7 @@ pub struct Swap {
     /// writes, and refuses an entry whose session it cannot see. Only for stores with
     /// [`Capabilities::crash_witness`](crate::Capabilities).
     pub ephemeral: bool,
-    /// Whether the write must reach as many copies of the store as its address demands; see
+    /// Whether the write must reach as many replicas of the store as the store's address requires; see
     /// [`Swapped::Unconfirmed`].
     pub confirmed: bool,
 }
@@ -84,8 +84,8 @@ pub enum Attachment {
 pub enum Swapped {
     /// The change was made. This is the new version.
     Done(Version),
-    /// The change was made, and this is the new version, but fewer copies of the store have it than its
-    /// address demands; the kind names the numbers. Only for swaps that were to be
+    /// The change was made, and this is the new version, but it reached fewer replicas of the store than
+    /// required; the error kind gives both counts. Returned only for swaps that are marked as
     /// [confirmed](Swap::confirmed).
     Unconfirmed(Version, StoreErrorKind),
     /// The condition did not hold. This is the present entry.
@@ -127,6 +127,7 @@ impl Swap {
         None
     }
 
+    /// Returns whether this swap writes a message, in which case a retry could deliver it twice.
     pub(super) fn sends_message(&self) -> bool {
         self.key.collection == Collection::Message && matches!(self.write, Write::Put(_))
     }

@@ -1,7 +1,7 @@
 //! The last known state of each lease.
 //!
-//! The cache only saves reads. Every write is still compared at the store, and an answer that needs no write
-//! is never given from memory.
+//! The cache only saves reads. The store still checks the condition of every write, and an operation that
+//! needs no write always reads from the store.
 
 use crate::{
     BootClock, Claim, Clock, Fence, LeaseName, Moment, ReplicaId,
@@ -25,13 +25,13 @@ pub(super) struct Snapshot {
     pub(super) version: Option<Version>,
     pub(super) liveness: Liveness,
     /// Whether this process holds the lease, as far as it knows.
-    is_ours: bool,
+    is_held_locally: bool,
     taken_at: Moment,
 }
 
 impl Snapshot {
     pub(super) fn new(lease: Arc<Lease>, version: Option<Version>, liveness: Liveness) -> Self {
-        Self { lease, version, liveness, is_ours: false, taken_at: BootClock.now() }
+        Self { lease, version, liveness, is_held_locally: false, taken_at: BootClock.now() }
     }
 
     /// Returns the state of a lease that has no entry.
@@ -40,8 +40,8 @@ impl Snapshot {
     }
 
     /// Marks the lease as held by this process, which protects it from eviction.
-    pub(super) fn into_ours(self) -> Self {
-        Self { is_ours: true, ..self }
+    pub(super) fn held_locally(self) -> Self {
+        Self { is_held_locally: true, ..self }
     }
 
     /// Parses an entry. The error says what is wrong with it.
@@ -85,7 +85,7 @@ pub(super) struct LeaseCache {
 struct Leases {
     by_name: HashMap<LeaseName, Snapshot>,
     /// The size at which the next eviction happens.
-    limit: usize,
+    eviction_threshold: usize,
 }
 
 impl LeaseCache {
@@ -121,25 +121,25 @@ impl LeaseCache {
         let mut leases = lock(&self.leases);
         let attempt = |snapshot: &Snapshot| snapshot.lease.holder().map(|holder| holder.attempt);
         if let Some(previous) = leases.by_name.get_mut(name) {
-            // A state that was read from the store is never marked as ours, so keep the mark for as long as
-            // the holder's attempt id is the same.
-            snapshot.is_ours |= previous.is_ours && attempt(previous) == attempt(&snapshot);
+            // A state that was read from the store is never flagged as locally held, so keep the flag for as
+            // long as the holder's attempt id is the same.
+            snapshot.is_held_locally |= previous.is_held_locally && attempt(previous) == attempt(&snapshot);
             *previous = snapshot;
             return;
         }
 
-        if leases.by_name.len() >= leases.limit.max(MIN_CAPACITY) {
-            leases.by_name.retain(|_, snapshot| snapshot.is_ours);
-            // Double the limit, so that the map is not searched again at each insertion.
-            leases.limit = leases.by_name.len() * 2;
+        if leases.by_name.len() >= leases.eviction_threshold.max(MIN_CAPACITY) {
+            leases.by_name.retain(|_, snapshot| snapshot.is_held_locally);
+            // Let the map double before the next eviction, which amortizes the cost of the scan.
+            leases.eviction_threshold = leases.by_name.len() * 2;
         }
         leases.by_name.insert(name.clone(), snapshot);
     }
 
-    /// Returns whether this process holds the lease under this id, as far as it knows.
+    /// Returns whether this process holds the lease as `replica`, as far as it knows.
     pub(super) fn is_held_here(&self, name: &LeaseName, replica: &ReplicaId) -> bool {
         let snapshot = self.recall(name);
-        snapshot.is_ours && snapshot.lease.holder().is_some_and(|holder| holder.replica == *replica)
+        snapshot.is_held_locally && snapshot.lease.holder().is_some_and(|holder| holder.replica == *replica)
     }
 
     pub(super) fn forget(&self, name: &LeaseName) {

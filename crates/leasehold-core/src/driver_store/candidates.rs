@@ -14,7 +14,7 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::{collections::HashMap, time::Duration};
 
-/// The value of an entry. The key has the other fields.
+/// The stored part of a [`Candidacy`]. The lease name and the id are in the entry's key.
 #[derive(Serialize, Deserialize)]
 struct StoredCandidacy {
     replica: ReplicaId,
@@ -66,7 +66,7 @@ fn group_by_lease(entries: Listed) -> HashMap<LeaseName, Vec<Candidacy>> {
 }
 
 impl ErasedStore {
-    /// Sends an unconditional swap, which cannot meet a conflict.
+    /// Sends an unconditional swap, which cannot conflict.
     async fn change_roster(&self, swap: Swap, verb: Verb, name: &LeaseName) -> Result<(), StoreError> {
         let result = self.shared.swap(swap).await;
         result.map(drop).map_err(|error| self.shared.error(error, verb, Some(name)))

@@ -9,9 +9,9 @@ use crate::{Candidacy, LeaseName, driver::link::backoff, roster::LULL_TTL, sync:
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-/// How many swaps are lost before a pause or a lull. The first one often fails only because the cached state
-/// is outdated.
-const CONFLICTS_IN_A_ROUND: u32 = 3;
+/// The number of conflicts between two pauses or lulls. It is more than one because the first swap often
+/// fails only because the cached state is outdated.
+const CONFLICTS_PER_ROUND: u32 = 3;
 /// How long a change tries before it asks for a lull, which costs two writes and delays all other callers.
 const LULL_AFTER: Duration = Duration::from_millis(250);
 /// How long a finished change waits for the withdrawal of its lull. Without any wait, a process that exits
@@ -35,15 +35,15 @@ impl<'a> Contention<'a> {
         Self { store, name, phase_started_at: Instant::now(), conflicts: 0, lull: None }
     }
 
-    /// Counts a lost swap. After every [`CONFLICTS_IN_A_ROUND`] of them, pauses for up to `max_pause`, or
-    /// asks for a lull. Returns whether a round has ended, in which case the caller's state of the lease may
-    /// be outdated.
+    /// Counts a lost swap. After every [`CONFLICTS_PER_ROUND`] of them, pauses for up to `max_pause`, or
+    /// asks for a lull. Returns whether a round has ended, in which case the caller's snapshot of the lease
+    /// may be outdated.
     ///
     /// Without pauses, n callers that arrive together would send n² / 2 swaps. Without a cap on the pause,
     /// the longest waiter would try least often.
     pub(super) async fn on_conflict(&mut self, max_pause: Duration) -> bool {
         self.conflicts += 1;
-        if !self.conflicts.is_multiple_of(CONFLICTS_IN_A_ROUND) {
+        if !self.conflicts.is_multiple_of(CONFLICTS_PER_ROUND) {
             return false;
         }
 

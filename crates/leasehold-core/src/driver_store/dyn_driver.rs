@@ -10,9 +10,9 @@ use crate::{
 };
 use std::{fmt, sync::Arc, time::Duration};
 
-type Reply<'a, T> = BoxFuture<'a, Result<T, DriverError>>;
+type DriverFuture<'a, T> = BoxFuture<'a, Result<T, DriverError>>;
 
-/// The methods of [`Driver`], with boxed futures.
+/// A dyn-compatible version of [`Driver`], with boxed futures.
 pub(super) trait DynDriver: Send + Sync + fmt::Debug {
     fn address(&self) -> &str;
     fn name(&self, key: &Key) -> String;
@@ -21,16 +21,20 @@ pub(super) trait DynDriver: Send + Sync + fmt::Debug {
     fn capabilities(&self) -> &Capabilities;
     fn time(&self) -> Option<u64>;
     fn max_skew(&self) -> Duration;
-    fn used_until<'a>(&'a self, keys: &'a [Key]) -> Reply<'a, Vec<Option<u64>>>;
+    fn used_until<'a>(&'a self, keys: &'a [Key]) -> DriverFuture<'a, Vec<Option<u64>>>;
     fn get<'a>(&'a self, keys: &'a [Key]) -> BoxFuture<'a, Vec<Found>>;
-    fn attachment<'a>(&'a self, key: &'a Key) -> Reply<'a, Option<Arc<[u8]>>>;
+    fn attachment<'a>(&'a self, key: &'a Key) -> DriverFuture<'a, Option<Arc<[u8]>>>;
     fn compare_and_swap<'a>(&'a self, swaps: &'a [Swap]) -> BoxFuture<'a, Vec<Result<Swapped, DriverError>>>;
-    fn list<'a>(&'a self, collection: Collection, selection: Selection<'a>) -> Reply<'a, Listed>;
+    fn list<'a>(&'a self, collection: Collection, selection: Selection<'a>) -> DriverFuture<'a, Listed>;
     fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a>;
-    fn list_groups<'a>(&'a self, collection: Collection, groups: &'a [&'a str]) -> Reply<'a, Option<Listed>>;
-    fn purge<'a>(&'a self, prefix: &'a str, before: u64) -> Reply<'a, ()>;
-    fn subscribe(&self) -> Reply<'_, Box<dyn DynSubscription>>;
-    fn diagnose(&self) -> Reply<'_, Vec<Finding>>;
+    fn list_groups<'a>(
+        &'a self,
+        collection: Collection,
+        groups: &'a [&'a str],
+    ) -> DriverFuture<'a, Option<Listed>>;
+    fn purge<'a>(&'a self, prefix: &'a str, before: u64) -> DriverFuture<'a, ()>;
+    fn subscribe(&self) -> DriverFuture<'_, Box<dyn DynSubscription>>;
+    fn diagnose(&self) -> DriverFuture<'_, Vec<Finding>>;
 }
 
 impl<D: Driver> DynDriver for D {
@@ -62,7 +66,7 @@ impl<D: Driver> DynDriver for D {
         Driver::max_skew(self)
     }
 
-    fn used_until<'a>(&'a self, keys: &'a [Key]) -> Reply<'a, Vec<Option<u64>>> {
+    fn used_until<'a>(&'a self, keys: &'a [Key]) -> DriverFuture<'a, Vec<Option<u64>>> {
         Box::pin(Driver::used_until(self, keys))
     }
 
@@ -70,7 +74,7 @@ impl<D: Driver> DynDriver for D {
         Box::pin(Driver::get(self, keys))
     }
 
-    fn attachment<'a>(&'a self, key: &'a Key) -> Reply<'a, Option<Arc<[u8]>>> {
+    fn attachment<'a>(&'a self, key: &'a Key) -> DriverFuture<'a, Option<Arc<[u8]>>> {
         Box::pin(Driver::attachment(self, key))
     }
 
@@ -78,7 +82,7 @@ impl<D: Driver> DynDriver for D {
         Box::pin(Driver::compare_and_swap(self, swaps))
     }
 
-    fn list<'a>(&'a self, collection: Collection, selection: Selection<'a>) -> Reply<'a, Listed> {
+    fn list<'a>(&'a self, collection: Collection, selection: Selection<'a>) -> DriverFuture<'a, Listed> {
         Box::pin(Driver::list(self, collection, selection))
     }
 
@@ -86,41 +90,45 @@ impl<D: Driver> DynDriver for D {
         Driver::pages(self, collection, prefix)
     }
 
-    fn list_groups<'a>(&'a self, collection: Collection, groups: &'a [&'a str]) -> Reply<'a, Option<Listed>> {
+    fn list_groups<'a>(
+        &'a self,
+        collection: Collection,
+        groups: &'a [&'a str],
+    ) -> DriverFuture<'a, Option<Listed>> {
         Box::pin(Driver::list_groups(self, collection, groups))
     }
 
-    fn purge<'a>(&'a self, prefix: &'a str, before: u64) -> Reply<'a, ()> {
+    fn purge<'a>(&'a self, prefix: &'a str, before: u64) -> DriverFuture<'a, ()> {
         Box::pin(Driver::purge(self, prefix, before))
     }
 
-    fn subscribe(&self) -> Reply<'_, Box<dyn DynSubscription>> {
+    fn subscribe(&self) -> DriverFuture<'_, Box<dyn DynSubscription>> {
         Box::pin(async { Ok(Box::new(Driver::subscribe(self).await?) as Box<dyn DynSubscription>) })
     }
 
-    fn diagnose(&self) -> Reply<'_, Vec<Finding>> {
+    fn diagnose(&self) -> DriverFuture<'_, Vec<Finding>> {
         Box::pin(Driver::diagnose(self))
     }
 }
 
-/// The methods of [`Subscription`], with boxed futures.
+/// A dyn-compatible version of [`Subscription`], with boxed futures.
 pub(super) trait DynSubscription: Send {
-    fn update<'a>(&'a mut self, add: &'a [Topic], remove: &'a [Topic]) -> Reply<'a, ()>;
-    fn next(&mut self) -> Reply<'_, Event>;
-    fn check(&mut self) -> Reply<'_, ()>;
+    fn update<'a>(&'a mut self, add: &'a [Topic], remove: &'a [Topic]) -> DriverFuture<'a, ()>;
+    fn next(&mut self) -> DriverFuture<'_, Event>;
+    fn check(&mut self) -> DriverFuture<'_, ()>;
     fn polls_leases(&self) -> bool;
 }
 
 impl<S: Subscription> DynSubscription for S {
-    fn update<'a>(&'a mut self, add: &'a [Topic], remove: &'a [Topic]) -> Reply<'a, ()> {
+    fn update<'a>(&'a mut self, add: &'a [Topic], remove: &'a [Topic]) -> DriverFuture<'a, ()> {
         Box::pin(Subscription::update(self, add, remove))
     }
 
-    fn next(&mut self) -> Reply<'_, Event> {
+    fn next(&mut self) -> DriverFuture<'_, Event> {
         Box::pin(Subscription::next(self))
     }
 
-    fn check(&mut self) -> Reply<'_, ()> {
+    fn check(&mut self) -> DriverFuture<'_, ()> {
         Box::pin(Subscription::check(self))
     }
 

@@ -72,7 +72,8 @@ impl Shared {
 
         // An accepted fencing token was also issued, even if the store has lost the lease since.
         let accepted = self.accepted_fence(mark.as_ref(), mark_key)?;
-        let highest = self.parse_lease(lease_key, lease_entry.as_ref())?.lease.fence.max(accepted);
+        let issued = self.parse_lease(lease_key, lease_entry.as_ref())?.lease.fence;
+        let highest = issued.max(accepted);
         if highest.is_some_and(|highest| request.fence <= highest) {
             return Ok(mark);
         }
@@ -159,10 +160,10 @@ impl Shared {
         })?;
 
         // Check again: a higher fencing token may have been accepted in the meantime.
-        if let Err(refusal) = self.require_admission(request).await {
-            // Wait until the gate is open, because the caller's process may exit after the refusal.
+        if let Err(outcome) = self.require_admission(request).await {
+            // Release the gate before returning, because the caller's process may exit right after the error.
             guard.open().await;
-            return Err(refusal);
+            return Err(outcome);
         }
         Ok(guard)
     }
@@ -171,7 +172,7 @@ impl Shared {
     async fn require_admission(&self, request: &FenceRequest<'_>) -> Result<(), Admit> {
         match self.admit(request).await {
             Ok(Admit::Accepted) => Ok(()),
-            Ok(refusal) => Err(refusal),
+            Ok(outcome) => Err(outcome),
             Err(error) => Err(self.failure_outcome(error, Verb::CheckFence, request.lease)),
         }
     }

@@ -1,7 +1,8 @@
 //! Implements the store traits for [`DriverStore`], by forwarding each method to the non-generic
 //! `ErasedStore`.
 //!
-//! A method with a default must be forwarded too, if `ErasedStore` overrides it.
+//! Every provided trait method that `ErasedStore` overrides must be forwarded too. Otherwise `DriverStore`
+//! would silently use the trait's default implementation.
 
 use super::DriverStore;
 use crate::{

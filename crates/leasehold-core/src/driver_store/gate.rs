@@ -29,9 +29,9 @@ use tokio::{
 const GATE_TTL: Duration = Duration::from_secs(10);
 /// On a slow server, the ttl of an exclusive gate is this multiple of a write's latency, up to
 /// [`MAX_GATE_TTL`].
-const TTL_IN_WRITES: u32 = 10;
+const TTL_LATENCY_FACTOR: u32 = 10;
 const MAX_GATE_TTL: Duration = Duration::from_secs(60);
-/// The last part of a gate's time, in which its holder no longer trusts it, and ends its work.
+/// How long before expiry a holder stops trusting the gate, which leaves it time to stop its work.
 const TRUST_MARGIN: Duration = Duration::from_secs(2);
 const EXTEND_EVERY: Duration = Duration::from_secs(2);
 /// The shortest pause between two attempts to close a gate.
@@ -39,7 +39,7 @@ const POLL_EVERY: Duration = Duration::from_millis(20);
 /// How often a gate is polled within the store's [`wake_up`](crate::Capabilities::wake_up) time. This slows
 /// the polling on stores that report changes late, where requests are expensive.
 const POLLS_PER_WAKE_UP: u32 = 20;
-/// A caller that waits for a gate retries this many failures in a row. So does one that leaves it.
+/// How many failed requests are retried while entering or leaving a gate.
 const MAX_FAILURES: usize = 3;
 /// After this many new versions by other holders, an extension counts as done. This lets a holder with high
 /// latency keep the gate although it loses every swap.
@@ -75,15 +75,16 @@ pub(super) enum CloseError {
 
 type CloseResult<T> = Result<T, CloseError>;
 
-/// Waits until the gate that belongs to a mark is open, and keeps it closed until the guard is dropped.
+/// Acquires the gate of the resource whose mark is stored under `mark_key`, and keeps it closed until the
+/// guard is dropped. `if_held` decides whether to wait for holders that the caller cannot join.
 pub(super) async fn close(
     shared: Arc<Shared>,
-    mark: Key,
+    mark_key: Key,
     fence: Fence,
     mode: Mode,
     if_held: IfHeld,
 ) -> CloseResult<GateGuard> {
-    let key = Key { collection: Collection::Gate, ..mark };
+    let key = Key { collection: Collection::Gate, ..mark_key };
     let holder = Holder { shared, key, id: AttemptId::random().to_hex(), fence, mode, if_held };
     let (reply_tx, reply_rx) = oneshot::channel();
     // Spawn a task, so that the gate opens again even if the caller stops waiting.
@@ -262,7 +263,7 @@ impl Holder {
         if self.mode == Mode::Shared || self.shared.driver.limits().is_none() {
             return GATE_TTL;
         }
-        (BootClock.now().since(sent_at) * TTL_IN_WRITES).clamp(GATE_TTL, MAX_GATE_TTL)
+        (BootClock.now().since(sent_at) * TTL_LATENCY_FACTOR).clamp(GATE_TTL, MAX_GATE_TTL)
     }
 
     fn holds(&self, gate: &Gate) -> bool {
@@ -300,7 +301,8 @@ impl Holder {
         }
     }
 
-    /// Becomes a holder. Returns the gate, and the time since when it is surely closed.
+    /// Becomes a holder. Returns the gate, and when the successful write was sent, from which the ttl is
+    /// counted.
     async fn enter(&self, is_cancelled: impl Fn() -> bool) -> CloseResult<(Gate, Moment)> {
         let poll_interval = POLL_EVERY.max(self.shared.driver.capabilities().wake_up / POLLS_PER_WAKE_UP);
         let mut failures = 0;
@@ -407,8 +409,8 @@ impl Holder {
                 Ok(Swapped::Done(_) | Swapped::Unconfirmed(..)) | Err(_) => return true,
             }
         }
-        // This holder is not listed. After a failed attempt that proves no loss, because the attempt itself
-        // may have removed it.
+        // This holder is not listed. If an earlier attempt returned an error, it may still have removed the
+        // holder, so the gate does not count as lost.
         failures > 0
     }
 }

@@ -33,8 +33,8 @@ use std::{
     time::Duration,
 };
 
-/// How often a change is decided again because another client wrote first. Each time, that other client made
-/// progress.
+/// The maximum number of attempts per change. A conflict means that another client wrote first, so some
+/// client always makes progress.
 const MAX_ATTEMPTS: usize = 64;
 /// By how many milliseconds a new fencing token may be ahead of the server's clock without a pause. Tokio's
 /// timers are too coarse for less.
@@ -96,7 +96,7 @@ impl Shared {
                     None => return Err(StoreErrorKind::Other.into()),
                 },
                 Decision::Write(next, answer) => {
-                    self.pace(&snapshot, &next).await;
+                    self.pace_tokens(&snapshot, &next).await;
                     (snapshot.swap_to(&key, &next), Some(next), answer)
                 }
             };
@@ -139,7 +139,7 @@ impl Shared {
         let is_held = lease.holder().is_some();
         let liveness = ttl.map_or(Liveness::Expired, Liveness::Live);
         let snapshot = Snapshot::new(lease, Some(version), liveness);
-        self.cache.remember(name, if is_held { snapshot.into_ours() } else { snapshot });
+        self.cache.remember(name, if is_held { snapshot.held_locally() } else { snapshot });
     }
 
     /// Before a lease without an entry is acquired, sets the counter in `snapshot` to the highest token that
@@ -162,6 +162,8 @@ impl Shared {
     /// Revokes a grant that too few copies of the store have. The note and the reservation that it consumed
     /// are restored, but its fencing token stays used. If the same attempt has been repeated since, the entry
     /// has a new version, and this leaves it alone.
+    ///
+    /// Returns the error for the failed acquisition. Its outcome is unknown if the revocation failed too.
     async fn revoke_grant(
         &self,
         key: &Key,
@@ -223,7 +225,7 @@ impl Shared {
     /// The write is conditional on the previous term still being the last, so the pause separates the two
     /// terms, whichever processes hold them. The pause is fixed and does not wait for the clock to catch up,
     /// because the clock may have been set back by hours.
-    pub(super) async fn pace(&self, snapshot: &Snapshot, next: &Next) {
+    pub(super) async fn pace_tokens(&self, snapshot: &Snapshot, next: &Next) {
         let is_new_term = next.lease.holder().is_some() && next.lease.fence > snapshot.lease.fence;
         // The floor is one millisecond behind the server's clock.
         if is_new_term
@@ -242,8 +244,8 @@ impl Shared {
     }
 
     /// Validates a request, raises its floor to the highest known token, and drops the crash witness if the
-    /// store has none.
-    pub(super) fn prepare(&self, request: &AcquireRequest) -> Result<AcquireRequest, DriverError> {
+    /// store does not support one. Also reports the ttl to the driver, whose timeouts adapt to it.
+    pub(super) fn prepare_request(&self, request: &AcquireRequest) -> Result<AcquireRequest, DriverError> {
         self.check_ttl(request.ttl)?;
         if let Some(limits) = self.driver.limits() {
             limits.follow(request.ttl);
@@ -265,14 +267,14 @@ impl Shared {
             // A caller-supplied id happens to look like a sharer's. This refusal asks for a fresh attempt.
             return Err(StoreErrorKind::SpentAttempt.into());
         }
-        let request = self.prepare(request)?;
+        let request = self.prepare_request(request)?;
         let decide = |lease: &Lease, liveness| lease.acquire(liveness, self.driver.time(), &request);
         let answer = self.try_to_change(&request.name, Verb::Acquire, decide).await?;
         self.with_note(answer).await
     }
 
     async fn acquire_new(&self, request: &AcquireRequest) -> Result<Option<Acquire>, DriverError> {
-        let request = self.prepare(request)?;
+        let request = self.prepare_request(request)?;
         let decide = |lease: &Lease, liveness| lease.acquire_new(liveness, self.driver.time(), &request);
         match self.try_to_change(&request.name, Verb::Acquire, decide).await? {
             Some(answer) => self.with_note(answer).await.map(Some),
@@ -290,7 +292,7 @@ impl Shared {
     ) -> Option<(Release, Acquire)> {
         let name = &claim.name;
         let key = Key::lease(&claim.name);
-        let request = self.prepare(request).ok()?;
+        let request = self.prepare_request(request).ok()?;
         let snapshot = self.cache.recall(name);
         let (released_lease, next, granted) = snapshot.lease.release_and_acquire(
             snapshot.liveness,
@@ -299,12 +301,12 @@ impl Shared {
             &request,
         )?;
 
-        self.pace(&snapshot, &next).await;
+        self.pace_tokens(&snapshot, &next).await;
         let acquired = match self.swap(snapshot.swap_to(&key, &next)).await {
             Ok(Swapped::Done(version)) => {
                 let snapshot =
                     Snapshot::new(Arc::new(next.lease), Some(version), Liveness::Live(request.ttl));
-                self.cache.remember(name, snapshot.into_ours());
+                self.cache.remember(name, snapshot.held_locally());
                 match options.note.clone() {
                     Some(note) => Ok(Acquire::Granted(Granted { inherited: Some(note), ..granted })),
                     None => self.with_note(Acquire::Granted(granted)).await,
@@ -421,7 +423,7 @@ impl Shared {
             let Renewal { claim, ttl } = &renewals[index];
             match swapped {
                 Ok(Swapped::Done(version) | Swapped::Unconfirmed(version, _)) => {
-                    let snapshot = Snapshot::new(lease, Some(version), Liveness::Live(*ttl)).into_ours();
+                    let snapshot = Snapshot::new(lease, Some(version), Liveness::Live(*ttl)).held_locally();
                     self.cache.remember(&claim.name, snapshot);
                     answers[index] = Some(Renew::Renewed { remaining: *ttl });
                 }
@@ -510,8 +512,8 @@ fn findings_for(errors: impl Iterator<Item = StoreError>) -> Vec<Finding> {
             // The driver has its own finding for data of an earlier layout.
             StoreErrorKind::NotLaidOut(_) => {}
             StoreErrorKind::NewerFormat { .. } => newer.push(error),
-            // Report only corrupt leases as damaged. An operator who removed a sound lease on our advice
-            // would let in a second holder.
+            // Report only corrupt leases as damaged. An operator who removed an intact lease because of this
+            // finding would let in a second holder.
             StoreErrorKind::Corrupt { .. } => damaged.push(error),
             _ => unread.push(error),
         }

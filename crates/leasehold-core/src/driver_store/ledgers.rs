@@ -11,7 +11,7 @@ use crate::{
 };
 use std::{sync::Arc, time::Duration};
 
-/// The largest allowed difference between the clocks of a host and of its store.
+/// How far ahead of the store's clock a newly claimed slot may be.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
 
 fn ledger_key(schedule: &LeaseName) -> Key {
@@ -24,8 +24,8 @@ fn parse_ledger(driver: &dyn DynDriver, key: &Key, entry: &Entry) -> Result<Stor
     Ok(StoredLedger { ledger: Arc::new(ledger), version: entry.version.clone() })
 }
 
-/// Refuses a ledger too far in the future: a host whose clock is years ahead would claim the slots of
-/// years, and those would never run.
+/// Refuses a ledger too far in the future: a host whose clock is years ahead would claim years' worth of
+/// slots, which would then never run.
 fn check_clock(
     driver: &dyn DynDriver,
     before: Option<&StoredLedger>,

@@ -12,7 +12,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// The leases whose messages the inboxes of a replica take; `None` for all.
+/// The leases for which a replica's inboxes accept messages, as one set per inbox. `None` means all leases.
 pub(super) type Interest = Option<Vec<NameSet>>;
 
 /// The value of an entry.
@@ -98,8 +98,9 @@ pub(super) async fn take(
     interest: &Interest,
     waiting: Vec<(Key, Entry)>,
 ) -> Result<Vec<Message>, DriverError> {
-    // Several processes may share one replica id. Each takes only the messages about its own leases.
-    let is_ours = |Message { lease, .. }: &Message| {
+    // Several processes may share one replica id. Each takes only the messages about leases that it holds, or
+    // that its inboxes accept.
+    let is_for_this_process = |Message { lease, .. }: &Message| {
         interest.as_ref().is_none_or(|sets| sets.iter().any(|set| set.contains(lease)))
             || shared.cache.is_held_here(lease, recipient)
     };
@@ -108,7 +109,7 @@ pub(super) async fn take(
     let mut decoded_messages = Vec::new();
     for (key, entry) in waiting {
         let message = decode(&entry.value);
-        if message.as_ref().is_none_or(is_ours) {
+        if message.as_ref().is_none_or(is_for_this_process) {
             deletions.push(Swap::delete(key, Condition::Unchanged { version: entry.version, live: true }));
             decoded_messages.push(message);
         }

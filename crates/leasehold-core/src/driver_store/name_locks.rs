@@ -10,6 +10,7 @@ use std::{
 };
 use tokio::sync::OwnedMutexGuard;
 
+/// A map of per-lease mutexes. Unused ones are removed lazily.
 #[derive(Default)]
 pub(super) struct NameLocks(Mutex<HashMap<LeaseName, Arc<tokio::sync::Mutex<()>>>>);
 
@@ -21,8 +22,8 @@ impl NameLocks {
         // slots as are in use, so that the cost of this scan is amortized.
         if locks.len() == locks.capacity() {
             locks.retain(|_, mutex| Arc::strong_count(mutex) > 1);
-            let live_count = locks.len();
-            locks.reserve(live_count);
+            let in_use_count = locks.len();
+            locks.reserve(in_use_count);
         }
         locks.entry(name.clone()).or_default().clone().lock_owned()
     }

@@ -1,7 +1,8 @@
 //! Lets concurrent renewals of a shared lease, in one process, use each other's writes.
 //!
 //! A holder sends its next attempt while a late one is still in flight. Both expect the same version, so the
-//! second would lose, and need another round trip to learn what this process already knows.
+//! second would lose its compare-and-swap, and need another round trip to learn what this process already
+//! knows.
 //!
 //! So the renewals of a lease are numbered, and share a `watch` channel. A renewal publishes its successful
 //! write there, and the renewals that began before that write was sent can take it as their answer.
@@ -36,7 +37,7 @@ pub(super) struct RenewalWrite {
 /// The handle of one renewal. The renewals of a lease are numbered in the order in which they began.
 pub(super) struct Overlap {
     state_tx: watch::Sender<State>,
-    number: u64,
+    sequence_number: u64,
 }
 
 /// The writes that are confirmed while a renewal runs.
@@ -60,9 +61,9 @@ impl Overlaps {
             state.renewals_begun += 1;
             false
         });
-        let number = state_tx.borrow().renewals_begun;
+        let sequence_number = state_tx.borrow().renewals_begun;
         let confirmations = Confirmations(state_tx.subscribe());
-        (Overlap { state_tx, number }, confirmations)
+        (Overlap { state_tx, sequence_number }, confirmations)
     }
 }
 
@@ -80,12 +81,12 @@ impl Overlap {
     /// Returns whether this renewal began before `write` was sent. A holder counts its ttl from the beginning
     /// of the renewal, so an earlier write may not extend the lease far enough.
     pub(super) const fn precedes(&self, write: &RenewalWrite) -> bool {
-        self.number <= write.renewals_begun
+        self.sequence_number <= write.renewals_begun
     }
 
     /// Returns whether no renewal of this lease has begun after this one.
     pub(super) fn is_latest(&self) -> bool {
-        self.number == self.state_tx.borrow().renewals_begun
+        self.sequence_number == self.state_tx.borrow().renewals_begun
     }
 }
 

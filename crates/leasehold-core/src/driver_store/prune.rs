@@ -28,15 +28,15 @@ const NO_CUTOFF: u64 = u64::MAX;
 struct Pruning<'a> {
     shared: &'a Shared,
     /// The prefix of the retired names.
-    retired: Option<&'a str>,
+    retired_prefix: Option<&'a str>,
     /// Entries that were used since this time, in milliseconds of the store's clock, are kept.
     cutoff: u64,
     leases: stream::Fuse<Pages<'a>>,
     marks: Pages<'a>,
-    /// The names with candidates, once all of them are known.
-    with_candidates: Option<HashSet<Arc<str>>>,
-    /// The names with a schedule, once they were read.
-    scheduled: Option<HashSet<Arc<str>>>,
+    /// The names that have candidates. This is kept across pages only if the listing was complete.
+    names_with_candidates: Option<HashSet<Arc<str>>>,
+    /// The names with a schedule, loaded on first use.
+    scheduled_names: Option<HashSet<Arc<str>>>,
     is_dry_run: bool,
     /// The leases that a dry run would have removed by now.
     would_remove: HashSet<Arc<str>>,
@@ -49,8 +49,8 @@ pub(super) fn pages<'a>(
     shared: &'a Shared,
     options: &'a PruneOptions,
 ) -> BoxStream<'a, Result<Pruned, DriverError>> {
-    let retired = options.retired.as_ref().map(LeaseName::as_str);
-    let cutoff = match (options.unused_for, retired) {
+    let retired_prefix = options.retired.as_ref().map(LeaseName::as_str);
+    let cutoff = match (options.unused_for, retired_prefix) {
         (Some(unused_for), _) => cutoff_for_age(shared, unused_for),
         (None, Some(_)) => Ok(NO_CUTOFF),
         (None, None) => Err("name an age, or a prefix of retired names"),
@@ -59,15 +59,15 @@ pub(super) fn pages<'a>(
     // Invalid options become the `failure` that the first step returns, so the cutoff is then unused.
     let pruning = Pruning {
         shared,
-        retired,
+        retired_prefix,
         cutoff: cutoff.unwrap_or(0),
-        leases: shared.driver.pages(Collection::Lease, retired.unwrap_or("")).fuse(),
-        marks: retired.map_or_else(
+        leases: shared.driver.pages(Collection::Lease, retired_prefix.unwrap_or("")).fuse(),
+        marks: retired_prefix.map_or_else(
             || stream::empty().boxed(),
             |prefix| shared.driver.pages(Collection::FenceMark, prefix),
         ),
-        with_candidates: None,
-        scheduled: None,
+        names_with_candidates: None,
+        scheduled_names: None,
         is_dry_run: options.dry_run,
         would_remove: HashSet::new(),
         failure: cutoff.err().map(|why| StoreErrorKind::Config(why.into()).into()),
@@ -83,7 +83,7 @@ fn cutoff_for_age(shared: &Shared, age: Duration) -> Result<u64, &'static str> {
          names that are never used again with `prune --retired PREFIX`, without an age",
     )?;
     // Add the skew, so that no token is issued twice: the next token of a removed lease comes from the clock
-    // alone, which another process may see behind ours.
+    // alone, and another process's estimate of that clock may lag behind this one's.
     let age = age.saturating_add(shared.driver.max_skew());
     Ok(now.get().saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))
 }
@@ -121,7 +121,7 @@ impl Pruning<'_> {
             }
             let snapshot = entry.and_then(|entry| self.shared.parse_lease(&key, Some(&entry)));
             let Some(snapshot) = self.skip_unreadable(snapshot, report)? else { continue };
-            let is_retired = self.retired.is_some()
+            let is_retired = self.retired_prefix.is_some()
                 && snapshot.lease.settled(snapshot.liveness).owner == Owner::Nobody
                 && snapshot.lease.fence.is_none_or(|fence| fence.get() < self.cutoff);
             if is_retired || snapshot.lease.is_unused_since(snapshot.liveness, self.cutoff) {
@@ -167,7 +167,7 @@ impl Pruning<'_> {
         Ok(())
     }
 
-    /// Carries out those removals of `marks` whose lease is gone, and whose gate has no holder.
+    /// Applies each deletion in `marks` if the mark's lease is gone and its gate has no holder.
     async fn remove_orphaned_marks(
         &mut self,
         marks: &[Swap],
@@ -198,18 +198,18 @@ impl Pruning<'_> {
     /// Drops the removals of names that have a candidate, a schedule or a running group. Those will be used
     /// again, whatever the caller has promised.
     async fn spare_names_in_use(&mut self, removals: &mut Vec<Swap>) -> Result<(), DriverError> {
-        let Some(prefix) = self.retired else { return Ok(()) };
+        let Some(prefix) = self.retired_prefix else { return Ok(()) };
         if removals.is_empty() {
             return Ok(());
         }
 
         let names = |entries: Listed| entries.into_iter().map(|(key, _)| key.group).collect::<HashSet<_>>();
-        if self.scheduled.is_none() {
-            self.scheduled = Some(names(self.shared.list_all(Collection::Schedule, prefix).await?));
+        if self.scheduled_names.is_none() {
+            self.scheduled_names = Some(names(self.shared.list_all(Collection::Schedule, prefix).await?));
         }
 
         let mut is_complete = true;
-        if self.with_candidates.is_none() {
+        if self.names_with_candidates.is_none() {
             let shared_rosters: HashSet<_> =
                 removals.iter().filter_map(|swap| shared_roster(&swap.key.group)).collect();
             let groups: Vec<_> = removals
@@ -218,7 +218,7 @@ impl Pruning<'_> {
                 .chain(shared_rosters.iter().map(String::as_str))
                 .collect();
             let listing = self.shared.list_groups(Collection::Candidate, &groups).await?;
-            self.with_candidates = Some(names(listing.entries));
+            self.names_with_candidates = Some(names(listing.entries));
             is_complete = listing.is_complete;
         }
 
@@ -226,7 +226,7 @@ impl Pruning<'_> {
 
         // A partial listing covers only this page, so the next page must list its own candidates.
         if !is_complete {
-            self.with_candidates = None;
+            self.names_with_candidates = None;
         }
         Ok(())
     }
@@ -234,8 +234,9 @@ impl Pruning<'_> {
     /// Returns whether a lease, or the group or semaphore that it is a part of, is known to have candidates
     /// or a schedule.
     fn is_in_use(&self, lease: &str) -> bool {
-        let is_listed =
-            |name: &str| self.with_candidates.iter().chain(&self.scheduled).any(|names| names.contains(name));
+        let is_listed = |name: &str| {
+            self.names_with_candidates.iter().chain(&self.scheduled_names).any(|names| names.contains(name))
+        };
         is_listed(lease) || shared_roster(lease).is_some_and(|roster| is_listed(&roster))
     }
 
@@ -300,7 +301,7 @@ impl Pruning<'_> {
         for collection in [Collection::Candidate, Collection::Message, Collection::Gate] {
             self.shared.list_groups(collection, &[]).await?;
         }
-        let Some(prefix) = self.retired else { return Ok(()) };
+        let Some(prefix) = self.retired_prefix else { return Ok(()) };
         self.shared.driver.purge(prefix, self.cutoff).await
     }
 }

@@ -20,8 +20,8 @@ type GateCell = OnceCell<Result<GateGuard, Admit>>;
 pub(super) struct SharedGates(Mutex<HashMap<(Key, Fence), Weak<GateCell>>>);
 
 impl SharedGates {
-    /// Joins the callers that hold the gate or wait for it. `close` runs only if there are none, or if they
-    /// give up.
+    /// Joins the callers that hold the gate or wait for it. `close` acquires the gate in the store. It runs
+    /// only if there are no such callers, or if they are cancelled before they get the gate.
     pub(super) async fn join(
         &self,
         key: Key,
@@ -31,11 +31,11 @@ impl SharedGates {
         let cell = self.get_or_create_cell((key, fence));
         match cell.get_or_init(|| close).await {
             Ok(guard) => Ok(guard.share(cell.clone())),
-            Err(refusal) => Err(refusal.clone()),
+            Err(failure) => Err(failure.clone()),
         }
     }
 
-    /// Returns the cell for this gate and token. A cell with a refusal, or with a guard that is no longer
+    /// Returns the cell for this gate and token. A cell with a failure, or with a guard that is no longer
     /// trusted, is replaced.
     fn get_or_create_cell(&self, key: (Key, Fence)) -> Arc<GateCell> {
         let mut cells = lock(&self.0);

@@ -20,7 +20,7 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// How often a change is decided again because another sharer wrote first.
+/// The maximum number of attempts per change. A change is retried when another sharer wrote first.
 const MAX_ATTEMPTS: usize = 128;
 /// How many sharers are assumed to be about to join. A back-off leaves time for one swap by each of them, and
 /// by each seat.
@@ -45,7 +45,7 @@ impl Shared {
             return Err(StoreErrorKind::Config("the attempt is not that of a sharer".into()).into());
         }
         let _lock = self.sharer_locks.lock(&request.name).await;
-        let new_floor = self.prepare(request)?.floor;
+        let new_floor = self.prepare_request(request)?.floor;
         let decide = |snapshot: &Snapshot, _: Option<&Lease>| {
             snapshot.lease.share(snapshot.liveness, self.change_time(), request, mode, new_floor)
         };
@@ -116,8 +116,8 @@ impl Shared {
         Ok(answers)
     }
 
-    /// Releases a sharer's claim. The counter is raised to `floor` only if the term ends, because it is the
-    /// token of the other sharers.
+    /// Releases a sharer's claim. The lease's token counter is raised to `floor` only if the term ends,
+    /// because until then its value is the fencing token of the remaining sharers.
     pub(super) async fn leave_shared(
         &self,
         claim: &Claim,
@@ -138,8 +138,8 @@ impl Shared {
         answer.unwrap_or_else(|error| self.failure_outcome(error, Verb::Release, &claim.name))
     }
 
-    /// Decides on the last known state and swaps, again after each conflict. `decide` is also given the state
-    /// of the first conflict.
+    /// Calls `decide` on the last known state, writes the result by compare-and-swap, and repeats after each
+    /// conflict. The second argument of `decide` is the lease as returned by the first conflict, if any.
     ///
     /// Unlike the change of an exclusive holder, this expects conflicts, and never extends or revokes.
     async fn change_shared<A>(
@@ -184,7 +184,7 @@ impl Shared {
                 Decision::Extend(..) => return Err(StoreErrorKind::Other.into()),
             };
 
-            self.pace(&snapshot, &next).await;
+            self.pace_tokens(&snapshot, &next).await;
             // Only a join must be replicated, like the grant of an exclusive lease.
             let swap = Swap { confirmed: verb == Verb::Acquire, ..snapshot.swap_to(&key, &next) };
             let sent_at = Instant::now();

@@ -40,7 +40,7 @@ use tokio::time::interval;
 use topics::Topics;
 use watches::Watches;
 
-/// How often the subscription is checked, and changes without events are looked for.
+/// How often the subscription is checked, and changes that produce no event are polled.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How many requests are served together: they share one update of the topics and one read.
 const MAX_BATCH: usize = 1_024;
@@ -189,8 +189,8 @@ impl Subscriber {
         }
     }
 
-    /// Returns the refusals that keep a watch from opening. A live scope has none, because its other names
-    /// must be watched.
+    /// Returns the refusals that keep a watch from opening. A [`Scope::Live`], whose names can change, has
+    /// none: one refused name must not prevent it from watching the others.
     fn refusals_of(&self, scope: &Scope) -> impl Iterator<Item = (Topic, &DriverError)> {
         let topics = match scope {
             Scope::All => vec![Topic::Leases],
@@ -367,7 +367,8 @@ impl Subscriber {
         }
     }
 
-    /// Reports the state in an event, unless a newer one was reported already.
+    /// Reports the state in an event, if it is current. If it may be outdated or cannot be parsed, marks the
+    /// lease as unread instead.
     fn on_change(&mut self, key: &Key, entry: Entry) {
         let Ok(name) = LeaseName::from_stored(key.group.clone()) else { return };
         if !self.watches.is_watched(&name) {
@@ -384,8 +385,8 @@ impl Subscriber {
     /// Reads the watched leases that are due to expire.
     async fn on_expiry(&mut self) {
         // Leases that expire at nearly the same time are read together.
-        let limit = now() + MIN_EXPIRY_INTERVAL;
-        while let Some(name) = self.expiries.pop_before(limit) {
+        let cutoff = now() + MIN_EXPIRY_INTERVAL;
+        while let Some(name) = self.expiries.pop_before(cutoff) {
             self.watches.reread(name);
         }
         self.read_or_schedule_retry().await;

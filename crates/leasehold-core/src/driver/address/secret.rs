@@ -10,7 +10,8 @@ use std::{
     time::Duration,
 };
 
-/// The longest wait for a file that is read again. The caller may be the thread that renews leases.
+/// How long to wait when reloading a file. The wait is bounded because it may block the thread that renews
+/// leases.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A password, a key or a certificate. `Debug` does not show it.
@@ -85,7 +86,7 @@ impl Secret {
     /// Reads a secret from the environment variable `name`. `parameter` names the setting in messages.
     ///
     /// # Errors
-    /// [`StoreErrorKind::Config`] if there is no such variable.
+    /// [`StoreErrorKind::Config`] if the variable is not set, or is not UTF-8.
     pub fn in_variable(parameter: &str, name: &str) -> Result<Self, StoreErrorKind> {
         match std::env::var(name) {
             Ok(value) => {
@@ -111,7 +112,7 @@ impl Secret {
         Self::read(parameter, path, FileFormat::Line)
     }
 
-    /// Reads certificates or a key from a PEM file.
+    /// Reads certificates or a key from a PEM file. `parameter` names the setting in messages.
     ///
     /// # Errors
     /// [`StoreErrorKind::Config`] if the file cannot be read now, or contains nothing in PEM format.
@@ -141,8 +142,8 @@ impl Secret {
 
     /// Returns the secret, which must be sent only to the server.
     ///
-    /// A file is read again. If that fails or takes over 3 s, the previous content is returned. Later calls
-    /// do not wait for a read that still hangs.
+    /// A secret from a file is reloaded first, which blocks the calling thread. If that fails or takes over 3
+    /// s, the previous content is returned. Later calls do not wait for a read that still hangs.
     #[must_use]
     pub fn reveal(&self) -> Arc<str> {
         match &*self.0 {
@@ -220,7 +221,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn a_secret_in_a_file_can_be_changed_and_is_never_shown() {
+    fn file_secret_is_reloaded_and_redacted() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("password");
         let name = path.to_str().unwrap();
@@ -235,13 +236,13 @@ mod tests {
     }
 
     #[test]
-    fn a_read_that_hangs_is_waited_for_once_and_counts_when_it_ends() {
+    fn stalled_read_suspends_reloads_and_its_late_result_is_used() {
         let mut last = LastRead { text: "old".into(), stalled_reader: None };
-        let (answer, answered) = mpsc::channel();
-        last.refresh(move || answered.recv().ok(), Duration::ZERO);
+        let (content_tx, content_rx) = mpsc::channel();
+        last.refresh(move || content_rx.recv().ok(), Duration::ZERO);
         last.refresh(|| Some("not read".into()), Duration::MAX);
         assert_eq!(&*last.text, "old");
-        answer.send("new".into()).unwrap();
+        content_tx.send("new".into()).unwrap();
         while &*last.text == "old" {
             last.refresh(|| None, Duration::MAX);
             thread::yield_now();

@@ -79,7 +79,8 @@ fn has_stray_password(address: &str) -> bool {
 /// percent-decoding. `what` names the setting in the error.
 ///
 /// # Errors
-/// [`StoreErrorKind::Config`] for a blank or a quote at either end, a folder `~`, and a variable.
+/// [`StoreErrorKind::Config`] if `text` has white space or a quote at either end, a `~` path component, or a
+/// `$VARIABLE`.
 pub fn check_literal(what: &str, text: &str) -> Result<(), StoreErrorKind> {
     let is_variable =
         |rest: &str| rest.starts_with(|c: char| c.is_ascii_alphabetic() || matches!(c, '_' | '{' | '('));
@@ -97,13 +98,15 @@ pub fn check_literal(what: &str, text: &str) -> Result<(), StoreErrorKind> {
     refuse(format!("the {what} {problem}"))
 }
 
-/// Warns that earlier versions resolved a setting to a different store.
+/// Warns that earlier versions resolved a setting to a different store. `what` describes the change, and must
+/// end with the remedy, because a "so that" clause is appended.
 #[doc(hidden)]
 pub fn warn_changed(what: &str) {
     warn_once(&format!("{what}, so that old and new processes share one store"));
 }
 
-/// Warns of a setting. Callers retry, so recent warnings are not repeated.
+/// Logs `what` as a warning, unless it was logged recently. This keeps a caller that retries from flooding
+/// the log.
 #[doc(hidden)]
 pub fn warn_once(what: &str) {
     static RECENT: Mutex<Vec<String>> = Mutex::new(Vec::new());

@@ -69,15 +69,15 @@ impl<R, A> Batcher<R, A> {
         Self { capacity: Some(Arc::new(Semaphore::new(batches))), ..Self::default() }
     }
 
-    /// Counts a caller until the result is dropped. Keep it while the request is in flight, in a batch or
-    /// alone.
+    /// Registers a caller until the returned guard is dropped. Hold the guard while the request is in flight,
+    /// whether or not it is batched.
     pub fn enter(&self) -> Caller<'_, R, A> {
         let other_callers = self.callers.fetch_add(1, Relaxed);
         Caller { batcher: self, should_batch: other_callers >= MAX_UNBATCHED }
     }
 
-    /// Makes every caller use batches until the result is dropped. Call this before an operation that makes
-    /// many requests.
+    /// Makes every caller use batches until the returned guards are dropped. Call this before an operation
+    /// that makes many requests.
     pub fn expect_many(&self) -> [Caller<'_, R, A>; MAX_UNBATCHED] {
         std::array::from_fn(|_| self.enter())
     }
@@ -98,9 +98,9 @@ impl<R, A> Caller<'_, R, A> {
         self.should_batch
     }
 
-    /// Adds a request to the open batch. If there is none, `spawn` gets a new one, and must send it from a
-    /// task of its own, so that it depends on no caller. A request whose caller is dropped before the batch
-    /// closes is not sent.
+    /// Adds a request to the open batch, and waits for its answer. If no batch is open, `spawn` receives a
+    /// new one, and must send it from a separate task, so that cancelling one caller does not affect the
+    /// others. A request whose caller is dropped before the batch closes is not sent.
     ///
     /// # Errors
     /// [`StoreErrorKind::Closed`], with an unknown outcome, if the batch was dropped without an answer.
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_crowd_is_sent_at_once_in_batches_of_limited_size_and_each_gets_its_own_answer() {
+    async fn splits_concurrent_requests_into_bounded_batches_without_delay() {
         let (server, start) = (Server::default(), Instant::now());
         let answers = join_all((1..=300).map(|n| tokio::task::unconstrained(server.double(n)))).await;
         assert!(answers.into_iter().eq((1..=300).map(|n| n * 2)));
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_request_of_a_caller_that_gave_up_is_not_sent_and_the_others_are() {
+    async fn skips_cancelled_requests() {
         let server = Server::default();
         assert_eq!(server.double(1).now_or_never(), None);
         assert_eq!(server.double(2).await, 4);
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_batch_whose_task_has_ended_fails_its_callers_and_no_later_ones() {
+    async fn dropped_batch_fails_only_its_own_callers() {
         let server = Server::default();
         assert!(server.batcher.enter().join(1, drop).await.unwrap_err().is_unknown());
         assert_eq!(server.double(2).await, 4);

@@ -13,7 +13,7 @@ use std::{
 };
 use tokio::time::{Instant, sleep_until};
 
-/// The limit for a login, or for a program that provides credentials. Giving up sooner only adds to the
+/// The timeout for a login, or for a program that provides credentials. Giving up sooner only adds to the
 /// server's work.
 pub const LOGIN: Duration = Duration::from_secs(60);
 /// The first pause between two loads.
@@ -26,7 +26,7 @@ const STABLE_AFTER: Duration = Duration::from_secs(10);
 /// server's refusal.
 const MAX_BACKOFF_WAIT: Duration = Duration::from_secs(1);
 
-/// A cache of credentials. One load serves all callers, and goes on when they stop waiting.
+/// A cache of credentials. One load serves all callers, and continues even if they are cancelled.
 pub struct Credentials<T, E>(Arc<Mutex<State<T, E>>>);
 
 type Loading<T, E> = Shared<BoxFuture<'static, Result<Arc<T>, E>>>;
@@ -155,14 +155,15 @@ impl<T: Send + Sync + 'static, E: Clone + Send + Sync + 'static> Credentials<T, 
         loading
     }
 
-    /// Records that the server has refused credentials. If `were_used` matches the current ones, the next
-    /// caller loads new ones.
-    pub fn refused(&self, were_used: impl FnOnce(&T) -> bool) {
-        lock(&self.0).current.take_if(|current| were_used(current));
+    /// Records that the server has refused credentials. `is_refused` is called with the cached credentials,
+    /// and returns whether they are the refused ones. If so, they are invalidated, and the next caller starts
+    /// a load.
+    pub fn refused(&self, is_refused: impl FnOnce(&T) -> bool) {
+        lock(&self.0).current.take_if(|current| is_refused(current));
     }
 
-    /// Records that the server has accepted the current credentials, so no pause is needed if it refuses them
-    /// later.
+    /// Records that the server has accepted the current credentials. This resets the back-off, unless a
+    /// refresh is due.
     pub fn accepted(&self) {
         let mut state = lock(&self.0);
         // Once a refresh is due, keep the back-off, because it also spaces the retries of that refresh.

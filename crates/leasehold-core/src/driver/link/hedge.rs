@@ -8,28 +8,28 @@ use futures_util::{
 use std::{pin::pin, time::Duration};
 use tokio::time::{sleep, timeout};
 
-/// Starts an attempt, and further ones after delays that double from `pause`.
+/// Starts an attempt, and further ones after delays that double from `hedge_delay`.
 ///
 /// Returns the first success, or the failure of the first attempt. When `limit` has passed, returns the
 /// failure of a later attempt, or `None` if none has failed.
 pub(super) async fn run_hedged<T, E, F: Future<Output = Result<T, E>>>(
-    mut pause: Duration,
+    mut hedge_delay: Duration,
     limit: Duration,
     mut attempt: impl FnMut() -> F,
 ) -> Option<Result<T, E>> {
     let mut first = pin!(attempt());
-    if let Ok(answer) = timeout(pause.min(limit), &mut first).await {
+    if let Ok(answer) = timeout(hedge_delay.min(limit), &mut first).await {
         return Some(answer);
     }
 
     let mut hedges = FuturesUnordered::new();
     let mut failure = None;
-    let mut remaining = limit.saturating_sub(pause);
+    let mut remaining = limit.saturating_sub(hedge_delay);
     while !remaining.is_zero() {
         hedges.push(attempt());
-        pause = (pause * 2).min(remaining);
-        remaining -= pause;
-        let mut next_hedge = pin!(sleep(pause));
+        hedge_delay = (hedge_delay * 2).min(remaining);
+        remaining -= hedge_delay;
+        let mut next_hedge = pin!(sleep(hedge_delay));
         loop {
             tokio::select! {
                 biased;
@@ -63,8 +63,8 @@ pub async fn either_ok<T, E, Ignored>(
 /// Tries servers in order, and returns the first success. The next attempt starts when one has failed, or
 /// after `head_start`.
 ///
-/// If all fail, returns the first failure that `is_refusal`, because a running server gives the most useful
-/// error, or else the last failure. Returns `None` if there are no servers.
+/// If all fail, returns the first failure for which `is_refusal` is true, because a running server gives the
+/// most useful error. Without a refusal, returns the last failure. Returns `None` if there are no servers.
 pub async fn first_ok<T, E>(
     head_start: Duration,
     attempts: Vec<impl Future<Output = Result<T, E>>>,

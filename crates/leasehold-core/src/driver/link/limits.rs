@@ -68,8 +68,8 @@ impl Limits {
     /// Sets a lower bound for the limit of a round trip, for a server that may need more than a second
     /// however short the ttl is.
     #[must_use]
-    pub const fn at_least(self, least: Duration) -> Self {
-        Self { round_trip_floor: least, ..self }
+    pub const fn at_least(self, floor: Duration) -> Self {
+        Self { round_trip_floor: floor, ..self }
     }
 
     /// Records the ttl of a requested lease, so that the default limits adapt to it.
@@ -159,7 +159,8 @@ impl Limits {
     }
 
     /// Sends a request. If it is repeatable and its answer is late, sends it again concurrently. Returns
-    /// `None` after [`request`](Self::request), or the [limit of a renewal](Self::for_caller).
+    /// `None` if the [request limit](Self::request), or the [longer limit of a renewal](Self::for_caller),
+    /// elapses first.
     pub async fn send<T, E, F: Future<Output = Result<T, E>>>(
         &self,
         is_repeatable: bool,
@@ -169,9 +170,10 @@ impl Limits {
         run_hedged(hedge_delay, self.for_caller(self.request()), || self.timed(attempt())).await
     }
 
-    /// Opens a connection. An attempt that began during an outage may never end, so others start
-    /// concurrently. Returns `None` after [`connect`](Self::connect). If the address sets `connect_timeout`,
-    /// `attempt` is called only once, and must enforce that timeout itself.
+    /// Opens a connection whose handshake takes `round_trips` round trips. An attempt that began during an
+    /// outage may never end, so others start concurrently. Returns `None` if the [connect
+    /// limit](Self::connect) elapses first. If [`Self::connect_timeout`] is set, `attempt` is called only
+    /// once, and must enforce that timeout itself.
     pub async fn open<T, E, F: Future<Output = Result<T, E>>>(
         &self,
         round_trips: u32,

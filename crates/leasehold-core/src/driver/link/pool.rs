@@ -21,7 +21,7 @@ const BACKOFF_BASE: Duration = Duration::from_millis(100);
 /// The longest such pause.
 const BACKOFF_CAP: Duration = Duration::from_secs(2);
 
-/// An answer of an HTTP server.
+/// An HTTP response.
 pub trait Reply {
     /// Returns the status code.
     fn status(&self) -> u16;
@@ -48,10 +48,10 @@ const fn may_retry(status: u16, is_repeatable: bool) -> bool {
 
 /// Holds the HTTP client that new requests use.
 #[derive(Debug)]
-pub struct Pool<C>(Mutex<Option<Latest<C>>>);
+pub struct Pool<C>(Mutex<Option<CurrentClient<C>>>);
 
 #[derive(Debug)]
-struct Latest<C> {
+struct CurrentClient<C> {
     client: Arc<C>,
     /// Whether any request through this client has been answered.
     has_answered: bool,
@@ -69,21 +69,25 @@ impl<C> Pool<C> {
     /// # Errors
     /// The error of `make`.
     pub fn get<E>(&self, make: impl FnOnce() -> Result<C, E>) -> Result<Arc<C>, E> {
-        let mut latest = lock(&self.0);
-        match &*latest {
-            Some(latest) => Ok(latest.client.clone()),
-            None => Ok(latest.insert(Latest { client: make()?.into(), has_answered: false }).client.clone()),
+        let mut current = lock(&self.0);
+        match &*current {
+            Some(current) => Ok(current.client.clone()),
+            None => {
+                let new_client = CurrentClient { client: make()?.into(), has_answered: false };
+                Ok(current.insert(new_client).client.clone())
+            }
         }
     }
 
-    /// Returns whether new requests still use this client.
+    /// Returns whether `client` is still the current client, that is, it has not been retired.
     pub fn is_latest(&self, client: &Arc<C>) -> bool {
-        lock(&self.0).as_ref().is_some_and(|latest| Arc::ptr_eq(&latest.client, client))
+        lock(&self.0).as_ref().is_some_and(|current| Arc::ptr_eq(&current.client, client))
     }
 
-    /// Retires this client, so that later requests use a new one. Requests in flight continue.
+    /// Retires a client whose connections may be dead, so that later requests use a new one. Requests in
+    /// flight continue.
     pub fn doubt(&self, client: &Arc<C>) {
-        lock(&self.0).take_if(|latest| Arc::ptr_eq(&latest.client, client));
+        lock(&self.0).take_if(|current| Arc::ptr_eq(&current.client, client));
     }
 
     /// Records that `client` has answered.
@@ -93,11 +97,11 @@ impl<C> Pool<C> {
     /// connections.
     fn on_answer(&self, client: Arc<C>, is_slow: bool) {
         match &mut *lock(&self.0) {
-            Some(latest) if Arc::ptr_eq(&latest.client, &client) => latest.has_answered = true,
+            Some(current) if Arc::ptr_eq(&current.client, &client) => current.has_answered = true,
             // `client` is retired, and its replacement works.
-            Some(Latest { has_answered: true, .. }) => {}
+            Some(CurrentClient { has_answered: true, .. }) => {}
             // `client` is retired, but it was only slow, so it is reinstated.
-            latest if is_slow => *latest = Some(Latest { client, has_answered: true }),
+            current if is_slow => *current = Some(CurrentClient { client, has_answered: true }),
             _ => {}
         }
     }

@@ -11,7 +11,8 @@ tokio::task_local! {
     static IS_RENEWAL: bool;
 }
 
-/// Runs a future with the flag set. The caller must send further attempts by itself.
+/// Runs a future with the flag set. Because the timeout is longer, the caller must start its next attempt
+/// without waiting for this one to fail.
 pub fn as_renewal<F: Future>(renewal: F) -> impl Future<Output = F::Output> {
     IS_RENEWAL.scope(true, renewal)
 }
@@ -22,7 +23,8 @@ pub fn is_renewal() -> bool {
     IS_RENEWAL.try_with(|is_renewal| *is_renewal).unwrap_or(false)
 }
 
-/// Passes the caller's flag on to a task that sends its requests.
+/// Wraps `task` so that it runs with the current value of the flag. Use this when spawning, because
+/// task-locals are not inherited.
 pub fn inherit_renewal<F: Future>(task: F) -> impl Future<Output = F::Output> {
     IS_RENEWAL.scope(is_renewal(), task)
 }

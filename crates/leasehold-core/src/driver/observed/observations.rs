@@ -62,8 +62,8 @@ impl Observations {
         let expires_at = match by_key.get(key) {
             Some(observation) if observation.revision == document.revision => observation.expires_at,
             previous => {
-                // A document that is seen for the first time may be old. Deduct the age that it has even if
-                // the clocks differ by the whole skew.
+                // A document that is seen for the first time may be old. Deduct its minimum age, assuming the
+                // worst-case clock skew.
                 let reported_age =
                     if previous.is_none() { age(document.content.written, store_time) } else { None };
                 let min_age = reported_age.unwrap_or_default().saturating_sub(self.skew);
@@ -95,7 +95,7 @@ impl Observations {
         if document.content.ttl.is_none() || key.collection == Collection::Message {
             return self.forget(key);
         }
-        // Called only to record the revision. The write is new, so no times of the store are needed.
+        // Called only to record the revision. The write is new, so the store's timestamps are not needed.
         self.liveness(key, &document, None, || None);
         self.cache_document(key, document);
     }
@@ -125,7 +125,7 @@ impl Observations {
 
     /// Forgets the documents that other processes have removed. `listed_keys` are all that are left in the
     /// selected part of the collection.
-    pub(super) fn forget_others(
+    pub(super) fn forget_unlisted(
         &self,
         collection: Collection,
         selection: Selection<'_>,
@@ -157,9 +157,9 @@ mod tests {
     use super::*;
     use crate::{ManualClock, driver::Content};
 
-    /// Each candidacy has a name of its own, and a process may see them come and go for years.
+    /// Every candidacy has a unique key, so stale observations would otherwise accumulate without bound.
     #[test]
-    fn what_others_have_removed_is_forgotten_and_nothing_else() {
+    fn forgets_only_unlisted_keys_within_the_selection() {
         let observations = Observations::new(Arc::new(ManualClock::default()), Duration::ZERO);
         let key = |group, item| Key::new(Collection::Candidate, group, item);
         let all = [
@@ -184,9 +184,9 @@ mod tests {
         let left =
             |observations: &Observations| lock(&observations.by_key).keys().cloned().collect::<Vec<_>>();
         let listed = BTreeSet::from([all[1].clone()]);
-        observations.forget_others(Collection::Candidate, Selection::Group("a"), &listed);
+        observations.forget_unlisted(Collection::Candidate, Selection::Group("a"), &listed);
         assert_eq!(left(&observations), [&all[4], &all[1], &all[2], &all[3]].map(Key::clone));
-        observations.forget_others(Collection::Candidate, Selection::Prefix("a"), &listed);
+        observations.forget_unlisted(Collection::Candidate, Selection::Prefix("a"), &listed);
         assert_eq!(left(&observations), [&all[4], &all[1], &all[3]].map(Key::clone));
     }
 }

@@ -6,18 +6,18 @@ use super::{
 };
 use std::{collections::HashMap, fmt, sync::Arc};
 
-/// The changes of an [`ObservedDriver`](super::ObservedDriver).
+/// A subscription to entry changes in an [`ObservedDriver`](super::ObservedDriver).
 pub struct ObservedSubscription<D: Documents> {
     shared: Arc<Shared<D>>,
     changes: D::Changes,
     /// The last reported version of each lease: a write that only extends it is not reported. Messages are
     /// written once, so they need no entry here.
-    reported: HashMap<Key, Version>,
+    reported_versions: HashMap<Key, Version>,
 }
 
 impl<D: Documents> ObservedSubscription<D> {
     pub(super) fn new(shared: Arc<Shared<D>>, changes: D::Changes) -> Self {
-        Self { shared, changes, reported: HashMap::new() }
+        Self { shared, changes, reported_versions: HashMap::new() }
     }
 }
 
@@ -29,7 +29,7 @@ impl<D: Documents> fmt::Debug for ObservedSubscription<D> {
 
 impl<D: Documents> Subscription for ObservedSubscription<D> {
     async fn update(&mut self, add: &[Topic], remove: &[Topic]) -> Result<(), DriverError> {
-        self.reported.retain(|key, _| !remove.iter().any(|topic| topic.covers(key)));
+        self.reported_versions.retain(|key, _| !remove.iter().any(|topic| topic.covers(key)));
         self.changes.update(add, remove).await
     }
 
@@ -38,7 +38,7 @@ impl<D: Documents> Subscription for ObservedSubscription<D> {
             let (key, document) = match self.changes.next().await? {
                 Change::Written(key, document) => (key, document),
                 Change::Removed(key) => {
-                    self.reported.remove(&key);
+                    self.reported_versions.remove(&key);
                     self.shared.observations.forget(&key);
                     // A removed message was delivered or has expired, so there is nothing to report.
                     if key.collection == Collection::Message {
@@ -54,8 +54,8 @@ impl<D: Documents> Subscription for ObservedSubscription<D> {
             if key.collection == Collection::Message {
                 return Ok(Event::Changed(key, observed.entry));
             }
-            if self.reported.get(&key) != Some(&version) {
-                self.reported.insert(key.clone(), version);
+            if self.reported_versions.get(&key) != Some(&version) {
+                self.reported_versions.insert(key.clone(), version);
                 return Ok(Event::Changed(key, observed.entry));
             }
         }

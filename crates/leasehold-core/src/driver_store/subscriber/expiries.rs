@@ -1,5 +1,5 @@
 //! A queue of the times at which watched leases expire. No event reports an expiry, so the subscriber task
-//! reads each lease when its time comes.
+//! reads each lease when it is due to expire.
 
 use crate::LeaseName;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,9 +29,9 @@ impl Expiries {
         self.by_time.first().map(|(expiry, _)| *expiry)
     }
 
-    /// Removes and returns a lease that expires before `limit`.
-    pub(super) fn pop_before(&mut self, limit: Instant) -> Option<LeaseName> {
-        if self.earliest()? >= limit {
+    /// Removes and returns the lease that expires first, if it does so before `cutoff`.
+    pub(super) fn pop_before(&mut self, cutoff: Instant) -> Option<LeaseName> {
+        if self.earliest()? >= cutoff {
             return None;
         }
         let (_, name) = self.by_time.pop_first()?;

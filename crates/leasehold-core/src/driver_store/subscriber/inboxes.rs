@@ -12,7 +12,7 @@ use tokio::sync::{Notify, mpsc};
 pub(super) struct Inboxes {
     open: Vec<OpenInbox>,
     unread: BTreeSet<ReplicaId>,
-    on_drop: Arc<Notify>,
+    drop_signal: Arc<Notify>,
 }
 
 /// The sending side of one inbox.
@@ -30,7 +30,7 @@ impl Inboxes {
         let (sender, inbox) = Inbox::open();
         self.unread.insert(replica.clone());
         self.open.push(OpenInbox { replica, leases, sender });
-        inbox.notify_on_drop(self.on_drop.clone())
+        inbox.notify_on_drop(self.drop_signal.clone())
     }
 
     /// Removes the inboxes that were dropped. Returns whether there were any.
@@ -42,7 +42,7 @@ impl Inboxes {
 
     /// Returns the signal that an inbox was dropped, after which the caller should [sweep](Self::sweep).
     pub(super) fn drop_signal(&self) -> Arc<Notify> {
-        self.on_drop.clone()
+        self.drop_signal.clone()
     }
 
     pub(super) const fn is_empty(&self) -> bool {
@@ -79,8 +79,8 @@ impl Inboxes {
         self.inboxes_of(replica).map(|inbox| inbox.leases.clone()).collect()
     }
 
-    /// Puts each message into the newest inbox of a replica that names its lease, or else into the newest. A
-    /// full inbox drops it, so that a slow reader does not use up memory.
+    /// Delivers each message to the replica's newest inbox that accepts the message's lease, or to its newest
+    /// inbox if none does. A full inbox drops the message, so that a slow reader does not use up memory.
     pub(super) fn deliver(&self, replica: &ReplicaId, messages: impl IntoIterator<Item = Message>) {
         for message in messages {
             let accepts_lease = |inbox: &&OpenInbox| {

@@ -54,7 +54,7 @@ impl Refusals {
         let mut new_refusals = BTreeMap::new();
         match subscription.update(add, remove).await {
             Err(error) if is_refusal(&error) && !add.is_empty() => {
-                new_refusals = add_in_parts(subscription, add, error).await?;
+                new_refusals = add_by_bisection(subscription, add, error).await?;
                 if !remove.is_empty() {
                     subscription.update(&[], remove).await?;
                 }
@@ -75,8 +75,8 @@ impl Refusals {
         Ok(())
     }
 
-    /// Asks for the next refused topic again. Only if the store accepts that one is it worth asking for all
-    /// others.
+    /// Retries one refused topic, in round-robin order. If the store now accepts it, the permissions have
+    /// probably changed, so all other refused topics are retried too.
     pub(super) async fn retry(&mut self, subscription: &mut dyn DynSubscription) -> Result<(), DriverError> {
         // Take the topic after the last retried one, and wrap around at the end.
         let after = self.last_retried.take().map_or(Unbounded, Excluded);
@@ -95,7 +95,7 @@ impl Refusals {
 
 /// Bisects topics that were refused together with `error`, and adds those that the store accepts. Returns the
 /// others.
-async fn add_in_parts(
+async fn add_by_bisection(
     subscription: &mut dyn DynSubscription,
     topics: &[Topic],
     error: DriverError,

@@ -15,8 +15,9 @@ pub(super) enum Request {
     Inbox(ReplicaId, Option<NameSet>, oneshot::Sender<Result<Inbox, DriverError>>),
 }
 
-/// Starts the task on the first request, on the caller's runtime. The task ends when there are no more
-/// watches and inboxes. If its runtime ends earlier, the next request starts a new task.
+/// The handle to a store's single subscriber task. It starts the task on the first request, on the caller's
+/// runtime. The task ends when there are no more watches and inboxes. If its runtime ends earlier, the next
+/// request starts a new task.
 pub(crate) struct Subscribers {
     shared: Arc<Shared>,
     task: TaskSlot,
@@ -68,7 +69,8 @@ impl Subscribers {
         self.ask(|reply_tx| Request::Watch(scope, reply_tx)).await
     }
 
-    /// Opens an inbox, and delivers the messages that already wait.
+    /// Opens an inbox, and delivers the messages that are already queued. `leases` restricts it to messages
+    /// about those leases; `None` accepts all.
     pub(in crate::driver_store) async fn inbox(
         &self,
         replica: &ReplicaId,
