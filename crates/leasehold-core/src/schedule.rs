@@ -6,13 +6,13 @@
 //!
 //! ```text
 //! timetable   cron expression or interval ──► slots, each a whole second of UTC
-//! definition  timetable, promise, and the rules for missed and overlapping slots
+//! definition  timetable, execution guarantee, and the rules for missed and overlapping slots
 //! ledger      the decided slots, and what is due; one entry per schedule in the store
-//! details     earlier attempts, their output, and marks, in a form that all releases read
+//! details     earlier attempts, their output, and status flags, in a backward-compatible encoding
 //! change      each change of a ledger: begin and finish a run, pause, define
 //! stored      ledgers in a store: read, compare and swap
 //! ```
-//! The rules are pure functions, as in [`lease`](crate::lease): the caller passes the present time.
+//! The rules are pure functions, as in [`lease`](crate::lease): the caller passes the current time.
 
 mod change;
 mod committed;

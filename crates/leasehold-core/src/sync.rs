@@ -7,8 +7,8 @@ use tokio::{
     task::{AbortHandle, JoinHandle},
 };
 
-/// Locks a mutex, even if a thread has panicked while it held it. So each change under the lock must leave a
-/// consistent value, as one assignment, insertion or removal does.
+/// Locks a mutex, ignoring poisoning. Each change under the lock must therefore leave the value consistent,
+/// as a single assignment, insertion or removal does.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -19,11 +19,12 @@ pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> 
     spawn_boxed(&Handle::current(), Box::pin(task))
 }
 
-/// Like [`spawn`], on this runtime.
+/// Like [`spawn`], but on the given runtime.
 pub fn spawn_on(runtime: &Handle, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     spawn_boxed(runtime, Box::pin(task))
 }
 
+/// Never inlined, so that tokio's task code is instantiated only in this crate.
 #[inline(never)]
 fn spawn_boxed(runtime: &Handle, task: BoxFuture<'static, ()>) -> JoinHandle<()> {
     runtime.spawn(task)

@@ -1,4 +1,4 @@
-//! Clocks, and the durations of a lease.
+//! Clocks, lease timing, retry back-off, and statistics on runtime stalls.
 
 pub mod backoff;
 pub mod clock;

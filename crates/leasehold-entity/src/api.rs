@@ -1,5 +1,5 @@
-//! The public API. Only this layer knows the users' types: [`runner`] turns them into JSON for the other
-//! layers.
+//! The public API. Only this layer is generic over user-defined types: [`runner`] converts their values to
+//! JSON for the other layers.
 
 pub(crate) mod bulk;
 pub(crate) mod check;

@@ -64,7 +64,7 @@ impl NameSet {
         lock(&self.0).present.contains(name)
     }
 
-    /// Returns how often the set has changed. If this number is unchanged, so is the set.
+    /// Returns how many times the set has changed. If this number is unchanged, so is the set.
     #[must_use]
     pub fn changes(&self) -> u64 {
         lock(&self.0).changes
@@ -81,7 +81,7 @@ impl NameSet {
         (names.changes, first.map(|first| names.history.range(first..).cloned().collect()))
     }
 
-    /// Returns the present names, in no particular order.
+    /// Returns the names in the set, in no particular order.
     #[must_use]
     pub fn to_vec(&self) -> Vec<LeaseName> {
         lock(&self.0).present.iter().cloned().collect()
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_follower_is_told_what_changed_as_long_as_that_is_remembered() {
+    fn changed_since_lists_changes_until_history_overflows() {
         let names = NameSet::default();
         let name = |n: usize| LeaseName::new(format!("l{n}")).unwrap();
         names.insert(name(0));

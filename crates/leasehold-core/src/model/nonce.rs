@@ -1,6 +1,6 @@
 //! Random 128-bit numbers that are used once, and their hexadecimal form.
 
-/// The two digits of each byte.
+/// Maps each byte value to its two hex digits.
 static HEX_PAIRS: [[u8; 2]; 256] = {
     let digits = b"0123456789abcdef";
     let mut pairs = [[0; 2]; 256];
@@ -22,7 +22,7 @@ pub(crate) fn random() -> u128 {
     u128::from_be_bytes(bytes)
 }
 
-/// Writes all 32 lower-case hex digits into `buffer`.
+/// Writes `nonce` into `buffer` as 32 lower-case hex digits, and returns them as a string.
 pub(crate) fn hex(nonce: u128, buffer: &mut [u8; 32]) -> &str {
     // Ids are formatted several times for each acquisition, and a table is much faster than `format!`.
     let (pairs, _) = buffer.as_chunks_mut::<2>();

@@ -1,4 +1,4 @@
-//! Notes: what a leader leaves for the next term.
+//! Notes: state that a lease holder passes on to its successor. A *term* is one holder's tenure of a lease.
 
 mod typed;
 
@@ -8,7 +8,7 @@ use crate::Fence;
 use std::{fmt, sync::Arc};
 
 /// The largest note, in bytes. Some stores [accept less](crate::Capabilities::max_note). Keep larger state in
-/// the resource, and a reference to it in the note.
+/// the resource that the lease protects, and a reference to it in the note.
 pub const MAX_NOTE_BYTES: usize = 256 * 1024;
 
 /// Bytes that one term leaves for the next.
@@ -90,14 +90,14 @@ impl Note {
         &self.bytes
     }
 
-    /// Returns the bytes of the note, without copying them.
+    /// Returns a reference-counted handle to the note's bytes.
     #[must_use]
     pub fn shared(&self) -> Arc<[u8]> {
         self.bytes.clone()
     }
 }
 
-/// Shows only the size, because a note may contain what does not belong in a log.
+/// Shows only the size, because a note may contain sensitive data.
 impl fmt::Debug for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Note({} bytes from {:?})", self.bytes.len(), self.from)

@@ -1,4 +1,5 @@
-//! [`Predecessor`], which tells a new holder how the previous term and its work ended.
+//! [`Predecessor`], which tells a new holder how the previous term and its work ended. A *term* is one
+//! holder's tenure of a lease.
 
 #[doc(hidden)]
 #[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
@@ -34,8 +35,7 @@ pub enum WorkEnd {
     Finished,
     /// The work returned an error, or panicked.
     Failed,
-    /// The work was ended before it had finished: it did not stop in the given time, or its caller no longer
-    /// waited for it.
+    /// The work was aborted: it did not stop in time, or its caller stopped waiting for it.
     Killed,
     /// Unknown, because the holder crashed, or because it lost the lease.
     Unknown,
@@ -83,7 +83,7 @@ pub enum Predecessor {
     Expired(Ended),
     /// The holder's process ended, and the store noticed it (see `crash_witness`).
     Crashed(Ended),
-    /// An operator or another process ended the claim. The holder may still be running. Only the fencing
+    /// An operator or another process revoked the lease. The holder may still be running. Only the fencing
     /// token keeps its writes out.
     Forced {
         /// The term that ended.
@@ -176,7 +176,8 @@ impl Predecessor {
     }
 
     /// Returns whether the previous work has certainly ended. If not, the old holder may still be running,
-    /// and only the fencing token keeps its writes out.
+    /// and only the fencing token keeps its writes out. This is false for `Crashed` too, because the holder
+    /// never confirmed that its work stopped.
     #[must_use]
     pub const fn has_stopped(&self) -> bool {
         matches!(self, Self::None | Self::Released(_) | Self::HandedOff(_))

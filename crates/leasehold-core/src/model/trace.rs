@@ -81,8 +81,8 @@ impl TraceContext {
 
         // Each entry is counted with a comma, which the last one does not need.
         while entries.iter().map(|entry| entry.len() + 1).sum::<usize>() > MAX_TRACESTATE_BYTES + 1 {
-            let long_index = entries.iter().rposition(|entry| entry.len() > LONG_ENTRY_BYTES);
-            entries.remove(long_index.unwrap_or(entries.len() - 1));
+            let last_long_index = entries.iter().rposition(|entry| entry.len() > LONG_ENTRY_BYTES);
+            entries.remove(last_long_index.unwrap_or(entries.len() - 1));
         }
         Self(Some(format!("{parent}{}", entries.join(",")).into()))
     }
@@ -90,7 +90,7 @@ impl TraceContext {
     /// Returns the `tracestate`, if there is one: printable ASCII, at most [`MAX_TRACESTATE_BYTES`].
     #[must_use]
     pub fn tracestate(&self) -> Option<&str> {
-        self.0.as_deref().map(|both| &both[TRACEPARENT_BYTES..]).filter(|state| !state.is_empty())
+        self.0.as_deref().map(|headers| &headers[TRACEPARENT_BYTES..]).filter(|state| !state.is_empty())
     }
 
     /// Returns whether the context is empty.
@@ -102,7 +102,7 @@ impl TraceContext {
     /// Returns the `traceparent`, if there is one.
     #[must_use]
     pub fn traceparent(&self) -> Option<&str> {
-        self.0.as_deref().map(|both| &both[..TRACEPARENT_BYTES])
+        self.0.as_deref().map(|headers| &headers[..TRACEPARENT_BYTES])
     }
 }
 
@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tracestate_is_bounded_and_leaves_the_stored_form_alone() {
+    fn tracestate_is_sanitized_and_not_serialized() {
         let parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
         let with = |state: &str| TraceContext::parse(parent).with_tracestate(state);
         let mixed = with("ot=th:8 ,,B=1,c=\n,é=1,d,ot=2,\tt@v=a b");
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_whole_valid_traceparent_is_carried() {
+    fn parse_rejects_invalid_traceparents() {
         let good = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
         assert_eq!(TraceContext::parse(good).traceparent(), Some(good));
         let zero = "00-00000000000000000000000000000000-00f067aa0ba902b7-01";

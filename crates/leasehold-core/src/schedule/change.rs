@@ -1,4 +1,4 @@
-//! The changes of a ledger: by runs, by claims of single slots, and by operators and deploys.
+//! State transitions of a ledger: beginning and finishing runs, pausing, and applying new definitions.
 //!
 //! A *slot* is one time at which a schedule is due, and the *ledger* is the stored record of which slots have
 //! run. A run is *open* from when its slot is claimed until it succeeds or is given up. It covers a *window*,
@@ -14,11 +14,10 @@ use super::{
 use crate::{Fence, Predecessor, ReplicaId};
 use std::{sync::Arc, time::Duration};
 
-/// For how many seconds nothing may run before queued slots count as missed: a failover or a deploy takes
-/// less.
+/// How long the schedule may sit idle before queued slots count as missed. Allows for a failover or a deploy.
 const MAX_QUEUE_GAP_SECS: i64 = 300;
 
-/// For how many seconds after the time of a retry a later slot waits for that retry to begin.
+/// How long a new slot waits for an older slot's retry to begin, counted from when the retry is due.
 const RETRY_WAIT_SECS: i64 = 10;
 
 /// A run that may begin now.
@@ -89,7 +88,7 @@ impl Ledger {
             OpenRun { slot, previous: self.last_run, lane, fence: Some(fence), attempts: 1, retry_at: None };
         self.through = self.through.max(slot);
         self.last_run = slot;
-        self.become_busy(now);
+        self.record_attempt_start(now);
         self.runs.push(run);
         (self.runs.last().map(OpenRun::to_begun), reports)
     }
@@ -137,7 +136,7 @@ impl Ledger {
         run.retry_at = None;
         let begun = run.to_begun();
         self.skip_due_slots(now, reports);
-        self.become_busy(now);
+        self.record_attempt_start(now);
         LaneStatus::Run(begun)
     }
 
@@ -156,7 +155,7 @@ impl Ledger {
     /// Records in `busy` that an attempt begins. The attempt extends the last series of runs, unless a slot
     /// fell due after that series ended: nothing was running then, so the slot was missed. A series with
     /// queued slots survives such a gap for up to `MAX_QUEUE_GAP_SECS`.
-    fn become_busy(&mut self, now: Slot) {
+    fn record_attempt_start(&mut self, now: Slot) {
         self.busy = match self.busy {
             Some((from, to)) if self.series_continues(from, to, now) && !self.was_only_late((from, to)) => {
                 Some((from, to.max(now)))
@@ -175,7 +174,7 @@ impl Ledger {
     }
 
     /// Extends the latest series of runs to at least `until`.
-    fn stay_busy(&mut self, until: Slot) {
+    fn extend_busy_period(&mut self, until: Slot) {
         if let Some((_, to)) = &mut self.busy {
             *to = until.max(*to);
         }
@@ -193,7 +192,7 @@ impl Ledger {
     pub fn still_running(&mut self, author: &Author) -> Vec<SlotReport> {
         let mut reports = Vec::new();
         if self.active_run_index(author).is_some() && self.free_lane().is_none() {
-            self.stay_busy(author.now);
+            self.extend_busy_period(author.now);
             self.skip_due_slots(author.now, &mut reports);
         }
         reports
@@ -227,8 +226,9 @@ impl Ledger {
         self.finish_with(author, outcome, None)
     }
 
-    /// Like [`finish`](Self::finish). `first_pause` is the pause after the first failure, rounded up to whole
-    /// seconds. It doubles with each further one, up to five minutes; a longer one stays as it is.
+    /// Like [`finish`](Self::finish). `first_pause` is the retry delay after the first failure, rounded up to
+    /// whole seconds. It doubles with each further failure, up to five minutes; an initial delay above that
+    /// stays constant. `None` selects the default backoff.
     pub fn finish_with(
         &mut self,
         author: &Author,
@@ -237,7 +237,7 @@ impl Ledger {
     ) -> Vec<SlotReport> {
         let Some(index) = self.active_run_index(author) else { return Vec::new() };
         let promise = self.definition.promise;
-        self.stay_busy(author.now);
+        self.extend_busy_period(author.now);
 
         let run = &mut self.runs[index];
         let slot = run.slot;
@@ -262,9 +262,9 @@ impl Ledger {
         run.retry_at = retry_at;
         if let Some(at) = retry_at {
             self.remember(self.runs[index].to_past(outcome, author));
-            // Queued slots also wait during the pause before the retry, so they must not count as missed.
+            // Queued slots also wait during the delay before the retry, so they must not count as missed.
             if self.definition.overlap == Overlap::Queue {
-                self.stay_busy(at);
+                self.extend_busy_period(at);
             }
         } else {
             self.close_run(index, outcome, author);
@@ -275,7 +275,7 @@ impl Ledger {
         reports
     }
 
-    /// Attaches output to the failure of `slot` that `author` has just recorded. Only its end is kept.
+    /// Attaches output to the failure of `slot` that `author` has just recorded. Only its tail is kept.
     #[doc(hidden)]
     pub fn keep_output(&mut self, author: &Author, slot: Slot, output: &str) {
         let is_just_recorded =
@@ -287,8 +287,8 @@ impl Ledger {
         }
     }
 
-    /// Names the replica of each crash that a change has just reported. A ledger does not know who runs a
-    /// slot, but the lease knows its previous holder.
+    /// Records in the history which replica each crash in `reports` occurred on. A ledger does not know who
+    /// runs a slot, but the lease knows its previous holder.
     #[doc(hidden)]
     pub fn attribute_crashes(&mut self, reports: &[SlotReport], predecessor: &Predecessor) {
         for report in reports.iter().filter(|report| report.outcome == SlotOutcome::Crashed) {
@@ -478,15 +478,15 @@ impl Ledger {
         (claimed, reports)
     }
 
-    /// Starts no more slots until the schedule is [resumed](Self::unpause). A run in progress continues. If
-    /// it was paused already, the first reason stays.
+    /// Pauses the schedule: no slot starts until the schedule is [resumed](Self::unpause). A run in progress
+    /// continues. If it was paused already, the first reason stays.
     pub fn pause(&mut self, by: &ReplicaId, reason: &str, now: Slot) {
         let paused = || Paused { by: by.clone(), reason: truncate_reason(reason), since: now };
         self.paused.get_or_insert_with(paused);
     }
 
-    /// Starts slots again from now on. If a slot fell due during the pause, all undecided slots are skipped,
-    /// and reported.
+    /// Resumes a paused schedule and resets its failure count. If a slot fell due during the pause, all
+    /// undecided slots are skipped, and reported.
     pub fn unpause(&mut self, now: Slot) -> Vec<SlotReport> {
         let mut reports = Vec::new();
         if self.paused.is_some() {
@@ -524,8 +524,8 @@ impl Ledger {
         }
 
         let verdicts = self.verdicts(now);
-        let to_run = verdicts.iter().filter(|(_, why)| why.is_none()).count();
-        let mut surplus = (self.runs.len() + to_run).saturating_sub(LANES.into());
+        let runnable_count = verdicts.iter().filter(|(_, why)| why.is_none()).count();
+        let mut surplus = (self.runs.len() + runnable_count).saturating_sub(LANES.into());
         for (slot, why) in verdicts {
             if let Some(why) = why {
                 reports.push(SlotReport::skipped(slot, why));
@@ -624,8 +624,8 @@ impl Ledger {
         }
     }
 
-    /// Closes an open slot whose window a backfill has covered, so that it is not tried again. An attempt in
-    /// another lane goes on.
+    /// Closes an open slot whose window the backfill run `done` has covered, so that it is not retried, and
+    /// resets the failure count. An attempt in progress in another lane is left alone.
     pub fn settle(&mut self, author: &Author, done: Begun) {
         let is_idle = |run: &OpenRun| {
             run.retry_at.is_some() || (run.lane == author.lane && run.fence < Some(author.fence))
@@ -677,15 +677,15 @@ fn truncate_reason(text: &str) -> Arc<str> {
     text[..text.floor_char_boundary(MAX_REASON_BYTES)].into()
 }
 
-/// The pauses before retries stop growing at this many seconds.
+/// The delays before retries stop growing at this many seconds.
 const MAX_RETRY_DELAY_SECS: i64 = 300;
-/// The growth factor of a configured first pause, and of the default pauses of a frequent job.
+/// The growth factor of a configured first delay, and of the default delays of a frequent job.
 const SLOW_RETRY_GROWTH: i64 = 2;
-/// By default, pauses grow by this factor, up to the period divided by [`FAST_RETRY_PERIOD_DIVISOR`].
+/// By default, delays grow by this factor, up to the period divided by [`FAST_RETRY_PERIOD_DIVISOR`].
 const FAST_RETRY_GROWTH: i64 = 8;
 const FAST_RETRY_PERIOD_DIVISOR: i64 = 30;
 
-/// Returns the pause before a failed slot is retried, in seconds. By default it grows faster if slots are a
+/// Returns the delay before a failed slot is retried, in seconds. By default it grows faster if slots are a
 /// long `period` apart: the retries of a nightly job must outlast the restart of a database, and those of a
 /// frequent job should not hold up its next slot.
 fn retry_delay_secs(attempt: u32, period: i64, first_pause: Option<Duration>) -> i64 {

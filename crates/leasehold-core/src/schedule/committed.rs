@@ -1,7 +1,7 @@
 //! Proof that the effect of a slot is committed.
 //!
-//! A *slot* is one time at which a schedule is due. Its *mark* is a record in the job's own database, by
-//! which a repeated attempt sees that the effect was already made.
+//! A *slot* is one time at which a schedule is due. Its *mark* is a record in the job's own database, which
+//! tells a retry that the effect has already been applied.
 
 use super::SlotId;
 
@@ -21,14 +21,14 @@ pub struct Committed {
 }
 
 impl Committed {
-    /// Creates the proof that this attempt made the effect. Call it only after the database has confirmed the
-    /// commit of a transaction that contains the whole effect and the mark of `id`.
+    /// Creates the proof that this attempt applied the effect. Call it only after the database has confirmed
+    /// the commit of a transaction that contains the whole effect and the mark of `id`.
     pub const fn new(id: SlotId) -> Self {
         Self { id, is_new: true }
     }
 
-    /// Creates the proof that an earlier attempt made the effect, and this one changed nothing. Call it only
-    /// for a committed mark of `id`.
+    /// Creates the proof that an earlier attempt applied the effect, and this one changed nothing. Call it
+    /// only for a committed mark of `id`.
     pub const fn earlier(id: SlotId) -> Self {
         Self { id, is_new: false }
     }
@@ -39,7 +39,7 @@ impl Committed {
         &self.id
     }
 
-    /// Returns whether this attempt made the effect, not an earlier one.
+    /// Returns whether this attempt applied the effect, not an earlier one.
     #[must_use]
     pub const fn is_new(&self) -> bool {
         self.is_new

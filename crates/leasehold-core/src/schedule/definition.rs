@@ -9,13 +9,13 @@ use std::{fmt, time::Duration};
 /// replicas of different versions notice each other's definition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Definition {
-    /// If two definitions differ, the one with the higher revision is newer. If both have the same, the
-    /// replica that started last decides.
+    /// If two definitions differ, the one with the higher revision is newer. If both have the same, that of
+    /// the most recently started replica wins.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub revision: u32,
     /// When the schedule is due.
     pub timetable: Timetable,
-    /// How often a slot is run.
+    /// The execution guarantee for each slot.
     pub promise: Promise,
     /// What happens to slots that no replica could run when they were due.
     #[serde(default)]
@@ -32,26 +32,29 @@ const fn is_zero(number: &u32) -> bool {
     *number == 0
 }
 
-/// How often a slot runs. No system can guarantee "exactly once" for effects that it does not see.
+/// The execution guarantee for each slot. No system can guarantee "exactly once" for effects that it does not
+/// see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Promise {
-    /// Once or not at all: the slot is marked before it runs, so a crash skips it.
+    /// Once or not at all: the slot counts as handled before it runs, so a crash skips it.
     AtMostOnce,
-    /// Once or more often: the slot is marked after it ran, so a crash or a failure repeats it.
+    /// One or more times: the slot counts as handled only after it has run, so a crash or a failure repeats
+    /// it.
     AtLeastOnce {
-        /// The highest number of attempts.
+        /// The maximum number of attempts.
         attempts: u32,
     },
-    /// Like at least once, but the effect happens once: the job marks the slot in the same transaction.
+    /// Like at least once, but the effect happens once: the job records the slot in the same transaction as
+    /// its effect.
     ExactlyOnce {
-        /// The highest number of attempts.
+        /// The maximum number of attempts.
         attempts: u32,
     },
 }
 
 impl Promise {
-    /// Returns the highest number of attempts for a slot.
+    /// Returns the maximum number of attempts for a slot.
     #[must_use]
     pub const fn attempts(self) -> u32 {
         match self {
@@ -83,15 +86,15 @@ pub enum Missed {
     RunLatest,
     /// Missed slots run one after the other, the oldest first.
     CatchUp {
-        /// The highest number of slots. If there are more, the oldest are skipped.
+        /// The maximum number of slots. If there are more, the oldest are skipped.
         max: u32,
-        /// The highest age of a slot when its turn comes. Older ones are skipped.
+        /// The maximum age of a slot when its turn comes. Older ones are skipped.
         #[serde(with = "seconds")]
         window: Duration,
     },
 }
 
-/// How late a slot may begin without counting as missed. A change of leader takes less.
+/// How late a slot may begin without counting as missed. This allows for a change of leader.
 pub const LATE: Duration = Duration::from_secs(60);
 
 /// What happens to slots that fall due while another slot of the same schedule is being run.

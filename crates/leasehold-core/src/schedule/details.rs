@@ -2,7 +2,7 @@
 //! retired or was reported as overdue.
 //!
 //! Release 0.1.0 refuses a ledger with an unknown field. So all of this is stored in the list `past`, in
-//! forms that every release reads, and after the entries that they expect there. An earlier release may drop
+//! forms that every release reads, after the regular entries. An earlier release may drop
 //! any of it when it records a run.
 //!
 //! | in `past` | meaning |
@@ -17,7 +17,7 @@ use crate::ReplicaId;
 use std::{collections::VecDeque, sync::Arc};
 
 const OUTPUT_SEPARATOR: &str = "\n--- output ---\n";
-/// The most earlier attempts that are kept, of all slots together. More would never fit.
+/// The maximum number of earlier attempts kept across all slots. More would exceed the ledger's size limit.
 const MAX_EARLIER: usize = 24;
 /// Up to this many earlier attempts are kept in preference to the latest output. That covers the retries of
 /// one slot with default settings.
@@ -28,13 +28,13 @@ const SHRINK_STEP_BYTES: usize = 128;
 /// The extra entries of the stored list `past`, separated from the finished runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Details {
-    /// Failed attempts that a later one of the same slot has replaced in `past`, the last one first.
+    /// Failed attempts that a later one of the same slot has replaced in `past`, newest first.
     earlier: Vec<PastRun>,
-    /// The output of failed attempts, the last one first.
+    /// The output of failed attempts, newest first.
     outputs: Vec<(PastRun, Arc<str>)>,
-    /// The marker that a replica has dropped the schedule on purpose. Its `slot` is the time of that.
+    /// Set if the schedule is retired, that is, deliberately dropped by a replica. `slot` holds the time.
     retired: Option<PastRun>,
-    /// The marker that its `slot` was reported as overdue, so that no other replica reports it again.
+    /// Set once its `slot` has been reported as overdue, so that no other replica reports it again.
     overdue: Option<PastRun>,
 }
 
@@ -131,7 +131,7 @@ impl Details {
         self.outputs.retain(|(run, _)| past.contains(run) || self.earlier.contains(run));
     }
 
-    /// Returns the failed attempts of the run that has this entry in `past`, the last one first.
+    /// Returns the failed attempts of the run that has this entry in `past`, newest first.
     pub(super) fn failed_attempts(&self, last: &PastRun) -> Vec<FailedAttempt> {
         let mut runs = Vec::new();
         if last.has_failed() {
@@ -149,21 +149,21 @@ impl Details {
     }
 
     pub(super) fn retired_slot(&self) -> Option<Slot> {
-        self.retired.as_ref().map(|mark| mark.slot)
+        self.retired.as_ref().map(|marker| marker.slot)
     }
 
     /// Records when and by which replica the schedule was retired. `None` removes the marker.
-    pub(super) fn set_retired(&mut self, mark: Option<(Slot, &ReplicaId)>) {
-        self.retired = mark.map(|(at, by)| PastRun::skipped(at, Skipped::Paused, by, at));
+    pub(super) fn set_retired(&mut self, marker: Option<(Slot, &ReplicaId)>) {
+        self.retired = marker.map(|(at, by)| PastRun::skipped(at, Skipped::Paused, by, at));
     }
 
     pub(super) fn overdue(&self) -> Option<Slot> {
-        self.overdue.as_ref().map(|mark| mark.slot)
+        self.overdue.as_ref().map(|marker| marker.slot)
     }
 
     /// Records which slot was reported as overdue, and by which replica. `None` removes the marker.
-    pub(super) fn set_overdue(&mut self, mark: Option<(Slot, &ReplicaId)>) {
-        self.overdue = mark.map(|(slot, by)| PastRun::skipped(slot, Skipped::Overlap, by, slot));
+    pub(super) fn set_overdue(&mut self, marker: Option<(Slot, &ReplicaId)>) {
+        self.overdue = marker.map(|(slot, by)| PastRun::skipped(slot, Skipped::Overlap, by, slot));
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A *slot* is one time at which a schedule is due. A run's *window* is the time since the previous run's
 //! slot. Concurrent runs use different *lanes*, each with a lease of its own. A *backfill* is a manual run
-//! for a past slot.
+//! for a past slot. The [`Slot`] type also serves as a general timestamp, as in `now`.
 
 use super::{
     Definition, FailedAttempt, LATE, Missed, Overlap, PastRun, QUEUED, Skipped, Slot, SlotOutcome,
@@ -96,7 +96,7 @@ pub struct Outlook {
     pub next: Option<Slot>,
 }
 
-/// Skipped slots that are too many to be reported one by one.
+/// A range of skipped slots that is too long to report slot by slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SkippedRange {
@@ -183,19 +183,19 @@ impl Ledger {
         Ok(Self { format, details, ..ledger })
     }
 
-    /// Returns the latest runs that are not tried again, the last one first.
+    /// Returns the latest runs that will not be retried, newest first.
     pub fn finished(&self) -> impl Iterator<Item = &PastRun> {
         self.past.iter().filter(|past| past.is_manual() || self.runs.iter().all(|run| run.slot != past.slot))
     }
 
-    /// Returns the attempt after which an open run waits, if the ledger remembers it.
+    /// Returns the latest attempt of an open run, if it has ended and is still in the history.
     #[must_use]
     pub fn last_attempt(&self, run: &OpenRun) -> Option<&PastRun> {
         self.past.iter().find(|past| !past.is_manual() && (past.slot, past.fence) == (run.slot, run.fence))
     }
 
-    /// Returns the attempts that failed or crashed for a run of [`past`](Self::past), the last one first, as
-    /// far as there is room for them.
+    /// Returns the attempts that failed or crashed for a run of [`past`](Self::past), newest first. Older
+    /// ones may have been dropped to fit the ledger's size limit.
     #[must_use]
     pub fn failed_attempts(&self, run: &PastRun) -> Vec<FailedAttempt> {
         self.details.failed_attempts(run)
@@ -216,8 +216,8 @@ impl Ledger {
         self.details.retain(&self.past);
     }
 
-    /// Returns whether the job may have run for an open slot before, by hand or in an attempt that does not
-    /// count.
+    /// Returns whether the job may have run for an open slot before, either manually or in an interrupted
+    /// attempt, which `attempts` does not count.
     #[doc(hidden)]
     #[must_use]
     pub fn may_have_run(&self, slot: Slot) -> bool {
@@ -308,7 +308,7 @@ impl Ledger {
         (0..self.definition.overlap.lanes()).find(|lane| self.runs.iter().all(|run| run.lane != *lane))
     }
 
-    /// Decides the slots that fell due since the last decided one.
+    /// Returns which due slots to skip and which to run next.
     pub(super) fn due(&self, now: Slot) -> Due {
         let mut due = Due::default();
         if self.keeps_backlog(now) {
@@ -456,7 +456,8 @@ impl Ledger {
 }
 
 /// Drops the oldest run, and returns `false` if there is none. Two runs are kept until no other is left: the
-/// manual run of the slot `backfilled` and, longest, the last success, which alerts depend on.
+/// manual run of the slot `backfilled` and the last success. The success goes last, because alerts depend on
+/// it.
 fn drop_oldest(past: &mut VecDeque<PastRun>, backfilled: Option<Slot>) -> bool {
     let success = past.iter().position(|run| run.outcome == SlotOutcome::Done);
     let backfill = past.iter().position(|run| run.is_manual() && Some(run.slot) == backfilled);

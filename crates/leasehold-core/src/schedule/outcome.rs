@@ -1,4 +1,5 @@
-//! The outcomes of slots and of their attempts, as they are reported and kept in a ledger's history.
+//! The outcomes of slots and of their attempts, as they are reported and kept in a ledger's history. A *slot*
+//! is one time at which a schedule is due, and the *ledger* is the schedule's stored state.
 
 use super::Slot;
 use crate::{Fence, ReplicaId};
@@ -64,7 +65,7 @@ pub struct SlotReport {
     pub is_open: bool,
 }
 
-/// A finished run, as the ledger remembers it.
+/// An entry in a ledger's history: a finished run, an unsuccessful attempt, or a skipped slot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastRun {
     /// The slot.
@@ -115,7 +116,7 @@ impl PastRun {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FailedAttempt {
-    /// The slot as it was after this attempt, so `attempts` is the number of the attempt. After a crash,
+    /// The state of the run after this attempt, so `attempts` is the number of the attempt. After a crash,
     /// `ended` is when another replica noticed it, and `replica` is `unknown` if the store no longer knew the
     /// holder.
     pub run: PastRun,
@@ -124,6 +125,6 @@ pub struct FailedAttempt {
 }
 
 impl FailedAttempt {
-    /// The most bytes of output that are kept for one attempt.
+    /// The maximum size of the output kept for one attempt.
     pub const MAX_OUTPUT_BYTES: usize = 1_024;
 }

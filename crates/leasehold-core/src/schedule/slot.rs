@@ -40,7 +40,7 @@ impl Slot {
         Self(Timestamp::from_second(seconds.clamp(first, last)).unwrap_or(Timestamp::UNIX_EPOCH))
     }
 
-    /// Returns the latest possible slot at `time`: fractions of a second are cut off.
+    /// Returns `time` rounded down to a whole second, and clamped to the valid range.
     #[must_use]
     pub fn at(time: SystemTime) -> Self {
         let seconds = match time.duration_since(SystemTime::UNIX_EPOCH) {
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slot_reads_back_what_it_writes() {
+    fn parses_supported_formats_and_rejects_others() {
         for text in ["2026-03-01T02:00:00Z", "1969-12-31T23:59:59Z"] {
             assert_eq!(text.parse::<Slot>().unwrap().to_string(), text);
         }
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn the_slot_at_a_time_is_never_later_than_it() {
+    fn conversions_round_down_and_saturate() {
         let before = SystemTime::UNIX_EPOCH - Duration::from_millis(1);
         assert_eq!(Slot::at(before).unix(), -1);
         assert_eq!(Slot::at(SystemTime::UNIX_EPOCH + Duration::from_millis(1999)).unix(), 1);

@@ -1,4 +1,4 @@
-//! Identifies one slot of one schedule.
+//! [`SlotId`], which identifies a *slot*: one time at which a schedule is due.
 
 use super::Slot;
 use crate::LeaseName;
@@ -8,7 +8,7 @@ use std::fmt;
 /// One slot of one schedule. It is the same for every attempt, on every replica.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SlotId {
-    /// The schedule.
+    /// The name of the schedule.
     pub schedule: LeaseName,
     /// When the slot is due.
     pub slot: Slot,

@@ -22,11 +22,12 @@ pub struct StoredLedger {
 pub enum WriteLedger {
     /// The ledger was written.
     Written(StoredLedger),
-    /// Another replica has changed the ledger; this is its present state. Nothing was written.
+    /// Another replica has changed the ledger; this is its current state, or `None` if it does not exist.
+    /// Nothing was written.
     Conflict(Option<StoredLedger>),
     /// Nothing was written.
     Refused(StoreError),
-    /// The ledger may have been written, or may still be.
+    /// The ledger may have been written, or the write may still take effect.
     Unknown(StoreError),
 }
 
@@ -51,8 +52,8 @@ pub trait Ledgers: Send + Sync + 'static {
         next: &'a Ledger,
     ) -> BoxFuture<'a, WriteLedger>;
 
-    /// Removes the ledger of a schedule, also a damaged one. A replica that still has the schedule creates it
-    /// again. The default refuses.
+    /// Removes the ledger of a schedule, even a damaged one. A replica that still has the schedule creates it
+    /// again. The default implementation returns an error.
     fn remove_ledger<'a>(&'a self, schedule: &'a LeaseName) -> BoxFuture<'a, Result<(), StoreError>> {
         let kind = StoreErrorKind::Config("it cannot remove schedules".into());
         Box::pin(async move { Err(StoreError::new(kind, Verb::WriteSchedule, "the store").on(schedule)) })
@@ -67,15 +68,15 @@ pub trait Ledgers: Send + Sync + 'static {
 const BACKOFF_BASE: Duration = Duration::from_millis(20);
 /// The longest pause between two attempts.
 const BACKOFF_CAP: Duration = Duration::from_secs(1);
-/// How often a write is repeated if too few copies of the store confirm it. The retries take a few seconds in
-/// all.
+/// The retry limit for a write with an unknown outcome, such as one that too few of the store's nodes
+/// confirm. It does not apply to [`Retry::Soon`] errors. The retries take a few seconds in all.
 const MAX_UNKNOWN_WRITES: u32 = 8;
 
 /// Changes the ledger of a schedule by compare-and-swap. `decide` is applied to `cached_ledger`, or else to
 /// the ledger in the store, and again after each conflict. `begin` creates a ledger if there is none. If the
-/// answer to a write is lost, the write is retried for as long as the caller waits, so use a timeout.
+/// response to a write is lost, the write is retried for as long as the caller waits, so use a timeout.
 ///
-/// Returns the last decision and the present ledger.
+/// Returns the decision (the return value of `decide`) that took effect, and the resulting ledger.
 ///
 /// # Errors
 /// If the store refuses, or fails in a way that a retry cannot help.
@@ -93,7 +94,7 @@ pub async fn change<A>(
         None => store.ledger(schedule).await?,
     };
     // The ledger that an earlier attempt may have written. Finding it in the store does not show that enough
-    // of the store's copies have it, so from then on only a write that succeeds ends the change.
+    // of the store's nodes have it, so from then on only a write that succeeds ends the change.
     let mut pending_write: Option<(Ledger, A)> = None;
     let mut unknown_writes = 0_u32;
 
@@ -104,10 +105,10 @@ pub async fn change<A>(
             current.as_ref().is_some_and(|stored| stored.ledger.to_text() == ledger.to_text())
         });
         let is_applied = applied_write.is_some();
-        let (next, answer) = applied_write.unwrap_or_else(|| {
+        let (next, decision) = applied_write.unwrap_or_else(|| {
             let mut next = current.as_ref().map_or_else(&begin, |stored| (*stored.ledger).clone());
-            let answer = decide(&mut next);
-            (next, answer)
+            let decision = decide(&mut next);
+            (next, decision)
         });
 
         // A decision that changes nothing needs no write, but must not rest on a cached ledger.
@@ -116,7 +117,7 @@ pub async fn change<A>(
             && *stored.ledger == next
         {
             if is_fresh {
-                return Ok((answer, stored.clone()));
+                return Ok((decision, stored.clone()));
             }
             current = store.ledger(schedule).await?;
             is_fresh = true;
@@ -126,7 +127,7 @@ pub async fn change<A>(
         let result = store.write_ledger(schedule, current.as_ref(), &next).await;
         let is_unknown = matches!(result, WriteLedger::Unknown(_));
         match result {
-            WriteLedger::Written(stored) => return Ok((answer, stored)),
+            WriteLedger::Written(stored) => return Ok((decision, stored)),
             WriteLedger::Conflict(stored) => {
                 current = stored;
                 is_fresh = true;
@@ -146,7 +147,7 @@ pub async fn change<A>(
         }
 
         if is_applied || is_unknown {
-            pending_write = Some((next, answer));
+            pending_write = Some((next, decision));
         }
         if is_unknown {
             unknown_writes = unknown_writes.saturating_add(1);

@@ -16,7 +16,7 @@ use std::{fmt, iter, str::FromStr, sync::Arc, time::Duration};
 use zoned_cron::ZonedCron;
 
 /// When a schedule is due: by a cron expression in a time zone, at an interval, or whenever another program
-/// says so.
+/// triggers it.
 ///
 /// ```
 /// use leasehold_core::schedule::{Slot, Timetable};
@@ -58,7 +58,7 @@ impl Timetable {
     /// There are five fields, separated by spaces. A sixth field before them is for seconds, which are 0
     /// otherwise.
     ///
-    /// | field | values | and also |
+    /// | field | values | special values |
     /// |---|---|---|
     /// | second | 0–59 | |
     /// | minute | 0–59 | |
@@ -156,7 +156,7 @@ impl Timetable {
         self.ambiguity
     }
 
-    /// Formats a slot with its weekday, as the clocks of the timetable's zone show it:
+    /// Formats a slot with its weekday, in the timetable's time zone (UTC if it has none):
     /// `Mon 2026-03-02 02:30:00 +01:00`.
     #[must_use]
     pub fn local(&self, slot: Slot) -> String {
@@ -173,7 +173,7 @@ impl Timetable {
     }
 
     /// Returns the number of slots [`between`](Self::between) two times. A cron expression's slots must be
-    /// enumerated, so there is a limit.
+    /// enumerated, so the count is capped at [`MAX_COUNTED_SLOTS`].
     pub(super) fn count(&self, after: Slot, until: Slot) -> u64 {
         match &self.rule {
             Rule::Every(interval) => interval.count(after.timestamp(), until.timestamp()),

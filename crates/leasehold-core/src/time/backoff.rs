@@ -7,20 +7,20 @@ pub use retry::{Retry, now, until};
 use std::time::Duration;
 
 /// Delays that double from `base` to `cap`, with jitter: each is drawn between half and all of its step, so
-/// that candidates that failed together do not retry together.
+/// that clients that failed together do not retry together.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Backoff {
     base: Duration,
     cap: Duration,
     failures: u32,
-    seed: u64,
+    rng_state: u64,
 }
 
 impl Backoff {
     /// Creates a back-off whose steps grow from `base` to `cap`. Equal seeds give equal delays.
     #[must_use]
     pub const fn new(base: Duration, cap: Duration, seed: u64) -> Self {
-        Self { base, cap, failures: 0, seed }
+        Self { base, cap, failures: 0, rng_state: seed }
     }
 
     /// Returns the next delay.
@@ -33,7 +33,7 @@ impl Backoff {
         half + self.jitter(half)
     }
 
-    /// Returns a delay between zero and `max`, drawn from the same seed.
+    /// Returns a delay between zero and `max`, without advancing the back-off.
     #[must_use]
     pub fn jitter(&mut self, max: Duration) -> Duration {
         // Keep as many random bits as an `f64` represents exactly, which gives a fraction in `[0, 1)`.
@@ -43,8 +43,8 @@ impl Backoff {
 
     /// Advances the generator, SplitMix64 (Steele, Lea, Flood 2014), which is good enough to spread clients.
     const fn next_random(&mut self) -> u64 {
-        self.seed = self.seed.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut z = self.seed;
+        self.rng_state = self.rng_state.wrapping_add(0x9E37_79B9_7F4A_7C15);
+        let mut z = self.rng_state;
         z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
         z ^ (z >> 31)
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_repeats_its_delays_and_another_does_not() {
+    fn seed_determines_delays() {
         let delays = |seed| {
             let mut b = Backoff::new(Duration::from_millis(100), Duration::from_secs(5), seed);
             [b.next_delay(), b.next_delay(), b.next_delay()]

@@ -78,7 +78,7 @@ impl<C: Clock + ?Sized> Clock for Arc<C> {
 /// The operating system's clock: `CLOCK_BOOTTIME` on Linux, `CLOCK_MONOTONIC` elsewhere on Unix, and the
 /// performance counter on Windows. On Linux, macOS and Windows, the clock runs during suspend.
 ///
-/// All processes of one boot of one host read the same value.
+/// Readings are comparable across all processes on a host, until it reboots.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct BootClock;
 
@@ -116,7 +116,7 @@ impl Clock for TokioClock {
     }
 }
 
-/// A clock that moves only when it is set. Clones share the same time.
+/// A clock that moves only when it is set or advanced. Clones share the same time.
 #[derive(Debug, Clone, Default)]
 pub struct ManualClock {
     nanos: Arc<AtomicU64>,

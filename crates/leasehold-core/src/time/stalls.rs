@@ -5,14 +5,14 @@ use std::time::Duration;
 
 /// The stalls of a runtime, measured by how late its timers fire.
 ///
-/// While a runtime is stalled, no lease is renewed. If the stall lasts longer than the remaining trust, a
+/// While a runtime is stalled, no lease is renewed. If the stall outlasts the lease's local deadline, a
 /// healthy holder loses its lease. From the longest stalls so far, this type estimates how often even longer
 /// ones will occur. It assumes that the tail follows a power law, which is typical for pauses of schedulers,
 /// garbage collectors and disks. The estimate only helps to choose a ttl; no lease depends on it.
 #[derive(Debug, Clone, Default)]
 pub struct Stalls {
     /// The total time that the samples cover.
-    watched: Duration,
+    sampled_time: Duration,
     samples: usize,
     /// The longest stalls, in descending order.
     longest: Vec<Duration>,
@@ -32,8 +32,8 @@ const MAX_EXPONENT: f64 = 10.0;
 const MAX_INTERVAL_SECS: f64 = 100.0 * 365.0 * 86_400.0;
 /// Timers have a resolution of a millisecond, so shorter delays are not stalls.
 const TIMER_RESOLUTION: Duration = Duration::from_millis(1);
-/// Advice covers stalls of at most this many times the longest that was seen. Beyond that, the estimate is a
-/// guess.
+/// [`Stalls::ttl`] allows for stalls of up to this multiple of the longest one observed. Beyond that, the
+/// estimate is a guess.
 const MAX_EXTRAPOLATION: u32 = 10;
 /// The recommended ttls, in milliseconds.
 const RECOMMENDED_TTLS_MS: [u64; 14] = [
@@ -44,7 +44,7 @@ const RECOMMENDED_TTLS_MS: [u64; 14] = [
 impl Stalls {
     /// Adds a sample: a timer that was set `elapsed` ago has fired `delay` after its deadline.
     pub fn add(&mut self, elapsed: Duration, delay: Duration) {
-        self.watched += elapsed;
+        self.sampled_time += elapsed;
         self.samples += 1;
 
         let delay = delay.max(TIMER_RESOLUTION);
@@ -83,7 +83,7 @@ impl Stalls {
         let expected_count = count * (length_secs / threshold).powf(-exponent);
         let observed_count = tail.iter().filter(|stall| stall.as_secs_f64() >= length_secs).count() as f64;
         // Never predict fewer stalls than have actually occurred.
-        let seconds = self.watched.as_secs_f64() / expected_count.max(observed_count);
+        let seconds = self.sampled_time.as_secs_f64() / expected_count.max(observed_count);
         (seconds < MAX_INTERVAL_SECS).then(|| Duration::from_secs_f64(seconds))
     }
 
@@ -129,7 +129,7 @@ mod tests {
     const DAY: Duration = Duration::from_hours(24);
 
     /// An hour of samples, of which the `k`th longest is `longest / k^(1/exponent)`: a power law.
-    fn an_hour(longest: Duration, exponent: f64) -> Stalls {
+    fn hour_of_samples(longest: Duration, exponent: f64) -> Stalls {
         let mut stalls = Stalls::default();
         for k in 1..=36_000 {
             stalls.add(PERIOD, longest.div_f64(f64::from(k).powf(1.0 / exponent)));
@@ -138,9 +138,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_rare_is_told_from_what_was_seen() {
+    fn extrapolates_rare_stalls_from_samples() {
         // 200 ms once an hour, with an exponent of two: twice as long is four times as rare.
-        let stalls = an_hour(Duration::from_millis(200), 2.0);
+        let stalls = hour_of_samples(Duration::from_millis(200), 2.0);
         let hours = |ms| stalls.every(Duration::from_millis(ms)).unwrap().as_secs_f64() / 3600.0;
         assert!((0.5..2.0).contains(&hours(200)), "{}", hours(200));
         assert!((2.0..8.0).contains(&hours(400)), "{}", hours(400));
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_calm_runtime_endangers_no_lease_and_a_short_sample_says_nothing() {
+    fn predicts_no_loss_without_stalls_or_with_few_samples() {
         let mut calm = Stalls::default();
         for k in 0..36_000 {
             calm.add(PERIOD, Duration::from_micros(900 + k % 700));
@@ -163,8 +163,8 @@ mod tests {
     }
 
     #[test]
-    fn the_advised_ttl_outlives_the_stalls() {
-        let stalls = an_hour(Duration::from_millis(400), 2.0);
+    fn recommended_ttl_meets_loss_interval() {
+        let stalls = hour_of_samples(Duration::from_millis(400), 2.0);
         let short = Timing::new(Duration::from_millis(500)).unwrap();
         assert!(stalls.loses(&short).unwrap() < Duration::from_hours(2), "it is lost again and again");
         let ttl = stalls.ttl(Duration::ZERO, DAY);
@@ -173,14 +173,14 @@ mod tests {
     }
 
     #[test]
-    fn one_bad_minute_gives_advice_near_its_stalls() {
+    fn recommended_ttl_limits_extrapolation() {
         let mut stalls = Stalls::default();
         (1..=600).for_each(|k| stalls.add(PERIOD, Duration::from_millis(1500) / k));
         assert_eq!(stalls.ttl(Duration::from_secs(5), 30 * DAY), Duration::from_secs(30));
     }
 
     #[test]
-    fn more_stalls_than_the_law_allows_count_as_they_are() {
+    fn never_predicts_fewer_stalls_than_observed() {
         let mut stalls = Stalls::default();
         for k in 0..600 {
             stalls.add(PERIOD, if k % 60 == 0 { Duration::from_secs(2) } else { TIMER_RESOLUTION });

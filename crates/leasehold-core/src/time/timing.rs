@@ -57,7 +57,7 @@ pub struct Timing {
     grace: Duration,
 }
 
-/// Durations that cannot work. Nothing was sent to a store.
+/// The durations of a lease are invalid. Nothing was sent to a store.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TimingError {
@@ -106,7 +106,7 @@ pub enum TimingError {
         margin: Duration,
         /// The renewal interval.
         renew_every: Duration,
-        /// The grace.
+        /// The grace period.
         grace: Duration,
     },
 }
@@ -150,7 +150,7 @@ impl Timing {
         Self { renew_every, ..self }.validate()
     }
 
-    /// Changes the grace.
+    /// Changes the grace period.
     ///
     /// # Errors
     /// [`TimingError`] if the durations no longer fit into the ttl.
@@ -202,14 +202,15 @@ impl Timing {
         self.renew_every
     }
 
-    /// Returns the grace.
+    /// Returns the grace period.
     #[must_use]
     pub const fn grace(&self) -> Duration {
         self.grace
     }
 
     /// Returns the end of trust for a claim whose request was *sent* at `sent`, when the store reports
-    /// `remaining`. It is `sent` plus `remaining` (at most the ttl) less the margin.
+    /// `remaining` as the claim's time to live. It is `sent` plus `remaining` (at most the ttl) less the
+    /// margin.
     #[must_use]
     pub fn trusted_until(&self, sent: Moment, remaining: Duration) -> Moment {
         sent.after(remaining.min(self.ttl).saturating_sub(self.margin))
@@ -256,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn every_combination_of_absurd_durations_is_an_error_or_a_triangle() {
+    fn rejects_extreme_durations_without_overflow() {
         let t = Duration::from_secs(2);
         let values = [Duration::ZERO, t, Duration::MAX];
         for ttl in values {
@@ -273,7 +274,7 @@ mod tests {
 
     /// A renewal interval that leaves no room for its own renewal loses healthy leases again and again.
     #[test]
-    fn a_renewal_interval_that_cannot_work_is_refused_at_the_door() {
+    fn renewal_interval_must_be_below_ttl_minus_margin() {
         let timing = Timing::new(Duration::from_secs(1)).unwrap();
         for (renew, ok) in [(333, true), (500, true), (899, true), (900, false), (1000, false), (2000, false)]
         {

@@ -42,18 +42,18 @@ const PROGRESS_VERSION: u32 = 1;
 /// The maximum number of messages in one commit, and the size of the backlog at which [`reason_to_pause`]
 /// holds the next commit back. With one number for both, the receivers have a full page of work while the
 /// next is being committed, and an unrelated message waits behind at most two pages.
-const PAGE: usize = 512;
+const PAGE_SIZE: usize = 512;
 /// How often the log shows the progress. A send of an hour then takes a few hundred lines.
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
-/// How far [`Storage::send_to_many`] or [`Storage::send_to_all`] has come.
+/// The progress of [`Storage::send_to_many`] or [`Storage::send_to_all`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BulkSend {
     /// How many messages all terms of its lease have sent together.
     pub sent: u64,
-    /// Whether all messages are sent; the last ones may still wait for their turns. If not, the term was
-    /// asked to stop, and the next one goes on.
+    /// Whether all messages are sent; the last ones may not have been handled yet. If `false`, the term was
+    /// asked to stop, and the next term resumes the send.
     pub is_done: bool,
 }
 
@@ -69,16 +69,16 @@ struct SendProgress<P> {
 }
 
 impl Storage {
-    /// Sends a message for each row of a source of your own, exactly once, as for the import of a table.
+    /// Sends a message for each row of `source`, exactly once, for example to import a table.
     ///
     /// `source` returns the next rows after a position, or the first rows for `None`, and no rows at the end.
     /// Each row has its position, the key of its receiver, and its message. A position must be unique, like a
     /// primary key, and the rows must come in a fixed order of their positions. A page may have any length,
     /// and may be asked for again.
     ///
-    /// The name of the term's lease names the job. Its progress is the checkpoint `leasehold.send_to_many` of
-    /// that lease, so a later term goes on where this one has ended, and returns at once if the job is done.
-    /// The log shows the progress every 10 s.
+    /// The name of the term's lease identifies the job. Its progress is the checkpoint
+    /// `leasehold.send_to_many` of that lease, so a later term resumes where this one left off, and returns
+    /// at once if the job is done. The log shows the progress every 10 s.
     ///
     /// The send pauses while 512 of its own messages wait for the receivers of its next 512 rows, while 512
     /// keys of the kind have waiting messages, while the kind is full, and while the database fails. A
@@ -168,7 +168,7 @@ impl Storage {
             // A renaming marks the kind before it moves any state. The mark is therefore read after the page:
             // if it is absent, no key can have been moved out of the page.
             let read = async {
-                let states = states::versions(database, kind, &after, PAGE).await?;
+                let states = states::versions(database, kind, &after, PAGE_SIZE).await?;
                 Ok::<_, Fault>((states, group_of(database, kind).await?))
             };
             let fault = match read.await {
@@ -241,14 +241,14 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
             logged_at: Instant::now(),
         };
         if job.progress.kind != To::KIND {
-            job.follow_renaming(To::KIND).await?;
+            job.follow_kind_rename(To::KIND).await?;
         }
         Ok(job)
     }
 
-    /// Gives the job to `kind` if its former kind is gone, which only a renaming does. Requiring a new lease
-    /// instead would send all messages again.
-    async fn follow_renaming(&mut self, kind: &str) -> Result<(), StorageError> {
+    /// Redirects the job to `kind` if its former kind no longer exists, which implies a rename. Requiring a
+    /// new lease instead would send all messages again.
+    async fn follow_kind_rename(&mut self, kind: &str) -> Result<(), StorageError> {
         let database = &**self.storage.database();
         let former = &self.progress.kind;
         let former_group = group_of(database, former).await?;
@@ -295,8 +295,8 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
                 self.finish().await?;
                 break;
             }
-            let receivers = rows.as_slice().iter().take(PAGE).map(|(_, key, _)| key.clone()).collect();
-            if unless_stopped(term, self.until_backlog_is_short(&receivers)).await?.is_none() {
+            let receivers = rows.as_slice().iter().take(PAGE_SIZE).map(|(_, key, _)| key.clone()).collect();
+            if unless_stopped(term, self.wait_for_receivers(&receivers)).await?.is_none() {
                 break;
             }
             self.send_page::<To>(&mut rows).await?;
@@ -304,8 +304,8 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         Ok(BulkSend { sent: self.progress.sent, is_done: self.progress.is_done })
     }
 
-    /// Refuses a page before any of it is sent. A source that ignores the position would otherwise send its
-    /// rows again and again.
+    /// Rejects a page that repeats the last sent position, or has the same position twice in a row. A source
+    /// that ignores the position would otherwise send its rows again and again.
     fn check_positions<'p>(&'p self, positions: impl Iterator<Item = &'p P>) -> Result<(), StorageError> {
         let last_sent = self.progress.after.as_ref();
         let mut previous = None;
@@ -324,14 +324,14 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
     fn invalid_row_error(&self, sent: u64, position: &P, why: &str) -> StorageError {
         match serde_json::to_string(position) {
             Ok(position) if self.may_show_positions => {
-                stop_error(sent, &format!("at the position {}, {why}", truncate_error(position)))
+                abort_error(sent, &format!("at the position {}, {why}", truncate_error(position)))
             }
-            _ => stop_error(sent, why),
+            _ => abort_error(sent, why),
         }
     }
 
     /// Polls until the next page may be sent to `receivers`, and warns every [`LOG_EVERY`] meanwhile.
-    async fn until_backlog_is_short(&mut self, receivers: &HashSet<String>) {
+    async fn wait_for_receivers(&mut self, receivers: &HashSet<String>) {
         let mut pauses = retry_pauses();
         let mut warn_at = Instant::now() + LOG_EVERY;
         loop {
@@ -355,7 +355,7 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         rows: &mut impl Iterator<Item = (P, String, To::Protocol)>,
     ) -> Result<(), StorageError> {
         let sent_before = self.progress.sent;
-        for (position, key, message) in rows.take(PAGE) {
+        for (position, key, message) in rows.take(PAGE_SIZE) {
             self.checkpoint.send::<To>(key, message);
             self.checkpoint
                 .check_messages()
@@ -369,7 +369,7 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         let save = Box::pin(self.checkpoint.save(PROGRESS_VERSION, &self.progress));
         let reason = "its database has not committed the next messages";
         match warn_while_pending(self.term, To::KIND, sent_before, reason, save).await {
-            Err(StorageError::Invalid(why)) => return Err(stop_error(sent_before, &why)),
+            Err(StorageError::Invalid(why)) => return Err(abort_error(sent_before, &why)),
             result => result?,
         }
         self.log_progress();
@@ -437,26 +437,26 @@ async fn reason_to_pause(
         shards: vec![0],
         after: Position::default(),
         except: Vec::new(),
-        limit: PAGE as u32,
+        limit: PAGE_SIZE as u32,
     };
     let mailboxes = database.search(search).await?.mailboxes;
-    if mailboxes.len() >= PAGE {
+    if mailboxes.len() >= PAGE_SIZE {
         return Ok(Some(format!(
-            "at least {PAGE} keys have waiting messages; see `leasehold entity failures {kind}`"
+            "at least {PAGE_SIZE} keys have waiting messages; see `leasehold entity failures {kind}`"
         )));
     }
     // Only the next receivers count, so a stuck key stops nothing once the send has passed it.
     let keys = mailboxes.iter().map(|mailbox| mailbox.position.key.as_str());
     let slots: BTreeSet<_> = keys.filter(|key| receivers.contains(*key)).map(slot_of).collect();
-    if !slots.is_empty() && has_waiting(database, kind, sender, &slots, PAGE).await? {
+    if !slots.is_empty() && has_waiting(database, kind, sender, &slots, PAGE_SIZE).await? {
         return Ok(Some(format!(
-            "at least {PAGE} of its messages wait for its next receivers; see `leasehold entity stuck {kind} --by count`"
+            "at least {PAGE_SIZE} of its messages wait for its next receivers; see `leasehold entity stuck {kind} --by count`"
         )));
     }
     Ok(None)
 }
 
-/// Awaits `work`, and warns after each [`LOG_EVERY`] that it takes.
+/// Awaits `work`, and logs a warning every [`LOG_EVERY`] until it completes.
 async fn warn_while_pending<T>(
     term: &Term,
     kind: &str,
@@ -476,7 +476,7 @@ fn warn_of_pause(term: &Term, kind: &str, sent: u64, reason: &str) {
     tracing::warn!(target: TARGET, lease = %term.name(), kind, sent, reason, "a bulk send is paused");
 }
 
-fn stop_error(sent: u64, why: &str) -> StorageError {
+fn abort_error(sent: u64, why: &str) -> StorageError {
     StorageError::Invalid(format!("a bulk send has stopped after {sent} messages: {why}"))
 }
 

@@ -28,13 +28,14 @@ use std::{
 };
 use tokio::time::timeout;
 
-/// How many rows one request lists. That takes a few milliseconds, because a list has no whole values.
-const LISTED_ROWS: usize = 500;
+/// How many rows one request lists. That takes a few milliseconds, because a listing does not fetch full
+/// values.
+const LIST_PAGE_SIZE: usize = 500;
 /// How many values one request reads. If all have the largest size, that is 16 MiB.
-const READ_ROWS: usize = 64;
+const READ_BATCH_SIZE: usize = 64;
 /// How long startup waits for the sample, except in strict mode. It is safe to give up, because each row is
 /// compared again when a handler needs it.
-const SAMPLE_WITHIN: Duration = Duration::from_secs(2);
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Compares the type `E` with all rows of its kind, without serving. Created by [`Storage::check`].
 ///
@@ -50,11 +51,12 @@ const SAMPLE_WITHIN: Duration = Duration::from_secs(2);
 ///
 /// # Blank fields
 ///
-/// A field that the type lacks is no mismatch if it is *blank*: `null`, `false`, zero, a text of only zeros
-/// and punctuation, or a list or object of only such values. That may be the default of a later program, or a
-/// value such as `Some(0)`. So it stays in its place when a state or a checkpoint is rewritten. If its place
-/// is gone, or it is in a message or a task, a warning names it, unless it is `null`. The same holds if the
-/// later program can read the row only without the kept field, as when that stands beside its own alias.
+/// A field that the type lacks is not a mismatch if it is *blank*: `null`, `false`, zero, a text of only
+/// zeros and punctuation, or a list or object of only such values. That may be the default of a later
+/// program, or a value such as `Some(0)`. So it stays in its place when a state or a checkpoint is rewritten.
+/// If its place is gone, or it is in a message or a task, a warning names it, unless it is `null`. The same
+/// holds if the later program can read the row only without the kept field, for example because the row also
+/// has an alias of that field.
 ///
 /// # What no comparison finds
 ///
@@ -77,16 +79,16 @@ const SAMPLE_WITHIN: Duration = Duration::from_secs(2);
 /// A replica that starts lists only the first and the last 500 keys, and up to 2,000 messages, timers and
 /// tasks. Of these, it reads 64 states and 64 other rows, spread over their versions and variants.
 ///
-/// Two findings can be wrong, and so refuse no start: a field that `upgrade` seems to ignore, and a text that
-/// seems to be read as the variant of `#[serde(other)]`. They are logged, and fail only the strict turns of
-/// their own keys.
+/// Two findings can be wrong, and so never prevent startup: a field that `upgrade` seems to ignore, and a
+/// text that seems to be read as the variant of `#[serde(other)]`. They are logged, and fail only the strict
+/// turns of their own keys.
 #[must_use = "nothing happens until `run` is called"]
 pub struct Check<E: Entity> {
     storage: Storage,
     tasks: Vec<TaskEntry<E>>,
 }
 
-/// What a [`Check`] has found. Its text has a line for each mismatch, and no keys or values.
+/// What a [`Check`] has found. Its `Display` output has a line for each mismatch, and no keys or values.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct CheckReport {
@@ -128,15 +130,15 @@ impl Storage {
 }
 
 impl<E: Entity> Check<E> {
-    /// Adds a type of task. Name the same ones as with [`Host::task`](crate::Host::task).
+    /// Registers a task type. Register the same types as with [`Host::task`](crate::Host::task).
     pub fn task<T: Task<Entity = E>>(mut self) -> Self {
         self.tasks.push(TaskEntry::of::<T>());
         self
     }
 
     /// Reads each state, message, timer, task and result of the kind as a turn would, but runs no handler and
-    /// no task. The time grows with the rows, and the memory does not. It holds no snapshot, so it may miss
-    /// rows that are written meanwhile.
+    /// no task. Running time grows with the number of rows, but memory use is bounded. It holds no snapshot,
+    /// so it may miss rows that are written meanwhile.
     ///
     /// # Errors
     /// [`StorageError::Database`] if the database fails. Mismatches are not errors.
@@ -151,15 +153,15 @@ impl<E: Entity> Check<E> {
         let database = &**self.storage.database();
         let mut after = String::new();
         loop {
-            let rows = states::versions(database, E::KIND, &after, LISTED_ROWS).await?;
-            for batch in rows.chunks(READ_ROWS) {
+            let rows = states::versions(database, E::KIND, &after, LIST_PAGE_SIZE).await?;
+            for batch in rows.chunks(READ_BATCH_SIZE) {
                 for (key, state) in samples::read_states(database, E::KIND, batch).await? {
                     report.states += 1;
                     report.add(&key, compare_state::<E>(&state));
                 }
             }
             // A list that is shorter than the limit is the last one.
-            let Some(last) = rows.get(LISTED_ROWS - 1) else { return Ok(()) };
+            let Some(last) = rows.get(LIST_PAGE_SIZE - 1) else { return Ok(()) };
             after.clone_from(&last.key);
         }
     }
@@ -170,17 +172,17 @@ impl<E: Entity> Check<E> {
         let comparer = Comparer::of(&self.tasks);
         let mut after = 0;
         loop {
-            let mut rows = samples::list_rows(database, E::KIND, after, LISTED_ROWS).await?;
-            let last_of_full_list = rows.get(LISTED_ROWS - 1).map(|row| row.id);
+            let mut rows = samples::list_rows(database, E::KIND, after, LIST_PAGE_SIZE).await?;
+            let next_cursor = rows.get(LIST_PAGE_SIZE - 1).map(|row| row.id);
             // Skip the rows that no handler of this kind will read, such as dead letters.
             rows.retain(|row| row.needs_check);
-            for batch in rows.chunks(READ_ROWS) {
+            for batch in rows.chunks(READ_BATCH_SIZE) {
                 for row in samples::read_rows(database, E::KIND, batch).await? {
                     report.messages += 1;
                     report.add(&row.key, comparer.compare_row(&row));
                 }
             }
-            let Some(last) = last_of_full_list else { return Ok(()) };
+            let Some(last) = next_cursor else { return Ok(()) };
             after = last;
         }
     }
@@ -245,7 +247,7 @@ pub(super) async fn check_sample(
 ) -> Result<(), StorageError> {
     let comparison = compare_sample(database, comparer, mismatches);
     if !mismatches.is_strict {
-        let error = match timeout(SAMPLE_WITHIN, comparison).await {
+        let error = match timeout(SAMPLE_TIMEOUT, comparison).await {
             Ok(Ok(_)) => return Ok(()),
             Ok(Err(fault)) => fault.why,
             Err(_) => "the database is slow".to_owned(),
@@ -297,11 +299,11 @@ async fn compare_sample(
     Ok(blocking_findings)
 }
 
-/// Picks states from the first and the last [`LISTED_ROWS`] keys, spread over their versions.
+/// Picks states from the first and the last [`LIST_PAGE_SIZE`] keys, spread over their versions.
 async fn sample_states(database: &dyn Database, kind: &str) -> Result<Vec<StoredVersion>, Fault> {
-    let mut rows = states::versions(database, kind, "", LISTED_ROWS).await?;
-    if let Some(end) = rows.get(LISTED_ROWS - 1).map(|state| state.key.clone()) {
-        let last = samples::list_last_states(database, kind, LISTED_ROWS).await?;
+    let mut rows = states::versions(database, kind, "", LIST_PAGE_SIZE).await?;
+    if let Some(end) = rows.get(LIST_PAGE_SIZE - 1).map(|state| state.key.clone()) {
+        let last = samples::list_last_states(database, kind, LIST_PAGE_SIZE).await?;
         rows.extend(last.into_iter().filter(|state| state.key > end));
     }
     Ok(stratified_sample(rows, |state| state.version))
@@ -309,7 +311,7 @@ async fn sample_states(database: &dyn Database, kind: &str) -> Result<Vec<Stored
 
 /// Picks waiting messages, timers and tasks, spread over their task types, versions and variants.
 async fn sample_rows(database: &dyn Database, comparer: &Comparer) -> Result<Vec<WaitingRow>, Fault> {
-    let mut rows = samples::list_first_rows(database, comparer.kind, LISTED_ROWS).await?;
+    let mut rows = samples::list_first_rows(database, comparer.kind, LIST_PAGE_SIZE).await?;
     rows.retain(|row| row.needs_check);
     rows.sort_by_key(|row| row.id);
     rows.dedup_by_key(|row| row.id);
@@ -326,19 +328,19 @@ async fn sample_rows(database: &dyn Database, comparer: &Comparer) -> Result<Vec
     Ok(stratified_sample(rows, class_of))
 }
 
-/// Picks up to [`READ_ROWS`] rows. Each class that `class_of` returns gets the same share, which is taken at
+/// Picks up to [`READ_BATCH_SIZE`] rows. Each class that `class_of` returns gets an equal share, taken at
 /// even intervals from the rows of that class.
 fn stratified_sample<T, S: Ord>(listed: Vec<T>, class_of: impl Fn(&T) -> S) -> Vec<T> {
     let mut classes = BTreeMap::<S, Vec<T>>::new();
     for row in listed {
         classes.entry(class_of(&row)).or_default().push(row);
     }
-    let share = (READ_ROWS / classes.len().max(1)).max(1);
+    let share = (READ_BATCH_SIZE / classes.len().max(1)).max(1);
     let spread = |rows: Vec<T>| {
         let step = rows.len().div_ceil(share);
         rows.into_iter().step_by(step)
     };
-    classes.into_values().flat_map(spread).take(READ_ROWS).collect()
+    classes.into_values().flat_map(spread).take(READ_BATCH_SIZE).collect()
 }
 
 fn compare_state<E: Entity>(state: &State) -> Vec<Finding> {
@@ -370,7 +372,8 @@ fn compare_message<E: Entity>(row: &WaitingRow) -> Vec<Finding> {
 }
 
 /// Runs `compare`, and turns an error or a panic into one finding. A turn would survive a panic of the user's
-/// code, so the check at startup must survive it too.
+/// code, so the check at startup must survive it too. `stored` and `name` label that finding, as in
+/// [`Mismatch`].
 fn findings_of(
     stored: &'static str,
     name: &dyn Fn() -> String,

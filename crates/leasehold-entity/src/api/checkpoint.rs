@@ -31,20 +31,21 @@ use std::{
 };
 use tokio::time::sleep;
 
-/// The character between the lease and the name in the key of a named checkpoint. No name of a lease has it.
+/// The character between the lease and the name in the key of a named checkpoint. Lease names cannot contain
+/// it.
 pub(crate) const SEPARATOR: char = '\t';
 /// How often a checkpoint checks its owner row. [`Storage::checkpoint`] promises that a reset ends the term
 /// within this time.
 const CONFIRM_EVERY: Duration = Duration::from_secs(2);
-/// How long a claim may wait even if the worker's time to stop is running out. A worker may claim a
-/// checkpoint late in its stop.
+/// How long a claim may wait regardless of the worker's stop deadline, so that a worker can still claim a
+/// checkpoint late in its shutdown.
 const MIN_CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often to check whether a full receiver accepts messages again, or an ended term has lost its lease.
 /// Both checks only read memory, so they can be frequent.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// One value for each lease, such as the offset of a consumer. Unlike a note, it survives a crash. Only the
-/// term that has claimed it last can save it. Created by [`Storage::checkpoint`].
+/// A durable value attached to a lease, such as a consumer's offset. Unlike the note left on a release, it
+/// survives a crash. Only the term that has claimed it last can save it. Created by [`Storage::checkpoint`].
 ///
 /// ```
 /// use leasehold::{BoxError, Term};
@@ -84,8 +85,8 @@ pub struct Checkpoint {
 
 impl Storage {
     /// Claims the checkpoint of the term's lease, and reads it. From then on, no former term can save it, and
-    /// neither can an earlier [`Checkpoint`] of this term. While the database fails, this waits. A wait of
-    /// more than 2 s ends when half of the worker's time to stop is over.
+    /// neither can an earlier [`Checkpoint`] of this term. Waits while the database is unavailable. If the
+    /// worker is asked to stop, this gives up halfway to the stop deadline, but always waits at least 2 s.
     ///
     /// If somebody [resets](crate::StoredCheckpoint::reset) the checkpoint, the term ends within 2 s.
     ///
@@ -96,7 +97,7 @@ impl Storage {
     /// [`StorageError::Lost`] if the term is over. [`StorageError::Stale`] if a term with a higher fencing
     /// token has claimed the checkpoint; this term is then [ended](Term::outranked). [`StorageError::Config`]
     /// if the checkpoint belongs to a lease of this name in another store, if the term is
-    /// [shared](Term::is_shared), or if it is a place of a semaphore, which unrelated work gets in turn.
+    /// [shared](Term::is_shared), or if it is a semaphore permit, which passes between unrelated callers.
     /// [`StorageError::Database`] if a stop has ended the wait.
     pub async fn checkpoint(&self, term: &Term) -> Result<Checkpoint, StorageError> {
         self.claim_checkpoint(term, term.name().as_str().into()).await
@@ -325,7 +326,7 @@ impl Checkpoint {
     /// # Errors
     /// [`StorageError::Invalid`] for a value that has more than 256 KiB as JSON, or cannot be read again, and
     /// for messages beyond the limits; after the latter, all saves fail. [`StorageError::Config`] for a
-    /// message to a kind that the database has never had. [`StorageError::Unreadable`] if it is
+    /// message to a kind that the database has never had. [`StorageError::Unreadable`] if the checkpoint is
     /// [strict](Self::strict), and would drop a field. After any other error, the value may have been saved,
     /// and the checkpoint is of no further use.
     pub async fn save<T: Serialize + DeserializeOwned>(
@@ -346,9 +347,9 @@ impl Checkpoint {
         value: &T,
     ) -> Result<NewRow, StorageError> {
         let previous = self.compare_saved::<T>(version)?;
-        let (json, read_again) = round_trip("checkpoint", value).map_err(StorageError::Invalid)?;
+        let (json, read_back) = round_trip("checkpoint", value).map_err(StorageError::Invalid)?;
         let compare = |json: &[u8], value: &T, _: &[u8]| dropped_of_checkpoint(json, value);
-        new_row("checkpoint", json, &read_again, &previous, &self.mismatches, compare)
+        new_row("checkpoint", json, &read_back, &previous, &self.mismatches, compare)
             .map_err(StorageError::Invalid)
     }
 
@@ -376,8 +377,8 @@ impl Checkpoint {
         Ok(PreviousRow { stored: json, written, blanks })
     }
 
-    /// Removes the checkpoint, as when its partition is gone for good. Messages that were not saved are sent
-    /// with this.
+    /// Removes the checkpoint, as when its partition is gone for good. Pending messages are sent in the same
+    /// commit.
     ///
     /// # Errors
     /// Like [`save`](Self::save).
@@ -389,16 +390,16 @@ impl Checkpoint {
     /// Commits `state` together with the pending messages. `None` deletes the value.
     async fn commit(&mut self, state: Option<State>) -> Result<(), StorageError> {
         let Owner { backend, term, .. } = &*self.owner;
-        let sent = self.outbox.check().map_err(StorageError::Invalid)?;
+        let outgoing = self.outbox.check().map_err(StorageError::Invalid)?;
         let stop = StopRequest::of(term);
         let admission = async {
-            if !sent.is_empty() {
-                backend.check_destinations(sent).await?;
+            if !outgoing.is_empty() {
+                backend.check_destinations(outgoing).await?;
             }
             let bytes = state.as_ref().map_or(0, |state| state.json.len());
             loop {
                 let reservation = self.owner.reserve(WorkClass::Call, bytes).await;
-                let is_full = self.waits_for_full_receivers && backend.destinations.is_full(sent);
+                let is_full = self.waits_for_full_receivers && backend.destinations.is_full(outgoing);
                 // A stopping worker ignores full receivers: it has little left to send, and they may stay
                 // full beyond its deadline.
                 let must_wait = is_full && !stop.is_made() && self.owner.check().is_ok();

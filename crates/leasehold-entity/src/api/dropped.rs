@@ -1,9 +1,9 @@
 //! Finds the values in stored JSON that a program would drop.
 //!
-//! The program reads the JSON, and writes it again. A field that is then missing may be dropped, but it may
-//! also have an alias, a default that is not written, or a conversion in `upgrade`. A *probe* tells these
-//! apart: the program reads the JSON with another value in that field. If it writes the same whatever the
-//! field has, it drops the field.
+//! The *program* is the user's serde code. It deserializes the JSON and serializes the result. A field that
+//! is then missing may be dropped, but it may also have an alias, a default that is not written, or a
+//! conversion in `upgrade`. A *probe* tells these apart: the program reads the JSON with another value in
+//! that field. If its output does not depend on the field's value, it drops the field.
 //!
 //! `serde_ignored` cannot answer this. It sees nothing within `flatten`, untagged and internally tagged
 //! enums, or `upgrade`.
@@ -23,7 +23,7 @@ const MAX_PROBED_FIELDS: usize = 64;
 /// stay below this.
 const MAX_PROBED_BYTES: usize = 2 << 20;
 /// The maximum number of probed fields with one path. The elements of a list are mostly alike.
-const MAX_PROBED_OF_PATH: usize = 4;
+const MAX_PROBED_PER_PATH: usize = 4;
 /// A probe value that only untyped JSON accepts.
 const ILL_TYPED_VALUE: &str = r#"[[{"leasehold":[-1.5]}]]"#;
 /// The maximum depth of a search within a field. Each level reads the field again.
@@ -44,11 +44,11 @@ pub(super) struct Program<'a> {
     pub(super) names: &'a dyn Fn() -> BTreeSet<&'static str>,
     /// The paths that the program drops on purpose.
     pub(super) removed: &'a [&'a str],
-    /// Whether it is a loss that an unknown variant is read as that of `#[serde(other)]`.
+    /// Whether falling back to the `#[serde(other)]` variant counts as data loss.
     pub(super) must_keep_variants: bool,
 }
 
-/// What a program does not write again.
+/// The stored data that is lost in a round trip through a program.
 #[derive(Default)]
 pub(super) struct Dropped {
     /// The paths of the fields that the program lacks, unless they are blank.
@@ -60,7 +60,7 @@ pub(super) struct Dropped {
     pub(super) has_removed: bool,
 }
 
-/// A field that the program lacks, and that is empty, zero or `false`. A later program writes such a default
+/// A field that the program lacks, and that is empty, zero or `false`. A newer program writes such a default
 /// into each row as soon as it has the field, so it must not be refused. But `Some(0)` looks the same, so it
 /// must not be dropped either.
 pub(super) struct Blank {
@@ -81,7 +81,7 @@ pub(super) fn find(stored: &[u8], written: &[u8], program: &Program<'_>) -> Drop
     let Some(stored) = root(stored) else { return Dropped::default() };
     let Some(written) = root(written) else { return Dropped::default() };
     let mut search = Search {
-        prober: Prober { program, stored, written, reference: OnceCell::new() },
+        prober: Prober { program, stored, written, baseline: OnceCell::new() },
         names: OnceCell::new(),
         pending: VecDeque::from([Difference {
             path: Vec::new(),
@@ -181,9 +181,9 @@ impl<'a> Search<'a> {
     /// Probes a difference if it is a missing field or a changed string, and otherwise descends into it.
     fn visit(&mut self, difference: &Difference<'a>) {
         let is_missing_field = difference.written.is_none() && difference.parent.is_some();
-        let is_changed_text =
+        let is_changed_string =
             difference.written.is_some() && difference.stored.starts_with('"') && difference.stored != "\"\"";
-        let may_be_variant = is_changed_text && self.prober.program.must_keep_variants;
+        let may_be_variant = is_changed_string && self.prober.program.must_keep_variants;
         if !is_missing_field && !may_be_variant {
             return self.descend(difference);
         }
@@ -199,7 +199,7 @@ impl<'a> Search<'a> {
                 self.visit_blank(difference, parent, path);
             }
             Some(parent) if is_missing_field => self.visit_field(difference, parent, path),
-            _ => self.visit_text(difference, path),
+            _ => self.visit_string(difference, path),
         }
     }
 
@@ -207,7 +207,7 @@ impl<'a> Search<'a> {
         if self.dropped.fields.contains(&path) {
             return;
         }
-        if !self.take_probe(&path) {
+        if !self.try_reserve_probe(&path) {
             // Without a probe, the field counts as read. It may still contain blanks.
             return self.descend(difference);
         }
@@ -248,9 +248,9 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn visit_text(&mut self, difference: &Difference<'a>, path: String) {
+    fn visit_string(&mut self, difference: &Difference<'a>, path: String) {
         if !self.dropped.variants.contains(&path)
-            && self.take_probe(&path)
+            && self.try_reserve_probe(&path)
             && self.prober.is_unknown_variant(difference)
         {
             self.dropped.variants.insert(path);
@@ -258,9 +258,9 @@ impl<'a> Search<'a> {
     }
 
     /// Counts one more probed field. Returns `false`, without counting, if a limit has been reached.
-    fn take_probe(&mut self, path: &str) -> bool {
+    fn try_reserve_probe(&mut self, path: &str) -> bool {
         if self.probed.values().sum::<usize>() == self.max_probed
-            || self.probed.get(path) == Some(&MAX_PROBED_OF_PATH)
+            || self.probed.get(path) == Some(&MAX_PROBED_PER_PATH)
         {
             return false;
         }
@@ -359,15 +359,15 @@ struct Prober<'a> {
     program: &'a Program<'a>,
     stored: &'a str,
     written: &'a str,
-    reference: OnceCell<Reference>,
+    baseline: OnceCell<Baseline>,
 }
 
 /// What the program writes for the stored JSON.
-struct Reference {
+struct Baseline {
     digest: Digest,
     /// The paths that differ from one reading to the next, such as a default that is the present time.
     nondeterministic: BTreeSet<u64>,
-    /// The paths whose values are not the stored ones, in any order.
+    /// The paths whose written values differ from the stored ones, ignoring order.
     changed: BTreeSet<u64>,
 }
 
@@ -388,7 +388,7 @@ impl Prober<'_> {
     /// Whether a string behaves like a `#[serde(other)]` variant: the program reads it and writes a different
     /// one, and a slightly changed string gives the same output.
     fn is_unknown_variant(&self, text: &Difference<'_>) -> bool {
-        self.reference().changed.contains(&text.path_hash)
+        self.baseline().changed.contains(&text.path_hash)
             && !self.has_effect(text.stored, &near_value(text.stored), Some(text.path_hash))
             && self.is_read(text.stored)
     }
@@ -407,18 +407,18 @@ impl Prober<'_> {
         if written == self.written.as_bytes() {
             return false;
         }
-        let Reference { digest, nondeterministic, .. } = self.reference();
+        let Baseline { digest, nondeterministic, .. } = self.baseline();
         let differences = digest.differences(&Digest::of(&written));
         differences.into_iter().any(|path| Some(path) == forced_path || !nondeterministic.contains(&path))
     }
 
-    fn reference(&self) -> &Reference {
-        self.reference.get_or_init(|| {
+    fn baseline(&self) -> &Baseline {
+        self.baseline.get_or_init(|| {
             let digest = Digest::of(self.written.as_bytes());
             let nondeterministic =
                 digest.differences(&Digest::of(&self.rewrite(self.stored).unwrap_or_default()));
             let changed = digest.differences(&Digest::of(self.stored.as_bytes()));
-            Reference { digest, nondeterministic, changed }
+            Baseline { digest, nondeterministic, changed }
         })
     }
 

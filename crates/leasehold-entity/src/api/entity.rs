@@ -20,7 +20,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// Longer delays count as this one, so that adding a delay to a time cannot overflow.
+/// Delays are capped at this value, so that adding a delay to a time cannot overflow.
 pub(super) const LONGEST_DELAY: Duration = Duration::from_hours(100 * 365 * 24);
 
 /// The state of one key, and its handlers. A key gets its row with its first change, and until then begins
@@ -33,7 +33,7 @@ pub(super) const LONGEST_DELAY: Duration = Duration::from_hours(100 * 365 * 24);
 /// and drop a field, a [strict](crate::Host::strict) turn fails, and any other warns.
 ///
 /// A turn that returns `Err`, panics, takes [too long](crate::Host::turn_timeout) or exceeds a limit changes
-/// nothing, and concerns no other key. Its caller gets [`Failed`](leasehold_service::CallError::Failed), with
+/// nothing, and affects no other key. Its caller gets [`Failed`](leasehold_service::CallError::Failed), with
 /// the first 500 bytes of the error. A state and a reply may each have 256 KiB as JSON.
 ///
 /// # Example
@@ -92,7 +92,8 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
 
     /// The version of the state, which is stored with each row. Raise it when you add or change a field: a
     /// program that does not know the field would drop it. Older rows pass through
-    /// [`upgrade`](Self::upgrade). The calls of a newer row fail.
+    /// [`upgrade`](Self::upgrade). Calls to an entity whose row is newer than
+    /// [`READS_UP_TO`](Self::READS_UP_TO) fail.
     const VERSION: u32 = 1;
 
     /// The newest version that this program can read. It reads a row of a newer version than its own
@@ -119,7 +120,7 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
     /// The enum of the requests, which is declared with [`protocol!`](leasehold_service::protocol).
     type Protocol: Protocol<Request = Self::Protocol> + Serialize + DeserializeOwned + Send;
 
-    /// What all turns can use, such as clients or the proxies of other entities; `()` if nothing.
+    /// Resources shared by all turns, such as clients or the proxies of other entities; `()` if nothing.
     type Shared: Send + Sync + 'static;
 
     /// Handles one call, [message](Turn::send), [timer](Turn::timer) or result of a [`Task`]. If a call has a
@@ -138,7 +139,8 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
     ) -> impl Future<Output = Result<(), BoxError>> + Send;
 
     /// Handles the [alarm](Turn::alarm_in), which is cleared unless you set it again. After a failure, the
-    /// alarm comes again, with a pause that grows from 1 s to 5 minutes. By default, it fails.
+    /// alarm fires again, with a pause that grows from 1 s to 5 minutes. The default implementation returns
+    /// an error.
     fn alarm(&mut self, turn: &mut Turn<Self>) -> impl Future<Output = Result<(), BoxError>> + Send {
         let _ = turn;
         async { Err("this program does not implement `Entity::alarm`".into()) }
@@ -250,7 +252,7 @@ impl<E: Entity> Turn<E> {
     /// The kind and the key of the entity that has sent this message. For a timer or a result, that is this
     /// entity. A [checkpoint](crate::Checkpoint::send) has the kind `checkpoint`, and its lease as its key; a
     /// tab and the name follow if it has one. `None` for a call, an alarm, and a message from SQL. With it, a
-    /// handler can refuse a result that a caller has made up.
+    /// handler can refuse a result that a caller has forged.
     #[must_use]
     pub fn sender(&self) -> Option<(&str, &str)> {
         self.sender.as_ref().map(|(kind, key)| (&**kind, &**key))
@@ -289,7 +291,7 @@ impl<E: Entity> Turn<E> {
     /// to 200 bytes. The delay is counted from the commit, by the database's clock. More than 100 years count
     /// as 100 years.
     ///
-    /// A timer is never early, and can be a second late. If its turn fails, it comes again, with a pause that
+    /// A timer is never early, and can be a second late. If its turn fails, it fires again, with a pause that
     /// grows from 1 s to 5 minutes. The limits are those of [`send`](Self::send).
     pub fn timer(&mut self, name: impl AsRef<str>, delay: Duration, message: E::Protocol) {
         let named_row =
@@ -334,8 +336,8 @@ impl<E: Entity> Turn<E> {
         self.effects.publish(serde_json::to_vec(event));
     }
 
-    /// Adds a value to this turn's entry in the [history](crate::History) of its key. That is an effect, also
-    /// if the state stays as it is.
+    /// Adds a value to this turn's entry in the [history](crate::History) of its key. This counts as an
+    /// effect even if the state is unchanged.
     ///
     /// The turn fails if its kind [keeps](crate::Host::keep_history) no history, if the value cannot be read
     /// again from its JSON, or if its values have more than 256 KiB in all.
@@ -360,8 +362,8 @@ impl<E: Entity> Turn<E> {
     }
 
     /// Removes the row, whatever this turn does to the state, and the alarm, timers and tasks that were set
-    /// so far. The next turn begins with the default. Waiting messages still come, receipts still answer
-    /// repetitions, and the history stays.
+    /// so far. The next turn begins with the default. Pending messages are still delivered, retried calls are
+    /// still answered from their *receipts* (stored replies), and the history stays.
     pub const fn delete(&mut self) {
         self.effects.deletes = true;
         self.effects.outbox.cancel_all();
@@ -389,7 +391,7 @@ impl<E: Entity> Turn<E> {
     /// idempotency key. A slow database does not use up the turn's [timeout](crate::Host::turn_timeout).
     ///
     /// # Errors
-    /// If those turns may not have been committed. Return the error.
+    /// If those turns may not have been committed. The handler should propagate the error.
     pub async fn committed(&self) -> Result<(), BoxError> {
         let Some(owner) = &self.owner else { return Ok(()) };
         let _guard = CommitWaitGuard::new(&self.lineage);

@@ -16,8 +16,8 @@ use std::{
 /// [`Storage::history`].
 ///
 /// It has an entry for each committed turn of a message, timer, result or alarm, and for each call that has
-/// had an effect. The entry is a part of that turn's commit. Reading needs only the database, so the key's
-/// owner may be anywhere, or gone.
+/// had an effect. The entry is a part of that turn's commit. Reading needs only the database, so it works
+/// even if no replica is serving the key.
 ///
 /// # Example
 /// ```
@@ -83,7 +83,7 @@ pub struct HistoryEntry<V> {
 }
 
 impl Storage {
-    /// Returns a handle to the history of the entity of type `E` with this key. This does not ask the
+    /// Returns a handle to the history of the entity of type `E` with this key. This does not query the
     /// database.
     #[must_use]
     pub fn history<E: Entity>(&self, key: impl AsRef<str>) -> History {
@@ -92,8 +92,8 @@ impl Storage {
 }
 
 impl History {
-    /// Reads the entries after the number `sequence`, the oldest first. Begin with 0, and go on with the
-    /// number of the last entry until a page is empty. A page has at most `limit` and 1,000 entries, and ends
+    /// Reads the entries after the number `sequence`, the oldest first. Start with 0, then pass the last
+    /// entry's number until a page is empty. A page has at most `limit` entries, capped at 1,000, and ends
     /// early after 1 MiB of values.
     ///
     /// With [`IgnoredAny`](serde::de::IgnoredAny) or `serde_json::Value` as `V`, any values can be read.

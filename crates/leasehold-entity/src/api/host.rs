@@ -30,7 +30,7 @@ use tokio::sync::watch;
 
 /// The upper bound of [`Host::keep_receipts`]. Without one, the time at which a receipt expires could
 /// overflow.
-const LONGEST_RECEIPT: Duration = Duration::from_hours(10 * 365 * 24);
+const MAX_RECEIPT_RETENTION: Duration = Duration::from_hours(10 * 365 * 24);
 /// How long the database and the kind of a replica that has crashed still count as those of its group. A
 /// group that moves to a new database must wait for this long.
 const ROSTER_TTL: Duration = Duration::from_secs(15);
@@ -105,7 +105,7 @@ impl<E: Entity> Host<E> {
     }
 
     /// How much memory the entities of this kind may use in this process. Default: 256 MiB. Idle entities
-    /// leave the memory when others need it for their work. If it is still full, further work waits.
+    /// are evicted when active ones need the memory. If that is not enough, further work waits.
     ///
     /// The use is estimated from the size of the JSON. An idle entity counts as its key and its JSON, and
     /// needs about 250 bytes beyond that. An entity with work counts as several times its JSON. While there
@@ -139,9 +139,9 @@ impl<E: Entity> Host<E> {
     }
 
     /// Keeps a [history](crate::History) of each key, whose entries expire after this time. Default: none.
-    /// From 1 s to 100 years. Set it on all replicas. An entry keeps the time with which it was written, and
-    /// never expires before an earlier one of its key. `leasehold entity keep-history` corrects the stored
-    /// entries.
+    /// From 1 s to 100 years. Set it on all replicas. An entry keeps the retention period with which it was
+    /// written, and never expires before an earlier one of its key. `leasehold entity keep-history` corrects
+    /// the stored entries.
     pub const fn keep_history(mut self, time: Duration) -> Self {
         self.settings.keep_history = Some(time);
         self
@@ -172,8 +172,8 @@ impl<E: Entity> Host<E> {
         self
     }
 
-    /// Lets these entities [start](crate::Turn::start) tasks of the type `T`. Keep this while rows have such
-    /// tasks.
+    /// Lets these entities [start](crate::Turn::start) tasks of the type `T`. Keep the type registered for as
+    /// long as such tasks are stored.
     pub fn task<T: Task<Entity = E>>(mut self) -> Self {
         if self.tasks.iter().all(|task| task.type_id != TypeId::of::<T>()) {
             self.tasks.push(TaskEntry::of::<T>());
@@ -204,9 +204,9 @@ impl<E: Entity> Host<E> {
     /// deploy. No row is moved. Callers of the former group follow the kind, and their subscriptions get a
     /// gap. Callers of release 0.1.6 and earlier fail.
     ///
-    /// If the former group is fit, [`serve`](Self::serve) waits up to 5 s until this one is fit too, and
-    /// another process has reached this replica. Otherwise the replica starts without the kind, sends its
-    /// callers on, and takes the kind as soon as both hold.
+    /// If the former group is *fit* (able to serve), [`serve`](Self::serve) waits up to 5 s until this one is
+    /// fit too, and another process has reached this replica. Otherwise the replica starts without the kind,
+    /// redirects its callers, and takes over as soon as both conditions hold.
     ///
     /// The former group can commit nothing while this one has the kind. If this group loses its last replica,
     /// running replicas of the former one take the kind back, unless they are of release 0.1.6 or earlier.
@@ -219,8 +219,8 @@ impl<E: Entity> Host<E> {
 
     /// Joins the group, and serves the entities of the shards that this replica leads. The number of shards
     /// must be a power of two. A kind belongs to the first group that serves it, and each kind needs a group
-    /// of its own. A group that another has [replaced](Self::replacing) still starts, and sends its callers
-    /// on.
+    /// of its own. A group that another has [replaced](Self::replacing) still starts, and redirects its
+    /// callers.
     ///
     /// The group's warm-up is replaced by a check of the database.
     ///
@@ -370,7 +370,7 @@ fn check_settings(settings: &Settings, shards: &ShardsBuilder) -> Result<Layout,
     if settings.max_failures == 0 || settings.max_running_tasks == 0 {
         return refuse("`max_failures` and `max_running_tasks` must not be zero".into());
     }
-    if !(KEEP_RECEIPT..=LONGEST_RECEIPT).contains(&settings.keep_receipts) {
+    if !(KEEP_RECEIPT..=MAX_RECEIPT_RETENTION).contains(&settings.keep_receipts) {
         return refuse(format!(
             "`keep_receipts` is {:?}, but must be from 5 minutes to 10 years",
             settings.keep_receipts
@@ -414,7 +414,7 @@ async fn announce(
     let database = storage.database();
     let group = layout.name();
     let id = database.id().await.map_err(StorageError::from)?;
-    let database_entry = match agree(node, format!("{group}/database"), &id).await? {
+    let database_entry = match announce_and_compare(node, format!("{group}/database"), &id).await? {
         Agreement::Reached(entry) => entry,
         Agreement::Conflict(_) => {
             let why = format!(
@@ -427,7 +427,7 @@ async fn announce(
         }
     };
     let printable_kind = kind.replace(char::is_control, "?");
-    let kind_entry = match agree(node, format!("{group}/kind"), &printable_kind).await? {
+    let kind_entry = match announce_and_compare(node, format!("{group}/kind"), &printable_kind).await? {
         Agreement::Reached(entry) => entry,
         Agreement::Conflict(other) => {
             let why = format!(
@@ -453,7 +453,7 @@ enum Agreement {
 }
 
 /// Enters `value` into a roster, in the place of a replica id, and compares it with the first entry.
-async fn agree(node: &Node, roster: String, value: &str) -> Result<Agreement, NetworkError> {
+async fn announce_and_compare(node: &Node, roster: String, value: &str) -> Result<Agreement, NetworkError> {
     let name = LeaseName::new(roster)?;
     let value = ReplicaId::from_stored(value)?;
     let candidacy =

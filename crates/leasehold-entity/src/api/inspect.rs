@@ -1,5 +1,5 @@
-//! A serializer that finds two things which JSON does not show: options that are written as `null`, and which
-//! object keys are the names of fields or variants.
+//! A serializer that finds two things which JSON does not show: `Some` values that are written as `null`, and
+//! which object keys are the names of fields or variants.
 
 use serde::{Serialize, Serializer, ser};
 use serde_json::Error;
@@ -127,6 +127,7 @@ impl<F: FnMut(Name)> Serializer for &mut Inspector<F> {
         Ok(false)
     }
 
+    /// Overridden to avoid formatting the value: a string is never `null`.
     fn collect_str<T: Display + ?Sized>(self, _: &T) -> Result<IsNull, Error> {
         Ok(false)
     }

@@ -1,4 +1,4 @@
-//! Reads and writes the JSON of stored values. Each new JSON is parsed again before it is stored, so that a
+//! Reads and writes the JSON of stored values. New JSON is parsed back before it is stored, so that a
 //! program never commits a value that it cannot load.
 
 use super::inspect;
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use leasehold_service::{Reason, extension::decode};
 use serde::{Serialize, de::DeserializeOwned};
 
-/// The first size of a buffer for JSON whose length is unknown, as in `serde_json::to_vec`.
+/// The initial capacity of a buffer for JSON whose length is unknown, as in `serde_json::to_vec`.
 pub(crate) const FIRST_CAPACITY: usize = 128;
 
 /// Parses JSON. The error quotes nothing of the input, so it is safe to log.
@@ -66,6 +66,7 @@ pub(crate) fn round_trip_if_changed<T: Serialize + DeserializeOwned>(
     Ok(Some((json.into_boxed_slice().into(), read_back)))
 }
 
+/// Fails if `bytes` exceeds [`MAX_JSON_BYTES`]. `what` names the value in the error.
 pub(crate) fn check_size(what: &str, bytes: usize) -> Result<(), String> {
     if bytes > MAX_JSON_BYTES {
         return Err(format!("the {what} has {bytes} bytes as JSON, but may have {MAX_JSON_BYTES}"));

@@ -44,8 +44,8 @@ pub(super) struct CarriedOver<'b> {
 
 /// Copies the `blanks` of `rewrite.stored` into `rewrite.after`.
 ///
-/// `ignores` must return whether the program can read a JSON, and ignores the given number of blanks in it.
-/// The check is needed because a parent may have become another enum variant, which reads or rejects the
+/// `ignores(json, count)` must return whether the program can read `json` and ignores all `count` blanks in
+/// it. The check is needed because a parent may have become another enum variant, which reads or rejects the
 /// field.
 pub(super) fn carry_over<'b>(
     rewrite: Rewrite<'_>,
@@ -56,10 +56,10 @@ pub(super) fn carry_over<'b>(
     else {
         return CarriedOver { json: rewrite.after.to_vec(), lost: blanks.iter().collect() };
     };
-    let reading =
-        Reading { stored, blanks: blanks.iter().map(|blank| (blank.parent, &*blank.name)).collect() };
-    let stored_to_before = follow(stored, before, |old, new| reading.pairs(old, new));
-    let before_to_after = follow(before, after, pairs_of_change);
+    let round_trip =
+        RoundTrip { stored, blanks: blanks.iter().map(|blank| (blank.parent, &*blank.name)).collect() };
+    let stored_to_before = track_objects(stored, before, |old, new| round_trip.pairs(old, new));
+    let before_to_after = track_objects(before, after, pair_across_change);
 
     let mut placed = Vec::new();
     let mut lost = Vec::new();
@@ -120,7 +120,7 @@ pub(super) fn marked_field(name: &str, json: &str) -> String {
 }
 
 /// Maps the offset of each object in `earlier` to the object in `later` that it has become.
-fn follow<'a>(
+fn track_objects<'a>(
     earlier: &'a str,
     later: &'a str,
     pairs_within: impl Fn(&'a str, &'a str) -> Pairs<'a>,
@@ -141,7 +141,7 @@ fn follow<'a>(
 }
 
 /// Pairs the fields or elements of a value before a change with those after it.
-fn pairs_of_change<'a>(old: &'a str, new: &'a str) -> Pairs<'a> {
+fn pair_across_change<'a>(old: &'a str, new: &'a str) -> Pairs<'a> {
     if old.starts_with('{') {
         return take_same_names(&mut fields(old), &mut fields(new));
     }
@@ -160,8 +160,8 @@ fn pairs_of_change<'a>(old: &'a str, new: &'a str) -> Pairs<'a> {
 }
 
 /// Pairs the elements of a list that works like a map. A *key* is a part, such as an id, that tells the
-/// elements of each list apart, and finds a partner for all of the shorter one. An amount can do that by
-/// chance, so all keys must agree, and must leave the order as it is.
+/// elements of each list apart, and finds a partner for all of the shorter one. A field such as an amount can
+/// qualify by chance, so all keys must agree, and must leave the order as it is.
 fn pair_by_key<'a>(old: &[&'a str], new: &[&'a str]) -> Option<Pairs<'a>> {
     let mut pairings = BTreeSet::new();
     let mut level = vec![[old, new].concat()];
@@ -205,13 +205,13 @@ fn pair_positions(old: &[&str], new: &[&str]) -> Option<Vec<(usize, usize)>> {
 }
 
 /// The step from the stored JSON to what the program writes for it.
-struct Reading<'a> {
+struct RoundTrip<'a> {
     stored: &'a str,
     /// The parent and the name of each blank.
     blanks: HashSet<(usize, &'a str)>,
 }
 
-impl Reading<'_> {
+impl RoundTrip<'_> {
     /// Pairs the fields or elements of a stored value with those that the program writes for it.
     fn pairs<'a>(&self, old: &'a str, new: &'a str) -> Pairs<'a> {
         if old.starts_with('{') { self.pair_fields(old, new) } else { self.pair_elements(old, new) }
@@ -300,8 +300,8 @@ fn take_same_names<'a>(
     pairs
 }
 
-/// Pairs the elements with equal hashes, in their order. If one of several equals is gone, nothing shows
-/// which, so none is paired.
+/// Pairs the elements with equal hashes, in their order. If one of several duplicates was removed, there is
+/// no way to tell which, so none of them is paired.
 fn pair_equals<'a>(
     old: &[&'a str],
     new: &[&'a str],

@@ -26,7 +26,7 @@ const STORE_SCHEMES: [&str; 12] = [
     "kubernetes",
     "s3",
 ];
-/// To these stores, a single word before the `@` is the password.
+/// For these stores, a login (the text before the `@`) without a colon is a password, not a user name.
 const SCHEMES_WITHOUT_USER: [&str; 4] = ["redis", "valkey", "unix", "consul"];
 /// These stores take no login in their address, and their paths may contain anything.
 const SCHEMES_WITHOUT_LOGIN: [&str; 2] = ["s3", "kubernetes"];
@@ -35,8 +35,8 @@ const REDIS_SCHEMES: [&str; 3] = ["redis", "valkey", "unix"];
 /// In the address of a store, a parameter whose name ends with one of these is a secret.
 const SECRET_SUFFIXES: [&str; 4] = ["password", "pass", "secret", "token"];
 
-/// Returns the text with `***` in place of the password of each address in it. It is borrowed if there is
-/// none.
+/// Returns the text with `***` in place of the password of each address in it. The result is borrowed if
+/// there is nothing to mask.
 ///
 /// A password is recognized in `SCHEME://USER:PASSWORD@HOST`, in a URL's parameter `password`, and after
 /// `password=` in a connection string. In the address of a store, the parameters `pass`, `secret` and `token`
@@ -46,8 +46,8 @@ pub fn masked(text: &str) -> Cow<'_, str> {
     mask(text, find_passwords(text, has_pairs(text)))
 }
 
-/// Like [`masked`], for one line of a longer text. Other lines may have the other pairs of a connection
-/// string.
+/// Like [`masked`], for one line of a longer text. A connection string may span lines, so a lone `password=`
+/// is enough to mask the rest of the line.
 #[doc(hidden)]
 #[must_use]
 pub fn masked_line(line: &str) -> Cow<'_, str> {
@@ -135,11 +135,11 @@ fn collect_from_address(text: &str, colon: usize, ranges: &mut Vec<Range<usize>>
 }
 
 fn is_store(scheme: &str) -> bool {
-    is_one_of(scheme, &STORE_SCHEMES)
+    scheme_matches(scheme, &STORE_SCHEMES)
 }
 
 /// Returns whether `scheme` contains one of the names, so that variants such as `rediss` match too.
-fn is_one_of(scheme: &str, stores: &[&str]) -> bool {
+fn scheme_matches(scheme: &str, stores: &[&str]) -> bool {
     stores.iter().any(|store| scheme.contains(store))
 }
 
@@ -147,7 +147,7 @@ fn is_one_of(scheme: &str, stores: &[&str]) -> bool {
 /// even if it looks like a port, a path or a fragment.
 fn find_in_store_login(scheme: &str, rest: &str) -> Option<Range<usize>> {
     let is_socket_path = scheme.contains("unix") && rest.starts_with('/');
-    if is_one_of(scheme, &SCHEMES_WITHOUT_LOGIN) || is_socket_path {
+    if scheme_matches(scheme, &SCHEMES_WITHOUT_LOGIN) || is_socket_path {
         return None;
     }
 
@@ -158,14 +158,14 @@ fn find_in_store_login(scheme: &str, rest: &str) -> Option<Range<usize>> {
 
     // For Redis, a slash ends the login. If the text before it can only be a list of hosts, it is not a
     // mistyped password.
-    let are_hosts = |(hosts, _): (&str, &str)| !hosts.contains(':') || hosts.contains([',', '[']);
-    if is_one_of(scheme, &REDIS_SCHEMES) && login.split_once('/').is_some_and(are_hosts) {
+    let starts_with_host_list = |(hosts, _): (&str, &str)| !hosts.contains(':') || hosts.contains([',', '[']);
+    if scheme_matches(scheme, &REDIS_SCHEMES) && login.split_once('/').is_some_and(starts_with_host_list) {
         return None;
     }
 
     let start = match login.find(':') {
         Some(colon) => colon + 1,
-        None if is_one_of(scheme, &SCHEMES_WITHOUT_USER) => 0,
+        None if scheme_matches(scheme, &SCHEMES_WITHOUT_USER) => 0,
         None => return None,
     };
     Some(start..login.len())
@@ -192,7 +192,7 @@ fn find_in_authority(scheme: &str, rest: &str) -> Option<Range<usize>> {
         // An image digest is not a host: `docker://image:tag@sha256:…`
         Some(_) if authority[at..].starts_with("@sha256:") => return None,
         Some(colon) => colon + 1,
-        None if is_one_of(scheme, &SCHEMES_WITHOUT_USER) => 0,
+        None if scheme_matches(scheme, &SCHEMES_WITHOUT_USER) => 0,
         None => return None,
     };
     // What looks like the host may be the middle of a password, so for a store take the last `@`.

@@ -38,7 +38,7 @@ pub enum EncodeError {
 
 crate::debug_as_message!(EncodeError);
 
-/// There is a note, but it could not be read as asked. This error contains the whole note.
+/// A note exists, but could not be decoded as the requested type and version.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the note left under fence {} ({} bytes) cannot be read: {fault}", .note.from(), .note.bytes().len())]
 pub struct UnreadableNote {
@@ -52,14 +52,14 @@ crate::debug_as_message!(UnreadableNote);
 
 /// Why a note cannot be read.
 ///
-/// The contents of the note are not shown, because they may not belong in a log.
+/// The contents of the note are not shown, because they may be sensitive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NoteFault {
     /// The note is plain bytes, or is damaged.
     #[error("it is not a typed note; its writer left plain bytes, or the note is damaged")]
     Untyped,
-    /// The note has another version of the schema.
+    /// The note's schema version differs from the requested one.
     #[error("it has schema version {found}, but version {wanted} was requested")]
     Version {
         /// The version of the note.
@@ -94,7 +94,7 @@ impl Note {
         Ok(Self::new(from, bytes)?)
     }
 
-    /// Returns the version of the schema. `None` if the note is plain bytes.
+    /// Returns the version of the schema. `None` if the note is plain bytes or is damaged.
     #[must_use]
     pub fn version(&self) -> Option<u32> {
         if !self.bytes().starts_with(TYPED_PREFIX) {

@@ -4,7 +4,7 @@
 use super::{TimetableError, expression, interval};
 use std::time::Duration;
 
-/// The range of a field's values, and their names, beginning with that of `first`.
+/// The values of a cron field, `first..=last`. If they have names, `names[0]` stands for `first`.
 struct FieldValues {
     first: u32,
     last: u32,
@@ -130,15 +130,15 @@ impl FieldValues {
     fn rewrite_field(&self, field: &str) -> String {
         let parts: Vec<_> = field
             .split(',')
-            .map(|part| self.to_plain_range(part).unwrap_or_else(|| part.to_owned()))
+            .map(|part| self.to_plain_ranges(part).unwrap_or_else(|| part.to_owned()))
             .collect();
         parts.join(",")
     }
 
     /// Rewrites `5/15`, or a range that wraps around, as plain ranges. Returns `None` for anything else.
-    fn to_plain_range(&self, part: &str) -> Option<String> {
+    fn to_plain_ranges(&self, part: &str) -> Option<String> {
         if let Some(rest) = part.strip_prefix('+') {
-            return Some(format!("+{}", self.to_plain_range(rest)?));
+            return Some(format!("+{}", self.to_plain_ranges(rest)?));
         }
 
         let Self { first, last, .. } = *self;
@@ -193,9 +193,9 @@ pub(super) fn ambiguity(standard: &[&str], original_text: &str) -> Option<&'stat
     }
 
     // Six fields such as `30 2 * * * *` may be meant as the five classic ones, followed by a year.
-    let may_end_in_years =
+    let may_have_year_field =
         fields.len() == FIELDS.len() && hour == "*" && weekday == "*" && !minute.starts_with('*');
-    if may_end_in_years && expression::parse(&standard[..CLASSIC_FIELD_COUNT].join(" ")).is_ok() {
+    if may_have_year_field && expression::parse(&standard[..CLASSIC_FIELD_COUNT].join(" ")).is_ok() {
         return Some(
             "the first of six fields is the second, while in supercronic the last is the year; for that, leave the last one out",
         );

@@ -1,11 +1,11 @@
-//! Errors of timetables.
+//! The error returned for an invalid timetable.
 
 use std::time::Duration;
 
 /// How much of an invalid text an error quotes.
 const MAX_QUOTED_CHARS: usize = 80;
 
-/// Why a timetable is not valid. Quoted texts are cut after 80 characters.
+/// Why a timetable is not valid. Quoted input is truncated to 80 characters.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TimetableError {
@@ -17,7 +17,7 @@ pub enum TimetableError {
         /// The problem, and what is allowed.
         problem: String,
     },
-    /// The time zone is missing, or is only "the local one".
+    /// The time zone is missing, or refers to the host's zone, as `local` does.
     #[error(
         "a cron expression needs a named time zone, such as Europe/Berlin or UTC: the local time zone may differ between replicas"
     )]

@@ -21,7 +21,7 @@ const NICKNAMES: [(&str, &str); 7] = [
 ];
 
 /// Describes one field of an expression, for validation and error messages.
-struct Field {
+struct FieldSpec {
     name: &'static str,
     /// The allowed values, as an error message lists them.
     values: &'static str,
@@ -29,13 +29,13 @@ struct Field {
     count: u8,
 }
 
-const FIELDS: [Field; 6] = [
-    Field { name: "second", values: "0 to 59", count: 60 },
-    Field { name: "minute", values: "0 to 59", count: 60 },
-    Field { name: "hour", values: "0 to 23", count: 24 },
-    Field { name: "day of the month", values: "1 to 31, L, LW or 15W", count: 31 },
-    Field { name: "month", values: "1 to 12 or JAN to DEC", count: 12 },
-    Field { name: "day of the week", values: "0 to 7 or SUN to SAT, FRI#2 or FRIL", count: 7 },
+const FIELDS: [FieldSpec; 6] = [
+    FieldSpec { name: "second", values: "0 to 59", count: 60 },
+    FieldSpec { name: "minute", values: "0 to 59", count: 60 },
+    FieldSpec { name: "hour", values: "0 to 23", count: 24 },
+    FieldSpec { name: "day of the month", values: "1 to 31, L, LW or 15W", count: 31 },
+    FieldSpec { name: "month", values: "1 to 12 or JAN to DEC", count: 12 },
+    FieldSpec { name: "day of the week", values: "0 to 7 or SUN to SAT, FRI#2 or FRIL", count: 7 },
 ];
 
 /// Parses an expression of five or six fields, or an `@` name. An expression that never matches is an error.
@@ -48,7 +48,7 @@ pub(super) fn parse(expression: &str) -> Result<Cron, TimetableError> {
     let fields: Vec<&str> =
         expand_nickname(expression.trim_ascii()).map_err(invalid)?.split_ascii_whitespace().collect();
     let [_second, without_second @ ..] = &FIELDS;
-    let kinds = match fields.len() {
+    let specs = match fields.len() {
         5 => without_second.as_slice(),
         6 => FIELDS.as_slice(),
         7 => return Err(invalid("its seventh field is the year, which can only be *".into())),
@@ -62,12 +62,12 @@ pub(super) fn parse(expression: &str) -> Result<Cron, TimetableError> {
 
     let parser =
         CronParser::builder().year(Year::Disallowed).fixed_time_rule(FixedTimeRule::NoWildcard).build();
-    for (index, (text, kind)) in fields.iter().zip(kinds).enumerate() {
+    for (index, (text, spec)) in fields.iter().zip(specs).enumerate() {
         // `croner` does not report which field is wrong, so each field is parsed alone.
         let mut probe_fields = vec!["*"; fields.len()];
         probe_fields[index] = text;
-        if !kind.allows(text) || parser.parse(&probe_fields.join(" ")).is_err() {
-            let Field { name, values, count } = kind;
+        if !spec.allows(text) || parser.parse(&probe_fields.join(" ")).is_err() {
+            let FieldSpec { name, values, count } = spec;
             return Err(invalid(format!(
                 "its {name} is {text:?}, but must be {values}; a range (1-5), a step (*/2, 1-5/2) of at most {count}, \
                  a list with commas, or * for all"
@@ -106,9 +106,9 @@ fn expand_nickname(expression: &str) -> Result<&str, String> {
     Err(format!("an expression that begins with @ must be one of {names}, or @every with an interval"))
 }
 
-impl Field {
-    /// Returns `false` for what `croner` would accept but misread: `ſun` as `SUN`, `15W3` as `15W`, `5#2L` as
-    /// `5L`, and `*/90` minutes as an hour.
+impl FieldSpec {
+    /// Returns `false` for what `croner` would accept but misread: `ſun` (with a Unicode long s) as `SUN`,
+    /// `15W3` as `15W`, `5#2L` as `5L`, and `*/90` minutes as an hour.
     fn allows(&self, text: &str) -> bool {
         text.is_ascii() && text.split(',').all(|part| self.allows_part(part))
     }

@@ -26,21 +26,21 @@ impl Interval {
 
     /// Returns the first slot after `after`.
     pub(super) fn next(self, after: Timestamp) -> Option<Timestamp> {
-        Timestamp::from_second(self.latest_second(after) + self.seconds).ok()
+        Timestamp::from_second(self.latest_slot_secs(after) + self.seconds).ok()
     }
 
     /// Returns the last slot that is not later than `until`.
     pub(super) fn latest(self, until: Timestamp) -> Option<Timestamp> {
-        Timestamp::from_second(self.latest_second(until)).ok()
+        Timestamp::from_second(self.latest_slot_secs(until)).ok()
     }
 
     /// Returns the number of slots later than `after` and not later than `until`.
     pub(super) fn count(self, after: Timestamp, until: Timestamp) -> u64 {
-        ((self.latest_second(until) - self.latest_second(after)) / self.seconds).unsigned_abs()
+        ((self.latest_slot_secs(until) - self.latest_slot_secs(after)) / self.seconds).unsigned_abs()
     }
 
     /// Rounds `until` down to a slot, and returns its Unix time.
-    fn latest_second(self, until: Timestamp) -> i64 {
+    fn latest_slot_secs(self, until: Timestamp) -> i64 {
         until.as_second().div_euclid(self.seconds) * self.seconds
     }
 }
@@ -48,11 +48,11 @@ impl Interval {
 impl fmt::Display for Interval {
     /// Writes the interval like `1h30m`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut left = self.seconds.unsigned_abs();
+        let mut remaining_secs = self.seconds.unsigned_abs();
         for (unit, unit_secs) in UNITS {
-            if left >= unit_secs {
-                write!(f, "{}{unit}", left / unit_secs)?;
-                left %= unit_secs;
+            if remaining_secs >= unit_secs {
+                write!(f, "{}{unit}", remaining_secs / unit_secs)?;
+                remaining_secs %= unit_secs;
             }
         }
         Ok(())

@@ -14,15 +14,15 @@ use jiff::{
 
 const SECOND: SignedDuration = SignedDuration::from_secs(1);
 
-// Whether a search of `croner` may return the time at which it starts.
+// Values for `croner`'s `inclusive` argument: whether a search may return its start time.
 const INCLUSIVE: bool = true;
 const EXCLUSIVE: bool = false;
 
 /// A cron expression with its time zone.
 ///
-/// `croner` searches only the calendar, which has no daylight saving time. This type maps its results to real
-/// time, by the same rule for all zones and in both directions. `croner`'s own search through a time zone
-/// misses `30 23 * * SAT` in Nuuk, where the gap is the last hour of a Saturday.
+/// `croner` is only given civil datetimes, which have no time zone. This type maps its results to timestamps,
+/// by the same rule for all zones and in both directions. `croner`'s own search through a time zone misses
+/// `30 23 * * SAT` in Nuuk, where the gap is the last hour of a Saturday.
 pub(super) struct ZonedCron {
     cron: Cron,
     pub(super) zone: TimeZone,

@@ -12,8 +12,8 @@ const BACKOFF_CAP: Duration = Duration::from_millis(500);
 
 /// When to reconnect after a connection was lost.
 ///
-/// The pauses grow from 50 to 500 ms, with jitter, so that clients of the same server do not return together.
-/// The first retry after a loss is immediate, but only if it is urgent.
+/// The pauses grow from 50 to 500 ms, with jitter, so that clients of the same server do not reconnect at the
+/// same time. The caller can request an immediate first retry: see [`Self::lost`].
 #[derive(Debug)]
 pub struct Retry {
     backoff: Backoff,
@@ -48,8 +48,8 @@ impl Retry {
         self.due = Some(now() + self.backoff.next_delay());
     }
 
-    /// Records that an attempt succeeded. Until [`Self::lasted`], a further loss is not retried immediately:
-    /// a server that closes each new connection would otherwise be asked in a hot loop.
+    /// Records that an attempt succeeded. Until [`Self::lasted`] is called, another loss is not retried
+    /// immediately: a server that closes each new connection would otherwise cause a tight reconnect loop.
     pub const fn done(&mut self) {
         self.due = None;
     }
@@ -60,7 +60,7 @@ impl Retry {
         self.backoff.reset();
     }
 
-    /// Returns when to retry; `None` if nothing was lost.
+    /// Returns when to retry; `None` if no retry is pending.
     #[must_use]
     pub const fn due(&self) -> Option<Instant> {
         self.due
@@ -94,24 +94,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_urgent_try_is_at_once_and_the_next_only_after_calm() {
+    fn retry_is_immediate_only_if_urgent_and_stable() {
         let mut retry = Retry::new();
         assert!(retry.due().is_none());
-        let mut is_at_once = |after: fn(&mut Retry), is_urgent| {
+        let mut is_immediate = |setup: fn(&mut Retry), is_urgent| {
             retry.done();
-            after(&mut retry);
+            setup(&mut retry);
             let at = now();
             retry.lost(is_urgent);
             retry.due().unwrap() - at < BACKOFF_BASE / 2
         };
-        assert!(is_at_once(|_| {}, true));
-        assert!(!is_at_once(|_| {}, true), "it had not lasted");
-        assert!(is_at_once(Retry::lasted, true));
-        assert!(!is_at_once(Retry::lasted, false), "nobody is in a hurry");
+        assert!(is_immediate(|_| {}, true));
+        assert!(!is_immediate(|_| {}, true), "it had not lasted");
+        assert!(is_immediate(Retry::lasted, true));
+        assert!(!is_immediate(Retry::lasted, false), "nobody is in a hurry");
     }
 
     #[test]
-    fn a_loss_that_is_told_again_does_not_put_off_what_is_due() {
+    fn repeated_loss_does_not_postpone_pending_retry() {
         let mut retry = Retry::new();
         retry.failed();
         let due = retry.due();
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_grow_and_differ_from_those_of_others() {
+    fn pauses_grow_with_jitter() {
         let pauses = || {
             let mut retry = Retry::new();
             let pause = |_| {
@@ -130,9 +130,9 @@ mod tests {
             };
             (0..10).map(pause).collect::<Vec<_>>()
         };
-        let (ours, theirs) = (pauses(), pauses());
-        assert!(ours[9] >= BACKOFF_CAP / 2 && ours[0] < ours[9]);
+        let (client_a, client_b) = (pauses(), pauses());
+        assert!(client_a[9] >= BACKOFF_CAP / 2 && client_a[0] < client_a[9]);
         let differ = |(a, b): (&Duration, &Duration)| a.abs_diff(*b) > Duration::from_millis(1);
-        assert!(ours.iter().zip(&theirs).any(differ));
+        assert!(client_a.iter().zip(&client_b).any(differ));
     }
 }

@@ -1,5 +1,6 @@
 //! Reads the boot clock of each operating system.
 
+/// Uses `CLOCK_BOOTTIME` on Linux and Android, where `CLOCK_MONOTONIC` stops during suspend.
 #[cfg(unix)]
 pub(super) fn nanos_since_boot() -> u64 {
     #[cfg(any(target_os = "linux", target_os = "android"))]
@@ -11,8 +12,8 @@ pub(super) fn nanos_since_boot() -> u64 {
     (time.tv_sec as u64).saturating_mul(1_000_000_000).saturating_add(time.tv_nsec as u64)
 }
 
-/// The performance counter is the same for all processes, and includes standby and hibernation. `Instant`
-/// reads the same counter, but hides its value.
+/// Reads the performance counter, which is the same for all processes, and includes standby and hibernation.
+/// `Instant` reads the same counter, but hides its value.
 #[cfg(windows)]
 pub(super) fn nanos_since_boot() -> u64 {
     const NEVER_FAILS: &str = "every supported version of Windows has a performance counter";

@@ -16,7 +16,7 @@ pub trait WallClock: Send + Sync + fmt::Debug + 'static {
     fn time(&self) -> SystemTime;
 }
 
-/// The time of day of the operating system.
+/// The operating system's wall clock.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SystemWallClock;
 
@@ -27,13 +27,13 @@ impl WallClock for SystemWallClock {
     }
 }
 
-/// A time of day for tests. It follows tokio's clock, paused or not, and can be set. Clones share the same
+/// A wall clock for tests. It follows tokio's clock, paused or not, and can be set. Clones share the same
 /// time.
 #[derive(Debug, Clone)]
 pub struct TestWallClock {
-    /// The time of day at the instant `since`.
+    /// The time of day at the instant `started_at`.
     start: SystemTime,
-    since: Instant,
+    started_at: Instant,
     /// The sum of all adjustments in milliseconds; negative if the clock was set back.
     offset_ms: Arc<AtomicI64>,
 }
@@ -42,10 +42,10 @@ impl TestWallClock {
     /// Creates a clock that now shows `start`.
     #[must_use]
     pub fn starting_at(start: SystemTime) -> Self {
-        Self { start, since: Instant::now(), offset_ms: Arc::default() }
+        Self { start, started_at: Instant::now(), offset_ms: Arc::default() }
     }
 
-    /// Returns a clock that shows the same time but is set separately, like that of another host.
+    /// Returns a clock that shows the same time but is adjusted independently, like that of another host.
     #[must_use]
     pub fn apart(&self) -> Self {
         Self { offset_ms: Arc::new(AtomicI64::new(self.offset_ms.load(Ordering::SeqCst))), ..self.clone() }
@@ -59,7 +59,7 @@ impl TestWallClock {
 
 impl WallClock for TestWallClock {
     fn time(&self) -> SystemTime {
-        let base_time = self.start + self.since.elapsed();
+        let base_time = self.start + self.started_at.elapsed();
         let offset_ms = self.offset_ms.load(Ordering::SeqCst);
         let offset = Duration::from_millis(offset_ms.unsigned_abs());
         if offset_ms < 0 { base_time - offset } else { base_time + offset }
