@@ -1,12 +1,12 @@
-//! Resolves the settings that AWS tools read. The address takes precedence, then the environment, then the
-//! profile.
+//! Resolves the settings that AWS tools read. The store's `s3://` address takes precedence, then the
+//! environment, then the profile.
 
 mod credentials;
 mod profile;
 mod source;
 
 use crate::{config::Config, wire::Wire};
-use credentials::{Cached, ExplainingProvider};
+use credentials::{CachingProvider, ExplainingProvider};
 use http::Uri;
 use leasehold_core::{
     StoreErrorKind,
@@ -42,11 +42,11 @@ impl Aws {
 
         let is_signed =
             config.is_signed && !from_env(Key::SkipSignature).is_some_and(|value| is_true(&value));
-        let has_credentials = names_credentials(&env_settings);
+        let has_env_credentials = env_has_credentials(&env_settings);
 
         // An unreadable profile is an error only if the address names it, or if it must supply the
         // credentials.
-        let needs_profile = config.profile.is_some() || (is_signed && !has_credentials);
+        let needs_profile = config.profile.is_some() || (is_signed && !has_env_credentials);
         let profile = match Profile::select(config.profile.clone()) {
             Err(_) if !needs_profile => Profile::default(),
             profile => profile?,
@@ -87,7 +87,7 @@ impl Aws {
 
         // Without other credentials, a container's endpoint takes precedence over the host's role.
         let is_host_role_fallback =
-            is_signed && !has_credentials && from_env(Key::ContainerCredentialsRelativeUri).is_none();
+            is_signed && !has_env_credentials && from_env(Key::ContainerCredentialsRelativeUri).is_none();
         if source.is_none() && is_host_role_fallback {
             source = fallback_source(&profile)?;
         }
@@ -104,7 +104,7 @@ impl Aws {
     /// Creates a provider of credentials with an empty cache.
     pub(crate) fn credentials(&self, wire: Wire) -> object_store::Result<AwsCredentialProvider> {
         if let Some(source) = self.source.clone() {
-            return Ok(Arc::new(Cached::new(source, wire)));
+            return Ok(Arc::new(CachingProvider::new(source, wire)));
         }
         let client = self.builder.clone().with_http_connector(wire).build()?;
         Ok(Arc::new(ExplainingProvider::new(client.credentials().clone(), self.is_host_role_fallback)))
@@ -121,7 +121,7 @@ fn is_enabled(profile: &Profile, name: &str) -> bool {
 }
 
 /// Whether the environment names access keys or a web identity.
-fn names_credentials(env_settings: &AmazonS3Builder) -> bool {
+fn env_has_credentials(env_settings: &AmazonS3Builder) -> bool {
     let is_set = |key| env_settings.get_config_value(&key).is_some();
     let has_keys = is_set(Key::AccessKeyId) || is_set(Key::SecretAccessKey);
     let has_web_identity = is_set(Key::WebIdentityTokenFile) && is_set(Key::RoleArn);
@@ -222,7 +222,11 @@ fn builder_from_env() -> Result<AmazonS3Builder, StoreErrorKind> {
 }
 
 /// Returns the profile's endpoint, if the user has chosen that profile for this store. Versions up to 0.1.1
-/// read no profile and connected to Amazon, so using any other endpoint would move the leases.
+/// ignored profiles and connected to Amazon, so adopting the endpoint implicitly would move the leases to
+/// another service.
+///
+/// An endpoint that was not chosen is an error if the profile supplies the credentials. Otherwise it is
+/// ignored with a warning.
 fn profile_endpoint(
     profile: &Profile,
     config: &Config,
@@ -270,7 +274,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn amazon_gets_a_checksum_and_other_services_if_it_is_asked_for() {
+    fn checksum_is_default_for_amazon_and_opt_in_elsewhere() {
         let sends = |endpoint: &str, when| sends_checksum(endpoint.parse().ok().as_ref(), when);
         assert!(sends("", None) && sends("https://s3.eu-west-1.amazonaws.com", None));
         assert!(!sends("http://minio:9000", None) && sends("http://minio:9000", Some("WHEN_SUPPORTED")));

@@ -34,7 +34,7 @@ const TOMBSTONE_ID_BYTES: usize = 32;
 pub(crate) struct Bucket {
     /// The client for requests that may be retried.
     store: Arc<dyn ObjectStore>,
-    /// The client for conditional writes. Each is sent once, because the answer to a repetition says nothing
+    /// The client for conditional writes. Each is sent once, because the response to a retry says nothing
     /// about the first attempt.
     store_without_retries: Arc<dyn ObjectStore>,
     pub(crate) paths: Paths,
@@ -94,7 +94,7 @@ impl Bucket {
         self.wire.as_ref()?.time()
     }
 
-    /// Whether the service announced that it will delete our objects.
+    /// Whether a response has shown that a lifecycle rule will delete the store's objects.
     pub(crate) fn has_expiration_rule(&self) -> bool {
         self.wire.as_ref().is_some_and(Wire::has_expiration_rule)
     }
@@ -160,7 +160,8 @@ impl Bucket {
         put(&*self.store, &self.to_service_path(path).await?, body.into(), mode).await
     }
 
-    /// Replaces an object by a tombstone, on the condition that it has not changed. Returns whether it did.
+    /// Replaces an object by a tombstone, on the condition that it has not changed. Returns whether the
+    /// tombstone was written.
     ///
     /// Not every service can delete on a condition, and an unconditional delete could remove a later write of
     /// another process.
@@ -205,6 +206,7 @@ impl Bucket {
     /// Whether the bucket keeps old versions of objects.
     pub(crate) async fn is_versioned(&self) -> Result<bool, DriverError> {
         match self.store.head(&self.paths.probe()).await {
+            // S3 reports the version "null" for an object that was written without versioning.
             Ok(object) => Ok(object.version.is_some_and(|version| version != "null")),
             Err(error) if is_missing(&error) => Ok(false),
             Err(error) => Err(failure(&error).with_unknown(false)),
@@ -216,7 +218,7 @@ impl Bucket {
         meta.size == (TOMBSTONE_PREFIX.len() + TOMBSTONE_ID_BYTES) as u64
     }
 
-    /// Returns the key as the tools of the service show it.
+    /// Returns the full URL of the key's object, for error messages.
     pub(crate) fn name(&self, key: &Key) -> String {
         let bucket_url = self.address.strip_suffix(self.paths.prefix()).unwrap_or(&self.address);
         format!("{bucket_url}{}", self.paths.of(key))

@@ -1,4 +1,4 @@
-//! Remembers documents that were read, so that they are read again only after they have changed.
+//! Caches documents, so that a listing fetches only the objects that have changed.
 
 use crate::revision::condition;
 use leasehold_core::{
@@ -8,7 +8,7 @@ use leasehold_core::{
 use object_store::ObjectMeta;
 use std::{collections::HashMap, sync::Mutex};
 
-/// The largest number of documents that are remembered.
+/// The maximum number of cached documents.
 const CAPACITY: usize = 4_096;
 
 /// The last known document (the parsed content of an object) for each key.

@@ -11,7 +11,7 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-/// The largest number of changes that wait for the caller.
+/// How many changes are buffered before the polling task waits for the subscriber.
 const CHANNEL_CAPACITY: usize = 64;
 
 /// A subscription to the changes of a store in a bucket.
@@ -25,11 +25,12 @@ pub struct BucketChanges {
 }
 
 impl BucketChanges {
+    /// Creates a subscription with no topics, and spawns a task that polls `bucket` every `period`.
     pub(crate) fn of(bucket: Arc<Bucket>, period: Duration) -> Self {
         let watch_set = Arc::<Mutex<WatchSet>>::default();
         let (changes_tx, changes) = mpsc::channel(CHANNEL_CAPACITY);
-        // Polling runs in a task of its own, because the caller stops waiting for a change whenever it
-        // handles another event.
+        // Polling runs in a task of its own, because `next` must be cancel safe: the caller drops its future
+        // whenever it handles another event.
         let poller = tokio::spawn(run_polls(bucket.clone(), watch_set.clone(), period, changes_tx));
         Self { bucket, watch_set, changes, _poller: poller.into() }
     }

@@ -33,7 +33,7 @@ const MAX_RACE_DURATION: Duration = Duration::from_secs(3);
 /// failure is a timeout, where a retry would only delay the error.
 const QUICK_FAILURE_LIMIT: Duration = Duration::from_secs(1);
 
-/// How often a write of the probe object is retried after a quick failure.
+/// How many times a write of the probe object is retried after a quick failure.
 const PROBE_RETRIES: usize = 2;
 
 /// The message for a service on which a race had several winners.
@@ -86,10 +86,11 @@ pub(crate) async fn is_atomic(bucket: &Bucket) -> Result<bool, DriverError> {
     let started_at = Instant::now();
     for _ in 0..ROUNDS {
         let path = bucket.paths.scratch();
-        let has_passed = run_round(bucket, &path).await;
+        let round_result = run_round(bucket, &path).await;
         // A failed delete is harmless, because nothing reads the object.
         _ = bucket.delete(&path).await;
-        if !has_passed? {
+        let has_passed = round_result?;
+        if !has_passed {
             return Ok(false);
         }
         if started_at.elapsed() > MAX_RACE_DURATION {
@@ -103,7 +104,7 @@ pub(crate) async fn is_atomic(bucket: &Bucket) -> Result<bool, DriverError> {
 /// winners.
 async fn run_round(bucket: &Bucket, path: &Path) -> Result<bool, DriverError> {
     match &*race_writes(bucket, path, PutMode::Create).await? {
-        // The winner's answer was lost, so there is no revision for the second race.
+        // The winner's response was lost, so there is no revision for the second race.
         [] => Ok(true),
         [created] => {
             // A service that allows one write a second for each object refuses them all, so an error counts
@@ -116,17 +117,17 @@ async fn run_round(bucket: &Bucket, path: &Path) -> Result<bool, DriverError> {
 }
 
 /// Runs one race, and returns the revisions of the writes that succeeded. Fails only if all writes fail,
-/// because some services answer the losers with errors.
+/// because some services return errors to the losers.
 async fn race_writes(bucket: &Bucket, path: &Path, mode: PutMode) -> Result<Vec<Revision>, DriverError> {
     // The contents are random, because equal contents would have equal ETags.
     let write = |_| bucket.put(path, AttemptId::random().to_hex(), mode.clone());
-    let mut answers: FuturesUnordered<_> = (0..WRITERS).map(write).collect();
+    let mut writes: FuturesUnordered<_> = (0..WRITERS).map(write).collect();
 
     let mut failures = 0;
-    while let Some(answer) = answers.next().await {
-        match answer {
+    while let Some(result) = writes.next().await {
+        match result {
             Ok(Some(first)) => {
-                let others: Vec<_> = answers.take_until(sleep(STRAGGLER_TIMEOUT)).collect().await;
+                let others: Vec<_> = writes.take_until(sleep(STRAGGLER_TIMEOUT)).collect().await;
                 let other_winners = others.into_iter().filter_map(|result| result.ok().flatten());
                 return Ok(other_winners.chain([first]).collect());
             }
@@ -150,7 +151,7 @@ async fn put_probe(
     for _ in 0..PROBE_RETRIES {
         match bucket.put_with_retries(path, text, mode.clone()).await {
             Err(error) if error.is_unknown() && started_at.elapsed() < QUICK_FAILURE_LIMIT => {}
-            answer => return answer,
+            result => return result,
         }
     }
     bucket.put_with_retries(path, text, mode).await
@@ -161,14 +162,14 @@ async fn check_false_conditions(bucket: &Bucket, path: &Path) -> Result<(), Driv
     let write = |mode| put_probe(bucket, path, UNTESTED, mode);
     // Services compare either the ETag or the version, so both get a value that the object does not have.
     let impossible = UpdateVersion { e_tag: Some(format!("\"{:032}\"", 0)), version: Some("1".to_owned()) };
-    for is_first in [true, false] {
+    for is_first_pass in [true, false] {
         let update = PutMode::Update(impossible.clone());
         let (created, updated) = tokio::join!(write(PutMode::Create), write(update));
         match (created?, updated?) {
             (None, None) => return Ok(()),
             // The very first write creates the object. Some services ignore conditions if the object does not
             // exist. So a success proves a fault only in the second pass.
-            _ if is_first => {}
+            _ if is_first_pass => {}
             (_, Some(_)) => return Err(ignored_condition_error("If-Match")),
             (Some(_), None) => return Err(ignored_condition_error("If-None-Match")),
         }

@@ -17,7 +17,7 @@ pub const MAX_POLL: Duration = Duration::from_secs(50);
 /// The shortest TTL. A lease must outlast several requests, each of which may take a few hundred
 /// milliseconds.
 const MIN_TTL: Duration = Duration::from_secs(1);
-/// The poll interval of a store that sets none.
+/// The default interval between polls for changes.
 const DEFAULT_POLL: Duration = Duration::from_secs(5);
 /// S3's limit for the name of a bucket.
 const MAX_BUCKET_NAME_BYTES: usize = 63;
@@ -120,7 +120,7 @@ impl Config {
         Paths::new(self.prefix.clone())
     }
 
-    /// Returns the shortest ttl. A lease must not end before the next poll.
+    /// Returns the minimum TTL. A lease must not expire before the next poll.
     pub(crate) fn min_ttl(&self) -> Duration {
         self.poll.max(MIN_TTL)
     }

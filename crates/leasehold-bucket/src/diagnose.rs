@@ -1,9 +1,9 @@
-//! Finds conditions of a bucket that endanger leases.
+//! Checks a bucket for settings and faults that put leases at risk.
 
 use crate::{bucket::Bucket, conditions, config::Config};
 use leasehold_core::{Finding, Severity, StoreErrorKind, driver::DriverError};
 
-/// Returns the conditions that endanger leases, the worst first.
+/// Runs all checks and returns the findings, most severe first. The atomicity check writes temporary objects.
 pub(crate) async fn findings(bucket: &Bucket, config: &Config) -> Result<Vec<Finding>, DriverError> {
     let is_versioned = bucket.is_versioned().await?;
     let mut findings = Vec::new();

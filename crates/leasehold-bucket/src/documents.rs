@@ -35,14 +35,14 @@ const MAX_CLOCK_SKEW: Duration = Duration::from_secs(30);
 /// The pause before a notification of a message is sent again.
 const NOTIFY_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The client's backoff between retries. Its retries are few and quick, because callers have little time,
-/// and repeat requests by themselves.
+/// The client's backoff between retries. Its retries are few and quick, because callers have short deadlines
+/// and retry on their own.
 const RETRY_BACKOFF: BackoffConfig = BackoffConfig {
     init_backoff: Duration::from_millis(50),
     max_backoff: Duration::from_millis(500),
     base: 2.0,
 };
-/// How often the client sends a request at most.
+/// The maximum number of attempts for one request.
 const MAX_ATTEMPTS: u32 = 3;
 /// The time after which the client stops retrying, if the address sets no response timeout.
 const DEFAULT_RETRY_TIMEOUT: Duration = Duration::from_secs(6);
@@ -57,10 +57,10 @@ pub struct BucketDocuments {
 }
 
 impl BucketDocuments {
-    /// Opens the documents in another kind of bucket that the crate `object_store` supports: of Google Cloud,
-    /// of Azure, or in memory. Only the prefix and the poll interval of `config` are used. The time of the
-    /// service is unknown here, so fencing tokens are counted. If someone removes the object of a lease, the
-    /// count restarts.
+    /// Opens the documents in `store`, which may be any `object_store` backend, such as Google Cloud Storage,
+    /// Azure or an in-memory one. Only the prefix and the poll interval of `config` are used. The service's
+    /// clock is not available through such a client, so fencing tokens come from a counter, which restarts if
+    /// the lease's object is deleted.
     ///
     /// The client must send each request once (`max_retries: 0` of its `RetryConfig`). A client that repeats
     /// writes returns the answer to the last attempt, so a change that was made may be reported as refused.
@@ -81,6 +81,7 @@ impl BucketDocuments {
         let mut capabilities = Capabilities::new(Self::KIND, Reach::Network, Durability::PowerLoss);
         capabilities.min_ttl = config.min_ttl();
         capabilities.wake_up = config.poll;
+        // An endpoint with `@` contains credentials, which must not be displayed.
         capabilities.server = config.endpoint.clone().filter(|endpoint| !endpoint.contains('@'));
 
         let bucket = Arc::new(Bucket::new(store, store_without_retries, config, wire));
@@ -149,8 +150,8 @@ impl Documents for BucketDocuments {
         self.bucket.time()
     }
 
-    /// Includes the time limit of a request, because the estimate of the service's time may be ahead by as
-    /// long as the request took from which it was learned.
+    /// Includes the request timeout, because the estimate of the service's clock may be ahead by up to one
+    /// round trip.
     fn clock_skew(&self) -> Duration {
         MAX_CLOCK_SKEW + self.config.limits.request()
     }
@@ -282,8 +283,8 @@ impl BucketDocuments {
             .with_disable_bulk_delete(true)
             .with_http_connector(wire.clone());
 
-        // Credential services get their own transport, because a transport takes the time of each answer for
-        // the bucket's time.
+        // Credential services get their own transport, because a transport treats the `Date` of every
+        // response as the bucket's clock.
         let credentials_wire = Wire::new(config.limits.clone(), aws.tls.clone());
         let provider =
             RefreshingProvider::new(wire.clone(), move || aws.credentials(credentials_wire.clone()));

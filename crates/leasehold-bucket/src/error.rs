@@ -37,10 +37,10 @@ impl WrongRegion {
         Some(region.to_owned())
     }
 
-    /// Returns this error if the answer reports it.
-    pub(crate) fn from_response(answer: &Response<impl AsRef<[u8]>>) -> Option<Self> {
-        let body = || str::from_utf8(answer.body().as_ref()).unwrap_or_default();
-        let is_wrong_region = match answer.status() {
+    /// Returns this error if the response reports it.
+    pub(crate) fn from_response(response: &Response<impl AsRef<[u8]>>) -> Option<Self> {
+        let body = || str::from_utf8(response.body().as_ref()).unwrap_or_default();
+        let is_wrong_region = match response.status() {
             StatusCode::MOVED_PERMANENTLY | StatusCode::TEMPORARY_REDIRECT => true,
             StatusCode::BAD_REQUEST => xml_element(body(), "Code") == Some("AuthorizationHeaderMalformed"),
             _ => false,
@@ -49,7 +49,7 @@ impl WrongRegion {
             return None;
         }
         let header_region =
-            answer.headers().get("x-amz-bucket-region").and_then(|region| region.to_str().ok());
+            response.headers().get("x-amz-bucket-region").and_then(|region| region.to_str().ok());
         let region = header_region.or_else(|| xml_element(body(), "Region"))?;
         Some(Self(region.to_owned()))
     }
@@ -66,29 +66,29 @@ const BAD_KEY_CODES: [&str; 6] = [
 ];
 
 /// Whether the response rejects the access keys themselves, as opposed to a missing permission.
-pub(crate) fn refuses_keys(answer: &Response<impl AsRef<[u8]>>) -> bool {
-    let code = || xml_element(str::from_utf8(answer.body().as_ref()).ok()?, "Code");
-    answer.status().is_client_error() && code().is_some_and(|code| BAD_KEY_CODES.contains(&code))
+pub(crate) fn refuses_keys(response: &Response<impl AsRef<[u8]>>) -> bool {
+    let code = || xml_element(str::from_utf8(response.body().as_ref()).ok()?, "Code");
+    response.status().is_client_error() && code().is_some_and(|code| BAD_KEY_CODES.contains(&code))
 }
 
-/// Returns the text between these tags of an XML answer.
+/// Returns the text of the first element called `name` in an XML response.
 fn xml_element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = xml.split_once(&format!("<{name}>"))?;
     rest.split_once(&format!("</{name}>")).map(|(text, _)| text)
 }
 
-fn has_no_bucket(error: &Error) -> bool {
+fn is_bucket_missing(error: &Error) -> bool {
     xml_element(&root_cause(error), "Code") == Some("NoSuchBucket")
 }
 
 /// Whether an object is missing, but not its bucket.
 pub(crate) fn is_missing(error: &Error) -> bool {
-    matches!(error, Error::NotFound { .. }) && !has_no_bucket(error)
+    matches!(error, Error::NotFound { .. }) && !is_bucket_missing(error)
 }
 
 /// Whether the condition of a write did not hold.
 pub(crate) fn is_conflict(error: &Error) -> bool {
-    matches!(error, Error::Precondition { .. } | Error::AlreadyExists { .. }) && !has_no_bucket(error)
+    matches!(error, Error::Precondition { .. } | Error::AlreadyExists { .. }) && !is_bucket_missing(error)
 }
 
 /// Converts the error for invalid environment variables, such as an access key without its secret.
@@ -107,12 +107,12 @@ pub(crate) fn failure(error: &Error) -> DriverError {
         return transport_error(error);
     }
 
-    // Only the root cause, the service's answer, is inspected. The errors around it contain the name of the
+    // Only the root cause, the service's response, is inspected. The errors around it contain the name of the
     // object, which may be any text.
     let text = root_cause(error);
     let status = text.split_once("status code: ").map_or("", |(_, status)| status);
     let code = xml_element(&text, "Code").unwrap_or_default();
-    let description = describe_answer(&text, status, code);
+    let description = describe_response(&text, status, code);
 
     let refused = |kind, description| DriverError::refused(kind).because(description);
     match error {
@@ -150,8 +150,8 @@ pub(crate) fn failure(error: &Error) -> DriverError {
 /// Summarizes an error response. `status` is the part of `text` from the HTTP status on, and `code` is S3's
 /// error code. Either is empty if the response lacks it.
 ///
-/// The whole text is never quoted, because the answer to a wrong signature repeats all that was signed.
-fn describe_answer(text: &str, status: &str, code: &str) -> String {
+/// The whole text is never quoted, because the response to a wrong signature repeats all that was signed.
+fn describe_response(text: &str, status: &str, code: &str) -> String {
     if let Some(message) = xml_element(text, "Message") {
         return format!("{code}: {}", message.trim_end_matches('.'));
     }
@@ -186,26 +186,26 @@ fn transport_error(error: &HttpError) -> DriverError {
 mod tests {
     use super::*;
 
-    fn answer(status: u16, region: Option<&str>, body: &'static str) -> Response<&'static str> {
-        let mut answer = Response::builder().status(status);
+    fn response(status: u16, region: Option<&str>, body: &'static str) -> Response<&'static str> {
+        let mut response = Response::builder().status(status);
         if let Some(region) = region {
-            answer = answer.header("x-amz-bucket-region", region);
+            response = response.header("x-amz-bucket-region", region);
         }
-        answer.body(body).unwrap()
+        response.body(body).unwrap()
     }
 
     #[test]
-    fn the_region_of_a_bucket_is_told() {
+    fn extracts_region_from_wrong_region_responses() {
         let malformed = "<Error><Code>AuthorizationHeaderMalformed</Code><Message>the region 'us-east-1' is wrong</Message>\
                          <Region>eu-west-1</Region></Error>";
-        for (answer, region) in [
-            (answer(301, Some("eu-west-1"), ""), Some("eu-west-1")),
-            (answer(400, None, malformed), Some("eu-west-1")),
-            (answer(400, Some("eu-west-1"), "<Error><Code>InvalidRequest</Code></Error>"), None),
-            (answer(200, Some("eu-west-1"), ""), None),
+        for (response, region) in [
+            (response(301, Some("eu-west-1"), ""), Some("eu-west-1")),
+            (response(400, None, malformed), Some("eu-west-1")),
+            (response(400, Some("eu-west-1"), "<Error><Code>InvalidRequest</Code></Error>"), None),
+            (response(200, Some("eu-west-1"), ""), None),
         ] {
             assert_eq!(
-                WrongRegion::from_response(&answer),
+                WrongRegion::from_response(&response),
                 region.map(|region| WrongRegion(region.to_owned()))
             );
         }
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_signed_is_not_repeated() {
+    fn signature_error_omits_the_signed_request() {
         let body = "Server returned non-2xx status code: 403 Forbidden: <Error><Code>SignatureDoesNotMatch</Code><Message>It does \
                     not match.</Message><CanonicalRequest>x-amz-security-token:canary</CanonicalRequest></Error>";
         let error = failure(&Error::PermissionDenied { path: "p".to_owned(), source: body.into() });
@@ -230,12 +230,12 @@ mod tests {
     }
 
     #[test]
-    fn an_object_may_be_called_as_what_may_happen() {
+    fn object_name_does_not_affect_classification() {
         let path = "lease/NoSuchBucket status code: 403".to_owned();
-        let answer = |code| {
+        let response = |code| {
             format!("Server returned non-2xx status code: 404 Not Found: <Error><Code>{code}</Code></Error>")
         };
-        let missing = |code| Error::NotFound { path: path.clone(), source: answer(code).into() };
+        let missing = |code| Error::NotFound { path: path.clone(), source: response(code).into() };
         assert!(is_missing(&missing("NoSuchKey")) && !is_missing(&missing("NoSuchBucket")));
         let taken = Error::AlreadyExists { path: path.clone(), source: "status code: 412".into() };
         assert!(is_conflict(&taken));

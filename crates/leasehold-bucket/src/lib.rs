@@ -11,7 +11,7 @@
 //! [`docs/semantics/bucket.md`](https://docs.rs/crate/leasehold-bucket/latest/source/docs/semantics/bucket.md)
 //! describes the parameters, what the store guarantees, and what it costs.
 //!
-//! # Map
+//! # Modules
 //! ```text
 //! documents           BucketDocuments: one object for each entry; ObservedDriver decides when it has expired
 //! bucket, listing     conditional requests for one object, and for several
@@ -50,8 +50,8 @@ use leasehold_core::{DriverStore, driver::ObservedDriver};
 /// A store in a bucket.
 pub type BucketStore = DriverStore<ObservedDriver<BucketDocuments>>;
 
-/// Opens a store for `leasehold::connect`. This wrapper makes the driver compile in this crate instead of
-/// that one.
+/// Opens a store for `leasehold::connect`. This non-generic wrapper instantiates the driver here, so that
+/// `leasehold` need not compile it.
 #[doc(hidden)]
 #[inline(never)]
 pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {

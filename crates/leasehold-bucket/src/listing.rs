@@ -20,12 +20,14 @@ use leasehold_core::{
 use object_store::ObjectMeta;
 use std::{collections::HashSet, time::Duration};
 
-/// How many objects are read at once.
+/// The maximum number of concurrent reads or deletes.
 const MAX_CONCURRENT_REQUESTS: usize = 64;
 
 impl Bucket {
-    /// Reads the documents of a collection. This needs one request for a thousand objects, and one for each
-    /// document.
+    /// Reads the documents of a collection. This costs one list request per thousand objects, and one read
+    /// per document that is not cached.
+    ///
+    /// In a collection with single-use names, it also deletes tombstones and old notifications.
     pub(crate) async fn documents(
         &self,
         collection: Collection,
@@ -86,7 +88,7 @@ impl Bucket {
         Ok(())
     }
 
-    /// Whether an object is a notification that is twice as old as a message can get. Its recipient has
+    /// Whether an object is a notification that is older than twice [`MAX_MESSAGE_AGE`]. Its recipient has
     /// either seen it by then, or has no message left to read.
     fn is_old_notification(&self, meta: &ObjectMeta) -> bool {
         let written_at_ms = u64::try_from(meta.last_modified.timestamp_millis()).unwrap_or_default();

@@ -14,7 +14,7 @@ use percent_encoding::percent_decode_str;
 /// into a key.
 const MAX_ENCODED_NAME_BYTES: usize = 300;
 /// The first character of every part that is not a percent-encoded name. In names it is encoded.
-const MARK: char = '~';
+const ESCAPE_PREFIX: char = '~';
 /// An object that is written again with each message for a replica, next to the messages.
 const NOTIFICATION: &str = "~notification";
 
@@ -66,7 +66,8 @@ impl Paths {
         self.prefix.clone().join(format!("conditions-{}", AttemptId::random().to_hex()))
     }
 
-    /// Returns the entry of an object in a collection; `None` if another program wrote it.
+    /// Parses an object's path into the key of its entry. Returns `None` if the path does not name an entry
+    /// of `collection`.
     pub(crate) fn key(&self, collection: Collection, path: &Path) -> Option<Key> {
         let mut parts = path.prefix_match(&self.collection(collection))?;
         let group = decode_name(parts.next()?.as_ref())?;
@@ -87,7 +88,7 @@ fn join(path: Path, name: &str) -> Path {
     if encoded.as_ref().len() <= MAX_ENCODED_NAME_BYTES {
         return path.join(encoded);
     }
-    join_raw(path, &format!("{MARK}{}", BASE64_URL_SAFE_NO_PAD.encode(name)))
+    join_raw(path, &format!("{ESCAPE_PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(name)))
 }
 
 /// Adds text that is already encoded.
@@ -96,7 +97,7 @@ fn join_raw(path: Path, part: &str) -> Path {
 }
 
 fn decode_name(part: &str) -> Option<String> {
-    match part.strip_prefix(MARK) {
+    match part.strip_prefix(ESCAPE_PREFIX) {
         Some(encoded) => String::from_utf8(BASE64_URL_SAFE_NO_PAD.decode(encoded).ok()?).ok(),
         None => Some(percent_decode_str(part).decode_utf8().ok()?.into_owned()),
     }
@@ -108,7 +109,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_name_has_a_key_of_its_own_that_fits_and_is_read_back() {
+    fn paths_are_unique_fit_the_s3_limit_and_round_trip() {
         let names = [
             "a",
             "~notification",

@@ -16,20 +16,20 @@ use std::{
     time::Duration,
 };
 
-/// How long fetched keys are used. Sources do not tell when keys expire, but replace those that have less
-/// than five minutes left. So any shorter time is safe.
+/// How long fetched keys are used. Providers do not expose the expiry, but they replace keys that have less
+/// than five minutes left, so any shorter lifetime is safe.
 const LIFETIME: Duration = Duration::from_mins(2);
 
 /// Keys that are refreshed in the background, and after the service has refused them.
 pub(crate) struct RefreshingProvider {
     wire: Wire,
     new_provider: Box<dyn Fn() -> Result<AwsCredentialProvider> + Send + Sync>,
-    source: Mutex<Source>,
+    source: Mutex<CurrentProvider>,
     keys: Credentials<FetchedKeys, Arc<Error>>,
 }
 
-/// The underlying provider. It caches its keys, so only a new one fetches others after a refusal.
-struct Source {
+/// The underlying provider. It caches its keys, so it must be recreated to get new ones after a refusal.
+struct CurrentProvider {
     provider: AwsCredentialProvider,
     refusals_at_creation: u64,
 }
@@ -45,7 +45,7 @@ impl RefreshingProvider {
         new_provider: impl Fn() -> Result<AwsCredentialProvider> + Send + Sync + 'static,
     ) -> Result<Self> {
         Ok(Self {
-            source: Mutex::new(Source { provider: new_provider()?, refusals_at_creation: 0 }),
+            source: Mutex::new(CurrentProvider { provider: new_provider()?, refusals_at_creation: 0 }),
             wire,
             new_provider: Box::new(new_provider),
             keys: Credentials::default(),
@@ -55,6 +55,7 @@ impl RefreshingProvider {
     /// Returns the cached keys, or fetches new ones if those have expired or were refused.
     async fn keys(&self) -> Result<Arc<AwsCredential>> {
         let refusals = self.wire.refusals();
+        // Invalidate keys that were fetched before the latest refusal.
         self.keys.refused(|keys| keys.refusals_at_fetch < refusals);
         let load = || {
             let provider = self.provider(refusals);
@@ -77,7 +78,7 @@ impl RefreshingProvider {
         if source.refusals_at_creation < refusals
             && let Ok(provider) = (self.new_provider)()
         {
-            *source = Source { provider, refusals_at_creation: refusals };
+            *source = CurrentProvider { provider, refusals_at_creation: refusals };
         }
         source.provider.clone()
     }

@@ -1,4 +1,4 @@
-//! The revision of an object: its entity tag and its version, in one text.
+//! The revision of an object: its ETag and its version, joined by a newline.
 
 use leasehold_core::driver::Revision;
 use object_store::UpdateVersion;
@@ -9,7 +9,7 @@ pub(crate) fn revision(e_tag: Option<String>, version: Option<String>) -> Revisi
     format!("{}\n{}", e_tag.unwrap_or_default(), version.unwrap_or_default()).into()
 }
 
-/// Splits a revision into the precondition of a write.
+/// Splits a revision into the precondition of a write. An empty part becomes `None`.
 pub(crate) fn condition(revision: &Revision) -> UpdateVersion {
     let (e_tag, version) = revision.split_once('\n').unwrap_or((revision, ""));
     let non_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());

@@ -1,7 +1,8 @@
 //! The watched topics, and their last known state.
 //!
-//! A poll compares that state with the bucket. A few leases are read one by one, and many are listed. For
-//! messages, it checks one *notification* object per recipient, which senders rewrite after each message.
+//! A poll compares that state with the bucket. It reads the watched leases individually if there are few, and
+//! lists the collection otherwise. For messages, it checks one *notification* object per recipient, which
+//! senders rewrite after each message.
 
 use crate::bucket::{Bucket, Lookup};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -63,7 +64,8 @@ impl WatchSet {
         for (replica, last_etag) in &mut self.notifications {
             let etag = bucket.etag(&bucket.paths.notification(replica)).await?;
             if etag != *last_etag {
-                // The notification was read before the messages, so a later message causes another poll.
+                // The notification was read before the messages, so a later message is picked up by the next
+                // poll.
                 let messages = bucket.documents(Collection::Message, Selection::Group(replica)).await?;
                 changes.extend(
                     messages.into_iter().filter_map(|(key, read)| Some(Change::Written(key, read.ok()?))),
@@ -93,7 +95,7 @@ impl WatchSet {
         let removed_keys = self.listed_etags.keys().filter(|key| !etags.contains_key(key)).cloned();
         let mut changes: Vec<_> = removed_keys.map(Change::Removed).collect();
 
-        let changed_leases = etags.iter().filter(|(key, tag)| self.listed_etags.get(key) != Some(tag));
+        let changed_leases = etags.iter().filter(|(key, etag)| self.listed_etags.get(key) != Some(etag));
         let documents = bucket.read_all(changed_leases.map(|(key, _)| key.clone())).await?;
         // A document that cannot be parsed is reported as removed, as in `poll_one`.
         changes.extend(documents.into_iter().map(|(key, result)| match result {

@@ -1,5 +1,5 @@
-//! The HTTP transport under `object_store`. It replaces silent connections, and reads the service's clock
-//! from the answers.
+//! The HTTP transport under `object_store`. It replaces unresponsive connections, and reads the service's
+//! clock from the `Date` header of responses.
 
 use crate::error::{WrongRegion, refuses_keys};
 use futures_util::future::BoxFuture;
@@ -40,8 +40,8 @@ use std::{
 
 type Connections = Client<Connector, HttpRequestBody>;
 
-/// The shortest wait before a request counts as late. A healthy service may take this long, however short a
-/// lease is.
+/// The shortest wait before a read is hedged, that is, sent again on a new connection. A healthy service may
+/// take this long, however short a lease is.
 const MIN_HEDGE_DELAY: Duration = Duration::from_millis(250);
 /// How long an idle connection is kept. Services close idle connections. If that happens during a request,
 /// its outcome is unknown.
@@ -67,7 +67,7 @@ struct Shared {
 
 #[derive(Debug, thiserror::Error)]
 #[error("timed out: no answer within {0:?}")]
-struct Silence(Duration);
+struct RequestTimeout(Duration);
 
 impl Wire {
     pub(crate) fn new(limits: Limits, tls: TlsClient) -> Self {
@@ -110,9 +110,9 @@ fn build_client(tls: &TlsClient) -> Result<Connections, HttpError> {
 }
 
 /// Wraps a response, so that the pool can read its status and `Retry-After`.
-struct Answer(HttpResponse);
+struct PoolReply(HttpResponse);
 
-impl Reply for Answer {
+impl Reply for PoolReply {
     fn status(&self) -> u16 {
         self.0.status().as_u16()
     }
@@ -130,8 +130,8 @@ impl Shared {
         let hedge_delay = limits.renewal_patience().max(MIN_HEDGE_DELAY);
         let attempt = |connections| self.send_once(connections, request.clone());
         match self.pool.send(limits, hedge_delay, request.method().is_safe(), connect, attempt).await {
-            Some(result) => result.map(|Answer(response)| response),
-            None => Err(HttpError::new(HttpErrorKind::Timeout, Silence(limits.request()))),
+            Some(result) => result.map(|PoolReply(response)| response),
+            None => Err(HttpError::new(HttpErrorKind::Timeout, RequestTimeout(limits.request()))),
         }
     }
 
@@ -141,11 +141,11 @@ impl Shared {
         &self,
         connections: Arc<Connections>,
         mut request: HttpRequest,
-    ) -> Result<Answer, HttpError> {
+    ) -> Result<PoolReply, HttpError> {
         let connection = capture_connection(&mut request);
         let exchange = async {
             let (parts, body) = connections.request(request).await.map_err(to_http_error)?.into_parts();
-            // MinIO closes the connection after this answer without saying so, and the next request on it
+            // MinIO closes the connection after this response without saying so, and the next request on it
             // would be lost. So keep the connection from being reused.
             if parts.status == StatusCode::PRECONDITION_FAILED
                 && parts.headers.get(SERVER).is_some_and(|server| server.as_bytes().starts_with(b"MinIO"))
@@ -159,30 +159,30 @@ impl Shared {
         };
 
         let sent_at = BootClock.now();
-        let answer = exchange.await?;
+        let response = exchange.await?;
 
-        if let Some(time) = server_time(&answer) {
+        if let Some(time) = server_time(&response) {
             self.clock.learn_seconds(time, sent_at);
         }
-        if answer.headers().contains_key("x-amz-expiration") {
+        if response.headers().contains_key("x-amz-expiration") {
             self.has_expiration_rule.store(true, Ordering::Relaxed);
         }
-        if refuses_keys(&answer) {
+        if refuses_keys(&response) {
             self.refusals.fetch_add(1, Ordering::Relaxed);
         }
 
         // Detect a wrong region here, where the headers and the body are at hand. The error that
         // `object_store` makes of this response would only quote its text.
-        if let Some(region) = WrongRegion::from_response(&answer) {
+        if let Some(region) = WrongRegion::from_response(&response) {
             return Err(HttpError::new(HttpErrorKind::Unknown, region));
         }
-        Ok(Answer(answer.map(Into::into)))
+        Ok(PoolReply(response.map(Into::into)))
     }
 }
 
 /// Returns the service's time since 1970.
-fn server_time<T>(answer: &Response<T>) -> Option<Duration> {
-    let date = answer.headers().get(DATE)?.to_str().ok()?;
+fn server_time<T>(response: &Response<T>) -> Option<Duration> {
+    let date = response.headers().get(DATE)?.to_str().ok()?;
     httpdate::parse_http_date(date).ok()?.duration_since(UNIX_EPOCH).ok()
 }
 
@@ -212,41 +212,42 @@ mod tests {
         net::TcpListener,
     };
 
-    /// Sends a request to a server that gives this answer.
-    async fn ask(wire: &Wire, answer: &'static str) -> Result<HttpResponse, HttpError> {
+    /// Sends a request to a server that gives this response.
+    async fn call_mock_server(wire: &Wire, response: &'static str) -> Result<HttpResponse, HttpError> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}/", listener.local_addr().unwrap());
-        let answering = tokio::spawn(async move {
+        let server = tokio::spawn(async move {
             let (mut client, _) = listener.accept().await.unwrap();
             assert_ne!(client.read(&mut [0; 1024]).await.unwrap(), 0);
             client
-                .write_all(format!("HTTP/1.1 {answer}\r\nContent-Length: 0\r\n\r\n").as_bytes())
+                .write_all(format!("HTTP/1.1 {response}\r\nContent-Length: 0\r\n\r\n").as_bytes())
                 .await
                 .unwrap();
         });
-        let answered = wire.call(http::Request::get(address).body(Vec::new().into()).unwrap()).await;
-        answering.await.unwrap();
-        answered
+        let result = wire.call(http::Request::get(address).body(Vec::new().into()).unwrap()).await;
+        server.await.unwrap();
+        result
     }
 
     #[tokio::test]
-    async fn the_service_tells_its_time_and_whether_it_removes_objects() {
+    async fn reads_clock_expiration_and_region_from_headers() {
         let wire = Wire::new(Limits::default(), TlsClient::default());
         assert_eq!((wire.time(), wire.has_expiration_rule()), (None, false));
-        for (answer, expected) in [
+        for (response, expected) in [
             ("200 OK\r\nDate: Sun, 06 Nov 1994 08:49:37 GMT", 784_111_777_000),
             (
                 "200 OK\r\nx-amz-expiration: rule-id=\"old\"\r\nDate: Sun, 06 Nov 1994 08:49:38 GMT",
                 784_111_778_000,
             ),
         ] {
-            ask(&wire, answer).await.unwrap();
-            // The answer may be from the end of that second, but never from before it.
+            call_mock_server(&wire, response).await.unwrap();
+            // The response may be from the end of that second, but never from before it.
             assert!(wire.time().is_some_and(|time| time >= expected), "{:?}", wire.time());
         }
         assert!(wire.has_expiration_rule());
-        let elsewhere =
-            ask(&wire, "301 Moved Permanently\r\nx-amz-bucket-region: eu-west-1").await.unwrap_err();
-        assert!(elsewhere.to_string().contains("region=eu-west-1"), "{elsewhere}");
+        let wrong_region = call_mock_server(&wire, "301 Moved Permanently\r\nx-amz-bucket-region: eu-west-1")
+            .await
+            .unwrap_err();
+        assert!(wrong_region.to_string().contains("region=eu-west-1"), "{wrong_region}");
     }
 }

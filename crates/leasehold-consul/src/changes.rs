@@ -1,8 +1,8 @@
 //! Receives changes by Consul's blocking queries. Such a query waits until a key below a prefix changes, and
 //! then returns all keys below that prefix.
 //!
-//! A process has one query for leases and one for messages, however many it watches, because an agent accepts
-//! 200 connections from one host. Each query covers the common prefix of its topics.
+//! A subscription has one query for leases and one for messages, however many topics it watches, because by
+//! default an agent accepts only 200 connections per host. Each query covers the common prefix of its topics.
 
 mod query;
 
@@ -97,7 +97,7 @@ impl Changes for ConsulChanges {
         }
     }
 
-    /// Moves the queries to the connections that requests use, because a request may have found the old ones
+    /// Restarts the queries whose connection pool has been replaced, as happens when a request finds it
     /// unresponsive.
     async fn check(&mut self) -> Result<(), DriverError> {
         for query in &mut self.queries {

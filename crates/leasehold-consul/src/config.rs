@@ -14,6 +14,7 @@ use std::{fmt, sync::Arc};
 /// The settings of a store, read from its [address](crate#addresses).
 #[derive(Clone)]
 pub struct Config {
+    /// The host and port of the Consul agent's HTTP API.
     pub(crate) agent: Host,
     /// The ACL token.
     pub(crate) token: Option<Secret>,
@@ -31,7 +32,7 @@ impl Config {
     /// The schemes of the addresses that [`Self::parse`] reads.
     pub const SCHEMES: &[&str] = &["consul", "consuls"];
 
-    /// Reads an address; see [the crate](crate#addresses).
+    /// Parses an address; see [the crate](crate#addresses).
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {

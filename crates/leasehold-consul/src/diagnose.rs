@@ -9,12 +9,14 @@ use leasehold_core::{
 };
 use serde::{Deserialize, de::DeserializeOwned};
 
-/// A lower connection limit is reported. A dozen busy processes on one host need this many connections.
+/// The lowest connection limit that causes no warning. A dozen busy processes on one host need this many
+/// connections.
 const MIN_CONNECTION_LIMIT: i64 = 100;
-/// A lower rate limit is reported. A hundred leases with a ttl of 3 s need this many requests a second.
+/// The lowest rate limit that causes no warning. A hundred leases with a ttl of 3 s need this many requests a
+/// second.
 const MIN_RATE_LIMIT: f64 = 100.0;
 
-/// The agent's own settings, which a token needs a permission to read.
+/// The response of `/v1/agent/self`, which requires the `agent:read` permission.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Agent {
@@ -161,14 +163,14 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_tells_its_faults_by_its_leader_and_its_number() {
+    fn reports_missing_leader_and_too_few_servers() {
         assert_eq!(codes(&check_servers("10.0.0.1:8300", 3)), [""; 0]);
         assert_eq!(codes(&check_servers("10.0.0.1:8300", 2)), ["standalone"]);
         assert_eq!(codes(&check_servers("", 1)), ["no-leader", "standalone"]);
     }
 
     #[test]
-    fn an_agent_tells_its_faults_by_its_settings() {
+    fn reports_risky_agent_settings() {
         for (settings, expected) in [
             (r#"{"ACLsEnabled":true,"HTTPMaxConnsPerClient":200,"RPCRateLimit":-1}"#, &[][..]),
             (r#"{"DevMode":true,"ACLsEnabled":false}"#, &["no-persistence", "no-authentication"]),
@@ -180,9 +182,9 @@ mod tests {
             let agent = Host { name: "h".to_owned(), port: 1 };
             assert_eq!(codes(&check_agent(&agent, Some(&settings), 3)), expected, "{settings:?}");
         }
-        let here = Host { name: "127.0.0.1".to_owned(), port: 1 };
-        let open = Settings { has_acls: Some(false), ..Settings::default() };
-        assert_eq!(codes(&check_agent(&here, Some(&open), 1)), [""; 0]);
-        assert_eq!(codes(&check_agent(&here, None, 1)), ["blind"]);
+        let local_agent = Host { name: "127.0.0.1".to_owned(), port: 1 };
+        let without_acls = Settings { has_acls: Some(false), ..Settings::default() };
+        assert_eq!(codes(&check_agent(&local_agent, Some(&without_acls), 1)), [""; 0]);
+        assert_eq!(codes(&check_agent(&local_agent, None, 1)), ["blind"]);
     }
 }

@@ -23,7 +23,7 @@ use leasehold_core::{
 use percent_encoding::utf8_percent_encode;
 use std::{fmt, sync::Arc, time::Duration};
 
-/// How far the clocks of hosts are assumed to differ at most. Kerberos has the same tolerance.
+/// The assumed maximum clock skew between hosts. Kerberos has the same tolerance.
 const MAX_CLOCK_SKEW: Duration = Duration::from_mins(5);
 /// How soon a subscriber usually learns of a change. This equals the shortest time between blocking queries.
 const WAKE_UP_DELAY: Duration = Duration::from_millis(20);
@@ -142,8 +142,9 @@ impl Connect for ConsulDocuments {
     async fn connect(config: &Config) -> Result<Self, DriverError> {
         let client = Arc::new(KvClient { link: Link::new(config), keys: Keys::new(config.prefix.clone()) });
 
-        // Checks that this is an agent, that the cluster has a leader, and that the token is accepted, and
-        // reads the time. A list would not do, because it only omits keys that the token may not read.
+        // One consistent read checks that the peer is a Consul agent, that the cluster has a leader, and that
+        // the token is accepted. It also yields the agent's time. A listing would not check the token,
+        // because it silently omits keys that the token may not read.
         let folder = client.keys.message_folder();
         let result = client.read(&format!("kv/{folder}?consistent")).await;
         if result.map_err(|error| error.with_unknown(false))?.is_empty() {

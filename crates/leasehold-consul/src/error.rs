@@ -24,7 +24,7 @@ enum Reason {
     Lost,
     /// The agent returned an error.
     Status(StatusCode),
-    /// The address is invalid for this agent.
+    /// The client or the request could not be built from the configuration.
     Config(StoreErrorKind),
 }
 
@@ -197,9 +197,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refused_key_names_the_release_and_is_no_outage() {
-        let said = b"invalid key name, keys should respect the format";
-        let error = DriverError::from(Failure::from_response(StatusCode::INTERNAL_SERVER_ERROR, said));
+    fn invalid_key_name_is_a_config_error_naming_the_consul_version() {
+        let body = b"invalid key name, keys should respect the format";
+        let error = DriverError::from(Failure::from_response(StatusCode::INTERNAL_SERVER_ERROR, body));
         assert!(
             matches!(error.kind(), StoreErrorKind::Config(why) if why.contains("1.21.5"))
                 && !error.is_unknown()
@@ -207,8 +207,8 @@ mod tests {
     }
 
     #[test]
-    fn what_consul_says_is_told_with_what_to_do_and_whether_anything_was_changed() {
-        for (status, said, kind, is_unknown, advice) in [
+    fn classifies_error_responses_and_adds_advice() {
+        for (status, body, kind, is_unknown, advice) in [
             (403, "Permission denied", StoreErrorKind::Denied, false, "key_prefix"),
             (
                 409,
@@ -247,9 +247,9 @@ mod tests {
         ] {
             let error = DriverError::from(Failure::from_response(
                 StatusCode::from_u16(status).unwrap(),
-                said.as_bytes(),
+                body.as_bytes(),
             ));
-            assert_eq!((error.kind(), error.is_unknown()), (&kind, is_unknown), "{said}");
+            assert_eq!((error.kind(), error.is_unknown()), (&kind, is_unknown), "{body}");
             assert!(format!("{error:?}").contains(advice), "{error:?}");
         }
     }

@@ -29,8 +29,8 @@ impl Keys {
 
     /// Returns the common prefix of a selection's paths. Other paths may have it too.
     pub(crate) fn prefix_of_selection(&self, collection: Collection, selection: Selection<'_>) -> String {
-        let (Selection::Prefix(groups) | Selection::Group(groups)) = selection;
-        format!("{}/{}/{}", self.prefix, collection.as_str(), path::encode(groups))
+        let (Selection::Prefix(group_prefix) | Selection::Group(group_prefix)) = selection;
+        format!("{}/{}/{}", self.prefix, collection.as_str(), path::encode(group_prefix))
     }
 
     /// Returns the prefix of messages. The store keeps an empty key at this path, because a blocking query
@@ -62,7 +62,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_name_has_a_path_of_its_own() {
+    fn paths_are_unique_and_round_trip() {
         let keys = Keys::new("app/leases".into());
         let names = ["feed", "feed/", "a:b", "a", "%3A", "%", "é", ".", "..", "a.b", "%2E", "a b", "🦀"];
         let mut paths = BTreeSet::new();
@@ -77,7 +77,7 @@ mod tests {
             }
         }
         assert!(paths.contains("app/leases/lease/a.b"));
-        for strange in [
+        for foreign_path in [
             "app/leases/lease",
             "app/leases/lease/a/b",
             "app/leases/fence/a",
@@ -85,7 +85,7 @@ mod tests {
             "app/leases/lease/%61",
             "x",
         ] {
-            assert_eq!(keys.read(strange), None, "{strange}");
+            assert_eq!(keys.read(foreign_path), None, "{foreign_path}");
         }
     }
 }

@@ -10,7 +10,8 @@ use http::Method;
 use leasehold_core::driver::DriverError;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
-/// The characters of a key that must be escaped in a URL. Keys are already encoded, so only `%` occurs.
+/// The characters of a key that must be escaped in a URL. Names are stored percent-encoded, so only their `%`
+/// needs escaping.
 pub(crate) const ENCODE_SET: &AsciiSet = &CONTROLS.add(b'%');
 
 /// The connections and the key prefix of a store, shared by its requests and subscriptions.
@@ -33,7 +34,8 @@ impl KvClient {
         Ok(items)
     }
 
-    /// Runs a transaction. Returns the key's index, or `None` if the condition did not hold.
+    /// Runs a conditional transaction on one key. Returns the key's modify index, or `None` if the condition
+    /// did not hold.
     pub(crate) async fn change(&self, transaction: Transaction<'_>) -> Result<Option<u64>, DriverError> {
         let body = transaction.to_json(self.link.namespace()).into();
         let answer = self.link.call(&Method::PUT, "txn", body).await?;

@@ -7,12 +7,12 @@
 //! ```
 //!
 //! # Addresses
-//! `consul://`, or `consuls://` with encryption, and the address of an agent and a prefix of keys:
+//! An address has the scheme `consul://` (`consuls://` for TLS), followed by an agent and a key prefix:
 //! `consuls://HOST:PORT/PREFIX?token_file=FILE`.
 //! [`docs/semantics/consul.md`](https://docs.rs/crate/leasehold-consul/latest/source/docs/semantics/consul.md)
 //! describes the parameters, and what the store guarantees.
 //!
-//! # Map
+//! # Modules
 //! ```text
 //! documents        ConsulDocuments: one key for each entry; ObservedDriver decides when it has expired
 //! keys, pairs, kv  the key of an entry, and the KV API
@@ -39,8 +39,8 @@ pub use documents::ConsulDocuments;
 /// A store in Consul.
 pub type ConsulStore = leasehold_core::DriverStore<leasehold_core::driver::ObservedDriver<ConsulDocuments>>;
 
-/// Opens a store for `leasehold::connect`. This wrapper makes the driver compile in this crate instead of
-/// that one.
+/// Opens a store for `leasehold::connect`. This non-generic wrapper instantiates the driver here, so that
+/// `leasehold` need not compile it.
 #[doc(hidden)]
 #[inline(never)]
 pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {

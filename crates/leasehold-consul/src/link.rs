@@ -29,11 +29,11 @@ use std::{
 };
 use tokio::{sync::Semaphore, time::timeout};
 
-/// How many requests are in progress at once, not counting blocking queries.
+/// The maximum number of requests in flight, not counting blocking queries.
 const MAX_CONCURRENT_REQUESTS: usize = 8;
 /// How long an unused connection is kept.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// When the operating system probes an idle connection, such as that of a blocking query.
+/// The idle time after which TCP keepalive probes start, for example during a blocking query.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 /// After how many unanswered probes the operating system closes a connection.
 const KEEPALIVE_RETRIES: u32 = 3;
@@ -47,7 +47,8 @@ pub(crate) struct Link {
     clock: ServerClock,
 }
 
-/// A set of connections. It is replaced when one of them is silent, which also reloads the certificates.
+/// A set of connections. It is replaced when one of them stops responding, which also reloads the
+/// certificates.
 pub(crate) struct Connections {
     client: Client<leasehold_net::Connector, Full<Bytes>>,
     permits: Semaphore,
@@ -110,12 +111,13 @@ impl Link {
         self.pool.get(|| self.connect())
     }
 
-    /// Whether these connections are still in use.
+    /// Whether `connections` is the current set, and has not been replaced.
     pub(crate) fn is_latest(&self, connections: &Arc<Connections>) -> bool {
         self.pool.is_latest(connections)
     }
 
-    /// Sends a request that the agent answers at once. `target` is the path and query after `/v1/`.
+    /// Sends a request that is not a blocking query. It first waits for a concurrency permit, and a slow
+    /// `GET` is hedged on a new connection. `target` is the path and query after `/v1/`.
     pub(crate) async fn call(&self, method: &Method, target: &str, body: Bytes) -> Result<Answer, Failure> {
         let limits = self.limits();
         let body = &body;

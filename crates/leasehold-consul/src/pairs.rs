@@ -72,19 +72,20 @@ struct OperationError {
 }
 
 impl<'a> Transaction<'a> {
-    /// Writes a document if its modify index is `index`. With [`ABSENT_INDEX`], it must not exist.
+    /// Builds a transaction that writes a document if its modify index is `index`. With [`ABSENT_INDEX`], it
+    /// must not exist.
     pub(crate) fn write(key: &'a str, index: u64, content: &Content) -> Self {
         let value = Some(BASE64_STANDARD.encode(content.to_json()));
         Self { verbs: &["cas"], key, index, value }
     }
 
-    /// Creates an empty key, if it does not exist.
+    /// Builds a transaction that creates an empty key, if it does not exist.
     pub(crate) const fn create_empty(key: &'a str) -> Self {
         Self { verbs: &["cas"], key, index: ABSENT_INDEX, value: None }
     }
 
-    /// Removes a document if its modify index is `index`. `delete-cas` alone would also succeed if the
-    /// document no longer exists.
+    /// Builds a transaction that removes a document if its modify index is `index`. `delete-cas` alone would
+    /// also succeed if the document no longer exists.
     pub(crate) const fn remove(key: &'a str, index: u64) -> Self {
         Self { verbs: &["check-index", "delete"], key, index, value: None }
     }
@@ -167,7 +168,8 @@ pub(crate) fn revision(index: u64, content: &Content) -> Revision {
     format!("{index} {}", content.written.unwrap_or_default()).into()
 }
 
-/// Extracts the modify index, the part of a revision that Consul compares.
+/// Extracts the modify index, the part of a revision that Consul compares. A malformed revision yields
+/// [`ABSENT_INDEX`].
 pub(crate) fn index(revision: &Revision) -> u64 {
     revision.split(' ').next().and_then(|index| index.parse().ok()).unwrap_or_default()
 }

@@ -1,7 +1,8 @@
-//! Deprecated aliases for the names of version 0.0.1. `docs/upgrading.md` lists their replacements.
+//! Deprecated aliases for items that have been renamed since version 0.0.1. `docs/upgrading.md` lists their
+//! replacements.
 //!
-//! Enums and traits are re-exported, although a re-export cannot warn, because a type alias would allow
-//! neither `use Fate::*` nor an `impl`.
+//! Enums and traits are re-exported, because a type alias would allow neither `use Fate::*` nor implementing
+//! the trait. The drawback is that a re-export emits no deprecation warning.
 
 #![allow(non_upper_case_globals, reason = "constants stand for renamed variants, also in patterns")]
 

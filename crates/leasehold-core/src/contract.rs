@@ -1,5 +1,5 @@
-//! The interface between the actors and a store: the traits in `store`, and their requests, answers and
-//! errors.
+//! The interface between leasehold's actors and a storage backend: the traits in `store`, and their requests,
+//! outcomes and errors.
 
 pub mod bounds;
 pub mod capabilities;

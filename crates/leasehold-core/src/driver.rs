@@ -15,7 +15,7 @@
 //! 1. **A swap is one atomic step at the store**: condition, value, attachment and time to live. Each
 //!    [`Swap`] is independent: a batch has no order, and if one swap fails, the others may succeed.
 //! 2. **A version is never reused**, not even after the store lost its latest writes (a failover, a restored
-//!    backup). On a store that can be set back, use a random stamp as version, not a counter.
+//!    backup). On a store that can be rolled back, use a random stamp as the version, not a counter.
 //! 3. **The condition covers time.** [`Condition::Unchanged`] compares the version and whether the entry is
 //!    live, because extending an entry does not change its version. Otherwise a late renewal would revive an
 //!    expired lease.
@@ -28,8 +28,8 @@
 //! 7. **An unreadable entry is reported as [`Corrupt`](crate::StoreErrorKind::Corrupt)** in its own place in
 //!    the answer, and is left as it is.
 //! 8. **Keys are data**: passed as parameters, encoded without collisions, compared byte by byte.
-//! 9. **Correctness never depends on notifications.** One that is late, lost or refused may cost time, but
-//!    never a change.
+//! 9. **Correctness never depends on notifications.** One that is late, lost or refused may cause a delay,
+//! but must never lose a change.
 //!
 //! Every future may be dropped at any await: the request was then either sent or not, and the connection
 //! stays usable.
@@ -108,7 +108,7 @@ pub trait Driver: Send + Sync + fmt::Debug + 'static {
     /// Returns the store's clock in milliseconds since 1970: the last time that it reported, plus the time
     /// since. `None` if the store reports no time. It is known from the first request on and updated after
     /// each new connection; this call sends no request. Where many hosts share the store, fencing tokens
-    /// follow this clock, because a server can lose its latest tokens. No entry expires by it.
+    /// follow this clock, because a server can lose its latest tokens. It is never used to expire entries.
     fn time(&self) -> Option<u64>;
 
     /// Returns the largest difference between the [times](Self::time) that two processes see, beyond a round
@@ -145,8 +145,8 @@ pub trait Driver: Send + Sync + fmt::Debug + 'static {
     ) -> impl Future<Output = Result<Listed, DriverError>> + Send;
 
     /// Returns the entries of a [permanent](Collection::is_permanent) collection whose groups begin with
-    /// `prefix`, if possible in the order of their groups. An entry that exists all the while is listed once,
-    /// even if others are removed between two pages. The default is one page.
+    /// `prefix`, if possible in the order of their groups. An entry that exists throughout the listing is
+    /// listed once, even if others are removed between two pages. The default is one page.
     fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {
         Box::pin(futures_util::stream::once(self.list(collection, Selection::Prefix(prefix))))
     }
@@ -162,8 +162,8 @@ pub trait Driver: Send + Sync + fmt::Debug + 'static {
     }
 
     /// Removes what the driver keeps of deleted entries, such as tombstones, if their groups begin with
-    /// `prefix`, and they were deleted before this [time](Self::time). Their names are not used again. The
-    /// default does nothing.
+    /// `prefix`, and they were deleted earlier than `before`, in milliseconds of [`time`](Self::time). Their
+    /// names are not used again. The default does nothing.
     fn purge(&self, _prefix: &str, _before: u64) -> impl Future<Output = Result<(), DriverError>> + Send {
         std::future::ready(Ok(()))
     }

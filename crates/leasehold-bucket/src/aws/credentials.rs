@@ -22,19 +22,20 @@ use std::{
 };
 use tokio::sync::RwLock;
 
-/// Credentials with less time left are replaced, as by the client's own providers.
+/// How long before their expiry credentials are refreshed. Matches the providers of `object_store`.
 const REFRESH_MARGIN: Duration = Duration::from_mins(5);
 
 fn to_client_error(error: DriverError) -> Error {
     Error::Generic { store: "S3", source: Box::new(NoCredentials(error)) }
 }
 
-/// Caches the credentials of a [`Source`]. Keys without an expiry are kept until the service refuses them.
-pub(super) struct Cached {
+/// Caches the credentials of a [`Source`]. A profile's keys are reread on every use. Other keys without an
+/// expiry are kept until the service rejects them.
+pub(super) struct CachingProvider {
     source: Source,
     wire: Wire,
     // An `RwLock`, because a mutex wakes one request at a time, so under load its queue would never drain.
-    last: RwLock<Option<CachedKeys>>,
+    cache: RwLock<Option<CachedKeys>>,
 }
 
 struct CachedKeys {
@@ -50,32 +51,32 @@ impl CachedKeys {
     }
 }
 
-impl Cached {
+impl CachingProvider {
     pub(super) fn new(source: Source, wire: Wire) -> Self {
-        Self { source, wire, last: RwLock::default() }
+        Self { source, wire, cache: RwLock::default() }
     }
 }
 
-impl fmt::Debug for Cached {
+impl fmt::Debug for CachingProvider {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Cached")
+        f.write_str("CachingProvider")
     }
 }
 
-impl CredentialProvider for Cached {
+impl CredentialProvider for CachingProvider {
     type Credential = AwsCredential;
 
     fn get_credential<'a: 'c, 'c>(&'a self) -> BoxFuture<'c, Result<Arc<AwsCredential>>> {
         Box::pin(async {
-            if let Some(cached) = &*self.last.read().await
+            if let Some(cached) = &*self.cache.read().await
                 && cached.is_fresh()
             {
                 return Ok(cached.keys.clone());
             }
 
             // Another task may have fetched credentials while this one waited for the lock.
-            let mut last = self.last.write().await;
-            if let Some(cached) = &*last
+            let mut cache = self.cache.write().await;
+            if let Some(cached) = &*cache
                 && cached.is_fresh()
             {
                 return Ok(cached.keys.clone());
@@ -88,7 +89,7 @@ impl CredentialProvider for Cached {
                 Source::Keys(_) => Duration::ZERO,
                 _ => lifetime.unwrap_or(Duration::MAX).saturating_sub(REFRESH_MARGIN),
             };
-            let cached = last.insert(CachedKeys { keys: keys.into(), fetched_at: BootClock.now(), max_age });
+            let cached = cache.insert(CachedKeys { keys: keys.into(), fetched_at: BootClock.now(), max_age });
             Ok(cached.keys.clone())
         })
     }

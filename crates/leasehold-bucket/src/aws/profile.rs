@@ -65,17 +65,17 @@ impl Profile {
     }
 }
 
-/// Reads the file that the variable `setting` names, or else the default one in `~/.aws`. A missing file is
+/// Reads the file that the variable `env_var` names, or else the default one in `~/.aws`. A missing file is
 /// empty.
-fn read_aws_file(setting: &str, default_name: &str) -> Result<String, StoreErrorKind> {
-    let path = variable(setting).unwrap_or_else(|| format!("~/.aws/{default_name}"));
+fn read_aws_file(env_var: &str, default_name: &str) -> Result<String, StoreErrorKind> {
+    let path = variable(env_var).unwrap_or_else(|| format!("~/.aws/{default_name}"));
     let path = match path.strip_prefix("~/") {
         Some(rest) => env::home_dir().map(|home| home.join(rest)),
         None => Some(PathBuf::from(path)),
     };
     let Some(path) = path.filter(|path| path.exists()) else { return Ok(String::new()) };
     read_file(&path)
-        .or_else(|problem| refuse(format!("{} {problem}; name another file in {setting}", path.display())))
+        .or_else(|problem| refuse(format!("{} {problem}; name another file in {env_var}", path.display())))
 }
 
 /// Removes a comment at the end of a line. `#` and `;` begin one only after a space or a tab.
@@ -110,7 +110,9 @@ fn parse_section(text: &str, heading: &str) -> Option<Section> {
         {
             let mut name = name.trim().to_ascii_lowercase();
             match &parent {
-                Some((outer, depth)) if indentation > *depth => name = format!("{outer}.{name}"),
+                Some((outer, outer_indentation)) if indentation > *outer_indentation => {
+                    name = format!("{outer}.{name}");
+                }
                 _ if value.is_empty() => parent = Some((name.clone(), indentation)),
                 _ => parent = None,
             }

@@ -93,6 +93,7 @@ impl Source {
             return Ok(Some(Self::Container(uri, Some(Secret::in_file(TOKEN_FILE_VARIABLE, &path)?))));
         }
 
+        // Only the host name is checked, so the default port is arbitrary.
         let host = Host::parse(uri.host().unwrap_or_default(), 80, URI_VARIABLE)?;
         let is_local = host.is_loopback() || AGENT_ADDRESSES.contains(&&*host.name);
         if uri.scheme_str() == Some("http") && !is_local {
@@ -103,6 +104,7 @@ impl Source {
         Ok(Some(Self::Container(uri, variable("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(Secret::new))))
     }
 
+    /// Fetches and validates fresh credentials. `wire` is the HTTP transport for a container's endpoint.
     pub(super) async fn fetch(&self, wire: &Wire) -> Result<FetchedCredential, DriverError> {
         let (response, description) = match self {
             Self::Nothing => return Err(no_credentials_error()),
@@ -202,11 +204,11 @@ async fn fetch_from_container(
         .map_err(|_| denied(describe("its token must be one line of ASCII")))?;
 
     let transport_error = |error| transient_error(describe(&root_cause(&error)));
-    let answer = wire.call(request).await.map_err(transport_error)?;
-    match answer.status().as_u16() {
-        200 => Ok(answer.into_body().bytes().await.map_err(transport_error)?.into()),
-        408 | 429 | 500.. => Err(transient_error(describe(&answer.status().to_string()))),
-        _ => Err(denied(describe(&answer.status().to_string()))),
+    let response = wire.call(request).await.map_err(transport_error)?;
+    match response.status().as_u16() {
+        200 => Ok(response.into_body().bytes().await.map_err(transport_error)?.into()),
+        408 | 429 | 500.. => Err(transient_error(describe(&response.status().to_string()))),
+        _ => Err(denied(describe(&response.status().to_string()))),
     }
 }
 
@@ -215,11 +217,11 @@ pub(super) fn no_credentials_error() -> DriverError {
     denied(format!("no credentials: {advice}"))
 }
 
-pub(super) fn denied(why: String) -> DriverError {
-    DriverError::refused(StoreErrorKind::Denied).because(why)
+pub(super) fn denied(reason: String) -> DriverError {
+    DriverError::refused(StoreErrorKind::Denied).because(reason)
 }
 
 /// Returns a transient error. Callers that wait for an unreachable store also retry after it.
-pub(super) fn transient_error(why: String) -> DriverError {
-    DriverError::refused(StoreErrorKind::Unreachable).because(why)
+pub(super) fn transient_error(reason: String) -> DriverError {
+    DriverError::refused(StoreErrorKind::Unreachable).because(reason)
 }

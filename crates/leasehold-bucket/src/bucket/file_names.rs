@@ -10,7 +10,7 @@ use crate::error::{failure, is_missing};
 use leasehold_core::driver::{DriverError, root_cause};
 use object_store::{ObjectStoreExt, path::Path};
 
-/// The longest file name, in bytes.
+/// The maximum length of a file name on common file systems (`NAME_MAX`).
 const MAX_FILE_NAME_BYTES: usize = 255;
 
 fn is_invalid_file_name(part: &str) -> bool {
@@ -32,7 +32,8 @@ impl Bucket {
         if !path.as_ref().split('/').any(is_invalid_file_name) {
             return Ok(path.clone());
         }
-        let requires_file_names = *self.requires_file_names.get_or_try_init(|| self.probe()).await?;
+        let requires_file_names =
+            *self.requires_file_names.get_or_try_init(|| self.rejects_long_segments()).await?;
         if !requires_file_names {
             return Ok(path.clone());
         }
@@ -41,7 +42,7 @@ impl Bucket {
     }
 
     /// Whether the service refuses a key with a part that is too long for a file name.
-    async fn probe(&self) -> Result<bool, DriverError> {
+    async fn rejects_long_segments(&self) -> Result<bool, DriverError> {
         match self.store.get(&self.paths.probe().join("x".repeat(MAX_FILE_NAME_BYTES + 1))).await {
             Err(error) if root_cause(&error).contains("XMinioInvalidObjectName") => Ok(true),
             Err(error) if !is_missing(&error) => Err(failure(&error).with_unknown(false)),

@@ -14,7 +14,7 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
         return refuse("this is not the address of a store in a bucket: write s3://BUCKET/PREFIX");
     };
     let (location, query) = rest.split_once('?').unwrap_or((rest, ""));
-    // The error shows nothing of the address, because it contains a secret key.
+    // The error does not quote the address, which may contain a secret key.
     if location.contains('@') {
         return refuse(
             "the address of a bucket must not contain keys: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment",
@@ -84,13 +84,13 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn an_address_says_which_bucket_and_how_often_it_is_asked() {
-        for (address, shown) in [
+    fn parses_bucket_prefix_and_parameters() {
+        for (address, expected) in [
             ("s3://jobs", "s3://jobs/leasehold"),
             ("s3://jobs/", "s3://jobs/leasehold"),
             ("s3://jobs/app/lea%20ses/", "s3://jobs/app/lea ses"),
         ] {
-            assert_eq!(parse(address).unwrap().address(), shown);
+            assert_eq!(parse(address).unwrap().address(), expected);
         }
         let config = parse(
             "s3://jobs?endpoint=http://[::1]:9000/&region=eu-central-1&poll=30s&response_timeout=1s&sign=no",
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused_with_the_reason_and_no_secret() {
+    fn rejects_invalid_addresses_without_leaking_secrets() {
         for (address, reason) in [
             ("jobs", "not the address"),
             ("https://jobs", "not the address"),

@@ -1,8 +1,8 @@
 //! A blocking query, which Consul answers when something has changed.
 //!
-//! Every renewal is a change, and each answer contains everything below the prefix. So the longer the last
-//! answer was, the later the next query starts. With a few leases, changes are reported at once; with a
-//! thousand, twice a second.
+//! Every renewal is a change, and each answer contains everything below the prefix. To limit bandwidth, the
+//! interval between queries grows with the size of the last answer. With a few leases, changes are reported
+//! at once; with a thousand, twice a second.
 
 use crate::{
     error::Failure,
@@ -26,7 +26,7 @@ use tokio::time::sleep;
 
 /// How long a query waits for a change.
 const MAX_WAIT: Duration = Duration::from_secs(30);
-/// The average number of bytes a second that the queries may use.
+/// The limit on the average bandwidth of one [`Query`].
 const MAX_BYTES_PER_SECOND: f64 = 1e6;
 /// The shortest time between two queries.
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
@@ -61,7 +61,7 @@ struct PendingQuery {
 }
 
 impl Query {
-    /// Starts to report changes from now on.
+    /// Reads the current state of the prefix, as the baseline for later changes.
     pub(super) async fn begin(
         client: &KvClient,
         collection: Collection,
@@ -180,7 +180,7 @@ impl Query {
         Ok(PendingQuery { connections, answer })
     }
 
-    /// Returns the changes between the previous answer and this one.
+    /// Returns the changes of `topics` since the previous answer, and makes this answer the new baseline.
     fn on_answer(
         &mut self,
         client: &KvClient,

@@ -19,7 +19,7 @@ const DEFAULT_TLS_PORT: u16 = 8501;
 
 /// Parses `consul[s]://[:TOKEN@][HOST][/PREFIX][?QUERY]`, and completes it from the environment.
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
-    // Errors never show anything after the scheme, because a malformed address may contain a token anywhere.
+    // Errors do not quote the address, because a malformed address may contain a token anywhere.
     let address = normalize(address)?;
     let Some((scheme, rest)) = address.split_once("://") else {
         return refuse("this is not the address of a Consul store: write consul://HOST:PORT");
@@ -144,8 +144,8 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn an_address_says_which_agent_and_shows_no_secret() {
-        for (address, shown) in [
+    fn parses_addresses_and_redacts_the_token() {
+        for (address, expected) in [
             ("consul://h", "consul://h:8500/leasehold"),
             ("consuls://h/", "consuls://h:8501/leasehold"),
             ("consul://[::1]:8/app/leases/", "consul://[::1]:8/app/leases"),
@@ -153,10 +153,10 @@ mod tests {
             ("consul://:c%61nary@h", "consul://h:8500/leasehold"),
         ] {
             let config = parse(address).unwrap();
-            assert_eq!(config.address(), shown);
+            assert_eq!(config.address(), expected);
             assert!(!format!("{config:?} {:?}", config.token).contains("canary"), "{address}");
-            let is_known = config.token == Some(Secret::new("canary"));
-            assert_eq!(is_known, address.contains('@'), "{address}");
+            let has_token = config.token == Some(Secret::new("canary"));
+            assert_eq!(has_token, address.contains('@'), "{address}");
         }
         let config = parse("consul://h?timeout=2s&response_timeout=50ms&namespace=team-a").unwrap();
         assert_eq!(
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused_with_the_reason_and_no_secret() {
+    fn rejects_invalid_addresses_without_leaking_secrets() {
         for (address, reason) in [
             ("h:8500", "not the address"),
             ("http://canary@h", "not a scheme"),

@@ -102,8 +102,8 @@ pub(super) fn tls(parameters: &mut Parameters) -> Result<Option<TlsClient>, Stor
     Ok(Some(client))
 }
 
-/// Reads the token from its file or variable. An unreadable file causes only a warning, because the agent may
-/// need no token.
+/// Reads the token from `CONSUL_HTTP_TOKEN_FILE`, or else from `CONSUL_HTTP_TOKEN`. An unreadable file causes
+/// only a warning, because the agent may need no token.
 pub(super) fn token() -> Option<Secret> {
     const FILE_VARIABLE: &str = "CONSUL_HTTP_TOKEN_FILE";
     let read = |path: String| {
@@ -112,12 +112,13 @@ pub(super) fn token() -> Option<Secret> {
     match (variable(FILE_VARIABLE).and_then(read), variable("CONSUL_HTTP_TOKEN")) {
         (Some(file), _) if !file.reveal().is_empty() => Some(file),
         (_, Some(env_token)) => Some(Secret::new(env_token)),
+        // An empty file is kept, because a token may be written to it later.
         (empty_file, None) => empty_file,
     }
 }
 
 /// Whether a variable is set to the boolean `expected`, in one of Go's spellings.
 fn is_set_to(name: &str, expected: bool) -> bool {
-    let words = if expected { ["1", "t", "true"] } else { ["0", "f", "false"] };
-    variable(name).is_some_and(|value| words.contains(&&*value.to_ascii_lowercase()))
+    let spellings = if expected { ["1", "t", "true"] } else { ["0", "f", "false"] };
+    variable(name).is_some_and(|value| spellings.contains(&&*value.to_ascii_lowercase()))
 }

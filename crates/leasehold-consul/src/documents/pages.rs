@@ -13,11 +13,11 @@ use leasehold_core::driver::{
 };
 use percent_encoding::utf8_percent_encode;
 
-/// The most documents in one page. Most pages have far fewer.
+/// The maximum number of documents in one page. Most pages have far fewer.
 const MAX_PAGE_DOCUMENTS: usize = 2 * PAGE;
 
 /// What one request reads.
-enum Part {
+enum PageRequest {
     /// All documents whose name starts with this prefix.
     Prefix(String),
     /// A single document, whose name is the prefix of too many others.
@@ -26,12 +26,17 @@ enum Part {
 
 impl ConsulDocuments {
     pub(super) fn list_pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a, Document> {
-        let read = move |parts| stream::iter(parts).then(move |part| self.read_part(collection, part));
-        self.parts(collection, prefix).map_ok(read).try_flatten_stream().boxed()
+        let read =
+            move |requests| stream::iter(requests).then(move |request| self.read_page(collection, request));
+        self.plan_requests(collection, prefix).map_ok(read).try_flatten_stream().boxed()
     }
 
     /// Lists the keys whose name starts with `prefix`, and plans the requests that read their documents.
-    async fn parts(&self, collection: Collection, prefix: &str) -> Result<Vec<Part>, DriverError> {
+    async fn plan_requests(
+        &self,
+        collection: Collection,
+        prefix: &str,
+    ) -> Result<Vec<PageRequest>, DriverError> {
         let path_prefix = self.client.keys.prefix_of_selection(collection, Selection::Prefix(prefix));
         let target = format!("kv/{}?keys&consistent", utf8_percent_encode(&path_prefix, ENCODE_SET));
         let answer = self.client.link.call(&Method::GET, &target, Bytes::new()).await?;
@@ -42,10 +47,14 @@ impl ConsulDocuments {
         Ok(split(&keys, prefix.len()))
     }
 
-    async fn read_part(&self, collection: Collection, part: Part) -> Result<ListedDocuments, DriverError> {
-        match part {
-            Part::Prefix(prefix) => self.list(collection, Selection::Prefix(&prefix)).await,
-            Part::One(key) => match self.read(&key).await {
+    async fn read_page(
+        &self,
+        collection: Collection,
+        request: PageRequest,
+    ) -> Result<ListedDocuments, DriverError> {
+        match request {
+            PageRequest::Prefix(prefix) => self.list(collection, Selection::Prefix(&prefix)).await,
+            PageRequest::One(key) => match self.read(&key).await {
                 Ok(Some(document)) => Ok(vec![(key, Ok(document))]),
                 Ok(None) => Ok(Vec::new()),
                 // An unparsable document is listed with its error, and does not fail the page.
@@ -56,33 +65,35 @@ impl ConsulDocuments {
     }
 }
 
-/// Splits sorted keys into parts of at most one page. Their names (`Key::group`) must all begin with the
+/// Splits sorted keys into requests of at most one page. Their names (`Key::group`) must all begin with the
 /// same `common_len` bytes. Keys that exceed a page are divided by their next character, recursively.
-fn split(keys: &[Key], common_len: usize) -> Vec<Part> {
+fn split(keys: &[Key], common_len: usize) -> Vec<PageRequest> {
     let Some(first) = keys.first() else { return Vec::new() };
     if keys.len() <= MAX_PAGE_DOCUMENTS {
-        return vec![Part::Prefix(first.group[..common_len].to_owned())];
+        return vec![PageRequest::Prefix(first.group[..common_len].to_owned())];
     }
     let next_char = |key: &Key| key.group[common_len..].chars().next();
-    let mut parts = Vec::new();
+    let mut requests = Vec::new();
     for chunk in keys.chunk_by(|a, b| next_char(a) == next_char(b)) {
         match next_char(&chunk[0]) {
-            Some(character) => parts.extend(split(chunk, common_len + character.len_utf8())),
+            Some(character) => requests.extend(split(chunk, common_len + character.len_utf8())),
             // The name is the common prefix itself, so no longer prefix can select it.
-            None => parts.extend(chunk.iter().cloned().map(Part::One)),
+            None => requests.extend(chunk.iter().cloned().map(PageRequest::One)),
         }
     }
-    parts
+    requests
 }
 
 #[test]
-fn the_parts_cover_each_key_once_and_in_order() {
+fn pages_cover_each_key_once_and_in_order() {
     let names = (0..5_000).map(|n| format!("é{n}")).chain(["é", "è", "a"].map(String::from));
     let mut keys: Vec<_> = names.map(|name| Key::new(Collection::Lease, &name, "")).collect();
     keys.sort();
-    let covered = |part| match part {
-        Part::Prefix(prefix) => keys.iter().filter(|key| key.group.starts_with(&prefix)).cloned().collect(),
-        Part::One(key) => vec![key],
+    let covered = |request| match request {
+        PageRequest::Prefix(prefix) => {
+            keys.iter().filter(|key| key.group.starts_with(&prefix)).cloned().collect()
+        }
+        PageRequest::One(key) => vec![key],
     };
     let pages: Vec<_> = split(&keys, 0).into_iter().map(covered).collect();
     assert!(pages.len() < 20 && pages.iter().all(|page| page.len() <= MAX_PAGE_DOCUMENTS));

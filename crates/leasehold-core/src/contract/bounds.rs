@@ -11,12 +11,12 @@ use crate::{
 };
 use std::{ops::RangeInclusive, time::Duration};
 
-/// The longest reason that a forced release keeps, in bytes.
+/// The maximum length of the reason for a forced release, in bytes.
 pub const MAX_REASON_BYTES: usize = 1_000;
 
-/// Checks that a ttl is [`MIN_TTL`] to [`MAX_TTL`]. A ttl of zero would end the claim at once, and an endless
-/// one would block all others for good, so both are refused. The store contract forbids replacing them with a
-/// default.
+/// Checks that a ttl is between [`MIN_TTL`] and [`MAX_TTL`], inclusive. A ttl of zero would expire the lease
+/// at once, and an unbounded one would let a crashed holder keep it forever, so both are refused. The store
+/// contract forbids replacing them with a default.
 ///
 /// # Errors
 /// [`StoreErrorKind::Config`] names the bounds.

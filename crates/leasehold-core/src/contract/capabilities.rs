@@ -16,15 +16,17 @@ pub struct Capabilities {
     pub reach: Reach,
     /// Which failures the store's contents survive.
     pub durability: Durability,
-    /// Whether a failover of the store can lose a claim or the fence counter.
+    /// Whether a failover of the store can lose a claim (the record of a lease's holder) or the counter of
+    /// fencing tokens.
     pub failover_may_lose: bool,
     /// Whether the store detects that a holder's process has ended, and then ends that holder's claims at
     /// once.
     pub crash_witness: bool,
-    /// The largest note, in bytes. A release with a larger note is refused.
+    /// The maximum size, in bytes, of the note that a holder leaves for the next one. A release with a larger
+    /// note is refused.
     pub max_note: usize,
-    /// How soon a waiting candidate usually learns of a release. Waiting candidates ask one after the other,
-    /// this far apart.
+    /// How soon a waiting candidate usually learns of a release. Waiting candidates stagger their attempts to
+    /// acquire by this interval.
     pub wake_up: Duration,
     /// The URL of the store's server, without secrets, if the store's address does not show it.
     pub server: Option<String>,

@@ -103,7 +103,8 @@ pub enum StoreErrorKind {
     /// The store accepts no writes until its operator repairs it. The text gives the reason.
     #[error("the store accepts no writes ({0}): repair it, or use another store")]
     NotWriting(Arc<str>),
-    /// The clock of this host is ahead of the store's. Slots would be run too early, so none was claimed.
+    /// The clock of this host is ahead of the store's. The slots of a schedule would run too early, so none
+    /// was claimed.
     #[error("the clock of this host is {0:?} ahead of the store's, and no slot was claimed: set the clock")]
     ClockAhead(Duration),
     /// The configuration cannot work.
@@ -231,7 +232,8 @@ pub enum Retry {
     Never,
 }
 
-/// Causes are not compared, because most errors do not implement `PartialEq`.
+/// Causes are not compared, because most errors do not implement `PartialEq`. [`StoreError::is_unknown`] is
+/// ignored too.
 impl PartialEq for StoreError {
     fn eq(&self, other: &Self) -> bool {
         (&self.kind, self.verb, &self.store, &self.lease)
@@ -411,7 +413,7 @@ mod tests {
     struct Layer(&'static str, #[source] Option<Box<Self>>);
 
     fn display_chain(layers: &[&'static str]) -> String {
-        let chain = layers.iter().rev().fold(None, |inner, words| Some(Box::new(Layer(words, inner))));
+        let chain = layers.iter().rev().fold(None, |inner, message| Some(Box::new(Layer(message, inner))));
         let error = StoreError::new(StoreErrorKind::Closed, Verb::Connect, "x:");
         match chain {
             Some(chain) => error.because(*chain).to_string(),
@@ -420,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn each_cause_is_told_once_however_many_layers_repeat_it() {
+    fn display_deduplicates_causes() {
         let head = "connect on x:: the store was closed by this process";
         assert_eq!(display_chain(&[]), head);
         assert_eq!(display_chain(&["outer", "inner"]), format!("{head}: outer: inner"));

@@ -31,7 +31,8 @@ pub struct GateGuard {
     release_on_drop: Box<dyn Send + Sync>,
     // Nothing is sent on this channel. The sender is dropped once the gate is open.
     opened: Option<oneshot::Receiver<()>>,
-    /// The end of trust, in nanoseconds on the boot clock. `None` if the gate cannot open by itself.
+    /// The deadline until which the gate is trusted, in nanoseconds on the boot clock. `None` if it never
+    /// expires.
     trusted_until: Option<Arc<AtomicU64>>,
     /// Becomes true if the store loses the gate while it is trusted.
     removed: Option<watch::Receiver<bool>>,
@@ -65,13 +66,13 @@ impl GateGuard {
         Self { opened: Some(opened), trusted_until: Some(trusted_until), ..Self::new(release_on_drop) }
     }
 
-    /// Adds the source of [`highest`](Self::highest).
+    /// Sets the channel that [`highest`](Self::highest) returns.
     #[must_use]
     pub fn with_highest(self, highest: watch::Receiver<Fence>) -> Self {
         Self { highest: Some(highest), ..self }
     }
 
-    /// Adds the source of [`is_removed`](Self::is_removed).
+    /// Sets the channel that [`is_removed`](Self::is_removed) reads.
     pub(crate) fn with_removed(self, removed: watch::Receiver<bool>) -> Self {
         Self { removed: Some(removed), ..self }
     }
@@ -86,9 +87,9 @@ impl GateGuard {
         }
     }
 
-    /// Returns the highest fencing token that the resource has accepted, if the gate tracks it. When the
-    /// token rises, a newer holder is waiting for this guard. A [shared gate](crate::FenceChecks::share_gate)
-    /// reads it every two seconds.
+    /// Returns a receiver for the highest fencing token that the resource has accepted, if the gate tracks
+    /// it. When the token rises, a newer holder is waiting for this guard. A [shared
+    /// gate](crate::FenceChecks::share_gate) reads it every two seconds.
     #[must_use]
     pub fn highest(&self) -> Option<watch::Receiver<Fence>> {
         self.highest.clone()

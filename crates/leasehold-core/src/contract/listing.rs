@@ -16,7 +16,7 @@ pub type Paged<'a, T> = BoxStream<'a, Result<T, StoreError>>;
 pub struct Rosters {
     /// The candidates of each lease, in the order of their rank. Leases without any may be missing.
     pub candidates: HashMap<LeaseName, Vec<Candidacy>>,
-    /// Whether these are all rosters of the store, so that further names need no request.
+    /// Whether `candidates` covers every lease in the store, so that other leases need no further request.
     pub is_complete: bool,
 }
 
@@ -28,14 +28,15 @@ impl Rosters {
     }
 }
 
-/// What [`LeaseStore::prune_pages`](crate::LeaseStore::prune_pages) removes. An age or a prefix must be set.
+/// What [`LeaseStore::prune_pages`](crate::LeaseStore::prune_pages) removes. At least one of `unused_for` and
+/// `retired` must be set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PruneOptions {
     /// Removes only leases whose last term ended longer ago than this. Stores whose fencing tokens are plain
-    /// counters do not record that time, and refuse.
+    /// counters do not record that time, and reject this option.
     pub unused_for: Option<Duration>,
-    /// Removes only names that begin with this text. The caller promises that those which are removed are
+    /// Removes only names that begin with this prefix. The caller promises that the removed names are
     /// **never used again**, so their notes and fence marks go too, on every store. Their tokens are then
     /// refused as never issued. If such a name is used again, its tokens may repeat, and old ones may be
     /// accepted. Names with candidates, a schedule or a running group are kept.

@@ -21,7 +21,7 @@ pub struct Message {
     pub lease: LeaseName,
     /// The type of the body. Readers ignore unknown kinds.
     pub kind: Arc<str>,
-    /// At most [`MAX_MESSAGE_BYTES`].
+    /// The payload, of at most [`MAX_MESSAGE_BYTES`].
     pub body: Arc<[u8]>,
     /// The trace that the message belongs to.
     pub trace: TraceContext,
@@ -52,7 +52,7 @@ impl Inbox {
         (message_tx, Self { messages, drop_notifier: None })
     }
 
-    /// Notifies `on_drop` when the inbox is dropped.
+    /// Makes the inbox notify `on_drop` when it is dropped.
     pub(crate) fn notify_on_drop(self, on_drop: Arc<Notify>) -> Self {
         Self { drop_notifier: Some(NotifyOnDrop(on_drop)), ..self }
     }

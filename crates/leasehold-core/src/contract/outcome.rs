@@ -1,5 +1,5 @@
-//! The answers of a store. Every operation that writes has four possible answers: yes, no, refused, and
-//! unknown.
+//! The outcomes of store operations. Every write has four: it succeeded, its precondition did not hold, it
+//! failed without effect (`Refused`), or it may or may not have taken effect (`Unknown`).
 //!
 //! A *claim* is the store's record that a replica holds a lease under one fencing token. A *term* is the time
 //! for which that claim lasts.
@@ -7,11 +7,11 @@
 use crate::{Claim, Fence, Note, Predecessor, ReplicaId, StoreError};
 use std::{fmt, time::Duration};
 
-/// The answer to an [`AcquireRequest`](crate::AcquireRequest).
+/// The outcome of an [`AcquireRequest`](crate::AcquireRequest).
 #[derive(Debug, Clone, PartialEq)]
 #[must_use]
 pub enum Acquire {
-    /// The request became a claim.
+    /// The lease was granted.
     Granted(Granted),
     /// Another replica holds the lease, or the lease is reserved for a successor.
     Held(Held),
@@ -62,7 +62,7 @@ pub struct Held {
     pub reserved: bool,
 }
 
-/// The answer to one renewal.
+/// The outcome of one renewal.
 #[derive(Debug, Clone, PartialEq)]
 #[must_use]
 pub enum Renew {
@@ -92,7 +92,7 @@ impl Renew {
     }
 }
 
-/// The answer to a release.
+/// The outcome of a release.
 #[derive(Debug, Clone, PartialEq)]
 #[must_use]
 pub enum Release {
@@ -119,7 +119,7 @@ impl Release {
     }
 }
 
-/// The answer to a forced release.
+/// The outcome of a forced release.
 #[derive(Debug, Clone, PartialEq)]
 #[must_use]
 pub enum Force {
@@ -138,8 +138,8 @@ pub enum Force {
     Unknown(StoreError),
 }
 
-/// The answer to a claim that no longer holds the lease: it expired, was released, was forced, or the store
-/// lost it.
+/// The state of a lease, as reported to a caller whose claim expired, was released, was force-released, or
+/// was lost by the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NotHolder {
     /// The present holder and its fencing token.
@@ -148,7 +148,7 @@ pub struct NotHolder {
     pub highest: Option<Fence>,
 }
 
-/// The answer of a fenced resource.
+/// The outcome of presenting a fencing token to a resource.
 #[derive(Debug, Clone, PartialEq)]
 #[must_use]
 pub enum Admit {
@@ -180,7 +180,8 @@ impl Stale {
     /// `resource`, `presented` and `highest`. Metrics count them.
     pub const LOG_TARGET: &'static str = "leasehold::stale";
 
-    /// Logs the refusal at level info and returns it, for resources whose refusals no node sees.
+    /// Logs the refusal at level info and returns it, for resources that check tokens without a leasehold
+    /// node. `resource` is the name to log.
     #[must_use]
     pub fn logged(self, resource: &dyn fmt::Display) -> Self {
         let Self { presented, highest } = self;

@@ -24,7 +24,8 @@ pub struct LeaseRecord {
 pub enum LeaseState {
     /// A replica holds the lease.
     Held {
-        /// The whole claim, including the attempt id, which settles unknown outcomes.
+        /// The whole claim, including the attempt id, by which a caller can tell whether an acquire with an
+        /// unknown outcome succeeded.
         claim: Claim,
         /// The time until the claim expires, unless it is renewed.
         remaining: Duration,
@@ -70,8 +71,8 @@ impl LeaseRecord {
         }
     }
 
-    /// Returns whether both records show the same term, ignoring times: a renewal makes no difference, a new
-    /// term does.
+    /// Returns whether both records show the same lease with the same counter, claim, reservation and
+    /// predecessor. Times are ignored: a renewal makes no difference, a new term does.
     #[must_use]
     pub fn same_standing(&self, other: &Self) -> bool {
         let claim_id = |record: &Self| record.claim().map(|claim| (claim.fence, claim.attempt));

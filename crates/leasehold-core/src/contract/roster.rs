@@ -7,12 +7,12 @@ pub use hint::{Barrier, LULL_TTL};
 
 use crate::{AttemptId, LeaseName, ReplicaId};
 
-/// A replica's announcement that it wants to lead. It expires unless it is repeated.
+/// A replica's announcement that it wants to lead. It expires unless it is announced again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidacy {
     /// The lease.
     pub name: LeaseName,
-    /// The replica, in readable form.
+    /// The replica that wants the lease.
     pub replica: ReplicaId,
     /// A random id for this candidacy: two processes with the same replica id are two candidates.
     pub id: AttemptId,

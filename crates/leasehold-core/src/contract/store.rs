@@ -35,7 +35,7 @@
 //!    clamped.
 //! 10. **Fencing tokens are within 1 ..= 2^53 − 1.** After the last one, a store refuses requests; the
 //!     counter never wraps.
-//! 11. **Only the store's clock decides expiry.** A time of a client only ever decides who waits.
+//! 11. **Only the store's clock decides expiry.** A client's clock only affects waiting.
 //! 12. **Names are data**: passed as parameters, encoded without collisions, compared byte by byte.
 //!
 //! Every future may be dropped at any await: the request was then either sent or not, and the connection
@@ -119,7 +119,7 @@ pub struct Sharers {
     pub overdue_seats: Vec<ReplicaId>,
     /// Whether more sharers have joined than the record has seats for.
     pub has_more: bool,
-    /// The time that each write gives to the term.
+    /// The ttl that each sharer's write sets for the term.
     pub ttl: Duration,
     /// Set if no seat has written within its ttl: the barrier that lets the term expire.
     pub overdue: Option<Barrier>,
@@ -212,8 +212,8 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
     fn acquire<'a>(&'a self, request: &'a AcquireRequest) -> BoxFuture<'a, Acquire>;
 
     /// Like [`acquire`](Self::acquire), for a caller that has not read the roster. It grants only the first
-    /// term of a lease, for which nobody waits yet. `None` if nothing was changed, and the caller must use
-    /// `acquire`: the lease is free, but was held before. That is also the default.
+    /// term of a lease, for which nobody waits yet. Returns `None`, without changing anything, if the lease
+    /// is free but was held before; the caller must then use `acquire`. The default always returns `None`.
     #[doc(hidden)]
     fn acquire_new<'a>(&'a self, _request: &'a AcquireRequest) -> BoxFuture<'a, Option<Acquire>> {
         Box::pin(std::future::ready(None))
@@ -278,9 +278,9 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
         Box::pin(std::future::ready(None))
     }
 
-    /// Ends the claim of another replica. The next term is told the reason, and which replica forced the
-    /// release. `reason` has at most 1,000 bytes; a longer one is refused. A reservation for a successor is
-    /// not a claim: the answer is `Vacant`, and the reservation stays.
+    /// Ends the claim of another replica. The next holder receives `reason` and `by`, the replica that forced
+    /// the release. `reason` has at most 1,000 bytes; a longer one is refused. A reservation for a successor
+    /// is not a claim: the answer is `Vacant`, and the reservation stays.
     fn force_release<'a>(
         &'a self,
         name: &'a LeaseName,
@@ -306,7 +306,7 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
         prefix: &'a str,
     ) -> BoxFuture<'a, Result<Vec<Result<LeaseRecord, StoreError>>, StoreError>>;
 
-    /// Like [`list`](Self::list), in pages of some thousand leases at most. Each page is ordered by name. On
+    /// Like [`list`](Self::list), in pages of at most a few thousand leases. Each page is ordered by name. On
     /// etcd and Kubernetes, the pages follow each other in the order of the server's keys. The default is one
     /// page.
     fn list_pages<'a>(&'a self, prefix: &'a str) -> Paged<'a, Vec<Result<LeaseRecord, StoreError>>> {
@@ -401,8 +401,8 @@ pub trait Roster: Send + Sync + 'static {
     /// Returns the live candidacies, in the order of [`rank`](crate::roster::rank).
     fn candidates<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<Vec<Candidacy>, StoreError>>;
 
-    /// Returns the candidates of at least these leases, for a page of a listing. The default asks for one
-    /// after the other.
+    /// Returns the candidates of at least these leases, for a page of a listing. The default reads the
+    /// rosters one at a time.
     fn rosters<'a>(&'a self, names: &'a [LeaseName]) -> BoxFuture<'a, Result<Rosters, StoreError>> {
         Box::pin(async move {
             let mut rosters = Rosters::default();
@@ -445,8 +445,8 @@ pub trait Messages: Send + Sync + 'static {
 /// Fence checks in the store, for resources that cannot remember fencing tokens themselves (files, remote
 /// commands, scripts).
 ///
-/// Each pair of resource and lease has its own mark, because the fencing tokens of two leases cannot be
-/// compared.
+/// Each pair of resource and lease has its own *mark*, the highest token accepted so far, because the fencing
+/// tokens of two leases cannot be compared.
 pub trait FenceChecks: Send + Sync + 'static {
     /// Accepts and remembers `fence`, or refuses it as stale, in one atomic step. A fencing token that the
     /// lease has never issued is refused too. Otherwise one wrong number could block all later writers for
@@ -493,7 +493,7 @@ pub trait FenceChecks: Send + Sync + 'static {
     }
 
     /// Like [`share_gate`](Self::share_gate), but `None` if the gate has holders that the caller cannot join.
-    /// The default joins none.
+    /// The default never shares the gate.
     #[doc(hidden)]
     fn try_share_gate<'a>(
         &'a self,

@@ -21,8 +21,8 @@ pub enum Scope {
     /// These leases.
     Names(Vec<LeaseName>),
     /// The leases in a set that changes while it is watched: one subscription for the many short-lived leases
-    /// of a process. A new name may be followed a few seconds late. Its present state and its expiry may not
-    /// be reported, and a state may be reported twice.
+    /// of a process. Watching a newly added name may start a few seconds late. Its present state and its
+    /// expiry may not be reported, and a state may be reported twice.
     Live(NameSet),
 }
 
@@ -87,7 +87,7 @@ pub struct WatchFeed {
 /// The state that a watch shares with its feeds.
 #[derive(Debug, Default)]
 struct Channel {
-    // A std mutex: it is never held across an await, and is also locked by threads of stores.
+    // A std mutex: it is never held across an await, and is also locked from the stores' own threads.
     buffer: Mutex<Buffer>,
     /// Wakes the reader after each change of the buffer.
     changed: Notify,
@@ -140,14 +140,14 @@ impl Drop for CloseOnDrop {
 }
 
 impl Watch {
-    /// Creates a watch and its feed.
+    /// Creates a watch that suppresses duplicate states, and its feed.
     #[must_use]
     pub fn open() -> (WatchFeed, Self) {
         Self::with_buffer(Buffer::default())
     }
 
-    /// Creates a watch for a scope, and its feed. For a [live](Scope::Live) scope, it delivers repeated
-    /// states too.
+    /// Creates a watch for a scope, and its feed. For a [live](Scope::Live) scope, duplicate states are not
+    /// suppressed.
     #[must_use]
     pub fn of(scope: &Scope) -> (WatchFeed, Self) {
         Self::with_buffer(Buffer { allows_duplicates: scope.is_live(), ..Buffer::default() })

@@ -26,12 +26,12 @@ use crate::StoreErrorKind;
 use percent_encoding::percent_decode_str;
 use std::{sync::Arc, time::Duration};
 
-/// The longest time to connect to a store, or to wait for its answer.
+/// The upper limit for a store's connect and response timeouts.
 pub const MAX_PATIENCE: Duration = Duration::from_secs(60);
 /// The longest part of an address that an error quotes, in bytes.
-const MAX_WORD_BYTES: usize = 64;
+const MAX_QUOTED_BYTES: usize = 64;
 
-/// Checks that a timeout is between 1 ms and [`MAX_PATIENCE`].
+/// Checks that a timeout is between 1 ms and [`MAX_PATIENCE`]. `parameter` names the setting in the error.
 ///
 /// # Errors
 /// [`StoreErrorKind::Config`] if the value is out of range.
@@ -42,20 +42,20 @@ pub fn checked_timeout(parameter: &str, value: Duration) -> Result<Duration, Sto
     refuse(format!("{parameter}={value:?} is out of range: 1ms to {MAX_PATIENCE:?}"))
 }
 
-/// Parses a duration such as `500ms` or `2s`.
+/// Parses a duration such as `500ms` or `2s`. `parameter` names the setting in the error.
 ///
 /// # Errors
 /// [`StoreErrorKind::Config`] for anything else.
 pub fn duration(parameter: &str, text: &str) -> Result<Duration, StoreErrorKind> {
-    let safe_text = if is_word(text) { text } else { "…" };
+    let safe_text = if is_safe_to_quote(text) { text } else { "…" };
     humantime::parse_duration(text)
         .or_else(|_| refuse(format!("{parameter}={safe_text} is not a duration; write 500ms or 2s")))
 }
 
 /// Returns whether `text` is a short, plain word, which an error may quote. Other text may contain a
 /// password.
-fn is_word(text: &str) -> bool {
-    text.len() <= MAX_WORD_BYTES
+fn is_safe_to_quote(text: &str) -> bool {
+    text.len() <= MAX_QUOTED_BYTES
         && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.'))
 }
 

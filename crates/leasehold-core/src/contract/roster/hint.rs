@@ -1,7 +1,7 @@
 //! Hints: roster entries that ask other callers to hold back, and do not represent a waiter.
 //!
 //! The *roster* of a lease lists those who wait for it. *Sharers* hold a lease together, like the readers of
-//! a read-write lock.
+//! a read-write lock. A *term* is the time for which a lease is held under one fencing token.
 //!
 //! A *barrier* keeps new sharers out of a term that seems dead. A *lull* asks all callers to pause, so that a
 //! slow one can win a compare-and-swap. Hints only delay requests, so mutual exclusion never depends on them.
@@ -25,9 +25,9 @@ pub const LULL_TTL: Duration = Duration::from_secs(2);
 const HINT_PRIORITY: i32 = i32::MIN;
 const BARRIER_TAG: [u8; 4] = *b"barr";
 const LULL_TAG: [u8; 4] = *b"lull";
-/// Where a barrier's id has the fencing token of its term.
+/// The bytes of a barrier's id that hold the fencing token of its term.
 const TOKEN_BYTES: Range<usize> = 4..9;
-/// Where a barrier's id has the term's number of renewals.
+/// The bytes of a barrier's id that hold the term's number of renewals.
 const RENEWAL_COUNT_BYTES: Range<usize> = 9..13;
 
 /// Keeps newcomers out of a shared term whose sharers all seem dead, so that it expires. Any renewal of the

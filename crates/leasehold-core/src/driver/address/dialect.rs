@@ -11,8 +11,8 @@ const ENCODE_SET: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'&').add(b'#').
 /// [Cleans](clean) an address, and rewrites its scheme to the one that the driver knows. A parser calls this
 /// first.
 ///
-/// The scheme may have capitals, `jdbc:` in front, or the suffix of a driver, as in `postgresql+asyncpg`. A
-/// connection string of libpq, `host=… dbname=…`, becomes a URL.
+/// The scheme is case-insensitive, and may have a `jdbc:` prefix or a client library's suffix, as in
+/// `postgresql+asyncpg`. A connection string of libpq, `host=… dbname=…`, becomes a URL.
 ///
 /// # Errors
 /// Fails if [`clean`] does.
@@ -56,7 +56,7 @@ pub fn normalize(address: &str) -> Result<String, StoreErrorKind> {
 /// a backslash escapes any character.
 fn libpq_to_url(mut text: &str) -> Option<String> {
     let mut pairs = Vec::new();
-    let mut names_a_server = false;
+    let mut has_connection_keyword = false;
     while !text.is_empty() {
         let (name, rest) = text.split_once('=')?;
         let name = name.trim_end();
@@ -64,13 +64,13 @@ fn libpq_to_url(mut text: &str) -> Option<String> {
         if name.is_empty() || !name.chars().all(|c| c.is_ascii_lowercase() || c == '_') {
             return None;
         }
-        names_a_server |= matches!(name, "host" | "hostaddr" | "dbname" | "service");
+        has_connection_keyword |= matches!(name, "host" | "hostaddr" | "dbname" | "service");
 
         let (value, after_value) = split_libpq_value(rest)?;
         pairs.push(format!("{name}={}", utf8_percent_encode(&value, ENCODE_SET)));
         text = after_value.trim_start();
     }
-    if !names_a_server {
+    if !has_connection_keyword {
         return None;
     }
     Some(format!("postgres://?{}", pairs.join("&")))

@@ -4,7 +4,7 @@
 use super::text::unquote;
 use std::env;
 
-/// Reads an environment variable, without the white space and the pair of quotes around it. Returns `None` if
+/// Reads an environment variable, and strips surrounding whitespace and one pair of quotes. Returns `None` if
 /// it is unset, empty or not UTF-8.
 #[must_use]
 pub fn variable(name: &str) -> Option<String> {
@@ -13,7 +13,8 @@ pub fn variable(name: &str) -> Option<String> {
 }
 
 /// Reads an environment variable that contains a password. Unlike [`variable`], this removes only a line
-/// ending, because spaces and quotes may be part of the password.
+/// ending, because spaces and quotes may be part of the password. Returns `None` if it is unset, empty or not
+/// UTF-8.
 #[must_use]
 pub fn secret_variable(name: &str) -> Option<String> {
     let value = env::var(name).ok()?;

@@ -1,4 +1,4 @@
-//! Reads the files that settings name: passwords, certificates, profiles.
+//! Reads the files that settings refer to: passwords, certificates, profiles.
 
 use crate::sync::lock;
 use std::{
@@ -20,7 +20,7 @@ const PIPE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Reads a text file in UTF-8, or in UTF-16 with a byte order mark. Byte order marks are removed, and CRLF
 /// becomes LF. Invalid bytes become U+FFFD, so that they do no harm in a comment.
 ///
-/// A pipe is read once in a process, which blocks for up to 10 s; later calls return the same text.
+/// A pipe is read only once per process. That call blocks for up to 10 s; later calls return the same text.
 ///
 /// # Errors
 /// Fails if the file cannot be read, has more than [`MAX_FILE_BYTES`], or is a pipe without data. The message

@@ -14,7 +14,8 @@ pub struct Host {
 }
 
 impl Host {
-    /// Parses `NAME`, `NAME:PORT` or `[ADDRESS]:PORT`. `example` shows a valid address in the error message.
+    /// Parses `NAME`, `NAME:PORT` or `[ADDRESS]:PORT`. `default_port` applies if `text` has no port, and
+    /// `example` shows a valid address in the error message.
     ///
     /// # Errors
     /// [`StoreErrorKind::Config`] if the host is missing or the port is invalid. The error does not quote
@@ -43,7 +44,8 @@ impl Host {
         Ok(Self { name: decode(name)?, port })
     }
 
-    /// Returns whether both refer to the same server. Names are not resolved.
+    /// Returns whether both refer to the same server. Names are compared case-insensitively and are not
+    /// resolved. All loopback addresses count as the same host.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
         self.port == other.port

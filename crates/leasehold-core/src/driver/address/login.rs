@@ -6,9 +6,9 @@ use crate::StoreErrorKind;
 /// Credentials for the server. Some servers take a password without a user.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Login {
-    /// The user, not empty.
+    /// The user name. An empty one is parsed as `None`.
     pub user: Option<String>,
-    /// The password, not empty.
+    /// The password. An empty one in the address is parsed as `None`.
     pub password: Option<Secret>,
 }
 

@@ -1,14 +1,14 @@
 //! Parses the query string of a store's address, without revealing secrets in errors.
 
 use super::{
-    Login, Secret, Tls, check_literal, checked_timeout, decode, duration, is_word, refuse, variable,
+    Login, Secret, Tls, check_literal, checked_timeout, decode, duration, is_safe_to_quote, refuse, variable,
     warn_once,
 };
 use crate::StoreErrorKind;
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 /// The advice for a query that may be the rest of a password, which an unescaped `?` or `&` has split.
-const SPLIT_PASSWORD: &str = "in a password, write ? as %3F and & as %26";
+const PASSWORD_ESCAPING_ADVICE: &str = "in a password, write ? as %3F and & as %26";
 
 /// The parameters of an address, `NAME=VALUE&…`. A store takes those that it knows, and then calls
 /// [`finish`](Self::finish).
@@ -41,12 +41,12 @@ impl Parameters {
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             if name.contains('@') {
-                return refuse(SPLIT_PASSWORD);
+                return refuse(PASSWORD_ESCAPING_ADVICE);
             }
             if name == "prefix" {
                 check_literal(name, value)?;
             }
-            let is_hidden = may_be_secret || !is_word(name);
+            let is_hidden = may_be_secret || !is_safe_to_quote(name);
             if remaining.insert(name.to_owned(), decode(value)?).is_some() {
                 let name = if is_hidden { "…" } else { name };
                 return refuse(format!("the address has the parameter {name:?} twice"));
@@ -80,7 +80,7 @@ impl Parameters {
         Ok(())
     }
 
-    /// Takes a parameter that the address lacks from a [variable] of the store's own client.
+    /// Sets the parameter `name` from the environment [variable] `from`, unless the address already has it.
     pub fn or_variable(&mut self, name: &str, from: &str) {
         if let Some(value) = variable(from)
             && !self.has(name)
@@ -91,8 +91,8 @@ impl Parameters {
         }
     }
 
-    /// Accepts and drops parameters of other clients, whose names are separated by blanks. None of them may
-    /// change the server, or the security of the connection.
+    /// Discards the parameters in `names`, a space-separated list of those that only other clients use. None
+    /// of them may change the server, or the security of the connection.
     pub fn ignore(&mut self, names: &str) {
         self.remaining.retain(|parameter, _| !names.split_whitespace().any(|name| name == parameter));
     }
@@ -199,11 +199,11 @@ impl Parameters {
     }
 
     /// Refuses `ca` together with `setting`, which turns the check of the server's certificate off. Call it
-    /// before [`tls`](Self::tls). An authority from a variable gets only a warning, because the variable may
-    /// be meant for other programs.
+    /// before [`tls`](Self::tls). A CA from an environment variable causes only a warning, because the
+    /// variable may be meant for other programs.
     ///
     /// # Errors
-    /// [`StoreErrorKind::Config`] if the address names an authority.
+    /// [`StoreErrorKind::Config`] if the address itself sets `ca`.
     #[doc(hidden)]
     pub fn refuse_unused_ca(&self, setting: &str) -> Result<(), StoreErrorKind> {
         if !self.has("ca") {
@@ -250,7 +250,7 @@ impl Parameters {
         let problem = match self.remaining.keys().find(|name| !self.hidden.contains(name)) {
             Some(name) => format!("no parameter {name:?}"),
             None => format!(
-                "no such parameter, whose name is not shown because it may be part of a password ({SPLIT_PASSWORD})"
+                "no such parameter, whose name is not shown because it may be part of a password ({PASSWORD_ESCAPING_ADVICE})"
             ),
         };
         refuse(format!("{} has {problem}; its parameters are {}", self.store, self.known.join(", ")))
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused_with_the_reason_and_no_secret() {
+    fn rejects_invalid_parameters_without_leaking_secrets() {
         read("timeout=2s&password_env=PATH&&").unwrap();
         for (query, reason) in [
             ("timeout=1s&timeout=2s", "twice"),
