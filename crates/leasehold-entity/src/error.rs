@@ -8,14 +8,14 @@ use leasehold::{
 use leasehold_service::{NetworkError, Reason};
 use std::{error::Error, fmt::Display};
 
-/// The length at which an error is cut, because it travels in an HTTP/2 header.
+/// The maximum length of an error message. It is limited because the message is sent in an HTTP/2 header.
 const MAX_ERROR_BYTES: usize = 500;
 
 /// A database cannot be used, or a checkpoint was not loaded or saved.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum StorageError {
-    /// An address or a setting cannot work, or the tables are missing or have a later layout.
+    /// An address or a setting is invalid, or the tables are missing or have a later layout.
     #[error("{0}")]
     Config(String),
     /// The database cannot be reached, or has failed.
@@ -28,10 +28,10 @@ pub enum StorageError {
     /// The stored value has another version, or does not fit the type. It was not changed.
     #[error("{0}")]
     Unreadable(String),
-    /// The term is over.
+    /// The term, the period of holding the lease, has ended.
     #[error(transparent)]
     Lost(#[from] Lost),
-    /// Another term has claimed the rows. This one has been ended.
+    /// Another term has claimed the rows. The caller's term has been ended as a result.
     #[error(transparent)]
     Stale(#[from] Stale),
     /// The claim on the rows is void: the term has claimed them again, or the database has lost commits.
@@ -42,22 +42,22 @@ pub enum StorageError {
 leasehold::store::debug_as_message!(StorageError);
 
 impl StorageError {
-    /// Whether a value that was being saved may have been stored all the same.
+    /// Whether a value that was being saved may have been stored despite this error.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
         !matches!(self, Self::Config(_) | Self::Invalid(_) | Self::Unreadable(_))
     }
 }
 
-/// A kind of entity is not served.
+/// An error from starting to serve a kind (a type of entity).
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ServeError {
-    /// A setting cannot work, the database has failed, the kind belongs to another group, or a strict program
-    /// does not fit the rows.
+    /// A setting is invalid, the database has failed, the kind belongs to another group, or the strict
+    /// startup check found stored rows that do not match the program's types.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The network cannot serve, or the group was not joined.
+    /// The network cannot serve, or joining the shard group failed.
     #[error(transparent)]
     Network(#[from] NetworkError),
 }

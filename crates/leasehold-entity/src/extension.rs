@@ -18,7 +18,7 @@ use leasehold::{shards::Layout, store::WallClock};
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
-/// What a request does.
+/// The type of a database request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verb {
     Commit,
@@ -57,7 +57,7 @@ pub struct Carries {
 pub enum Failure {
     /// The database cannot be reached.
     Unavailable,
-    /// The server's time limit has ended the request.
+    /// The database's statement timeout cancelled the request.
     Cancelled,
     /// The database refuses a row.
     Rejected,
@@ -67,7 +67,7 @@ pub enum Failure {
     Unknown,
 }
 
-/// What happens to a request.
+/// The delays and the failure to inject into a request.
 #[derive(Debug)]
 pub struct Fate {
     /// The delay until the request is carried out. `None` if it is never carried out. Only a commit can be
@@ -79,8 +79,8 @@ pub struct Fate {
     pub failure: Option<Failure>,
 }
 
-/// Runs statements in one step, with `@` for what the names of the tables begin with. Returns the number that
-/// the last one selects.
+/// Runs SQL statements synchronously, with no other request in between. `@` expands to the table name prefix.
+/// Returns the number that the last one selects.
 pub type Sql = Box<dyn Fn(&[&str]) -> Result<Option<i64>, crate::StorageError>>;
 
 /// Opens a database like `memory:` whose time begins at `start`. Also returns its clock, and a function that
@@ -99,7 +99,8 @@ pub fn intercept(storage: &Storage, decide: impl Fn(&Request) -> Fate + Send + S
     Storage::new(Arc::new(InterceptedDatabase { storage: storage.clone(), decide: Box::new(decide) }))
 }
 
-/// Exhausts the memory budget for uncommitted changes until the result is dropped, as many busy shards would.
+/// Exhausts the memory budget for uncommitted changes until the returned guard is dropped, as many busy
+/// shards would.
 #[must_use]
 pub fn fill_room(storage: &Storage) -> Box<dyn Send> {
     Box::new(storage.backend.fill_room())

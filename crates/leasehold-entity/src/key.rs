@@ -69,12 +69,12 @@ pub(crate) struct Keys {
     shard: Arc<Shard>,
     common: Arc<Common>,
     registry: Mutex<Registry>,
-    /// Tells a shard that stops when its last key has become idle.
+    /// Notified when the last key of a stopping shard becomes idle.
     all_idle: Notify,
 }
 
-/// The active keys and the repeated calls. One lock guards both, so that a key knows of each repetition that
-/// it has queued.
+/// The active keys and the ids of retried calls. One lock guards both, so that a retry is always recorded by
+/// the time its key sees it in the queue.
 #[derive(Default)]
 struct Registry {
     active: HashMap<Arc<str>, Box<ActiveKey>>,
@@ -92,8 +92,8 @@ struct ActiveKey {
     /// The ticket and the reserved memory for a page that is still to be read.
     ticket: Option<Box<(PageTicket, Reservation)>>,
     has_driver: bool,
-    /// Set while the failure of a row whose commit was rejected is being stored. The channel is then closed,
-    /// which wakes the driver.
+    /// Set while the failure of a row whose commit was rejected is being stored. The channel closes when that
+    /// is done, which wakes the driver.
     recovery: Option<watch::Receiver<()>>,
     /// A long sleep of the driver ends when this sender is dropped.
     wake: Option<oneshot::Sender<()>>,
@@ -138,7 +138,7 @@ impl Keys {
         })
     }
 
-    /// Gives a key work, and a driver if it has none.
+    /// Activates `key` if necessary, queues work with `add_work`, and wakes or spawns the key's driver.
     fn activate(
         self: &Arc<Self>,
         key: Arc<str>,
@@ -196,7 +196,7 @@ impl Keys {
         })
     }
 
-    /// Gives the key its state, if the cache has it.
+    /// Moves the key's state out of the cache, if it is cached and not loaded yet.
     fn load(&self, active: &mut ActiveKey) {
         if active.machine.knows_state() {
             return;

@@ -1,14 +1,14 @@
 //! The PostgreSQL driver. Each request is one statement, so a paused process holds no lock, and a connection
 //! pooler can run it on any session. Each request that searches a table calls a function of `postgres/sql`.
 //!
-//! A function would take a row that it cannot see for a missing one. So each call first checks that the
+//! A function cannot tell an invisible row from one that does not exist. So each call first checks that the
 //! tables are complete: they must have their primary keys, which a restore creates only after loading the
 //! rows, and no policy may hide rows from this role. The check is part of the calling statement, because the
 //! installed functions may be those of an earlier release. A *cheap* check, which only unmodified tables
 //! pass, is tried first, and a *thorough* one is the fallback.
 //!
-//! A session's time limit covers a whole request, even while its bytes still flow. So batches must be made to
-//! fit it.
+//! A session's timeout covers the whole request, including the data transfer, so batches must be small enough
+//! to complete within it.
 
 mod clock;
 mod commits;
@@ -72,17 +72,19 @@ const MAX_ATTEMPTS: usize = 10;
 /// longest limit that a connection allows.
 const INSTALL_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// How long the cheap check is left out after it has failed.
+/// How long the cheap check is skipped after it fails.
 const THOROUGH_CHECK_PERIOD: Duration = Duration::from_mins(1);
 
+/// A PostgreSQL database. It uses three sessions, so that commits, reads and background work do not queue
+/// behind each other.
 pub(crate) struct Postgres {
     address: Arc<str>,
     schema: String,
-    /// Whether the role may call `pg_control_system`, as all may by default.
+    /// Whether the role may call `pg_control_system`, which every role may by default.
     may_identify_server: bool,
     commits: Session,
     reads: Session,
-    /// The session for all requests that no call waits for.
+    /// The session for searches, sweeps and other requests that no entity call waits for.
     background: Session,
     /// Until this time, calls skip the cheap check of the tables.
     thorough_until: Mutex<Instant>,
@@ -92,7 +94,7 @@ pub(crate) struct Postgres {
     known_revision: Mutex<Revision>,
 }
 
-/// A fault, and the code of the server if that has refused the statement.
+/// A fault, with its SQLSTATE if the server rejected the statement.
 struct CallFailure {
     fault: Fault,
     code: Option<SqlState>,
@@ -122,8 +124,8 @@ fn is_missing_object(code: &SqlState) -> bool {
     [SqlState::UNDEFINED_FUNCTION, SqlState::UNDEFINED_COLUMN, SqlState::UNDEFINED_TABLE].contains(code)
 }
 
-/// Whether a text ends with the name of the table of histories. The server names the table of a denied right
-/// only in its message.
+/// Whether `text` ends with the name of the history table. A permission error names its table only in the
+/// message, so there is no structured field to check.
 fn names_history_table(text: &str) -> bool {
     text.ends_with(".history") || text.ends_with(" history")
 }
@@ -131,7 +133,7 @@ fn names_history_table(text: &str) -> bool {
 /// Classifies an error that the server has returned.
 fn classify_refusal(refusal: &DbError) -> FaultKind {
     let code = refusal.code().code();
-    // Only some keys need the table of histories, so a missing right on it is not an outage.
+    // Only some keys need the history table, so a missing privilege on it is not an outage.
     let is_history_denied =
         code == SqlState::INSUFFICIENT_PRIVILEGE.code() && names_history_table(refusal.message());
     // The severity PANIC does not count, because the server may then still find the commit in its log.
@@ -170,12 +172,12 @@ impl Postgres {
             thorough_until: Mutex::new(Instant::now()),
             clock: Arc::new(DatabaseClock::new()),
         };
-        let installs = match install {
+        let should_install = match install {
             Install::Always => true,
             Install::ByAddress => database.background.migrates(),
             Install::Never => false,
         };
-        if installs {
+        if should_install {
             database.install(&config).await?;
         }
         database.check(install).await?;
@@ -184,7 +186,7 @@ impl Postgres {
         Ok(database)
     }
 
-    /// Creates or migrates the tables, on a connection of its own that waits longer for its answer.
+    /// Creates or migrates the tables, on a dedicated connection with a longer timeout.
     async fn install(&self, config: &Config) -> Result<(), StorageError> {
         #[allow(deprecated, reason = "the address has the limit for all other requests")]
         let install_config = config.clone().with_response_timeout(INSTALL_TIMEOUT).map_err(config_error)?;
@@ -209,7 +211,7 @@ impl Postgres {
         }
         let revision = self.read_revision().await?;
         check_revision(&self.address, revision, install)?;
-        // An empty read checks that the tables are whole.
+        // An empty read checks that the tables are complete.
         self.read_rows(Vec::new()).await?;
         if layout.is_none() {
             let why = "shows no row: it was emptied, or row security hides it";
@@ -245,6 +247,7 @@ impl Postgres {
         }
     }
 
+    /// Logs a warning if the tables are outdated, or lack the index of receipts by key.
     async fn warn_of_slow_tables(&self, revision: Revision) -> Result<(), Fault> {
         if !revision.is_current() {
             tracing::warn!(target: TARGET, remedy = MIGRATE, "the tables of the entities are those of an earlier release, so newer features are refused, and outdated statistics can slow reads down");
@@ -256,7 +259,7 @@ impl Postgres {
         Ok(())
     }
 
-    /// Sends a statement, and repeats it while it fails to serialize.
+    /// Sends a statement, and retries it after serialization failures, up to [`MAX_ATTEMPTS`] attempts.
     async fn send(
         &self,
         session: &Session,
@@ -283,7 +286,7 @@ impl Postgres {
         }
     }
 
-    /// Calls a function if the tables pass a check.
+    /// Calls a function if the tables are complete; see the module docs.
     async fn call(
         &self,
         session: &Session,
@@ -536,7 +539,7 @@ impl Database for Postgres {
     }
 }
 
-/// Borrows JSON as a text. It is always UTF-8, so nothing is ever replaced.
+/// Borrows JSON as a string. It is always valid UTF-8, so the lossy fallback only avoids a panic path.
 fn json_text(json: &Bytes) -> Cow<'_, str> {
     // The strict check is several times faster.
     str::from_utf8(json).map_or_else(|_| String::from_utf8_lossy(json), Cow::Borrowed)
@@ -546,12 +549,13 @@ fn get<'a, T: FromSql<'a>>(row: &'a Row, column: usize) -> Result<T, Fault> {
     row.try_get(column).map_err(schema_fault)
 }
 
-/// Reads the position in the first column, which counts from 1, as an index into a list of `length`.
+/// Converts the 1-based position in the first column to an index into a batch of `length` items.
 fn batch_index(row: &Row, length: usize) -> Result<usize, Fault> {
     let index = usize::try_from(get::<i64>(row, 0)? - 1).ok().filter(|index| *index < length);
     index.ok_or_else(|| schema_fault("a position out of range"))
 }
 
+/// The fault for a result of an unexpected shape. The statement did run, so its outcome is unknown.
 fn schema_fault(what: impl std::fmt::Display) -> Fault {
     Fault { kind: FaultKind::Unknown, why: format!("the schema of the entities was changed: {what}") }
 }

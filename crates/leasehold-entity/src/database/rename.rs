@@ -7,13 +7,13 @@
 
 use super::{Database, Fault, columns::Columns};
 
-/// A mark is the command that finishes the renaming, because earlier releases and `entity kinds` show it as
-/// the name of the group.
-const MARK_START: &str = "(leasehold entity rename ";
+/// The prefix of every mark. A mark spells out the CLI command that finishes the renaming, because earlier
+/// releases and `entity kinds` show it to the operator as the group's name.
+const MARK_PREFIX: &str = "(leasehold entity rename ";
 
 /// The command that finishes a renaming, if this group has a mark.
 pub(crate) fn unfinished_command(group: &str) -> Option<&str> {
-    if !group.starts_with(MARK_START) {
+    if !group.starts_with(MARK_PREFIX) {
         return None;
     }
     group.strip_prefix('(')?.split(')').next()
@@ -29,14 +29,14 @@ pub(crate) async fn kinds_of(database: &dyn Database, group: &str) -> Result<Vec
 ///
 /// PostgreSQL ends a scan only by the first column of a row comparison. So no statement compares rows for its
 /// upper bound.
-struct Ranges {
+struct RangeUpdates {
     /// Changes a range of minor values within one major value.
     within: &'static str,
-    /// Changes all rows between two major values, without these two.
+    /// Changes all rows between two major values, exclusive.
     between: &'static str,
 }
 
-/// The primary key of a row without its kind. See [`Ranges`].
+/// The primary key of a row without its kind. See [`RangeUpdates`].
 struct RowKey<'a> {
     major: &'a str,
     minor: &'a str,
@@ -53,9 +53,9 @@ pub(crate) struct Renaming<'a> {
 const PAGE_ROWS: &str = "500";
 
 impl Renaming<'_> {
-    /// The mark of this renaming, which begins with [`MARK_START`].
+    /// The mark of this renaming, which begins with [`MARK_PREFIX`].
     pub(crate) fn mark(&self) -> String {
-        format!("{MARK_START}{} {})", self.old, self.new)
+        format!("{MARK_PREFIX}{} {})", self.old, self.new)
     }
 
     async fn run(&self, sql: &'static str, values: &[&str]) -> Result<(), Fault> {
@@ -77,7 +77,7 @@ impl Renaming<'_> {
         Columns::read_all(self.database.query(sql, &values).await?, |row| std::array::from_fn(|_| row.get()))
     }
 
-    /// Keeps replicas from the new name, unless it is taken.
+    /// Reserves the new name, so that no replica can serve it. Does nothing if the name is already assigned.
     pub(crate) async fn reserve_new_name(&self) -> Result<(), Fault> {
         const RESERVE: &str = "INSERT INTO @assignment VALUES ($1, $2, 1) ON CONFLICT (kind) DO NOTHING";
         self.run(RESERVE, &[self.new, &self.mark()]).await
@@ -90,7 +90,8 @@ impl Renaming<'_> {
         self.run(MARK, &[self.old, group, &self.mark()]).await
     }
 
-    /// Removes one of the two names, if it has the mark.
+    /// Deletes the assignment of `kind`, which is the old or the new name, if it carries this renaming's
+    /// mark.
     pub(crate) async fn release(&self, kind: &str) -> Result<(), Fault> {
         const RELEASE: &str =
             "DELETE FROM @assignment WHERE kind = $1 AND substr(group_name, 1, length($2)) = $2";
@@ -134,6 +135,7 @@ impl Renaming<'_> {
         self.move_keys(STATES, MOVE_STATES).await
     }
 
+    /// Moves the alarms to the new name.
     pub(crate) async fn move_alarms(&self) -> Result<(), Fault> {
         const ALARMS: &str = "SELECT key FROM @alarm WHERE kind = $1 AND key > $2 ORDER BY key LIMIT (SELECT CAST($3 AS bigint))";
         const MOVE_ALARMS: &str = "UPDATE @alarm SET kind = $2 WHERE kind = $1 AND key BETWEEN $3 AND $4";
@@ -187,7 +189,7 @@ impl Renaming<'_> {
             WHERE call_id = $3 AND kind = $1 AND key BETWEEN $4 AND $5";
         const RECEIPTS_BETWEEN: &str = "UPDATE @receipt @indexed_by(receipt_pkey) SET kind = $2
             WHERE call_id > $3 AND call_id < $4 AND kind || '' = $1";
-        let ranges = Ranges { within: RECEIPTS_WITHIN, between: RECEIPTS_BETWEEN };
+        let updates = RangeUpdates { within: RECEIPTS_WITHIN, between: RECEIPTS_BETWEEN };
         let mut after = <[String; 3]>::default();
         loop {
             let page = self.page::<3>(RECEIPTS, &after.each_ref().map(String::as_str)).await?;
@@ -195,12 +197,12 @@ impl Renaming<'_> {
             let affected_rows = page.iter().filter(|[_, kind, _]| kind == self.old);
             let row_keys: Vec<_> =
                 affected_rows.map(|[id, _, key]| RowKey { major: id, minor: key }).collect();
-            self.change_ranges(&ranges, &[], &row_keys).await?;
+            self.update_ranges(&updates, &[], &row_keys).await?;
             after.clone_from(last);
         }
     }
 
-    /// Renames the entries of `kind` if that is the old name, and the senders in them in any case.
+    /// Replaces the old name in the history entries of `kind`, both as their own kind and as their sender's.
     pub(crate) async fn move_history(&self, kind: &str) -> Result<(), Fault> {
         // Without `+ 0`, SQLite seeks only by the key.
         const ENTRIES: &str = "SELECT key, sequence, sender_kind FROM @history @indexed_by(history_pkey)
@@ -212,7 +214,7 @@ impl Renaming<'_> {
         const ENTRIES_BETWEEN: &str = "UPDATE @history @indexed_by(history_pkey)
             SET kind = CASE WHEN kind = $1 THEN $2 ELSE kind END, sender_kind = CASE WHEN sender_kind = $1 THEN $2 ELSE sender_kind END
             WHERE kind = $3 AND key > $4 AND key < $5 AND (kind || '' = $1 OR sender_kind = $1)";
-        let ranges = Ranges { within: ENTRIES_WITHIN, between: ENTRIES_BETWEEN };
+        let updates = RangeUpdates { within: ENTRIES_WITHIN, between: ENTRIES_BETWEEN };
         let mut after_key = String::new();
         let mut after_sequence = "0".to_owned();
         loop {
@@ -221,7 +223,7 @@ impl Renaming<'_> {
             let affected_rows = page.iter().filter(|[_, _, sender]| kind == self.old || sender == self.old);
             let row_keys: Vec<_> =
                 affected_rows.map(|[key, sequence, _]| RowKey { major: key, minor: sequence }).collect();
-            self.change_ranges(&ranges, &[kind], &row_keys).await?;
+            self.update_ranges(&updates, &[kind], &row_keys).await?;
             after_key.clone_from(last_key);
             after_sequence.clone_from(last_sequence);
         }
@@ -230,7 +232,12 @@ impl Renaming<'_> {
     /// Renames the sorted `rows` of one page, with up to three statements. The first and the last major value
     /// can have any number of rows outside the page, so each gets a statement with bounds on the minor value.
     /// A third covers all values in between. `scope` has the parameters that precede the bounds.
-    async fn change_ranges(&self, ranges: &Ranges, scope: &[&str], rows: &[RowKey<'_>]) -> Result<(), Fault> {
+    async fn update_ranges(
+        &self,
+        updates: &RangeUpdates,
+        scope: &[&str],
+        rows: &[RowKey<'_>],
+    ) -> Result<(), Fault> {
         let mut chunks = rows.chunk_by(|a, b| a.major == b.major);
         let first = chunks.next();
         let last = chunks.next_back();
@@ -238,13 +245,13 @@ impl Renaming<'_> {
             let major = chunk[0].major;
             let lowest = chunk[0].minor;
             let highest = chunk[chunk.len() - 1].minor;
-            self.run_with_names(ranges.within, &[scope, &[major, lowest, highest]].concat()).await?;
+            self.run_with_names(updates.within, &[scope, &[major, lowest, highest]].concat()).await?;
         }
         let has_inner_chunks = chunks.next().is_some();
         if has_inner_chunks {
             let first_major = rows[0].major;
             let last_major = rows[rows.len() - 1].major;
-            self.run_with_names(ranges.between, &[scope, &[first_major, last_major]].concat()).await?;
+            self.run_with_names(updates.between, &[scope, &[first_major, last_major]].concat()).await?;
         }
         Ok(())
     }

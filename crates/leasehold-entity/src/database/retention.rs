@@ -12,7 +12,7 @@ use std::{sync::Arc, time::Duration};
 /// The key and the sequence number of an entry.
 pub(crate) type EntryPosition = (String, i64);
 
-/// Which way a pass moves expiries.
+/// Which way a *pass*, one scan over all entries of the kind, moves their expiries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Direction {
     Extend,
@@ -44,9 +44,9 @@ pub(crate) struct ExpiryStep {
 /// What a step has done.
 #[derive(Default)]
 pub(crate) struct Corrected {
-    /// How many entries have got a new expiry.
+    /// How many entries were given a new expiry.
     pub(crate) changed: u64,
-    /// How many of its entries still expire later than they should.
+    /// How many visited entries still expire later than they should.
     pub(crate) too_late: u64,
     /// The last entry that the step has visited. `None` if the pass is over.
     pub(crate) last: Option<EntryPosition>,

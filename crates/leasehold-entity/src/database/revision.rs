@@ -31,7 +31,7 @@ impl Revision {
     /// either driver, or that change does not reach existing tables.
     pub(crate) const CURRENT: Self = Self(2);
 
-    /// Whether the tables have all that this program installs. Those of a later release do.
+    /// Whether the tables are at [`Self::CURRENT`] or a later revision.
     pub(crate) fn is_current(self) -> bool {
         self >= Self::CURRENT
     }
@@ -48,7 +48,7 @@ impl Revision {
 }
 
 /// Fails with [`StorageError::Config`] unless the tables have been migrated by this release or a later one.
-/// Each call asks the database.
+/// The revision is queried on every call.
 pub(crate) async fn require_current_tables(database: &dyn Database) -> Result<(), StorageError> {
     if database.revision().await?.is_current() {
         return Ok(());
@@ -79,8 +79,8 @@ pub(super) fn check_layout(address: &str, found: i64) -> Result<(), StorageError
     )))
 }
 
-/// Adds the likely cause to the database's complaint about a missing table, column or function. The cause
-/// comes first, because the complaint can list all arguments of a function, and callers get only the
+/// Adds the likely cause to the database's message about a missing table, column or function. The cause
+/// comes first, because the message can list all arguments of a function, and callers get only the
 /// beginning of a long error.
 pub(super) fn explain_missing_object(why: &str) -> String {
     format!(

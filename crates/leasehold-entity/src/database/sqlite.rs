@@ -5,7 +5,7 @@
 //! and runs its requests inline.
 //!
 //! A commit consists of *parts*, one for each shard or checkpoint. A part is written only if its *owner row*
-//! shows that the sender still owns those rows.
+//! still has the fencing token and sequence number that the part expects.
 
 mod history;
 mod install;
@@ -42,11 +42,11 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// How often a request tries to get the lock of the file, with a pause of 1 ms. SQLite's own pauses grow to
-/// 100 ms, and a process that commits without a break would then shut out the others.
+/// How many times a request tries to lock the file, 1 ms apart. SQLite's own backoff grows to 100 ms, which
+/// would let a process that commits continuously starve the others.
 const MAX_LOCK_ATTEMPTS: i32 = 4000;
 
-/// What the names of the tables and indexes begin with.
+/// The prefix of all table and index names.
 const PREFIX: &str = "leasehold_entity_";
 
 const UTF_8: &str = "UTF-8";
@@ -130,8 +130,8 @@ impl Sqlite {
         Ok(self)
     }
 
-    /// Runs statements at once, as another program would. Returns the number that the last one selects, if it
-    /// selects one.
+    /// Runs statements synchronously and without fencing, as an external program would. Returns the number
+    /// that the last one selects, if it selects one.
     pub(crate) fn execute(&self, statements: &[&str]) -> Result<Option<i64>, StorageError> {
         let db = lock(&self.writer);
         let mut number = None;
@@ -147,7 +147,7 @@ impl Sqlite {
         &self.writer
     }
 
-    /// Runs `work` in one transaction, and gives it the time in milliseconds since 1970.
+    /// Runs `work` in one transaction, and passes it the current time in Unix milliseconds.
     fn transaction<T: Send + 'static>(
         &self,
         access: Access,
@@ -202,7 +202,7 @@ fn open_file(path: &Path) -> rusqlite::Result<Connection> {
     Ok(connection)
 }
 
-/// Pauses, and returns whether to try again.
+/// The busy handler: sleeps for 1 ms, and returns whether to retry.
 fn wait_for_lock(attempts: i32) -> bool {
     std::thread::sleep(Duration::from_millis(1));
     attempts < MAX_LOCK_ATTEMPTS
@@ -248,6 +248,7 @@ async fn run_blocking<T: Send + 'static>(
     }
 }
 
+/// Classifies a SQLite error. Any unrecognized error is treated as an unknown outcome.
 fn fault(address: &str, error: &rusqlite::Error) -> Fault {
     let why = format!("{address} says: {error}");
     // SQLite has no error code for a missing object, so match the message. Such an error comes before the
@@ -376,8 +377,8 @@ impl Database for Sqlite {
                         [&**kind, work],
                     )?;
                 } else {
-                    let put = "INSERT OR REPLACE INTO leasehold_entity_suspect VALUES (?, ?, ?, ?, ?)";
-                    execute(db, put, params![&**kind, &**work, crashes, interruptions, now])?;
+                    let insert = "INSERT OR REPLACE INTO leasehold_entity_suspect VALUES (?, ?, ?, ?, ?)";
+                    execute(db, insert, params![&**kind, &**work, crashes, interruptions, now])?;
                 }
             }
             Ok(())
@@ -432,7 +433,8 @@ fn read_owner_row(db: &Connection, part: &Part) -> rusqlite::Result<Option<Owner
     })
 }
 
-/// Gives the owner row the part's sequence number, if the row allows the part. Returns whether it does.
+/// The fencing check: stores the part's token and sequence number in the owner row, if that row meets the
+/// condition described at [`Part::previous`]. Returns whether the row was updated.
 fn advance_owner(db: &Connection, part: &Part) -> rusqlite::Result<bool> {
     let Part { kind, lease, fence, previous, sequence, .. } = part;
     // The owner rows of shards are created by `assign`, but that of a checkpoint by its first claim.
@@ -449,10 +451,10 @@ fn advance_owner(db: &Connection, part: &Part) -> rusqlite::Result<bool> {
 fn write_part(db: &Connection, part: &Part, erasure_limit: u32, now: i64) -> rusqlite::Result<()> {
     let kind = &*part.kind;
     for (key, state) in &part.states {
-        let put = "INSERT INTO leasehold_entity_state VALUES (?1, ?2, ?3, CAST(?4 AS TEXT))
+        let insert = "INSERT INTO leasehold_entity_state VALUES (?1, ?2, ?3, CAST(?4 AS TEXT))
             ON CONFLICT (kind, key) DO UPDATE SET version = excluded.version, state = excluded.state";
         match state {
-            Some(state) => execute(db, put, params![kind, &**key, state.version, &*state.json])?,
+            Some(state) => execute(db, insert, params![kind, &**key, state.version, &*state.json])?,
             None => {
                 execute(db, "DELETE FROM leasehold_entity_state WHERE kind = ? AND key = ?", [kind, key])?
             }
@@ -462,11 +464,11 @@ fn write_part(db: &Connection, part: &Part, erasure_limit: u32, now: i64) -> rus
         if alarm.is_some_and(|alarm| alarm.failures > 0) {
             record_first_failure(db, kind, key, now)?;
         }
-        let put = "INSERT OR REPLACE INTO leasehold_entity_alarm VALUES (?, ?, ?, ?, ?)";
+        let insert = "INSERT OR REPLACE INTO leasehold_entity_alarm VALUES (?, ?, ?, ?, ?)";
         match alarm {
             Some(alarm) => execute(
                 db,
-                put,
+                insert,
                 params![kind, &**key, alarm.slot, now + millis(alarm.delay), alarm.failures],
             )?,
             None => {
@@ -475,8 +477,12 @@ fn write_part(db: &Connection, part: &Part, erasure_limit: u32, now: i64) -> rus
         };
     }
     for (key, receipt) in &part.receipts {
-        let put = "INSERT INTO leasehold_entity_receipt VALUES (?, ?, ?, CAST(? AS TEXT), ?)";
-        execute(db, put, params![&*receipt.id, kind, &**key, &*receipt.reply, now + millis(receipt.keep)])?;
+        let insert = "INSERT INTO leasehold_entity_receipt VALUES (?, ?, ?, CAST(? AS TEXT), ?)";
+        execute(
+            db,
+            insert,
+            params![&*receipt.id, kind, &**key, &*receipt.reply, now + millis(receipt.keep)],
+        )?;
     }
     for (key, mail) in &part.mail {
         messages::write(db, kind, key, mail, now)?;
@@ -493,10 +499,10 @@ fn write_part(db: &Connection, part: &Part, erasure_limit: u32, now: i64) -> rus
 /// Records when an alarm first failed, in a receipt that expires an hour after the latest failure. Call this
 /// before updating the alarm, because its old row shows whether this failure is the first.
 fn record_first_failure(db: &Connection, kind: &str, key: &str, now: i64) -> rusqlite::Result<()> {
-    let put = "INSERT INTO leasehold_entity_receipt VALUES (?1, ?2, ?3, CAST(?4 AS TEXT), ?4 + 3600000)
+    let insert = "INSERT INTO leasehold_entity_receipt VALUES (?1, ?2, ?3, CAST(?4 AS TEXT), ?4 + 3600000)
         ON CONFLICT (call_id, kind, key) DO UPDATE SET expires_at = excluded.expires_at, reply = CASE
             WHEN (SELECT failures FROM leasehold_entity_alarm WHERE kind = ?2 AND key = ?3) > 0 THEN reply ELSE excluded.reply END";
-    execute(db, put, params![FAILING_SINCE, kind, key, now]).map(drop)
+    execute(db, insert, params![FAILING_SINCE, kind, key, now]).map(drop)
 }
 
 /// Answers one read. Returns `None` if its row does not exist, or its alarm is not due.
@@ -505,7 +511,7 @@ fn read_record(
     Read { kind, key, table, allowance }: &Read,
     now: i64,
 ) -> rusqlite::Result<Option<Record>> {
-    // The JSON is read as bytes, so that a damaged text fails only its own key.
+    // The JSON is read as bytes, so that invalid UTF-8 fails only its own key.
     let within_allowance = |row: &Row<'_>, record: &dyn Fn(Bytes) -> Record| {
         let json = row.get_ref(0)?.as_bytes()?;
         Ok(if json.len() > *allowance {
@@ -548,7 +554,7 @@ fn read_record(
 
 #[cfg(test)]
 thread_local! {
-    /// The statements that this thread has prepared, for the test of plans.
+    /// The statements that this thread has prepared, for the query plan test.
     pub(crate) static PREPARED: std::cell::RefCell<std::collections::BTreeSet<String>> = Default::default();
 }
 

@@ -1,4 +1,5 @@
-//! Lists the keys and versions of a kind's states page by page, without reading their JSON.
+//! Lists the keys and versions of the stored states of a kind (a type of entity) page by page, without
+//! reading their JSON.
 
 pub(crate) mod samples;
 
@@ -11,7 +12,7 @@ pub(crate) struct StoredVersion {
 }
 
 /// Lists up to `limit` states after the key `after`, in the order of their keys. No key is empty, so the
-/// empty text starts at the first key.
+/// empty string starts at the first key.
 pub(crate) async fn versions(
     database: &dyn Database,
     kind: &str,

@@ -4,13 +4,14 @@
 use super::{Database, Fault, Mark, columns::Columns, duration_of};
 use std::{sync::Arc, time::Duration};
 
+/// A stored mark, as returned by [`list`].
 pub(crate) struct ListedMark {
     pub(crate) mark: Mark,
     /// How old the mark was when it was listed.
     pub(crate) age: Duration,
 }
 
-/// Lists the marks of one kind of entities.
+/// Lists the marks of one entity type.
 pub(crate) async fn list(database: &dyn Database, kind: &Arc<str>) -> Result<Vec<ListedMark>, Fault> {
     const LIST: &str = "SELECT work, crashes, interruptions, CAST(@millis(@now) - @millis(marked_at) AS bigint) FROM @suspect WHERE kind = $1";
     Columns::read_all(database.query(LIST, &[kind]).await?, |row| {

@@ -5,7 +5,7 @@ use super::{Database, Fault, columns::Columns, duration_of};
 use serde_json::json;
 use std::{collections::HashSet, time::Duration};
 
-/// The due tasks that do not run.
+/// A summary of the tasks that are due but not running.
 #[derive(Default)]
 pub(crate) struct Waiting {
     /// The number of these tasks, counted up to 10,000.
@@ -41,12 +41,12 @@ pub(crate) async fn count_waiting(
         ORDER BY due_at LIMIT (SELECT 10000)) waiting";
     let values = [kind, &shard_count.to_string(), &json!(shards).to_string(), &json!(running).to_string()];
     let rows = database.query(WAITING, &values).await?;
-    let read =
+    let parse_row =
         |row: &mut Columns| Waiting { tasks: row.get(), longest: duration_of(row.optional().unwrap_or(0)) };
-    Ok(Columns::read_all(rows, read)?.pop().unwrap_or_default())
+    Ok(Columns::read_all(rows, parse_row)?.pop().unwrap_or_default())
 }
 
-/// Replaces the list of `replica`, and stamps it with the current time.
+/// Replaces the list of tasks running on `replica`, and stamps it with the current time.
 pub(crate) async fn put_list(
     database: &dyn Database,
     kind: &str,
@@ -58,7 +58,7 @@ pub(crate) async fn put_list(
     database.query(PUT, &[kind, replica, &json!(runs).to_string()]).await.map(drop)
 }
 
-/// Removes the list of `replica`, and the lists of replicas that have been gone for an hour.
+/// Removes the list of `replica`, and any list that has not been updated for an hour (3,600,000 ms).
 pub(crate) async fn remove_list(database: &dyn Database, kind: &str, replica: &str) -> Result<(), Fault> {
     const REMOVE: &str = "DELETE FROM @task_run WHERE kind = $1 AND (replica = $2 OR @millis(seen_at) < @millis(@now) - 3600000)";
     database.query(REMOVE, &[kind, replica]).await.map(drop)

@@ -9,8 +9,8 @@ pub(crate) struct Wait {
     pub(crate) kind: String,
     /// The group of shards that the kind is assigned to.
     pub(crate) group: String,
-    /// The longest wait of a message, timer or alarm. Only one mailbox is looked at, so other messages may be
-    /// older.
+    /// The longest wait of a message, timer or alarm. Only the first mailbox in index order is sampled, so
+    /// other messages may be older.
     pub(crate) turn_wait: Duration,
     /// The longest wait of a due task, which may be running.
     pub(crate) task_wait: Duration,
@@ -33,6 +33,7 @@ pub(crate) async fn of_all_kinds(database: &dyn Database) -> Result<Vec<Wait>, F
         let kind = row.get();
         let group = row.get();
         let now: i64 = row.get();
+        // Each call reads the next column. NULL means that there is no such work, and gives a wait of zero.
         let mut next_wait = || duration_of(now.saturating_sub(row.optional().unwrap_or(now)));
         let message_wait = next_wait();
         let alarm_wait = next_wait();

@@ -59,10 +59,10 @@ pub const CHECKPOINTS: &str = CHECKPOINT;
 /// Why an operation has failed, and whether it may have changed anything.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The request cannot work.
+    /// The arguments or the configuration are invalid.
     #[error("{0}")]
     Usage(String),
-    /// Nothing was changed.
+    /// The operation failed without changing anything.
     #[error("{0}")]
     Unavailable(String),
     /// A change may have been made.
@@ -87,7 +87,8 @@ impl From<StorageError> for Error {
 
 type Result<T> = std::result::Result<T, Error>;
 
-/// All that is stored for a key. Its parts are read one after the other.
+/// Everything stored for a key. The fields are read by separate queries, so this is not a consistent
+/// snapshot.
 #[derive(Debug)]
 pub struct Entity {
     pub kind: String,
@@ -168,7 +169,7 @@ impl Admin {
         Ok(self.tables().keys(kind, prefix, after, limit).await?)
     }
 
-    /// Reads what is stored for a key, with at most `limit` rows of each sort.
+    /// Reads what is stored for a key, with at most `limit` rows in each list of [`Entity::rows`].
     pub async fn entity(&self, kind: &str, key: &str, limit: usize) -> Result<Entity> {
         check_key(key)?;
         let layout = self.layout(kind).await?;
@@ -250,7 +251,7 @@ impl Admin {
         Ok(self.tables().state(CHECKPOINT, &key).await?)
     }
 
-    /// Like [`StoredCheckpoint::reset`](crate::StoredCheckpoint::reset), but keeps the text as it is.
+    /// Like [`StoredCheckpoint::reset`](crate::StoredCheckpoint::reset), but stores the given JSON verbatim.
     pub async fn reset(&self, lease: &LeaseName, name: Option<&str>, value: &Stored) -> Result<()> {
         check_json("checkpoint", &value.json)?;
         let key = key_of(lease.as_str(), name)?;
@@ -270,7 +271,8 @@ pub fn lease_and_name(key: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// Returns the `GRANT` statements that a role needs to serve entities. `schema` is that of the address.
+/// Returns the `GRANT` statements that a role needs to serve entities. `schema` is the lease store's schema,
+/// from which the name of the entities' schema is derived.
 #[cfg(feature = "postgres")]
 #[must_use]
 pub fn grants_sql(schema: &leasehold_postgres::Schema, role: &str) -> String {

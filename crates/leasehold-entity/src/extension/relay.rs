@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 /// two runs of one seed.
 const ADDRESS: &str = "postgres://simulated";
 
-/// The connections of one process. They are on the runtime that has opened them.
+/// The connections of one process. They are bound to the runtime that opened them.
 #[derive(Clone)]
 pub struct Driver {
     database: Arc<dyn Database>,
@@ -59,7 +59,8 @@ pub struct Duplicate {
     pub run: Run,
 }
 
-/// Carries a request out, and returns whether it has succeeded.
+/// Executes a request. For a [`Job`], it returns whether the request succeeded. [`Duplicate::run`] documents
+/// its own result.
 pub type Run = Box<dyn FnOnce(Driver) -> BoxFuture<'static, bool> + Send>;
 
 impl Job {
@@ -73,7 +74,7 @@ impl Job {
             Box::pin(async move {
                 let answer = request(driver.database).await;
                 let has_succeeded = answer.is_ok();
-                // The process that has asked may have crashed.
+                // The requesting process may have crashed.
                 let _ = answer_tx.send(answer);
                 has_succeeded
             })
@@ -83,7 +84,8 @@ impl Job {
 }
 
 /// Creates a storage that passes its requests to `relay`. If the future that `relay` returns ends before the
-/// job, the outcome is unknown. `model` only names the tables.
+/// job, the outcome is unknown. `model` only supplies the table names and the real address, which
+/// is masked in errors.
 pub fn relayed(
     model: Driver,
     clock: Arc<dyn WallClock>,
@@ -216,8 +218,8 @@ impl Database for RelayedDatabase {
     }
 }
 
-/// Makes the duplicate of a commit. The claim of a checkpoint has none, because it makes its owner row again
-/// after a deletion.
+/// Makes the duplicate of a commit. Returns `None` if it claims a checkpoint, because replaying that claim
+/// would recreate a deleted owner row.
 fn duplicate_commit(parts: Arc<[Part]>) -> Option<Duplicate> {
     if parts.iter().any(|part| part.is_claim() && &*part.kind == CHECKPOINT) {
         return None;

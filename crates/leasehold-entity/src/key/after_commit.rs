@@ -27,12 +27,12 @@ use tokio::{sync::watch, time::sleep};
 /// How long a row waits after its commit was rejected. Each rejection also fails the batch that it shares
 /// with other keys, so it must not be retried at once.
 pub(super) const REJECTED_PAUSE: Duration = Duration::from_secs(1);
-/// The extra delay before a key is woken for its timer. The database rounds both the time of a timer and the
-/// present to milliseconds. A key that is woken too early finds nothing.
+/// The extra delay before a key is woken for its timer. The database rounds both the due time and the current
+/// time to milliseconds. A key that is woken too early finds nothing.
 const TIMER_MARGIN: Duration = Duration::from_millis(2);
 /// Work is logged once this many crashes have interrupted it. A single interruption means little, because a
 /// crash interrupts all work that is running.
-const LOGGED_INTERRUPTIONS: i64 = 2;
+const MIN_INTERRUPTIONS_TO_LOG: i64 = 2;
 
 /// The state of the callback that the batcher runs when a turn's commit has ended.
 pub(super) struct AfterCommit {
@@ -49,7 +49,7 @@ pub(super) enum TurnSource {
     Call(Box<Call>, Result<Bytes, Reason>),
     Row {
         row: Box<Message>,
-        /// While the ticket lives, the key reads no page, which would bring the row again.
+        /// While the ticket lives, the key reads no page, which would return this row again.
         ticket: Option<Arc<PageTicket>>,
         /// Set if the turn makes the row a dead letter for crashing the process. Its crash count is cleared
         /// after the commit.
@@ -66,6 +66,8 @@ struct Recovery {
     _signal: watch::Sender<()>,
 }
 
+/// Classifies the result of a commit. `Invalid` is a definite rejection, and any other error is treated as an
+/// unknown outcome.
 pub(super) const fn commit_result_of(result: &Result<(), StorageError>) -> CommitResult {
     match result {
         Ok(()) => CommitResult::Committed,
@@ -81,14 +83,14 @@ impl AfterCommit {
         let key = &lineage.key;
         let commit_result = commit_result_of(&result);
         let committed_mail = if commit_result == CommitResult::Committed { mail } else { None };
-        // The tasks are cancelled before the events leave, so that they publish nothing after them.
+        // Cancel tasks before publishing, so that no event of a cancelled task follows this turn's events.
         if let Some(mail) = &committed_mail {
             shard.kind.places.cancel(key, mail);
         }
         publish_events(shard, key, &events, commit_result);
         let (follow_up, recovery) = end_submission(&keys, &lineage, commit_result);
-        // The new rows are announced only now, because a page leaves out the names that an uncommitted turn
-        // has set.
+        // The new rows are announced only now, because a page leaves out the timers and tasks that an
+        // uncommitted turn has set.
         if let Some(mail) = committed_mail {
             shard.kind.places.add_started(key, &mail);
             wake_for_timers(shard, key, &mail);
@@ -154,7 +156,7 @@ fn answer_call(
             let reason = lineage.rejection.get().map_or_else(|| turn_error(why), Rejection::reason);
             call.inner.refuse(reason);
         }
-        // The term ends after any other error. The call is dropped, so that its proxy repeats it.
+        // The term ends after any other error. The call is dropped, so that the caller's proxy retries it.
         (Err(_), _) => {}
     }
 }
@@ -254,7 +256,7 @@ pub(super) fn log_set_aside(shard: &Shard, row: &Message, error: &str) {
 /// Logs work that has been under way at several crashes, before it may cause the next.
 pub(super) fn log_suspect(shard: &Shard, row: &Message, counts: CrashCounts) {
     let crashes = counts.interruptions;
-    if crashes >= LOGGED_INTERRUPTIONS {
+    if crashes >= MIN_INTERRUPTIONS_TO_LOG {
         let lease = shard.owner.term.name();
         let trigger = row.trigger();
         let id = logged_id(row);

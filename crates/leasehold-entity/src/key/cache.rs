@@ -28,14 +28,14 @@ pub(super) struct CacheSize {
 /// The smallest state whose parsed value is cached. For a smaller one, the value would cost more memory than
 /// it saves time.
 const MIN_BYTES_FOR_VALUE: usize = 1 << 10;
-/// A value counts as this many times its JSON. Its true size is unknown, and pointers and spare capacity make
-/// it the larger one.
-const VALUE_FACTOR: usize = 2;
+/// A parsed value's size is estimated as this multiple of its JSON length, to allow for pointers and spare
+/// capacity.
+const VALUE_SIZE_FACTOR: usize = 2;
 
 pub(super) struct Cache {
     max_entities: usize,
     max_bytes: usize,
-    /// The limit for these states together with what the keys with work have reserved of `budget`.
+    /// The limit on the cache's size plus the memory that active keys have reserved from `budget`.
     memory_limit: usize,
     budget: Arc<MemoryBudget>,
     max_idle_time: Duration,
@@ -86,7 +86,7 @@ impl Cache {
         if let Some(value) = value
             && may_have_value(&idle)
         {
-            let bytes = VALUE_FACTOR * idle.state.json.len();
+            let bytes = VALUE_SIZE_FACTOR * idle.state.json.len();
             self.value_bytes += bytes;
             self.values.insert(key.clone(), CachedValue { value, bytes });
         }
@@ -95,7 +95,7 @@ impl Cache {
         self.shrink_to_limits();
     }
 
-    /// Forgets the entities that have been idle for too long. Returns the number and the size of the others.
+    /// Evicts the entities that have been idle for too long. Returns the remaining size of the cache.
     pub(super) fn expire(&mut self) -> CacheSize {
         let now = Instant::now();
         while self.entries.front().is_some_and(|(_, oldest)| now - oldest.last_used >= self.max_idle_time) {
@@ -104,7 +104,7 @@ impl Cache {
         CacheSize { entities: self.entries.len(), bytes: self.bytes }
     }
 
-    /// Forgets values, and then states, until the cache is within its limits.
+    /// Evicts values, and then states, until the cache is within its limits.
     fn shrink_to_limits(&mut self) {
         let free_memory = self.memory_limit.saturating_sub(self.budget.held());
         let max_bytes = self.max_bytes.min(free_memory);

@@ -1,4 +1,4 @@
-//! A call as its key holds it, from its arrival until its answer, with the times that load shedding needs.
+//! A pending call to an entity, with the timing information that load shedding needs.
 
 use super::{CallId, machine::QueuedCall};
 use leasehold_service::extension::{Header, KeyedCall};
@@ -16,10 +16,10 @@ pub(super) struct Call {
     pub(super) parent: Span,
 }
 
-/// What decides how long a call may wait.
+/// The inputs from which load shedding computes how long a call may wait.
 #[derive(Clone, Copy)]
 pub(super) struct Timing {
-    /// The name of the request's variant.
+    /// The name of the request's enum variant. Handler durations are estimated per variant.
     pub(super) variant: Option<&'static str>,
     pub(super) arrived: Instant,
     /// The time from the arrival to the caller's deadline.

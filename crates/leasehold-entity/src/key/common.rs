@@ -21,7 +21,7 @@ use std::{
 use tokio::time::sleep;
 
 /// How often idle entities are evicted, and the metrics of the cache are updated.
-const TRIM_CACHE_EVERY: Duration = Duration::from_secs(1);
+const CACHE_TRIM_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Common {
     pub(super) kind: Arc<Kind>,
@@ -75,13 +75,13 @@ impl Common {
     }
 }
 
-/// Passivates idle entities, and reports the size of the cache.
+/// Periodically evicts idle entities and reports the size of the cache, until `common` is dropped.
 async fn trim_cache(common: Weak<Common>, instruments: Instruments, layout: Layout) {
-    // The metrics take differences, because several hosts can add to them.
+    // Report deltas, because several hosts in one process can share these metrics.
     let mut reported_entities = 0;
     let mut reported_bytes = 0;
     loop {
-        sleep(TRIM_CACHE_EVERY).await;
+        sleep(CACHE_TRIM_INTERVAL).await;
         let Some(common) = common.upgrade() else { break };
         let CacheSize { entities, bytes } = lock(&common.cache).expire();
         let loads = common.loads.swap(0, Relaxed);

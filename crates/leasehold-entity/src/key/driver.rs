@@ -4,9 +4,9 @@
 //! Every turn takes the path in this file, whatever its trigger. [`room`] reserves memory and reads the
 //! state, [`pages`] reads due rows, and [`shedding`] ends waits that have become pointless.
 //!
-//! A *turn* is one run of a handler. Its result is *submitted* to the batcher, which commits it in the
-//! background. A *suspect* is stored work that may have crashed a process. The [parent module](super) defines
-//! rows, pages and lineages.
+//! A *turn* is one run of a handler. Its result, an [`Ending`], is *submitted* to the batcher, which commits
+//! it in the background. A *suspect* is stored work that may have crashed a process. The [parent
+//! module](super) defines rows, pages and lineages.
 
 mod pages;
 mod room;
@@ -102,7 +102,7 @@ impl Driver {
                 }
                 Next::Stop => return,
             }
-            // A key that always has work must not keep the thread.
+            // A key that always has work must not starve other tasks.
             tokio::task::consume_budget().await;
         }
     }
@@ -129,10 +129,11 @@ impl Driver {
         });
     }
 
-    /// Runs one turn, and then submits it, refuses it or puts it back. Nothing is awaited in between.
+    /// Runs one turn, and then submits it, refuses it or puts it back. There is no await between the end of
+    /// the turn and that step.
     async fn turn(&mut self, mut work: Work) {
         let span = self.shard().kind.instruments.own(self.new_span(&work));
-        // A suspect is rare, so its box keeps this future small.
+        // Suspects are rare, so box this one to keep this future small.
         let suspect = self.count_turn(&work).map(Box::new);
         match self.try_turn(&mut work, suspect.as_deref(), &span).await {
             Ok(Some(turn)) => self.submit(work, turn, suspect.map(|suspect| *suspect), span),
@@ -148,7 +149,7 @@ impl Driver {
     }
 
     /// Prepares a turn, and runs its handler. Returns `None` if the work must be queued again, so that other
-    /// work can pass it. After an error, the turn has had no effect.
+    /// work can overtake it. After an error, the turn has had no effect.
     async fn try_turn(
         &mut self,
         work: &mut Work,
@@ -237,7 +238,7 @@ impl Driver {
                 reservation = Some(permit.into_reservation());
                 break result;
             }
-            // The handler may wait for long, so release what other keys need meanwhile.
+            // The handler may stay pending for a long time, so release what other keys need meanwhile.
             drop(permit);
             if let Some(page) = &self.page {
                 page.ticket.release_permit();
@@ -329,7 +330,7 @@ impl Driver {
     fn submit(&self, work: Work, turn: FinishedTurn, suspect: Option<Suspect>, span: OwnedSpan) {
         let FinishedTurn { ending, took, reservation } = turn;
         let shard = self.shard();
-        let has_run = matches!(ending, Ending::Done(_));
+        let has_succeeded = matches!(ending, Ending::Done(_));
         if let Work::Row(row) = &work {
             after_commit::log_ending(shard, row, &ending);
         }
@@ -350,7 +351,7 @@ impl Driver {
         };
         let source = match work {
             Work::Call(mut call) => {
-                if has_run && !call.header().watch {
+                if has_succeeded && !call.header().watch {
                     call.inner.begin();
                 }
                 call.inner.hold_reply(answer.as_ref().map_or(0, |reply| reply.len()));

@@ -26,7 +26,7 @@ use std::{
     time::Duration,
 };
 
-/// A state as it was read from its JSON, before any handler has touched it.
+/// A deserialized state with its type erased, before any handler has touched it.
 pub(crate) type Value = Box<dyn Any + Send>;
 
 /// Runs the handlers and tasks of one kind of entity.
@@ -38,10 +38,10 @@ pub(crate) trait Runner: Send + Sync {
     fn run<'a>(&'a self, input: Input<'a>) -> BoxFuture<'a, Result<Outcome, Failure>>;
 
     /// Returns the time limit for one run of a task of this type.
-    fn task_timeout(&self, kind: &str) -> Duration;
+    fn task_timeout(&self, task_type: &str) -> Duration;
 
     /// Prepares one run of a stored task. If its type is not registered, that run fails as unreadable.
-    fn task(&self, kind: &str, json: Bytes, context: RunContext) -> TaskCode;
+    fn task(&self, task_type: &str, json: Bytes, context: RunContext) -> TaskCode;
 }
 
 /// The input of one turn.
@@ -52,7 +52,7 @@ pub(crate) struct Input<'a> {
     pub(crate) lineage: &'a Arc<Lineage>,
     /// The current state, or `None` if the entity has none.
     pub(crate) stored: Option<State>,
-    /// The value of `stored`, if that was read before.
+    /// The deserialized form of `stored`, if it is cached.
     pub(crate) value: Option<Value>,
     /// Whether the turn can skip the search of `stored` for fields that the user's type lacks, because an
     /// earlier turn has found none to preserve.
@@ -81,14 +81,14 @@ pub(crate) enum AlarmChange {
     Cancel,
 }
 
-/// What a turn that has succeeded asks for.
+/// The changes, events and reply of a successful turn.
 #[derive(Default)]
 pub(crate) struct Outcome {
     pub(crate) state: StateChange,
     /// The value of the new state.
     pub(crate) value: Option<Value>,
-    /// Whether the row may have *blank* fields: unknown ones that are empty, zero or `false`. The next turn
-    /// must then look for them again, in order to preserve them.
+    /// Whether the stored state may have *blank* fields: unknown ones that are empty, zero or `false`. The
+    /// next turn must then look for them again, in order to preserve them.
     pub(crate) has_blanks: bool,
     pub(crate) alarm: AlarmChange,
     /// The messages, timers and tasks to add or cancel.
@@ -159,7 +159,7 @@ pub(crate) struct RunContext {
     pub(crate) id: String,
     pub(crate) failures: i64,
     pub(crate) events: RunEvents,
-    /// The pause that the task has chosen for the case that this run fails.
+    /// The retry delay that the task has requested, should this run fail.
     pub(crate) pause: Arc<Mutex<Option<Duration>>>,
 }
 
@@ -202,6 +202,7 @@ impl RunEvents {
         send(outlet, key);
     }
 
+    /// Discards all further events of this run.
     pub(super) fn close(&self) {
         *lock(&self.publisher) = None;
     }

@@ -7,11 +7,11 @@ use std::{sync::Mutex, time::SystemTime};
 use tokio::time::Instant;
 
 /// An estimate of the server's clock, accurate to within a round trip. It is never behind the timestamp of an
-/// answered statement, so the handler of a due timer never sees a time before the timer's.
+/// answered statement, so the handler of a due timer never sees a time before the timer's deadline.
 #[derive(Debug)]
 pub(super) struct DatabaseClock(Mutex<Reading>);
 
-/// The time that the clock showed at an instant.
+/// The server's estimated `time` at the local instant `at`.
 #[derive(Debug, Clone, Copy)]
 struct Reading {
     time: SystemTime,

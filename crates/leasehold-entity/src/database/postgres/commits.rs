@@ -1,8 +1,8 @@
 //! Commits a batch on PostgreSQL: turns its parts into the arguments of the functions in `sql/commits.sql`,
 //! and reads their results.
 //!
-//! A *part* holds the writes of one shard or checkpoint. It is written only if its *owner row* shows that the
-//! sender still owns those rows.
+//! A *part* holds the writes of one shard or checkpoint. It is written only if its *owner row*, which holds
+//! the current owner's fencing token and last sequence number, still matches the part.
 
 use super::{CallFailure, Postgres, batch_index, functions::Variants, get, history, json_text, messages};
 use crate::database::{Fault, OwnerRow, PROCESS, Part, UnwrittenPart, history::count_erasures, millis};
@@ -10,7 +10,7 @@ use std::{borrow::Cow, sync::Arc};
 use tokio_postgres::{Row, error::SqlState, types::ToSql};
 
 /// The largest state that `commit_call` takes. PostgreSQL compresses larger rows, and only `commit_batch`
-/// chooses the method.
+/// selects the compression method.
 const MAX_FAST_PATH_STATE_BYTES: usize = 1500;
 
 /// An empty array for the ids and the replies of *packs*, which are rows with several receipts. The functions
@@ -24,8 +24,8 @@ struct Batch<'a> {
     kinds: Vec<&'a str>,
     leases: Vec<&'a str>,
     fences: Vec<i64>,
-    previous_numbers: Vec<Option<i64>>,
-    numbers: Vec<i64>,
+    previous_sequences: Vec<Option<i64>>,
+    sequences: Vec<i64>,
 
     state_parts: Vec<i64>,
     state_keys: Vec<&'a str>,
@@ -58,8 +58,8 @@ impl<'a> Batch<'a> {
         self.kinds.push(&part.kind);
         self.leases.push(&part.lease);
         self.fences.push(part.fence);
-        self.previous_numbers.push(part.previous);
-        self.numbers.push(part.sequence);
+        self.previous_sequences.push(part.previous);
+        self.sequences.push(part.sequence);
         for (key, state) in &part.states {
             self.state_parts.push(position);
             self.state_keys.push(key);
@@ -85,7 +85,7 @@ impl<'a> Batch<'a> {
     #[rustfmt::skip]
     fn values(&self) -> Vec<&(dyn ToSql + Sync)> {
         vec![
-            &*PROCESS, &self.kinds, &self.leases, &self.fences, &self.previous_numbers, &self.numbers,
+            &*PROCESS, &self.kinds, &self.leases, &self.fences, &self.previous_sequences, &self.sequences,
             &self.state_parts, &self.state_keys, &self.versions, &self.states,
             &self.alarm_parts, &self.alarm_keys, &self.slots, &self.delays, &self.failures,
             &self.receipt_parts, &self.receipt_keys, &self.call_ids, &self.replies, &self.keep_millis,
@@ -108,6 +108,7 @@ impl Postgres {
         Ok(self.commit_batch(&parts).await?)
     }
 
+    /// The general path, for any batch. Returns the parts that were not written.
     async fn commit_batch(&self, parts: &[Part]) -> Result<Vec<UnwrittenPart>, CallFailure> {
         let batch = Batch::new(parts);
         let has_mail = parts.iter().any(|part| !part.mail.is_empty());
@@ -121,7 +122,7 @@ impl Postgres {
     }
 
     /// The fast path for a part with exactly one small state and the receipt of the same key. Returns whether
-    /// the part was written, which is false for a part of any other shape.
+    /// the part was written, which is false if it has any other shape or the SQL function declines it.
     async fn commit_call(&self, part: &Part) -> Result<bool, CallFailure> {
         let [(key, Some(state))] = &*part.states else { return Ok(false) };
         let [(receipt_key, receipt)] = &*part.receipts else { return Ok(false) };

@@ -17,11 +17,13 @@ use tokio_postgres::types::ToSql;
 
 /// How many messages one statement counts, which takes about a tenth of a second.
 const MESSAGES_PER_STATEMENT: i64 = 50_000;
-/// The number of slots in one part. With [`MAX_COUNTED`] evenly spread messages, a part then has fewer than
+/// The number of slots in one part. Even with [`MAX_COUNTED`] evenly spread messages, a part has fewer than
 /// [`MESSAGES_PER_STATEMENT`].
 const SLOTS_PER_PART: u32 = 64;
 
 impl Postgres {
+    /// Counts the waiting messages and dead letters of `kind`. The count of waiting messages is capped at
+    /// [`MAX_COUNTED`].
     pub(super) async fn count_backlog(&self, kind: &str) -> Result<Backlog, Fault> {
         // Older tables lack the function that counts a range of slots.
         if !self.has_current_tables() {
@@ -53,7 +55,7 @@ impl Postgres {
 
     /// Counts up to `limit` messages in the part that begins at `first_slot`.
     async fn count_part(&self, kind: &str, first_slot: u32, limit: i64) -> Result<Backlog, Fault> {
-        const PART: &str = "SELECT waiting, admitted, dead, oldest_millis, to_json(full_keys)::text
+        const COUNT_PART: &str = "SELECT waiting, admitted, dead, oldest_millis, to_json(full_keys)::text
             FROM @count_slots($1, $2::bigint, $3::bigint, $4::bigint, $5::bigint)";
         let last_slot = first_slot + SLOTS_PER_PART - 1;
         let values: [&str; 5] = [
@@ -63,7 +65,7 @@ impl Postgres {
             &first_slot.to_string(),
             &last_slot.to_string(),
         ];
-        let read = |row: &mut Columns| {
+        let parse_row = |row: &mut Columns| {
             let counts = Backlog {
                 waiting: row.get(),
                 admitted: row.get(),
@@ -73,9 +75,9 @@ impl Postgres {
             };
             (counts, row.get::<String>())
         };
-        let rows = self.query(PART, &values).await?;
+        let rows = self.query(COUNT_PART, &values).await?;
         let (counts, full_keys_json) =
-            Columns::read_all(rows, read)?.pop().ok_or_else(|| schema_fault("no row"))?;
+            Columns::read_all(rows, parse_row)?.pop().ok_or_else(|| schema_fault("no row"))?;
         Ok(Backlog { full_keys: serde_json::from_str(&full_keys_json).map_err(schema_fault)?, ..counts })
     }
 }

@@ -17,19 +17,19 @@ use leasehold_postgres::{
 use tokio_postgres::types::Type;
 
 /// The settings of each function that searches a table. `idioms.sql` says why.
-const SETTINGS: &str = "SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off \
+const FUNCTION_SETTINGS: &str = "SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off \
     SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_sort = off \
     SET enable_incremental_sort = off";
 /// The settings of writes. They enable warnings, because only a warning shows that a commit has stopped
 /// waiting for a standby.
-const FOR_WRITES: &str = "set_config('client_min_messages', 'warning', true)";
+const WRITE_SETTINGS: &str = "set_config('client_min_messages', 'warning', true)";
 /// The settings of reads. With `row_security` off, a read fails if a policy is added while it waits for the
-/// table. Writes cannot have this, because the user's triggers may rely on policies. The time limit is that
-/// of commits, for the reason that `commits.sql` gives.
-const FOR_READS: &str =
+/// table. Writes cannot have this, because the user's triggers may rely on policies. The lock timeout is the
+/// same as for commits; `commits.sql` explains it.
+const READ_SETTINGS: &str =
     "set_config('row_security', @has_policies@::text, true), set_config('lock_timeout', '500ms', true)";
 /// The settings of sweeps. They share their session with the searches, so they must not wait long for a lock.
-const FOR_SWEEPS: &str = "set_config('lock_timeout', '500ms', true)";
+const SWEEP_SETTINGS: &str = "set_config('lock_timeout', '500ms', true)";
 
 /// The name of the entities' schema. They need their own, because a store of leases refuses a schema that has
 /// other tables.
@@ -56,18 +56,18 @@ pub(crate) fn install_sql(lease_schema: &str) -> Result<String, StorageError> {
         .replace("@parts@", &parts.join("\n"))
         .replace("@stored revision@", &STORED_REVISION.replace('@', "@schema@."))
         .replace("@revision@", &Revision::CURRENT.0.to_string())
-        .replace("@settings@", SETTINGS)
+        .replace("@settings@", FUNCTION_SETTINGS)
         .replace("@schema@", &format!("\"{name}\""))
         .replace("@name@", &name);
     Ok(sql)
 }
 
-/// The tables that must be whole for any function. A statement names those that it needs beyond them.
+/// The tables that are checked before every call. A statement may add others.
 const CORE_TABLES: [&str; 5] = ["state", "receipt", "alarm", "owner", "assignment"];
 const MESSAGES: &[&str] = &["message"];
 const HISTORIES: &[&str] = &["history", "history_floor"];
 
-// Arguments that several functions have, as they declare them. A call passes its values in this order.
+// Parameter lists shared by several functions, as declared in SQL. A call passes its values in this order.
 const BATCH: &str =
     "sender text, kinds text[], leases text[], fences bigint[], previous_numbers bigint[], numbers bigint[],
     s_part bigint[], s_key text[], s_version bigint[], s_state text[],
@@ -81,7 +81,7 @@ const PAGE_LIMITS: &str = "running bigint[], most_rows bigint, most_bytes bigint
 const SHARDS: &str = "of_kind text, shard_count bigint, shards bigint[]";
 const LIMIT: &str = "most bigint";
 
-// Arguments that only one function has.
+// Parameter lists of individual functions.
 const SINGLE_CALL: &str =
     "sender text, of_kind text, of_lease text, its_fence bigint, previous bigint, number bigint,
     of_key text, new_version bigint, new_state text, its_id text, its_reply text, millis bigint";
@@ -158,9 +158,10 @@ impl Functions {
                 Statement::new(schema, name, setting, tables, &arguments.join(","))
             }
         };
-        let write = statement(FOR_WRITES);
-        let read = statement(FOR_READS);
-        let sweep = statement(FOR_SWEEPS);
+        let write = statement(WRITE_SETTINGS);
+        let read = statement(READ_SETTINGS);
+        let sweep = statement(SWEEP_SETTINGS);
+        // `sweep_expired` also takes the table to sweep, which is passed as a literal.
         let sweep_receipts = Statement {
             call: format!("SELECT * FROM \"{schema}\".sweep_expired('\"{schema}\".receipt', $1)"),
             ..sweep("sweep_expired", &[], &[LIMIT])
@@ -201,7 +202,7 @@ impl Functions {
 }
 
 /// A function with and without the check of the history tables. Only a request that concerns a history checks
-/// those tables, so trouble there fails no other.
+/// those tables, so a problem with them does not fail other requests.
 pub(super) struct Variants {
     pub(super) plain: Function,
     pub(super) with_history: Function,
@@ -243,6 +244,7 @@ struct Statement<'a> {
     schema: &'a str,
     name: &'static str,
     call: String,
+    /// The `set_config` calls that run before the function.
     setting: &'static str,
     /// The tables to check: [`CORE_TABLES`], followed by the function's extra ones.
     tables: Vec<&'static str>,
@@ -275,7 +277,8 @@ impl<'a> Statement<'a> {
     }
 
     /// Builds both variants of a function that commits. With a history, `append_history` follows the
-    /// function. `unwritten` selects the positions of the parts that it leaves out.
+    /// function. `unwritten` selects the positions of the unwritten parts, whose entries must not be
+    /// appended.
     fn commit_variants(mut self, indexes: cache_index::Pair, unwritten: &str) -> Variants {
         let plain = self.prepared(indexes.plain);
         let entries = add_parameters(history::APPEND, &mut self.types);
@@ -293,7 +296,7 @@ impl<'a> Statement<'a> {
         let tables: Vec<_> = self.tables.iter().map(|table| format!("\"{}\".{table}", self.schema)).collect();
         let cheap = self.guarded_sql(&cheap_check(&tables), "false");
         let thorough = self.guarded_sql(&thorough_check(&tables), "bool_or(row_security_active(t))");
-        let access = if self.setting == FOR_READS { Access::Read } else { Access::Write };
+        let access = if self.setting == READ_SETTINGS { Access::Read } else { Access::Write };
         let extra_tables = &tables[CORE_TABLES.len()..];
         Function {
             locks: LockCheck::new(extra_tables, access),
@@ -316,8 +319,8 @@ impl<'a> Statement<'a> {
     }
 }
 
-/// Passes only if the tables are as they were installed. Otherwise `unfinished` is the empty text, which asks
-/// for the thorough check.
+/// Passes only if the tables are as they were installed. Otherwise `unfinished` is the empty string, which
+/// triggers the thorough check.
 fn cheap_check(tables: &[String]) -> String {
     let is_plain = |table| {
         format!(

@@ -17,7 +17,7 @@ pub(super) const APPEND: &str = "y_part bigint[], y_kind text[], y_key text[], y
 #[derive(Clone, Copy)]
 struct EntryRow<'a> {
     /// The position of its part in the batch, counted from 1.
-    part: i64,
+    part_position: i64,
     kind: &'a str,
     key: &'a str,
     entry: &'a NewEntry,
@@ -28,11 +28,11 @@ pub(super) fn arguments(parts: &[Part]) -> Vec<Argument<'_>> {
     let mut rows = Vec::new();
     for (position, part) in (1..).zip(parts) {
         for (key, entry) in &part.entries {
-            rows.push(EntryRow { part: position, kind: &part.kind, key, entry });
+            rows.push(EntryRow { part_position: position, kind: &part.kind, key, entry });
         }
     }
     vec![
-        column(&rows, |row| row.part),
+        column(&rows, |row| row.part_position),
         column(&rows, |row| row.kind),
         column(&rows, |row| row.key),
         column(&rows, |row| row.entry.head.sequence),
@@ -47,7 +47,8 @@ pub(super) fn arguments(parts: &[Part]) -> Vec<Argument<'_>> {
     ]
 }
 
-/// Like `column`, but sends an empty array if all values are NULL, which costs the server less.
+/// Like `column`, but sends an empty array if all values are NULL, which is cheaper for the server to
+/// process.
 fn sparse_column<'a, R: Copy, T: ToSql + Send + Sync + 'a>(
     rows: &[R],
     value: impl Fn(R) -> Option<T>,

@@ -1,13 +1,13 @@
 //! Fails fast while a table is locked, for example by `CREATE INDEX`, so that requests which do not need that
 //! table are not held up.
 //!
-//! A session sends one request at a time, so all requests wait while one waits for a lock. A function that
-//! has timed out on a lock is therefore refused without a wait, until its tables are free.
+//! A session sends one request at a time, so all requests wait while one waits for a lock. So once an SQL
+//! function has timed out on a lock, further calls to it fail immediately until its tables are unlocked.
 
 use leasehold_postgres::extension::{Query, Session};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-/// What a function does with its tables.
+/// How an SQL function accesses its tables, which determines the locks that block it.
 #[derive(Clone, Copy)]
 pub(super) enum Access {
     Read,
@@ -17,7 +17,8 @@ pub(super) enum Access {
 /// Looks for the locks that one function would wait for.
 pub(super) struct LockCheck {
     query: Query,
-    /// Set from a lock timeout until the tables are found free. The query runs only during that time.
+    /// Set from a lock timeout until the tables are seen to be unlocked. The query runs only during that
+    /// time.
     has_timed_out: AtomicBool,
 }
 

@@ -24,7 +24,7 @@ pub(super) const TASK_COLUMN: usize = 5;
 /// The value of one parameter of a function.
 pub(super) type Argument<'a> = Box<dyn ToSql + Send + Sync + 'a>;
 
-/// What one change of a key does to the table.
+/// One key's writes to the `message` table.
 #[derive(Clone, Copy)]
 struct Change<'a> {
     /// The position of its part in the batch, counted from 1.
@@ -49,7 +49,7 @@ pub(super) fn arguments(parts: &[Part]) -> Vec<Argument<'_>> {
         inserts.extend(surviving_rows(position, part));
     }
     let handled: Vec<_> = changes.iter().copied().filter(|change| change.mail.handled.is_some()).collect();
-    let erased_entries = history::entries_per_erasure(history::count_erasures(parts));
+    let entries_per_erasure = history::entries_per_erasure(history::count_erasures(parts));
     vec![
         column(&handled, |change| change.part),
         column(&handled, |change| change.key),
@@ -62,20 +62,20 @@ pub(super) fn arguments(parts: &[Part]) -> Vec<Argument<'_>> {
         column(&inserts, |insert| &*insert.row.key),
         column(&inserts, |insert| i64::from(insert.row.slot)),
         column(&inserts, |insert| insert.row.name.as_deref()),
-        column(&inserts, |insert| insert.row.task.as_ref().map(|(kind, _)| *kind)),
+        column(&inserts, |insert| insert.row.task.as_ref().map(|(task_type, _)| *task_type)),
         column(&inserts, |insert| insert.row.task.as_ref().map(|(_, id)| id.as_str())),
         column(&inserts, |insert| insert.row.version),
         column(&inserts, |insert| json_text(&insert.row.body)),
         column(&inserts, |insert| matches!(insert.row.due, Due::At(_))),
         column(&inserts, |insert| insert.row.due.millis()),
         json_array(changes.iter().filter_map(Change::update)),
-        json_array(changes.iter().filter_map(|change| change.erasure(erased_entries))),
+        json_array(changes.iter().filter_map(|change| change.erasure(entries_per_erasure))),
         json_array(changes.iter().flat_map(Change::cancellations)),
     ]
 }
 
-/// Updates, erasures and cancellations are rare, so they are passed as records of JSON, and need no arrays of
-/// their own.
+/// Updates, erasures and cancellations are rare, so they are passed as JSON records instead of one array per
+/// column.
 impl Change<'_> {
     /// The record of the change's update to an existing row, if it has one.
     fn update(&self) -> Option<Value> {
@@ -91,7 +91,7 @@ impl Change<'_> {
         Some(record)
     }
 
-    /// The record of the change's erasure. The commit deletes up to `entries` of the key's history.
+    /// The record of the change's erasure. The commit deletes at most `entries` history entries of the key.
     fn erasure(&self, entries: u32) -> Option<Value> {
         let Self { part, key, mail } = self;
         let erasure = mail.erasure.as_ref()?;
@@ -126,6 +126,8 @@ fn surviving_rows(position: i64, part: &Part) -> Vec<Insert<'_>> {
         let mut erases = false;
         for (key, mail) in key_changes.iter().rev() {
             for row in mail.sent.iter().rev() {
+                // Timers and tasks have names, and are removed by a cancellation. A message is removed only
+                // if the key sent it to itself and is then erased.
                 let is_removed = match &row.name {
                     Some(name) => cancels_all || cancelled.contains(&**name),
                     None => erases && row.kind == &*part.kind && row.key == *key,
@@ -180,7 +182,7 @@ pub(super) fn parse_message(row: &Row, id: i64, body: Bytes, late_ms: i64) -> Re
     })
 }
 
-/// Reads the rows of `due_messages`. Only those of mailboxes have a slot.
+/// Reads the rows of `due_messages`. A row with a slot is a mailbox, and a row without one is a due timer.
 pub(super) fn parse_due_work(rows: &[Row]) -> Result<Found, Fault> {
     let mut due_work = Found::default();
     for row in rows {

@@ -42,7 +42,7 @@ impl Postgres {
         let sql = self.translate(sql);
         if self.has_current_tables() {
             match self.run_with_settings(&sql, values).await {
-                Err(CallFailure { code: Some(code), .. }) if may_lack_function(&code) => {}
+                Err(CallFailure { code: Some(code), .. }) if may_be_uncallable(&code) => {}
                 answer => return Ok(answer?),
             }
         }
@@ -73,14 +73,14 @@ impl Postgres {
     }
 }
 
-/// Whether an error may mean that `run_statement` cannot be called. A restore may have removed it, and a role
-/// that only reads may have no right to call it.
-fn may_lack_function(code: &SqlState) -> bool {
+/// Whether an error may mean that `run_statement` cannot be called. A restore may have removed it, and a
+/// read-only role may lack the privilege to execute it.
+fn may_be_uncallable(code: &SqlState) -> bool {
     [SqlState::UNDEFINED_FUNCTION, SqlState::INVALID_SCHEMA_NAME, SqlState::INSUFFICIENT_PRIVILEGE]
         .contains(code)
 }
 
-/// Reads a column of type `text` or `bigint` as a text. NULL becomes the empty text.
+/// Reads a column of type `text` or `bigint` as a string. NULL becomes the empty string.
 fn column_as_string(row: &Row, column: usize) -> Result<String, Fault> {
     let text = match row.try_get::<_, Option<i64>>(column) {
         Ok(number) => number.map(|number| number.to_string()),

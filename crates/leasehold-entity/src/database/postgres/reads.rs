@@ -21,7 +21,7 @@ struct KeyArguments<'a> {
     kinds: Vec<&'a str>,
     keys: Vec<&'a str>,
     /// The call id for a receipt, and otherwise empty.
-    ids: Vec<&'a str>,
+    call_ids: Vec<&'a str>,
     /// The maximum number of bytes to return.
     allowances: Vec<i64>,
 }
@@ -41,24 +41,24 @@ impl<'a> KeyArguments<'a> {
             keys.tables.push(table);
             keys.kinds.push(&read.kind);
             keys.keys.push(&read.key);
-            keys.ids.push(id);
+            keys.call_ids.push(id);
             keys.allowances.push(i64::try_from(read.allowance).unwrap_or(i64::MAX));
         }
         keys
     }
 
     fn values(&self) -> [&(dyn ToSql + Sync); 5] {
-        [&self.tables, &self.kinds, &self.keys, &self.ids, &self.allowances]
+        [&self.tables, &self.kinds, &self.keys, &self.call_ids, &self.allowances]
     }
 }
 
-/// The further arguments of `read_due_messages`, for the pages among the reads.
+/// The additional arguments of `read_due_messages`, for the pages among the reads.
 #[derive(Default)]
 struct PageArguments<'a> {
     /// The position of each page among the reads, counted from 1.
     positions: Vec<i64>,
     slots: Vec<i64>,
-    // The three `task_` arrays have one value for each type of tasks of each page.
+    // The three `task_` arrays have one value per page and task type.
     task_positions: Vec<i64>,
     task_types: Vec<&'a str>,
     task_limits: Vec<i64>,
@@ -121,11 +121,11 @@ impl Postgres {
     }
 }
 
-/// Converts a result row into a record. A page has several rows, and `earlier` holds those read so far.
+/// Converts a result row into a record. A page has several rows, and `partial_page` holds those read so far.
 ///
 /// All tables share one result type, with two numbers whose meaning depends on the table. If the JSON exceeds
 /// the allowance, it is NULL, and the second number is its size.
-fn parse_record(row: &Row, table: &Table, earlier: Option<Record>) -> Result<Record, Fault> {
+fn parse_record(row: &Row, table: &Table, partial_page: Option<Record>) -> Result<Record, Fault> {
     let first_number: i64 = get(row, 1)?;
     let second_number: i64 = get(row, 3)?;
     let json = get::<Option<&str>>(row, 2)?.map(|json| Bytes::copy_from_slice(json.as_bytes()));
@@ -141,7 +141,7 @@ fn parse_record(row: &Row, table: &Table, earlier: Option<Record>) -> Result<Rec
         (Table::History, _) => Record::Head(Head { sequence: first_number, expires_at_ms: second_number }),
         (Table::Owner, _) => Record::Owner { fence: first_number, sequence: second_number },
         (Table::Page(_), json) => {
-            let mut page = if let Some(Record::Page(page)) = earlier { page } else { Rows::default() };
+            let mut page = if let Some(Record::Page(page)) = partial_page { page } else { Rows::default() };
             match json {
                 Some(body) => {
                     page.rows.push(messages::parse_message(row, first_number, body, second_number)?);

@@ -37,7 +37,7 @@ impl Postgres {
     /// Reads the revision from the database, and caches it.
     pub(super) async fn read_revision(&self) -> Result<Revision, Fault> {
         let revision = match self.select_revision(STORED_REVISION).await {
-            // The right to read function definitions was revoked from this role. Query again without the
+            // This role is not allowed to read function definitions. Query again without the
             // stored number, so that the tables count as those of release 0.1.6 at best.
             Err(failure) if failure.code == Some(SqlState::INSUFFICIENT_PRIVILEGE) => {
                 self.select_revision("NULL::int").await?
@@ -48,9 +48,9 @@ impl Postgres {
         Ok(revision)
     }
 
-    /// Queries the revision. `number_sql` is the SQL expression for the stored number.
-    async fn select_revision(&self, number_sql: &str) -> Result<Revision, CallFailure> {
-        let sql = self.translate(&["SELECT", LACKS_ERA, ",", number_sql].join(" "));
+    /// Queries the revision. `stored_revision_sql` is the SQL expression for the stored number.
+    async fn select_revision(&self, stored_revision_sql: &str) -> Result<Revision, CallFailure> {
+        let sql = self.translate(&["SELECT", LACKS_ERA, ",", stored_revision_sql].join(" "));
         let rows = self.send_texts(sql, &[]).await?;
         let row = rows.first().ok_or_else(|| schema_fault("no row"))?;
         let lacks_era: bool = get(row, 0)?;

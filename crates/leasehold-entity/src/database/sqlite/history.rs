@@ -14,9 +14,9 @@ use rusqlite::{Connection, Result, params};
 /// does not delay the deletion of short ones.
 const MAX_TOMBSTONES: u32 = 100;
 
-const DELETE: &str = "DELETE FROM leasehold_entity_history WHERE rowid = ?";
+const DELETE_BY_ROWID: &str = "DELETE FROM leasehold_entity_history WHERE rowid = ?";
 
-/// Returns the number and the expiry of a key's latest entry, or zeros if it has none.
+/// Returns the sequence number and the expiry of a key's latest entry, or zeros if it has none.
 fn latest_entry(db: &Connection, kind: &str, key: &str) -> Result<Head> {
     let sql = "SELECT sequence, expires_at FROM leasehold_entity_history WHERE kind = ? AND key = ? ORDER BY sequence DESC LIMIT 1";
     let entry = query_optional(db, sql, [kind, key], |row| {
@@ -26,7 +26,7 @@ fn latest_entry(db: &Connection, kind: &str, key: &str) -> Result<Head> {
 }
 
 /// Reads the head of a key's history. If no entry is live, the numbering continues above the *floor*, which
-/// is the highest number that a sweep has deleted.
+/// is the highest sequence number of any expired entry that a sweep has deleted.
 pub(super) fn head(db: &Connection, kind: &str, key: &str, now: i64) -> Result<Head> {
     let Head { mut sequence, expires_at_ms } = latest_entry(db, kind, key)?;
     if expires_at_ms <= now {
@@ -70,7 +70,7 @@ fn sweep_erased(db: &Connection, kind: &str, key: &str, sequence: i64, limit: u3
     let select_oldest = "SELECT rowid FROM leasehold_entity_history WHERE kind = ? AND key = ? AND sequence < ? ORDER BY sequence LIMIT ?";
     let delete_tombstone = "DELETE FROM leasehold_entity_history WHERE kind = ?1 AND key = ?2 AND sequence = ?3
         AND NOT EXISTS (SELECT 1 FROM leasehold_entity_history WHERE kind = ?1 AND key = ?2 AND sequence < ?3)";
-    let deleted = delete_each(db, select_oldest, params![kind, key, sequence, limit], DELETE)?;
+    let deleted = delete_each(db, select_oldest, params![kind, key, sequence, limit], DELETE_BY_ROWID)?;
     execute(db, delete_tombstone, params![kind, key, sequence])?;
     Ok(deleted as u32)
 }
@@ -109,7 +109,8 @@ fn sweep_tombstones(db: &Connection, limit: u32) -> Result<bool> {
     Ok(has_more)
 }
 
-/// Deletes up to `limit` entries that have expired, and raises the floor above them. Returns their number.
+/// Deletes up to `limit` entries that have expired, and raises the floor to their highest sequence number.
+/// Returns how many were deleted.
 fn sweep_expired(db: &Connection, limit: u32, now: i64) -> Result<usize> {
     let select_expired =
         "SELECT rowid, sequence FROM leasehold_entity_history INDEXED BY leasehold_entity_history_expires_at
@@ -119,7 +120,7 @@ fn sweep_expired(db: &Connection, limit: u32, now: i64) -> Result<usize> {
         .collect::<Result<_>>()?;
     let mut highest_sequence = 0;
     for (id, sequence) in &expired_rows {
-        execute(db, DELETE, [id])?;
+        execute(db, DELETE_BY_ROWID, [id])?;
         highest_sequence = highest_sequence.max(*sequence);
     }
     let raise_floor = "INSERT INTO leasehold_entity_history_floor VALUES (1, ?1) ON CONFLICT DO UPDATE SET sequence = max(sequence, ?1)";

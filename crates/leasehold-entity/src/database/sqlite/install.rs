@@ -1,4 +1,4 @@
-//! Creates and migrates the tables, and finds out which ones a file has.
+//! Creates and migrates the tables, and detects their version.
 //!
 //! The tables have two version numbers. The *revision* counts compatible migrations, and the *layout* changes
 //! only if earlier releases can no longer use the tables.
@@ -12,10 +12,11 @@ use rusqlite::{Connection, Result};
 const MIGRATIONS: [(Revision, &str); 2] =
     [(Revision::OF_0_1_6, include_str!("tables.sql")), (Revision(2), include_str!("revision_2.sql"))];
 
-/// All releases make these tables.
+/// The tables that every release creates.
 const CORE_TABLES: [&str; 5] = ["state", "alarm", "receipt", "assignment", "owner"];
 
-/// Applies the missing migrations, unless the tables have another layout. Returns their layout.
+/// Applies the missing migrations, unless the tables have another layout or a core table is missing. Returns
+/// their layout.
 pub(super) fn migrate(db: &Connection) -> Result<i64> {
     if let Some(stored_layout) = layout(db)? {
         // Do not recreate a lost table: it would be empty, and hide that the entities' data is gone.

@@ -81,7 +81,8 @@ fn delete_handled_row(db: &Connection, id: i64) -> Result<()> {
     Ok(())
 }
 
-/// Deletes the mailbox and the dead letters of a key, and empties its receipts.
+/// Deletes the mailbox and the dead letters of a key, and blanks the replies in its receipts, except that of
+/// the erasing call. Those receipts then expire within `erasure.keep`.
 fn erase(db: &Connection, kind: &str, key: &str, erasure: &Erasure, now: i64) -> Result<()> {
     let sql = sql!(
         "DELETE",
@@ -179,7 +180,8 @@ fn page_queries(page: &PageRead) -> Vec<PageQuery<'_>> {
     queries
 }
 
-/// Reads a page of a key's due rows. Each sort of rows may have up to `allowance` bytes.
+/// Reads a page of a key's due rows. The byte limit `allowance` applies to each section (see [`PageQuery`])
+/// separately.
 pub(super) fn read(
     db: &Connection,
     kind: &str,
@@ -230,7 +232,7 @@ fn parse_message(row: &Row<'_>, late: Duration) -> Result<Message> {
         row_type: RowType::of(shared_text("name")?, row.get("task")?, row.get("task_id")?),
         sender: shared_text("sender_kind")?.zip(shared_text("sender_key")?),
         version: row.get("version")?,
-        // The body is read as bytes, so that a damaged text fails only its own turn.
+        // The body is read as bytes, so that invalid UTF-8 fails only this message.
         body: row.get_ref("body")?.as_bytes().unwrap_or_default().to_vec().into(),
         trace: row.get("trace")?,
         hops: row.get("hops")?,
@@ -281,10 +283,11 @@ pub(super) fn due_tasks(db: &Connection, search: &TaskSearch, now: i64) -> Resul
     let TaskSearch { kind, shard_count, shards, except, limit } = search;
     let shards: HashSet<_> = shards.iter().collect();
     let running: HashSet<_> = except.running.iter().collect();
-    let of_keys: HashSet<_> = except.of_keys.iter().map(|(task, key)| (task, key)).collect();
+    let excluded_pairs: HashSet<_> = except.of_keys.iter().map(|(task, key)| (task, key)).collect();
     let is_match = |DueRow { key, slot, id, task }: &DueRow| {
-        let is_known = running.contains(id) || except.types.contains(task) || of_keys.contains(&(task, key));
-        shards.contains(&i64::from(slot % shard_count)) && !is_known
+        let is_excluded =
+            running.contains(id) || except.types.contains(task) || excluded_pairs.contains(&(task, key));
+        shards.contains(&i64::from(slot % shard_count)) && !is_excluded
     };
     let tasks = select_due_rows(db, kind, NamedRows::Tasks, now, *limit, is_match)?;
     Ok(tasks.into_iter().map(|row| (row.key, row.task)).collect())
@@ -324,7 +327,7 @@ fn select_due_rows(
 /// Measures the backlog of `kind`: its waiting messages, its dead letters and the age of its oldest work.
 pub(super) fn count(db: &Connection, kind: &str, now: i64) -> Result<Backlog> {
     let mut backlog = Backlog::default();
-    let mut first_id = i64::MAX;
+    let mut oldest_id = i64::MAX;
     let mut statement = prepare(
         db,
         sql!(
@@ -343,7 +346,7 @@ pub(super) fn count(db: &Connection, kind: &str, now: i64) -> Result<Backlog> {
         if count >= MAX_WAITING_PER_KEY.into() {
             backlog.full_keys.push(key);
         }
-        first_id = first_id.min(id);
+        oldest_id = oldest_id.min(id);
     }
 
     backlog.dead = query_integer(db, sql!("SELECT count(*)", "dead", "kind = ? AND due_at IS NULL"), [kind])?
@@ -355,7 +358,7 @@ pub(super) fn count(db: &Connection, kind: &str, now: i64) -> Result<Backlog> {
         "kind = ? AND (task IS NULL) = 1 AND name IS NOT NULL AND due_at IS NOT NULL ORDER BY due_at LIMIT 1"
     );
     let times = [
-        query_integer(db, "SELECT sent_at FROM leasehold_entity_message WHERE id = ?", [first_id])?,
+        query_integer(db, "SELECT sent_at FROM leasehold_entity_message WHERE id = ?", [oldest_id])?,
         query_integer(db, timer, [kind])?,
     ];
     let earliest = times.into_iter().flatten().fold(now, i64::min);

@@ -5,7 +5,8 @@ use super::{PREFIX, inode, prepare};
 use crate::database::expand;
 use rusqlite::{Connection, Error, Result, params_from_iter, types::ValueRef};
 
-/// Runs a statement. If it has `@each`, it runs once for each number in the last value.
+/// Runs a statement. If it has `@each`, it runs once for each number in the last value, which is a JSON
+/// array.
 pub(super) fn run(db: &Connection, sql: &str, mut values: Vec<String>, now: i64) -> Result<Vec<Vec<String>>> {
     let translated = translate(db, sql, now);
     if !sql.contains("@each(") {
@@ -24,8 +25,8 @@ pub(super) fn run(db: &Connection, sql: &str, mut values: Vec<String>, now: i64)
 }
 
 /// Replaces each `@` placeholder with its SQLite equivalent. Times are stored as Unix milliseconds, so
-/// `@millis` needs no conversion. The rows of one transaction share their `sent_at`, which so stands in for a
-/// transaction id.
+/// `@millis` needs no conversion. The rows of one transaction share their `sent_at`, which therefore stands
+/// in for a transaction id.
 fn translate(db: &Connection, sql: &str, now: i64) -> String {
     let sql = expand(sql, "@numbers(", |array| format!("SELECT value FROM json_each({array})"));
     let sql = expand(&sql, "@each(", |number| format!("CAST({number} AS bigint)"));

@@ -15,7 +15,7 @@ struct Entry {
     expires_at: i64,
 }
 
-/// Reads the entries that `step` visits, in the order of its direction.
+/// Reads the entries that `step` visits: in descending order to extend, and in ascending order to shorten.
 fn read_page(db: &Connection, step: &ExpiryStep) -> Result<Vec<Entry>> {
     let sql = match step.direction {
         Direction::Extend => {
@@ -41,7 +41,7 @@ fn read_page(db: &Connection, step: &ExpiryStep) -> Result<Vec<Entry>> {
 }
 
 /// Makes each entry of one page expire `step.keep` after its commit, if that moves its expiry in the step's
-/// direction.
+/// direction. Entries that have already expired are left alone.
 pub(super) fn correct(db: &Connection, step: &ExpiryStep, now: i64) -> Result<Corrected> {
     let update =
         "UPDATE leasehold_entity_history SET expires_at = ? WHERE kind = ? AND key = ? AND sequence = ?";

@@ -1,5 +1,5 @@
 //! Reads the rows that `Storage::check` and the check at startup compare with the user's types. Each
-//! statement reads one stretch of an index, so its cost does not grow with the tables.
+//! statement reads a bounded range of an index, so its cost does not grow with the tables.
 //!
 //! A *kind* is all entities of one type. [`Database::query`] explains the SQL dialect.
 
@@ -15,12 +15,12 @@ pub(crate) struct WaitingRow {
     /// because no handler of this kind reads their bodies.
     pub(crate) needs_check: bool,
     pub(crate) key: String,
-    /// The kind of a task that has no result yet.
+    /// The type of a task that has no result yet.
     pub(crate) task: Option<String>,
-    /// The version of the protocol. A message from SQL has none.
+    /// The version of the protocol. A message sent directly through SQL has none.
     pub(crate) version: Option<i64>,
-    /// The JSON of the row. Only [`read_rows`] returns all of it. A list has at most the beginning, with the
-    /// variant.
+    /// The JSON of the row. Only [`read_rows`] returns all of it. The `list_*` functions return at most the
+    /// first 100 characters, which name the enum variant.
     pub(crate) body: String,
 }
 
@@ -37,7 +37,7 @@ macro_rules! select_rows {
     };
 }
 
-/// Lists the last states of a kind. Where keys are numbered, these are the newest.
+/// Lists the `limit` states of a kind whose keys sort last. If keys increase over time, these are the newest.
 pub(crate) async fn list_last_states(
     database: &dyn Database,
     kind: &str,
@@ -113,7 +113,7 @@ pub(crate) async fn list_rows(
     parse_rows(database.query(BY_ID, &[kind, &after.to_string(), &limit.to_string()]).await?)
 }
 
-/// Reads the listed rows that still wait, with their whole bodies.
+/// Reads the listed rows that are still pending, with their whole bodies.
 pub(crate) async fn read_rows(
     database: &dyn Database,
     kind: &str,

@@ -8,10 +8,10 @@ use leasehold::{extension::error_pattern, store::format::checksum};
 /// beginning is compared.
 const COMPARED_BYTES: usize = 200;
 
-/// What the work of one group has in common.
+/// The cause shared by a group of failures.
 pub(super) struct Cause {
     /// A hash of the trigger, the variant and the error. Operators copy it between commands, so it must not
-    /// change in a release.
+    /// change between releases.
     pub(super) id: String,
     /// The error, with placeholders.
     pub(super) error: String,
@@ -38,9 +38,9 @@ mod tests {
     use super::pattern;
 
     #[test]
-    fn the_place_where_a_long_error_was_cut_does_not_matter() {
-        let cut =
+    fn pattern_ignores_truncation_point() {
+        let truncated_error =
             |id: &str| format!("order {id}: {}", "é, ".repeat(200)).chars().take(350).collect::<String>();
-        assert_eq!(pattern(&cut("7"), "k"), pattern(&cut("7000"), "k"));
+        assert_eq!(pattern(&truncated_error("7"), "k"), pattern(&truncated_error("7000"), "k"));
     }
 }

@@ -11,11 +11,12 @@ use leasehold::store::{
 };
 use std::time::Duration;
 
-/// Work is reported after this wait, which is longer than the retries of a message take by default.
+/// Due work that has waited longer than this is reported. It exceeds the time that a message's retries take
+/// by default.
 const LONG_WAIT: Duration = Duration::from_mins(10);
 
 impl Admin {
-    /// Fails for the tables of an earlier release. A command that needs what this release has added calls it
+    /// Fails if the tables are from an earlier release. Commands that depend on the current schema call this
     /// first.
     pub async fn need_current_tables(&self) -> Result<()> {
         database::require_current_tables(&*self.database).await.map_err(|error| match error {
@@ -24,7 +25,7 @@ impl Admin {
         })
     }
 
-    /// Fails unless a migration has taken effect. This needs a check, because the script for PostgreSQL only
+    /// Call this after a migration to verify that it took effect. The script for PostgreSQL only
     /// warns when it has to skip the upgrade.
     pub async fn need_upgraded_tables(&self) -> Result<()> {
         if self.has_current_tables().await? {

@@ -9,7 +9,7 @@ use crate::database::admin::{
 use serde::Serialize;
 use std::{cmp::Reverse, collections::BTreeMap};
 
-/// The number of examples for each group, which fit on one screen.
+/// The maximum number of examples per group, chosen to fit on one screen.
 const MAX_EXAMPLES: usize = 20;
 
 /// The failing work and the dead letters of a kind.
@@ -17,7 +17,7 @@ const MAX_EXAMPLES: usize = 20;
 pub struct Failures {
     /// The groups, the largest first.
     pub groups: Vec<Group>,
-    /// Whether the search has stopped at its bound, so that the counts are too low, and groups may be
+    /// Whether the search hit its row limit. If so, the counts are lower bounds, and groups may be
     /// missing.
     pub is_partial: bool,
 }
@@ -31,14 +31,14 @@ pub struct Group {
     pub id: String,
     /// The type of the work: `message`, `timer`, `task`, `result` or `alarm`.
     pub trigger: String,
-    /// The variant of the protocol, or the kind of a task.
+    /// The variant of the protocol, or the type of a task.
     pub variant: Option<String>,
     /// The beginning of the error, with `#` for ids and numbers.
     pub error: String,
     /// How much of the group's work waits for its next attempt.
     pub failing: u64,
     pub dead_letters: u64,
-    /// The earliest first failure, counted from 1970.
+    /// The earliest first failure, in Unix milliseconds.
     pub since_at_ms: Option<i64>,
     /// Up to 20 of its rows, the oldest first.
     pub examples: Vec<Work>,
@@ -81,9 +81,9 @@ impl Group {
 }
 
 impl Admin {
-    /// Groups the failures that `filter` selects. Reads up to `most_rows` each of failing rows, postponed
-    /// tasks, failing alarms and dead letters. The reads share no snapshot, so work that changes meanwhile
-    /// can be missed or counted twice.
+    /// Groups the failures of `kind` that `filter` selects, restricted to `key` if one is given. Reads up to
+    /// `most_rows` each of failing rows, postponed tasks, failing alarms and dead letters. The reads share no
+    /// snapshot, so work that changes meanwhile can be missed or counted twice.
     pub async fn failures(
         &self,
         kind: &str,

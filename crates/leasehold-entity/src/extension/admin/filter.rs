@@ -6,18 +6,18 @@ use std::time::Duration;
 /// Work is selected if it meets all conditions that are set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Filter {
-    /// The beginning of the key.
+    /// A prefix of the key.
     pub prefix: Option<String>,
     /// The type of the work: `message`, `timer`, `task`, `result` or `alarm`.
     pub trigger: Option<String>,
-    /// The variant of the protocol, or the kind of a task.
+    /// The variant of the protocol, or the type of a task.
     pub variant: Option<String>,
     /// The name of a timer or task.
     pub name: Option<String>,
-    /// A part of the latest error.
+    /// A substring of the latest error.
     pub error: Option<String>,
-    /// The minimum age. It and `newer_than` count from [`Work::since_at_ms`], by the clock of the database.
-    /// Work without that time meets neither.
+    /// The minimum age. Ages are measured from [`Work::since_at_ms`] by the database's clock. Work without
+    /// that timestamp matches neither age condition.
     pub older_than: Option<Duration>,
     /// The maximum age, exclusive.
     pub newer_than: Option<Duration>,

@@ -50,9 +50,10 @@ impl Admin {
         }
     }
 
-    /// Gives all rows of the kind `old` to the kind `new`, which keeps the group. Running owners can commit
-    /// nothing from the start on. After an error, no replica serves either name until a repetition has
-    /// succeeded. A repetition after a success moves the messages that were sent to the old name since.
+    /// Moves all rows of the kind `old` to the kind `new`, which keeps the same group. Running replicas are
+    /// fenced off before any row is moved. If this fails midway, both names may stay unavailable
+    /// until it is run again. Running it again after a success moves any messages sent to the old name in the
+    /// meantime.
     pub async fn rename(&self, old: &str, new: &str) -> Result<Renamed> {
         check_name("kind", old).map_err(Error::Usage)?;
         check_name("new kind", new).map_err(Error::Usage)?;
@@ -119,13 +120,14 @@ impl Admin {
         }
     }
 
-    /// Stops the commits of the old name, moves all its rows, and removes both marks.
+    /// Fences off commits under the old name, moves all its rows, and removes both marks.
     async fn move_rows(&self, renaming: &Renaming<'_>, group: &Layout) -> Result<Renamed> {
         renaming.fence().await?;
         let states = renaming.move_states().await?;
         renaming.move_alarms().await?;
         renaming.move_receipts().await?;
-        // The messages go before the histories, whose new entries take the names of their senders from them.
+        // Move messages before histories, because a new history entry copies its sender's kind from the
+        // message.
         let mut messages = renaming.move_messages().await?;
         for kind in self.kinds().await?.iter().filter(|kind| kind.kind != renaming.new) {
             renaming.move_history(&kind.kind).await?;

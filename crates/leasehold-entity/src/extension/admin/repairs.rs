@@ -1,6 +1,6 @@
 //! Lists, revives, retries, drops or sets aside stored work, while replicas keep serving it.
 //!
-//! To *set a row aside* makes it a *dead letter*, which is kept but no longer delivered. To *revive* it
+//! *Setting a row aside* makes it a *dead letter*, which is kept but no longer delivered. *Reviving* it
 //! undoes that.
 //!
 //! A replica may already have read a row that is changed here. That is safe: its commit cannot handle or
@@ -31,13 +31,14 @@ pub struct Selection<'a> {
 pub enum Action {
     /// Reads dead letters.
     List,
-    /// Makes dead letters due, or by its id a waiting row that has failed.
+    /// Makes dead letters due again. With [`Selection::id`], it also accepts a waiting row that has failed.
     Revive,
-    /// Deletes dead letters, or by its id any row.
+    /// Deletes dead letters. With [`Selection::id`], it accepts any row.
     Drop,
-    /// Ends the pause of waiting rows and alarms that have failed.
+    /// Skips the remaining backoff of waiting rows and alarms that have failed.
     Retry,
-    /// Makes the waiting rows of a [`Scope`] dead letters, or by its id any waiting row.
+    /// Turns the waiting rows of a [`Scope`] into dead letters. With [`Selection::id`], it accepts any
+    /// waiting row.
     SetAside,
 }
 
@@ -64,7 +65,7 @@ pub struct Options {
     pub is_dry_run: bool,
 }
 
-/// What one step has acted on, as it is afterwards.
+/// The rows and alarms that one step acted on, in their updated state.
 #[derive(Debug, Default)]
 pub struct Page {
     pub rows: Vec<Message>,
@@ -83,7 +84,7 @@ pub struct Progress {
     pub held_back: u64,
     /// The messages that the action has selected although they overtake a dead letter of their key.
     pub overtaking: u64,
-    /// Whether there were too many tasks in a pause to look at all of them.
+    /// Whether there were too many postponed tasks to examine all of them.
     pub is_partial: bool,
 }
 
@@ -104,7 +105,8 @@ pub struct Pages<'a> {
     /// The keys of the selected alarms, in ranges that are never empty. The keys of a range are adjacent
     /// among the failing alarms, so one statement can retry them.
     alarm_ranges: VecDeque<Vec<String>>,
-    /// The latest key of which a dead message was not selected.
+    /// The most recent key with a dead message that the filter rejected. Reviving a later message of this key
+    /// would overtake that one.
     key_with_dead_letter: Option<String>,
     progress: Progress,
 }
@@ -267,7 +269,8 @@ fn sources(selection: &Selection<'_>, action: Action, scope: Scope) -> Vec<Sourc
 }
 
 impl Admin {
-    /// Acts on all selected work, in pages of up to `limit` rows.
+    /// Prepares to apply `action` to `which`, in pages of at most `limit` rows. Nothing happens until
+    /// [`Pages::next`] is called.
     #[must_use]
     pub fn pages<'a>(&'a self, which: &Selection<'a>, action: Action, limit: usize) -> Pages<'a> {
         self.pages_with(which, action, Options::default(), limit)

@@ -17,7 +17,8 @@ use tokio::time::{Instant, sleep};
 /// How many entries one step visits. Commits that append entries wait for it, so it must take only
 /// milliseconds.
 const ENTRIES_PER_STEP: u32 = 500;
-/// How often a step is tried. A step fails if it would have to wait for a slow commit, and is safe to repeat.
+/// The maximum number of attempts per step. A step fails if it would have to wait for a slow commit, and is
+/// safe to repeat.
 const MAX_ATTEMPTS: u32 = 8;
 
 /// Whether a correction may make entries expire sooner, which deletes those that are older than the new time.
@@ -92,8 +93,9 @@ impl Admin {
         }
     }
 
-    /// Lets each entry of a kind expire `keep` after its commit, unless it has expired already. Calls
-    /// `on_step` after each step.
+    /// Sets each history entry of a kind to expire `keep` after its commit, unless it has expired already.
+    /// `shortening` decides whether an expiry may move earlier. Calls `on_step` with the running totals after
+    /// each step.
     pub async fn keep_history(
         &self,
         kind: &str,
@@ -111,7 +113,7 @@ impl Admin {
         for &direction in passes {
             let mut position = Some(direction.start());
             while let Some(from) = position {
-                let began = Instant::now();
+                let started_at = Instant::now();
                 let step = ExpiryStep { kind: kind.into(), keep, direction, from, limit: ENTRIES_PER_STEP };
                 let corrected =
                     self.correct_expiries(step).await.map_err(|fault| interruption_error(&fault, total))?;
@@ -125,7 +127,7 @@ impl Admin {
                 on_step(total);
                 position = corrected.last;
                 // Pause for as long as the step took, to leave commits at least half of the database's time.
-                sleep(began.elapsed()).await;
+                sleep(started_at.elapsed()).await;
             }
         }
         Ok(total)

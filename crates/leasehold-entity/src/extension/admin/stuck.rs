@@ -4,18 +4,18 @@ use super::{Admin, Backlog, Order, Result, Stuck};
 use serde::Serialize;
 use std::cmp::Reverse;
 
-/// The worst keys of a kind.
+/// The keys of a kind (a type of entity) that rank worst by the requested [`Order`].
 #[derive(Debug, Serialize)]
 pub struct StuckKeys {
     pub keys: Vec<Stuck>,
-    /// Whether the search has stopped at its bound, so that other keys may be worse.
+    /// Whether the search hit its row limit, and so may have missed worse keys.
     pub is_partial: bool,
     /// Whether more keys were found than were asked for.
     pub has_more: bool,
 }
 
 impl Admin {
-    /// Counts the waiting work and the dead letters of a kind of entities.
+    /// Counts the waiting work and the dead letters of a kind.
     pub async fn backlog(&self, kind: &str) -> Result<Backlog> {
         Ok(self.tables().backlog(kind).await?)
     }

@@ -1,4 +1,4 @@
-//! Counts the states of a kind by their versions.
+//! Counts the stored states of a kind (a type of entity) by format version.
 
 use super::{Admin, Result, read_error};
 use crate::database::states;
@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 const PAGE_KEYS: usize = 5000;
 
 impl Admin {
-    /// Returns the number of states for each format version. The pages share no snapshot, so the counts are
-    /// approximate while states change. Fails for an unknown kind.
+    /// Returns the number of states for each format version. They are read page by page without a common
+    /// snapshot, so the counts are approximate while states change. Fails for an unknown kind.
     pub async fn versions(&self, kind: &str) -> Result<BTreeMap<i64, u64>> {
         self.require_kind(kind).await?;
         let mut counts = BTreeMap::new();

@@ -41,13 +41,13 @@ pub(super) struct OpenPage {
     places: Vec<TaskPlace>,
     suspects: Suspects,
     /// How long this replica had led the shard just before the read. A row that is overdue by more than that
-    /// was already due before.
+    /// was already due before this term began.
     term_age: Duration,
     /// How many turns this page has had, together with the pages just before it.
     turns: u32,
 }
 
-/// What the driver keeps of the read of a page. The machine has the rest.
+/// The part of a fetched page that the driver handles. The other rows go to the state machine.
 struct PageTasks {
     tasks: Vec<Message>,
     /// Whether a task did not fit into the read's byte limit.
@@ -208,7 +208,7 @@ impl Driver {
         let keys = self.keys.clone();
         let key = self.lineage.key.clone();
         let (sender, committed) = oneshot::channel();
-        // The batcher tells the machine, because this future can be dropped before the end.
+        // Update the machine in the callback, because this future may be dropped before the commit completes.
         owner.submit(&self.lineage, writes, Some(reservation), Span::current(), move |result| {
             keys.update(&key, |active| active.machine.end(commit_result_of(&result)));
             let _ = sender.send(result);
@@ -219,7 +219,7 @@ impl Driver {
         }
     }
 
-    /// Counts the turn of a row, and returns it as a suspect if it may have ended a process.
+    /// Counts the turn of a row, and returns it as a suspect if it may have crashed a process.
     pub(super) fn count_turn(&mut self, work: &Work) -> Option<Suspect> {
         let Work::Row(row) = work else { return None };
         let page = self.page.as_mut()?;

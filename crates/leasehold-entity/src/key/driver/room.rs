@@ -37,7 +37,7 @@ pub(super) struct PollPermit {
     _step: Option<Step>,
 }
 
-/// A turn that has all that it needs.
+/// A turn that is ready to run.
 pub(super) struct PreparedTurn {
     /// How the turn ends, if its handler is not to run. That is rare, so the box keeps the future of each
     /// turn small.
@@ -51,7 +51,7 @@ enum Need {
     /// The tables to read, each with its byte limit.
     Reads(Vec<(Table, usize)>),
     Nothing {
-        /// The answer to a call that has had its turn before.
+        /// The earlier answer, if this is a retry of a call that has already run.
         repetition: Option<Result<Bytes, Reason>>,
         state_bytes: usize,
     },
@@ -198,8 +198,8 @@ impl Driver {
         true
     }
 
-    /// Releases the key's memory, and then waits for as much as it needs. Keys that held memory while they
-    /// wait could block each other.
+    /// Releases the key's memory, and then waits for as much as it needs. Holding memory while waiting for
+    /// more could deadlock with other keys.
     async fn wait_for_memory(&self) -> Result<(), Reason> {
         let bytes = self.release_memory().await?;
         let reservation =
@@ -208,7 +208,8 @@ impl Driver {
         Ok(())
     }
 
-    /// Moves the state to the cache. Returns the bytes that the key needs to go on.
+    /// Waits for the key's pending commits, moves its state to the cache, and releases its reservation.
+    /// Returns how many bytes the key needs to continue.
     pub(super) async fn release_memory(&self) -> Result<usize, Reason> {
         if !self.update(|active| active.machine.is_settled()) {
             self.settle().await?;

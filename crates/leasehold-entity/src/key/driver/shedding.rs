@@ -38,14 +38,14 @@ const LONGEST_SHED_PAUSE: Duration = Duration::from_secs(1);
 const URGENT_SHED_PAUSE: Duration = Duration::from_millis(5);
 /// The pause grows by this with each key that is stalled. Otherwise thousands of them would keep the threads
 /// busy.
-const SHED_SPACING: Duration = Duration::from_micros(500);
+const SHED_PAUSE_PER_KEY: Duration = Duration::from_micros(500);
 /// How long a turn may hold up the handoff of its shard, for which all other keys of the shard wait. The turn
 /// is then dropped, and runs again at the successor.
-const FINISH_WITHIN: Duration = Duration::from_secs(1);
+const HANDOFF_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 impl Driver {
-    /// Awaits `future` until `give_up` has a reason. Meanwhile, queued calls that can no longer be answered
-    /// are refused.
+    /// Awaits `future` and returns its output, or fails once `give_up` returns a reason. Meanwhile, queued
+    /// calls that can no longer be answered are refused.
     pub(super) async fn wait<T>(
         &self,
         mut future: Pin<&mut impl Future<Output = T>>,
@@ -84,7 +84,7 @@ impl Driver {
         loop {
             let now = Instant::now();
             let stalled_count = stalled_keys.count() as u32;
-            let pause = (SHED_SPACING * stalled_count).clamp(SHORTEST_SHED_PAUSE, LONGEST_SHED_PAUSE);
+            let pause = (SHED_PAUSE_PER_KEY * stalled_count).clamp(SHORTEST_SHED_PAUSE, LONGEST_SHED_PAUSE);
             let (next_check, new_work) = self.shed(pause);
             if let Some(reason) = give_up() {
                 return reason;
@@ -97,8 +97,8 @@ impl Driver {
         }
     }
 
-    /// Refuses the queued calls that are not to begin. Returns when to check again, and a receiver that
-    /// signals new work before that.
+    /// Refuses the queued calls that are cancelled or late, or all of them if the shard has stopped serving.
+    /// Returns when to check again, and a receiver that signals new work before that.
     fn shed(&self, pause: Duration) -> (Instant, oneshot::Receiver<()>) {
         let now = Instant::now();
         let (wake, new_work) = oneshot::channel();
@@ -143,8 +143,8 @@ impl Driver {
         }
     }
 
-    /// Returns the reason to refuse a call, if there is one. A rejected commit is none, because the call can
-    /// run once the key has reloaded its state.
+    /// Returns the reason to refuse a call, if there is one. A rejected commit is not a reason, because the
+    /// call can run once the key has reloaded its state.
     fn call_refusal(&self, call: &Call) -> Option<Reason> {
         if let Some(reason) = self.shard().refusal() {
             return Some(reason);
@@ -166,7 +166,7 @@ impl Driver {
         move || {
             if self.shard().outlet.is_closed() {
                 let since = closed_since.get_or_insert_with(Instant::now);
-                if since.elapsed() >= FINISH_WITHIN {
+                if since.elapsed() >= HANDOFF_GRACE_PERIOD {
                     return Some(Reason::NotReady);
                 }
             } else {
