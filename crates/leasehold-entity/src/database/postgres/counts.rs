@@ -55,7 +55,7 @@ impl Postgres {
 
     /// Counts up to `limit` messages in the part that begins at `first_slot`.
     async fn count_part(&self, kind: &str, first_slot: u32, limit: i64) -> Result<Backlog, Fault> {
-        const COUNT_PART: &str = "SELECT waiting, admitted, dead, oldest_millis, to_json(full_keys)::text
+        const PART: &str = "SELECT waiting, admitted, dead, oldest_millis, to_json(full_keys)::text
             FROM @count_slots($1, $2::bigint, $3::bigint, $4::bigint, $5::bigint)";
         let last_slot = first_slot + SLOTS_PER_PART - 1;
         let values: [&str; 5] = [
@@ -75,7 +75,7 @@ impl Postgres {
             };
             (counts, row.get::<String>())
         };
-        let rows = self.query(COUNT_PART, &values).await?;
+        let rows = self.query(PART, &values).await?;
         let (counts, full_keys_json) =
             Columns::read_all(rows, parse_row)?.pop().ok_or_else(|| schema_fault("no row"))?;
         Ok(Backlog { full_keys: serde_json::from_str(&full_keys_json).map_err(schema_fault)?, ..counts })
