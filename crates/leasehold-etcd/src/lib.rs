@@ -7,7 +7,7 @@
 //! ```
 //!
 //! # Addresses
-//! `etcd://`, or `etcds://` with encryption, and the members of the cluster:
+//! An address starts with `etcd://` (`etcds://` for TLS) and lists the members of the cluster:
 //! `etcds://USER:PASSWORD@HOST:PORT,HOST:PORT?ca=FILE`.
 //! [`docs/semantics/etcd.md`](https://docs.rs/crate/leasehold-etcd/latest/source/docs/semantics/etcd.md)
 //! describes the parameters, and what the store guarantees.
@@ -16,9 +16,9 @@
 //! ```text
 //! driver         EtcdDriver: each change is one transaction
 //! keys, entry    the key and the format of an entry
-//! leases, epoch  the etcd leases by which entries expire, and the elections that outdate them
+//! leases, epoch  the etcd leases that expire entries, and the raft elections that make them stale
 //! spares         unused etcd leases, which later entries reuse
-//! prefetch       etcd leases for sharers on a slow cluster
+//! prefetch       etcd leases granted in advance, to renew shared leases on a slow cluster
 //! subscription   notifications, by watches
 //! link, rpc      the connection to a member, and etcd's API
 //! diagnose       settings that endanger leases

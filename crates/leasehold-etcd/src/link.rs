@@ -43,7 +43,7 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 
-/// How often a request is repeated while a member is too busy to accept it.
+/// How many times a request is retried while a member is too busy to accept it.
 const MAX_THROTTLED_RETRIES: u32 = 5;
 /// The first delay before a throttled request is repeated.
 const MIN_THROTTLED_DELAY: Duration = Duration::from_millis(100);
@@ -57,9 +57,9 @@ pub(crate) struct Link {
     config: Config,
     connection: watch::Sender<Option<Connection>>,
     // Tokio's mutex, because it is held during a connection attempt. So of many callers, only one connects.
-    attempts: Mutex<Attempts>,
+    history: Mutex<ConnectHistory>,
     token: Credentials<Token, Failure>,
-    /// How often all members were tried without success.
+    /// How many times all members were tried without success.
     failed_rounds: AtomicUsize,
     /// Connections with a lower number than this are unhealthy.
     min_healthy_number: AtomicUsize,
@@ -67,11 +67,11 @@ pub(crate) struct Link {
     dials: Arc<AtomicUsize>,
 }
 
-/// The attempts to connect.
+/// The state that carries over from one connection attempt to the next.
 #[derive(Default)]
-struct Attempts {
-    /// How many members were tried.
-    count: usize,
+struct ConnectHistory {
+    /// The sequence number of the next attempt, which also selects the member to try.
+    next_number: usize,
     /// The error of the last attempt.
     last_failure: Option<Failure>,
 }
@@ -97,7 +97,7 @@ impl Link {
         Ok(Self {
             config: config.clone(),
             connection: watch::Sender::new(None),
-            attempts: Mutex::default(),
+            history: Mutex::default(),
             token: Credentials::default(),
             failed_rounds: AtomicUsize::new(0),
             min_healthy_number: AtomicUsize::new(0),
@@ -195,7 +195,7 @@ impl Link {
     ) -> Result<R::Response, Failure> {
         let mut retries_left = self.config.members.len();
         let mut throttled_retries = 0;
-        let mut pauses = None;
+        let mut delays = None;
         // Whether no attempt so far can have been carried out.
         let mut had_no_effect = true;
         loop {
@@ -215,8 +215,8 @@ impl Link {
             had_no_effect &= attempt_had_no_effect;
             if failure.is_throttled() && throttled_retries < MAX_THROTTLED_RETRIES {
                 throttled_retries += 1;
-                let pauses = pauses.get_or_insert_with(|| backoff(MIN_THROTTLED_DELAY, MAX_THROTTLED_DELAY));
-                sleep(pauses.next_delay()).await;
+                let delays = delays.get_or_insert_with(|| backoff(MIN_THROTTLED_DELAY, MAX_THROTTLED_DELAY));
+                sleep(delays.next_delay()).await;
                 continue;
             }
 
@@ -332,7 +332,7 @@ impl Link {
     /// Tries the members in turn, and shares the first connection that opens.
     async fn reconnect(&self) -> Result<Connection, Failure> {
         let failed_rounds = self.failed_rounds.load(Ordering::Acquire);
-        let mut history = self.attempts.lock().await;
+        let mut history = self.history.lock().await;
         if let Some(connection) = self.healthy_connection() {
             return Ok(connection);
         }
@@ -346,7 +346,7 @@ impl Link {
         }
         let members = &self.config.members;
 
-        let attempts = (history.count..history.count + members.len()).map(|number| async move {
+        let attempts = (history.next_number..history.next_number + members.len()).map(|number| async move {
             let channel = self.connect_to(&members[number % members.len()]).await?;
             if members.len() > 1 {
                 probe(&channel, self.limits().request()).await?;
@@ -356,12 +356,12 @@ impl Link {
         let connecting =
             first_ok(self.limits().renewal_patience(), attempts.collect(), Failure::is_permanent);
 
-        // The count rises before the await. So if the caller stops waiting, the next caller begins with the
-        // next member.
-        history.count += 1;
+        // Advance the number before awaiting, so that if the caller stops waiting, the next caller begins
+        // with the next member.
+        history.next_number += 1;
         match connecting.await {
             Some(Ok(connection)) => {
-                history.count = connection.number + 1;
+                history.next_number = connection.number + 1;
                 self.connection.send_replace(Some(connection.clone()));
                 return Ok(connection);
             }
@@ -530,7 +530,7 @@ mod tests {
     use std::{net::TcpListener, pin::pin};
 
     #[tokio::test]
-    async fn no_request_waits_for_others_once_there_is_a_connection() {
+    async fn connect_skips_mutex_queue_once_connected() {
         let member = TcpListener::bind("127.0.0.1:0").unwrap();
         let config = Config::parse(&format!("etcd://{}", member.local_addr().unwrap())).unwrap();
         let link = Link::new(&config).unwrap();

@@ -19,6 +19,7 @@ pub(crate) struct Prefetch {
     by_ttl: watch::Sender<HashMap<Duration, Prefetched>>,
 }
 
+/// The prefetch state for one ttl.
 #[derive(Default)]
 struct Prefetched {
     last_request: Option<Moment>,
@@ -39,8 +40,8 @@ impl Prefetch {
         Self { leases, by_ttl: watch::Sender::default() }
     }
 
-    /// Requests an etcd lease for the next renewals, unless one was requested recently. If the cluster is
-    /// quick again, the lease is not used, and so the prefetching ends.
+    /// Requests an etcd lease for the next renewals, unless one was requested recently. If the grant arrives
+    /// quickly, the cluster has recovered: the lease is discarded, which ends prefetching.
     pub(crate) fn request(&self, ttl: Duration) {
         let requested_at = BootClock.now();
         if !self.try_record_request(ttl, requested_at) {

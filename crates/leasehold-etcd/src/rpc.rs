@@ -7,7 +7,7 @@ use prost::Message;
 /// The lease id of a key that is attached to no etcd lease.
 pub(crate) const NO_LEASE: i64 = 0;
 
-/// A request with one answer.
+/// The request of a unary RPC.
 pub(crate) trait Request: Message + Clone + 'static {
     type Response: Message + Default + 'static;
     const PATH: &'static str;
@@ -109,7 +109,7 @@ pub(crate) struct RangeResponse {
     pub(crate) header: Option<Header>,
     #[prost(message, repeated, tag = "2")]
     pub(crate) kvs: Vec<KeyValue>,
-    /// Whether the limit has left keys out.
+    /// Whether the range contains more keys than `limit`.
     #[prost(bool, tag = "3")]
     pub(crate) more: bool,
 }
@@ -283,6 +283,7 @@ pub(crate) struct LeaseTimeToLiveResponse {
     /// The remaining seconds, rounded down; -1 if the etcd lease does not exist.
     #[prost(int64, tag = "3")]
     pub(crate) ttl: i64,
+    /// The ttl that the etcd lease was granted with, in seconds.
     #[prost(int64, tag = "4")]
     pub(crate) granted: i64,
 }

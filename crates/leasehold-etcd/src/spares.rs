@@ -1,8 +1,8 @@
 //! The etcd leases that no entry uses any more, and that later entries can reuse.
 //!
 //! Without reuse, each claim would cost the cluster two more writes: the grant of an etcd lease, and its
-//! expiry. etcd also ends at most 1,000 leases a second, so unused ones would delay the takeover after a
-//! crash.
+//! expiry. etcd also revokes at most 1,000 expired leases a second, so a backlog of unused ones would delay
+//! the takeover after a crash.
 
 use leasehold_core::Moment;
 use std::collections::{HashMap, VecDeque};
@@ -20,7 +20,7 @@ struct Spare<T> {
 }
 
 impl<T> Spares<T> {
-    /// Adds a lease, and forgets the oldest ones if they have expired.
+    /// Adds a lease that was granted for `ttl_secs`, and prunes expired leases from the front of every queue.
     pub(crate) fn add(&mut self, now: Moment, ttl_secs: i64, lease: T, expires_at: Moment) {
         self.by_ttl_secs.retain(|_, queue| {
             while queue.pop_front_if(|spare| spare.expires_at <= now).is_some() {}

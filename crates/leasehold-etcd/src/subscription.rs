@@ -74,7 +74,8 @@ impl EtcdSubscription {
         Ok(())
     }
 
-    /// Returns when all watches have started.
+    /// Waits until etcd has confirmed all watches. If the stream ends or times out first, drops it and marks
+    /// the connection unhealthy.
     async fn wait_until_started(&mut self) -> Result<(), DriverError> {
         let limit = self.link.limits().request();
         while let Some(stream) = self.stream.as_ref().filter(|stream| !stream.pending.is_empty()) {
@@ -84,14 +85,14 @@ impl EtcdSubscription {
                 continue;
             }
             self.link.mark_unhealthy(&connection);
-            self.on_lost();
+            self.drop_stream();
             return Err(Failure::timeout(limit).into());
         }
         Ok(())
     }
 
     /// Drops the stream. The next [`Self::start`] opens a new one, and reports that events were missed.
-    fn on_lost(&mut self) {
+    fn drop_stream(&mut self) {
         self.stream = None;
         self.has_unreported_gap = true;
     }
@@ -102,7 +103,7 @@ impl EtcdSubscription {
         let Some(stream) = &mut self.stream else { return Ok(false) };
         let Ok(Some(response)) = stream.responses.message().await else {
             let connection = stream.connection.clone();
-            self.on_lost();
+            self.drop_stream();
             self.link.mark_unhealthy(&connection);
             return Ok(false);
         };
@@ -110,10 +111,10 @@ impl EtcdSubscription {
         stream.pending.remove(&response.watch_id);
         if response.compact_revision > 0 {
             // The watch has fallen behind a compaction, and has ended.
-            self.on_lost();
+            self.drop_stream();
         } else if response.canceled && !response.cancel_reason.is_empty() {
             // The token of the stream has expired, or the user may not read there.
-            self.on_lost();
+            self.drop_stream();
             self.link.log_out();
             return Err(Failure::refusal(response.cancel_reason).into());
         }
@@ -126,7 +127,7 @@ impl EtcdSubscription {
     /// A written value becomes [`Event::Changed`]. An expiry, a removal or an unparsable value becomes
     /// [`Event::Touched`], after which the subscriber must read the entry itself.
     fn queue_events(&mut self, events: Vec<WatchEvent>) {
-        let mut expired_keys = Vec::new();
+        let mut removed_keys = Vec::new();
         let mut last_write = None;
         for WatchEvent { kind, kv } in events {
             let Some(kv) = kv else { continue };
@@ -135,7 +136,7 @@ impl EtcdSubscription {
             let is_removed = kind == WatchEvent::DELETE;
             match part {
                 Part::Value if !is_removed => {
-                    expired_keys.retain(|other| *other != key);
+                    removed_keys.retain(|other| *other != key);
                     last_write = Some((key.clone(), kv.mod_revision));
                     self.events.push_back(match entry::read(&kv.key, &kv.value) {
                         Ok(entry) => Event::Changed(key, entry),
@@ -147,13 +148,13 @@ impl EtcdSubscription {
                 // A release writes the value and then removes this key, so it is reported already.
                 Part::Time if last_write == Some((key.clone(), kv.mod_revision)) => {}
                 // The entry has expired, unless it was written again; or someone removed it by hand.
-                _ if is_removed => expired_keys.push(key),
+                _ if is_removed => removed_keys.push(key),
                 // The entry was only attached to an etcd lease.
                 _ => {}
             }
         }
 
-        self.events.extend(expired_keys.into_iter().map(Event::Touched));
+        self.events.extend(removed_keys.into_iter().map(Event::Touched));
     }
 }
 
@@ -211,7 +212,7 @@ impl Subscription for EtcdSubscription {
     async fn check(&mut self) -> Result<(), DriverError> {
         // Use the same member as requests do: a request may have found out that this one is silent.
         if self.stream.as_ref().is_some_and(|stream| !self.link.is_healthy(&stream.connection)) {
-            self.on_lost();
+            self.drop_stream();
         }
         // Open the stream here, and do not leave that to `next`. Each check cancels `next`, so with a slow
         // server it would never finish opening one.

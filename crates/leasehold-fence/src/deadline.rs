@@ -6,9 +6,9 @@ use std::time::Duration;
 /// The error of a write that got no answer while the lease could be trusted.
 #[derive(Debug, thiserror::Error)]
 #[error("no answer came within {0:?}, the time for which the lease was certainly held")]
-struct Late(Duration);
+struct WriteTimedOut(Duration);
 
-/// Waits for the answer to a write, for at most `trusted_for` if that is given. After a timeout, the outcome
+/// Waits for `write` to complete, with `trusted_for` as an optional timeout. After a timeout, the outcome
 /// is unknown: the write may still arrive, and is then checked like any other.
 pub(crate) async fn within<T, E: From<FencedError>>(
     trusted_for: Option<Duration>,
@@ -16,5 +16,5 @@ pub(crate) async fn within<T, E: From<FencedError>>(
 ) -> Result<T, E> {
     let Some(trusted_for) = trusted_for else { return write.await };
     let result = tokio::time::timeout(trusted_for, write).await;
-    result.unwrap_or_else(|_| Err(FencedError::unknown(Late(trusted_for)).into()))
+    result.unwrap_or_else(|_| Err(FencedError::unknown(WriteTimedOut(trusted_for)).into()))
 }

@@ -1,8 +1,8 @@
 //! A file that checks fencing tokens. Writers replace it or append to it under a lock, completely or not at
 //! all.
 //!
-//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *term* is the time for
-//! which one holder has the lease, under one token.
+//! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] identifies one
+//! by resource and lease. A *term* is the time for which one holder has the lease, under one token.
 //!
 //! ```
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -21,9 +21,9 @@
 //! ```
 //!
 //! All functions block their thread. In the work of a term, call them with `Term::spawn_blocking`, so that
-//! the release of the lease waits for them: `term.spawn_blocking(move |_| ledger.append(&grant, line))`, with
-//! a clone of `term.grant()`, so that they wait for other writers no longer than the term lasts. Reads, and
-//! writes under a bare fencing token, wait for 30 s. Scripts use `leasehold fence check`.
+//! the release of the lease waits for them: `term.spawn_blocking(move |_| ledger.append(&grant, line))`. Pass
+//! a clone of `term.grant()` as the writer, which limits the wait for the file lock to the rest of the term.
+//! Reads, and writes with a plain [`Fence`], wait for up to 30 s. Scripts use `leasehold fence check`.
 //!
 //! # What is guaranteed
 //! * After a write under one fencing token, no write under a lower token is made, by any process on any host
@@ -75,8 +75,8 @@ const TEMP_MARK_SUFFIX: &str = ".fence.new";
 pub struct Fenced {
     path: PathBuf,
     pub(crate) mark: Mark,
-    /// Orders the writes of asynchronous callers. A write holds it until it has ended, even if its caller has
-    /// gone, so that it cannot overwrite a later write.
+    /// Orders the writes of asynchronous callers. A write holds this mutex until it finishes, even if its
+    /// caller is cancelled, so it cannot overwrite a later write.
     #[cfg_attr(
         not(feature = "idempotent"),
         expect(dead_code, reason = "only a journal calls asynchronously")
@@ -93,8 +93,9 @@ struct Admission {
 }
 
 impl Fenced {
-    /// Creates a handle for the file at `path`, which need not exist yet. Links are resolved now, so that all
-    /// names of the file share one mark.
+    /// Creates a handle for the file at `path`, which need not exist yet. `mark` names the resource and the
+    /// lease whose tokens it accepts. Symbolic links are resolved now, so that they share the mark of their
+    /// target.
     ///
     /// # Errors
     /// [`FencedError::Failed`] if there cannot be a file: `path` is a folder, or its folder does not exist.

@@ -1,11 +1,12 @@
 //! HTTP requests with fencing tokens: a `tower` layer for services, which compares tokens, and one for
 //! clients, which sends them.
 //!
-//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *gate* is the lock that
-//! keeps requests with higher tokens waiting while a handler runs.
+//! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`](crate::Mark)
+//! identifies one by resource and lease. A *gate* is the lock that keeps requests with higher tokens waiting
+//! while a handler runs.
 //!
-//! A request has the token in two headers: `Fence-Token`, a whole number, and `Fence-Lease`, the name of its
-//! lease in UTF-8, in which every character except letters, digits and `-._~/:` is percent-encoded.
+//! A request carries the token in two headers: `Fence-Token`, a whole number, and `Fence-Lease`, the name of
+//! its lease in UTF-8, in which every character except letters, digits and `-._~/:` is percent-encoded.
 //!
 //! ```
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -43,8 +44,9 @@
 //! | 400 | the token is not valid or belongs to another lease, or a header is repeated | `INVALID_ARGUMENT` |
 //! | 503 | the mark cannot be read or raised, or handlers under lower fences have not ended within 30 s | `UNAVAILABLE` |
 //!
-//! Each response has a problem document (RFC 9457), with `presented` and `highest` if they are known. If the
-//! handler had begun and was stopped, [`is_unknown`] is true. After all other refusals, it has not run.
+//! Each of these responses carries a problem document (RFC 9457), with `presented` and `highest` if they are
+//! known. If the handler had begun and was stopped, [`is_unknown`] is true. After all other refusals, it has
+//! not run.
 //!
 //! # What is guaranteed
 //! After a fencing token was accepted, no handler starts under a lower one. A handler under a higher token
@@ -58,8 +60,8 @@
 //!
 //! # What is not guaranteed
 //! * Tasks that a handler spawns, and the body of its response, are not waited for.
-//! * A handler that never ends makes all requests with higher fencing tokens fail. Limit its time where the
-//!   effect is made, as with `statement_timeout`.
+//! * A handler that never ends makes all requests with higher fencing tokens fail. Set a timeout in the
+//!   system that it writes to, such as PostgreSQL's `statement_timeout`.
 //! * A timeout layer between this one and the handlers drops them, while their statements run on unguarded.
 //!   Put it outside of this layer.
 //! * If the store of the marks is not reached for 8 s, or has lost the gate (noticed within 2 s), the handler
@@ -75,14 +77,14 @@
 //! | when | then |
 //! |---|---|
 //! | requests have the same token | they run concurrently, on up to 100 replicas of the service |
-//! | a higher token comes | lower ones are refused from then on, and it waits for their running handlers. After 30 s, the answer is `503` |
+//! | a higher token comes | lower ones are refused from then on, and it waits for their running handlers. After 30 s, the response is `503` |
 //! | a client disconnects | its handler runs to its end, and keeps the successor out until then |
-//! | an upload stalls while a higher token waits | its body fails, and the answer is `409`: at once, or within 2 s with marks in a store. On plain hyper, add `interruptible` |
-//! | the store of the marks is not reached for 8 s, or loses the gate (noticed within 2 s) | the handler is dropped, and the answer is `503` |
+//! | an upload stalls while a higher token waits | its body fails, and the response is `409`: at once, or within 2 s with marks in a store. On plain hyper, add `interruptible` |
+//! | the store of the marks is not reached for 8 s, or loses the gate (noticed within 2 s) | the handler is dropped, and the response is `503` |
 //! | a replica of the service crashes | a higher token waits for up to 10 s |
 //!
-//! If the handler was stopped, the answer has the header `Fence-Outcome: unknown`, which `is_unknown` reads.
-//! A statement that a dropped or crashed handler has sent can still take effect. So put timeout layers
+//! If the handler was stopped, the response has the header `Fence-Outcome: unknown`, which `is_unknown`
+//! reads. A statement that a dropped or crashed handler has sent can still take effect. So put timeout layers
 //! outside of the fence layer. If the data is in a database, also compare the token there: handlers get it as
 //! `Extension<Fence>`.
 

@@ -4,8 +4,8 @@
 //! A *term* is the time for which one holder has the lease, under one token. The holders of a shared lease,
 //! its *sharers*, have one term together.
 //!
-//! Each request is first recorded in a [`Journal`], under a fencing token. If a holder ends before it knows
-//! the response, the request stays there, and the next holder sends it again, with the same [`Key`].
+//! Each request is first recorded in a [`Journal`], under a fencing token. If a holder stops before it
+//! receives the response, the request stays there, and the next holder sends it again, with the same [`Key`].
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -94,11 +94,14 @@ struct Entry<T> {
 }
 
 impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<S, T> {
-    /// Opens the journal for the term of `writer`, and closes it for all earlier terms.
+    /// Opens the journal for the term of `writer`, and fences off all earlier terms.
+    ///
+    /// `mark` names the resource and the lease. Idempotency keys are derived from it, so every holder must
+    /// pass the same one.
     ///
     /// # Errors
     /// [`FencedError`]: `Unreadable` if the storage contains something other than a journal, and `Shared` for
-    /// the term of a shared hold.
+    /// the term of a shared lease.
     pub async fn open(storage: S, mark: Mark, writer: &impl Writer) -> Result<Self, FencedError> {
         present_exclusive(&mark, writer)?;
         let content = storage.take_over(writer).await?;

@@ -1,4 +1,4 @@
-//! The retention of slot marks: the rows that record which runs of a schedule have taken effect.
+//! How long to keep slot marks, the rows that record which runs of a schedule have taken effect.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ const MIN: Duration = DAY;
 /// The longest retention: a hundred years of 365.25 days.
 const MAX: Duration = DAY.saturating_mul(36_525);
 
-/// Limits a retention to the supported range.
+/// Clamps a retention period to the supported range.
 pub(crate) fn clamp(retention: Duration) -> Duration {
     retention.clamp(MIN, MAX)
 }

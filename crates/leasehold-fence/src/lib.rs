@@ -63,16 +63,17 @@
 //! | `http` | a service of your own | before its handlers, which wait for handlers under lower fences | |
 //! | `idempotent` | an external service that supports idempotency keys | | with the same key for each repetition |
 //!
-//! A term or a permit of another lease is refused (`OtherLease`); a bare token does not say where it is from.
+//! A term or a permit of another lease is refused (`OtherLease`); a plain [`Fence`] does not identify its
+//! lease, so it cannot be checked in this way.
 //!
 //! Marks in PostgreSQL, SQLite and Redis can be removed without letting a former holder write: see
 //! `Retirement`.
 //!
 //! # If a lease is deleted by hand
-//! SQLite and etcd continue above the marks that the store has for the lease, or else at 1. The other stores
-//! continue by their clock. Consul, Kubernetes and S3 report whole seconds, so there a token can repeat if
-//! the last one is less than two seconds old and the hosts' clocks are not synchronised. `leasehold prune`
-//! has no such window.
+//! SQLite and etcd issue the next token above the marks that the store has for the lease, or restart at 1 if
+//! there are none. The other stores derive it from their clock. Consul, Kubernetes and S3 report whole
+//! seconds, so there a token can repeat if the last one is less than two seconds old and the hosts' clocks
+//! are not synchronised. `leasehold prune` has no such window.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

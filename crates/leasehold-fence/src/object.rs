@@ -1,8 +1,8 @@
 //! An object that checks fencing tokens: in S3, Google Cloud Storage, Azure, or any other store that the
 //! crate `object_store` supports.
 //!
-//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *term* is the time for
-//! which one holder has the lease, under one token.
+//! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] identifies one
+//! by resource and lease. A *term* is the time for which one holder has the lease, under one token.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -30,14 +30,14 @@
 //! # What is guaranteed
 //! * Each write replaces exactly the version that was compared, or fails (`If-Match`, `If-None-Match`). So no
 //!   write is made under a lower fencing token than an accepted one.
-//! * A write that was made is reported as made, even if the store refused its retry, or if other writes
-//!   followed. The writer recognises its write by the id in the object's first line. The object remembers 16
-//!   ids: a refused write that 16 others overtook ends as [`FencedError::Unknown`].
+//! * A write that was applied is reported as successful, even if the store refused its retry, or if other
+//!   writes followed. The writer recognises its write by the id in the object's first line. The object
+//!   remembers 16 ids: a refused write that 16 others overtook ends as [`FencedError::Unknown`].
 //!
 //! # What is not guaranteed
 //! * Two objects cannot be written in one step. Write one object last, and let it list which other objects
 //!   are valid.
-//! * A service that checks a condition apart from its write is not detected.
+//! * A service that does not check the condition atomically with the write is not detected.
 //!   `leasehold doctor --store s3://…` tests for that.
 //! * Deleting the object deletes its mark. Write an empty content instead, and exclude the object from expiry
 //!   rules of the bucket.
@@ -88,7 +88,8 @@ enum ReadScope {
 }
 
 impl Fenced {
-    /// Opens the object at `path`, which need not exist yet.
+    /// Opens the object at `path`, which need not exist yet. `mark` names the resource and the lease whose
+    /// tokens it accepts.
     ///
     /// Sends a write whose condition cannot hold, to `path` followed by `.probe`, because some servers ignore
     /// conditions, and fencing tokens would have no effect there.
@@ -115,7 +116,7 @@ impl Fenced {
         self.write(writer, ReadScope::Header, |_| content.clone()).await
     }
 
-    /// Replaces the content with the result of `change`, which receives the present content, or `None` before
+    /// Replaces the content with the result of `change`, which receives the current content, or `None` before
     /// the first write. After a conflict with another writer, `change` is called again, and its earlier
     /// result is discarded.
     ///

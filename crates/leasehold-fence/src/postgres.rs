@@ -1,7 +1,8 @@
 //! Rows of a PostgreSQL database that check fencing tokens, in the transaction that writes them.
 //!
-//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *term* is the time for
-//! which one holder has the lease, under one token.
+//! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`](crate::Mark)
+//! identifies one by resource and lease. A *term* is the time for which one holder has the lease, under one
+//! token.
 //!
 //! ```text
 //!  old holder, fence 7   BEGIN ── accept(7) ✓ ── UPDATE … ── COMMIT
@@ -38,9 +39,10 @@
 //! | 5 s | ends the sessions of those transactions, in whatever state they are. The role may end its own sessions, and with `pg_signal_backend` those of other roles. |
 //! | 30 s | fails with SQLSTATE `55P03`. The error names the process, user, application and state of each session in its way, or the prepared transaction. The state of another role's session needs `pg_read_all_stats`. |
 //!
-//! Your own `lock_timeout` replaces the 30 s, and so do nine tenths of a shorter `statement_timeout`. The 5 s
-//! are at most a third of that limit. Only a transaction that has presented a lower token to this mark is
-//! ended. Others are only named, such as that of an operator who has locked the mark's row.
+//! If you set `lock_timeout`, it replaces the 30 s limit. So does 90% of `statement_timeout`, if that is
+//! shorter. The 5 s delay is capped at a third of the resulting limit. Only transactions that have presented
+//! a lower token to this mark are terminated. Other blockers, such as an operator who has locked the mark's
+//! row, are only listed in the error.
 //!
 //! In triggers, and if the SQL function `fenced` is called without casting the resource to `varchar`,
 //! sessions are ended with the rights of the functions' owner instead of the caller's. Schemas of release
@@ -95,8 +97,8 @@ pub fn marks_sql(schema: &Identifier) -> String {
     install::objects(&schema.to_string())
 }
 
-/// Returns the statements that allow a role to write with fence checks, and to mark slots. The role may have
-/// any name.
+/// Returns the statements that allow a role to write with fence checks, and to mark slots. `role` is quoted
+/// here, so pass it unquoted.
 #[must_use]
 pub fn grants_sql(schema: &Identifier, role: &str) -> String {
     let role = format!("\"{}\"", role.replace('"', "\"\""));

@@ -1,6 +1,7 @@
 //! Data in Redis or Valkey that checks fencing tokens: one script compares and writes.
 //!
-//! A *mark* is the highest fencing token that a resource has accepted for a lease.
+//! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] identifies one
+//! by resource and lease.
 //!
 //! ```no_run
 //! # async fn example(term: leasehold_core::Grant) -> Result<(), Box<dyn std::error::Error>> {
@@ -166,7 +167,8 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
         redis::from_redis_value(request.await?).map_err(FencedError::unknown)
     }
 
-    /// Runs your own script if the fencing token is accepted.
+    /// Runs your own script if the fencing token is accepted, and returns its result. The script receives
+    /// `keys` as `KEYS` and `args` as `ARGV`.
     ///
     /// # Errors
     /// Like [`Self::set`]. If the script fails, the error is `Unknown`, because Redis does not roll back its

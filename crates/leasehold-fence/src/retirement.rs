@@ -36,9 +36,9 @@ const MIN_CLOCK_TOKEN: i64 = 1_000_000_000_000;
 ///
 /// # Choosing what to retire
 ///
-/// A careless selection only costs progress. If the floor rises above the token of a current holder, that
-/// holder is refused, and continues after `Term::outranked`. So select by [age](Self::older_than), or by a
-/// prefix that is never used again.
+/// A careless selection affects only liveness, not safety. If the floor rises above the token of a current
+/// holder, that holder is refused, and continues after `Term::outranked`. So select by
+/// [age](Self::older_than), or by a prefix that is never used again.
 ///
 /// A floor is never removed, and the first write under each name reads all floors. Use at most a few thousand
 /// different prefixes.
@@ -65,9 +65,9 @@ impl Retirement {
     /// Selects only marks whose token was issued longer ago than `age`, by this host's clock. Choose it
     /// longer than the longest term.
     ///
-    /// Tokens are derived from the time on the stores on which `leasehold prune --unused-for` works. Memory,
-    /// SQLite and etcd count them instead, and this selects none of their marks: put a date into the names of
-    /// such leases, and retire that prefix.
+    /// This requires a store that derives its tokens from the clock, as `leasehold prune --unused-for` does.
+    /// The memory, SQLite and etcd stores use a counter instead, so this selects none of their marks: put a
+    /// date into the names of such leases, and retire that prefix.
     #[must_use]
     pub fn older_than(self, age: Duration) -> Self {
         let now = SystemWallClock.time().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();

@@ -1,8 +1,9 @@
-//! Rows of a SQLite file that check fencing tokens, in the transaction that writes them; and [exactly-once
+//! Fenced writes to a SQLite database, which check the token in the same transaction, and [exactly-once
 //! effects](exactly_once) of scheduled jobs.
 //!
-//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *term* is the time for
-//! which one holder has the lease, under one token.
+//! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`](crate::Mark)
+//! identifies one by resource and lease. A *term* is the time for which one holder has the lease, under one
+//! token.
 //!
 //! ```
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -1,7 +1,7 @@
 //! Fenced, exactly-once and locked transactions on PostgreSQL, through a pool of sqlx.
 //!
-//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *term* is the time for
-//! which one holder has the lease, under one token.
+//! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] identifies one
+//! by resource and lease. A *term* is the time for which one holder has the lease, under one token.
 //!
 //! The marks, statements and locks are those of [`postgres`](crate::postgres), and so are the guarantees and
 //! their limits. Programs with either client can share one database.
@@ -66,14 +66,14 @@ pub struct Database {
     /// The quoted name of the schema.
     schema: String,
     /// How long the record of an exactly-once run is kept.
-    keep: Duration,
+    retention: Duration,
 }
 
 impl Database {
     /// Wraps a pool, and uses the marks in the schema `leasehold`.
     #[must_use]
     pub fn new(pool: PgPool) -> Self {
-        Self { pool, schema: SCHEMA.to_owned(), keep: keep::DEFAULT }
+        Self { pool, schema: SCHEMA.to_owned(), retention: keep::DEFAULT }
     }
 
     /// Uses the marks in another schema.
@@ -97,7 +97,7 @@ impl Database {
         let install_result =
             self.install_in(&mut tx).await.map_err(|error| TransactionError::Work(refused(error)));
         let result = finish(tx, install_result).await;
-        guard.give_back();
+        guard.return_to_pool();
         result.map_err(TransactionError::into_fenced)
     }
 
@@ -118,7 +118,7 @@ impl Database {
         let removed = tx.fetch_one(call).await.and_then(|row| row.try_get(0)).map(i64::unsigned_abs);
 
         let result = finish(tx, removed.map_err(error::retire_refused).map_err(TransactionError::Work)).await;
-        guard.give_back();
+        guard.return_to_pool();
         result.map_err(TransactionError::into_fenced)
     }
 
@@ -151,8 +151,8 @@ impl Database {
     /// keeps no other write waiting.
     ///
     /// # Errors
-    /// [`FencedError`]. Everything was rolled back, even if `work` failed. Only after `Unknown` may it have
-    /// been committed.
+    /// [`FencedError`]. The transaction was rolled back, unless the error is `Unknown`, in which case it may
+    /// have committed.
     pub async fn write<T, E, F>(&self, mark: &Mark, writer: impl Writer, work: F) -> Result<T, FencedError>
     where
         E: Into<Box<dyn Error + Send + Sync>>,
@@ -173,10 +173,10 @@ impl Database {
 
         let work_result = match check_result {
             Ok(_) => work(&mut tx).await.map_err(refused),
-            Err(refusal) => Err(refusal),
+            Err(error) => Err(error),
         };
         let result = finish(tx, work_result.map_err(TransactionError::Work)).await;
-        guard.give_back();
+        guard.return_to_pool();
         result.map_err(TransactionError::into_fenced)
     }
 

@@ -24,7 +24,7 @@ use tokio::task::JoinSet;
 
 /// How long a watch lasts before it is started again, in seconds. This also detects a silent connection.
 const WATCH_TIMEOUT_SECS: u32 = 30;
-/// If a watch has not ended by this time after its limit, the connection is silent.
+/// How long a watch may outlive its timeout before the connection is considered dead.
 const WATCH_GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// A watch that ends sooner than this has failed.
 const MIN_WATCH_DURATION: Duration = Duration::from_secs(1);
@@ -76,15 +76,17 @@ impl Watch {
             .labels(&format!("{COLLECTION_LABEL} notin ({})", unwatched_collections.join(",")))
             .timeout(WATCH_TIMEOUT_SECS);
 
-        let start = &*version;
-        let events =
-            link.read(move |leases| async move { Ok(leases.watch(params, start).await?.boxed()) }).await;
+        let start_version = &*version;
+        let events = link
+            .read(move |leases| async move { Ok(leases.watch(params, start_version).await?.boxed()) })
+            .await;
         let events = events.map_err(|error| failure(&error))?.peekable();
         Ok(Self { version, events, started_at: BootClock.now(), link_generation: link.generation() })
     }
 
-    /// Whether the end of the watch is overdue, and not merely unread because the caller was busy.
-    fn is_silent(&mut self) -> bool {
+    /// Whether the watch is overdue and has nothing to read. If an item is ready, the caller was merely slow
+    /// to poll.
+    fn is_stalled(&mut self) -> bool {
         let max_duration = Duration::from_secs(WATCH_TIMEOUT_SECS.into()) + WATCH_GRACE_PERIOD;
         BootClock.now().since(self.started_at) > max_duration
             && Pin::new(&mut self.events).peek().now_or_never().is_none()
@@ -193,7 +195,7 @@ impl Changes for KubernetesChanges {
         // Drop the watch if its connection was replaced, after a timeout or for new credentials. `next` then
         // resumes from the same resource version.
         self.watch.take_if(|watch| watch.link_generation != self.link.generation());
-        let is_silent = self.watch.as_mut().is_some_and(Watch::is_silent);
-        if is_silent { Err(StoreErrorKind::Unreachable.into()) } else { Ok(()) }
+        let is_stalled = self.watch.as_mut().is_some_and(Watch::is_stalled);
+        if is_stalled { Err(StoreErrorKind::Unreachable.into()) } else { Ok(()) }
     }
 }

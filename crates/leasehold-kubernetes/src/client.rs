@@ -1,7 +1,8 @@
 //! Builds the HTTP client.
 //!
-//! kube's own client would look up names in tokio's blocking pool. It also speaks only HTTP/1, so a renewal
-//! beside another request would need a new connection, for which a slow network leaves no time.
+//! kube's own client would look up names in tokio's blocking pool. It also speaks only HTTP/1, so a lease
+//! renewal that overlaps another request would need a new connection, which can take too long on a slow
+//! network.
 
 use crate::time::clock_layer;
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -83,17 +84,17 @@ fn direct_connector() -> Direct {
 fn proxy_tunnel(config: &Config, proxy: &Uri) -> kube::Result<Tunnel<HttpsConnector<Direct>>> {
     let tunnel =
         Tunnel::new(proxy.clone(), config.rustls_https_connector_with_connector(direct_connector())?);
-    Ok(match proxy_login(proxy) {
-        Some(login) => tunnel.with_auth(login),
+    Ok(match proxy_auth_header(proxy) {
+        Some(credentials) => tunnel.with_auth(credentials),
         None => tunnel,
     })
 }
 
 /// Returns the `Proxy-Authorization` header for the `USER:PASSWORD@` of a proxy's URL, if it has one.
-fn proxy_login(proxy: &Uri) -> Option<HeaderValue> {
+fn proxy_auth_header(proxy: &Uri) -> Option<HeaderValue> {
     let (userinfo, _) = proxy.authority()?.as_str().rsplit_once('@')?;
-    let login: Vec<u8> = percent_decode_str(userinfo).collect();
-    format!("Basic {}", STANDARD.encode(login)).parse().ok()
+    let credentials: Vec<u8> = percent_decode_str(userinfo).collect();
+    format!("Basic {}", STANDARD.encode(credentials)).parse().ok()
 }
 
 fn server_name_resolver(config: &Config) -> kube::Result<Arc<dyn ResolveServerName + Send + Sync>> {

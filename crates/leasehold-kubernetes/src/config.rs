@@ -24,7 +24,7 @@ impl Config {
     /// The schemes of the addresses that [`Self::parse`] reads.
     pub const SCHEMES: &[&str] = &["kubernetes"];
 
-    /// Reads an address; see [the crate](crate#addresses).
+    /// Parses an address. The [crate documentation](crate#addresses) describes the syntax.
     ///
     /// ```
     /// let config = leasehold_kubernetes::Config::parse("kubernetes:my-app?timeout=3s").unwrap();
@@ -38,7 +38,7 @@ impl Config {
     }
 }
 
-/// Formats the address as errors and spans show it.
+/// Formats the address for errors and spans, omitting all parameters except `context`.
 impl fmt::Display for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "kubernetes:{}", self.namespace.as_deref().unwrap_or_default())?;

@@ -1,4 +1,4 @@
-//! The canonical name of a file, and syncing its folder.
+//! Helpers to canonicalize a file's path and to sync its parent directory.
 
 use std::{
     fs::{self, File},
@@ -22,7 +22,8 @@ pub(super) fn canonicalize(path: &Path) -> io::Result<PathBuf> {
     if path.is_dir() { Err(folder_error()) } else { Ok(path) }
 }
 
-/// Syncs the folder of `path`. Without that, a new name may not survive a power loss.
+/// Syncs the parent directory of `path`, so that creating or renaming the file survives a power loss. Does
+/// nothing on platforms other than Unix.
 pub(super) fn sync_folder(path: &Path) -> io::Result<()> {
     match path.parent() {
         Some(folder) if cfg!(unix) => File::open(folder)?.sync_all(),

@@ -27,8 +27,8 @@ pub(super) struct Lock {
 }
 
 impl Lock {
-    /// Blocks until the lock is free, for at most `time_limit` or else [`DEFAULT_LOCK_TIMEOUT`]. An explicit
-    /// limit also applies to the start of the write: see [`Self::check_writer`].
+    /// Blocks until the lock is acquired, for at most `time_limit` or else [`DEFAULT_LOCK_TIMEOUT`]. An
+    /// explicit limit also applies to the start of the write: see [`Self::check_writer`].
     pub(super) fn acquire(path: &Path, time_limit: Option<Duration>) -> Result<Self, FencedError> {
         let file = File::options()
             .create(true)
@@ -69,7 +69,7 @@ impl Lock {
     }
 }
 
-/// Fails if the time for the write is over. Nothing was written yet, so the error is `Failed` and not
+/// Fails if `deadline` has passed. Nothing was written yet, so the error is `Failed` and not
 /// `Unknown`.
 fn check_deadline(deadline: Moment) -> Result<(), FencedError> {
     if BootClock.now() < deadline {

@@ -25,7 +25,8 @@ pub(super) struct Record {
     unknown: Map<String, Value>,
 }
 
-/// An append. It is complete once its content has been removed from the mark's file.
+/// The byte range of an append in the data file. The append is complete once its content has been removed
+/// from the mark's file.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct PendingAppend {
     /// The length of the file before the append.
@@ -87,8 +88,8 @@ impl Record {
         }
     }
 
-    /// Appends the content, or its missing part, and then removes it from the mark's file. This can be
-    /// repeated after any interruption.
+    /// Writes `content` to the data file at `path`, overwriting any partial append, and then removes the
+    /// content from the mark's file. This can be repeated after any interruption.
     pub(super) fn complete_append(&self, path: &Path, mark_path: &Path, content: &[u8]) -> io::Result<()> {
         let Some(PendingAppend { at, bytes }) = self.appending else { return Ok(()) };
         let mut file = File::options().create(true).truncate(false).write(true).open(path)?;

@@ -17,7 +17,8 @@ pub(super) fn write(headers: &mut HeaderMap, lease: &LeaseName, fence: Fence) {
     headers.insert(TOKEN, HeaderValue::from(fence.get()));
 }
 
-/// Parses the headers. `None` if there is no token. The error says what is wrong.
+/// Parses the headers. Returns `None` if there is no token, and a message for the client if a header is
+/// malformed.
 pub(super) fn read(headers: &HeaderMap) -> Result<Option<(LeaseName, Fence)>, String> {
     let Some(token) = single_value(headers, &TOKEN)? else { return Ok(None) };
     let lease = single_value(headers, &LEASE)?
@@ -59,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_name_of_a_lease_arrives_as_it_was() {
+    fn lease_names_round_trip() {
         for name in ["invoice run", "a,b", "größe/日本", "100%", " ", "a%20b"] {
             let (mut headers, name) = (HeaderMap::new(), LeaseName::new(name).unwrap());
             write(&mut headers, &name, Fence::MAX);

@@ -1,8 +1,8 @@
 //! Fence marks in the memory of a service.
 //!
-//! A *mark* is the highest fencing token that a resource has accepted for a lease. A request with a lower
-//! token is refused. One with a higher token raises the mark, and waits until all requests with lower tokens
-//! have ended.
+//! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] is its key. A
+//! request with a lower token is refused. One with a higher token raises the mark, and waits until all
+//! requests with lower tokens have ended.
 
 use super::Marks;
 use leasehold_core::{BoxFuture, Fence, FencedError, GateGuard, Mark, fenced::compare, sync::lock};
@@ -52,8 +52,9 @@ impl Shared {
 }
 
 impl Gate {
-    /// Lets a request start, and returns a watch of the mark. Returns `None` while requests with lower
-    /// fencing tokens run. Lower tokens are refused from now on, even if this request has to wait.
+    /// Raises the mark to `fence`, counts the request as running, and returns a receiver for the mark.
+    /// Returns `None` without counting it while requests with lower tokens are running. Fails if `fence` is
+    /// stale. Lower tokens are refused from now on, even if this request has to wait.
     fn enter(&mut self, fence: Fence) -> Result<Option<watch::Receiver<Fence>>, FencedError> {
         let highest = self.highest.get_or_insert_with(|| watch::Sender::new(fence));
         compare(Some(*highest.borrow()), fence)?;

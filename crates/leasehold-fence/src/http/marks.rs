@@ -1,6 +1,6 @@
 //! Where a service stores the highest fencing tokens.
 //!
-//! A *mark* is the highest fencing token that a resource has accepted for a lease.
+//! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] is its key.
 
 use leasehold_core::{
     BoxFuture, Fence, FenceChecks, FencedError, GateGuard, Mark, StoreErrorKind, outcome::Admit,
@@ -11,8 +11,8 @@ use std::sync::Arc;
 ///
 /// A leasehold store implements this. All replicas of a service then share the marks.
 pub trait Marks: Send + Sync + 'static {
-    /// Accepts and remembers `presented`, or refuses it. Requests with a higher fencing token wait until the
-    /// guard is dropped.
+    /// Raises the mark identified by `mark` to `presented`, and waits for requests with lower tokens to end.
+    /// Requests with a higher fencing token wait until the guard is dropped.
     ///
     /// Fails with [`FencedError`] if the fencing token is refused, or if the mark cannot be read or raised.
     /// Implementations log refusals with [`Stale::logged`](leasehold_core::Stale::logged).
@@ -21,16 +21,21 @@ pub trait Marks: Send + Sync + 'static {
 }
 
 impl<C: FenceChecks + ?Sized> Marks for Arc<C> {
-    fn admit<'a>(&'a self, mark: &'a Mark, fence: Fence) -> BoxFuture<'a, Result<GateGuard, FencedError>> {
-        Box::pin(
-            async move { self.share_gate(&mark.resource, &mark.lease, fence).await.map_err(to_fenced_error) },
-        )
+    fn admit<'a>(
+        &'a self,
+        mark: &'a Mark,
+        presented: Fence,
+    ) -> BoxFuture<'a, Result<GateGuard, FencedError>> {
+        Box::pin(async move {
+            self.share_gate(&mark.resource, &mark.lease, presented).await.map_err(to_fenced_error)
+        })
     }
 }
 
-/// Converts the answer of a store that has not returned a guard.
-fn to_fenced_error(refusal: Admit) -> FencedError {
-    match refusal {
+/// Converts the outcome of a failed `share_gate` call. An unknown outcome becomes `Failed` too, because the
+/// handler has not run.
+fn to_fenced_error(outcome: Admit) -> FencedError {
+    match outcome {
         Admit::Stale(stale) => stale.into(),
         Admit::Refused(error) | Admit::Unknown(error) => match error.kind() {
             StoreErrorKind::NeverIssued { fence: presented, highest: Some(highest), .. } => {

@@ -1,4 +1,5 @@
-//! The client's side: sends the token of a term, and sends nothing once the term is over.
+//! Client middleware that adds a term's fencing token to each request, and fails requests once the term has
+//! ended.
 //!
 //! A *term* is the time for which one holder has a lease, under one fencing token. To *present* a token is to
 //! send it with a write.
@@ -38,7 +39,8 @@ pub struct Present<W, S> {
 /// Returns the headers for a request, and its timeout, if that is known. For clients without `tower` layers,
 /// such as `reqwest`.
 ///
-/// A term of another lease sends the name of that lease, so that the service refuses it.
+/// `lease` is the lease that the service expects. If `writer` holds a different one, the headers name the
+/// writer's lease (or none, if its name is unknown), so the service refuses the request.
 ///
 /// # Examples
 /// ```

@@ -1,4 +1,4 @@
-//! The response to a refused request.
+//! Error responses for requests that were refused, or whose handler was interrupted.
 
 use super::{HIGHEST, OUTCOME, TOKEN};
 use ::http::{
@@ -18,9 +18,9 @@ const UNAVAILABLE: u16 = 14;
 /// The characters that gRPC requires to be encoded in a message.
 const GRPC_MESSAGE_ENCODE_SET: &AsciiSet = &CONTROLS.add(b'%');
 
-/// Why a request was refused, in a form that can be sent to an HTTP or a gRPC client.
+/// Why a request was refused or interrupted, in a form that can be sent to an HTTP or a gRPC client.
 #[derive(Debug)]
-pub(super) struct Refusal {
+pub(super) struct ErrorResponse {
     status: StatusCode,
     grpc_code: u16,
     detail: String,
@@ -29,12 +29,12 @@ pub(super) struct Refusal {
     /// The token that it was compared with.
     highest: Option<Fence>,
     /// Whether the handler had begun, so that the request may have taken effect in part.
-    is_unknown: bool,
+    is_outcome_unknown: bool,
 }
 
-impl Refusal {
+impl ErrorResponse {
     fn new(status: StatusCode, grpc_code: u16, detail: String) -> Self {
-        Self { status, grpc_code, detail, presented: None, highest: None, is_unknown: false }
+        Self { status, grpc_code, detail, presented: None, highest: None, is_outcome_unknown: false }
     }
 
     /// Returns the response to a request that needs a fencing token, and has none.
@@ -60,20 +60,20 @@ impl Refusal {
             "the store of the fence marks {cause}, so a newer holder may write now: the request was stopped, and may \
              have been carried out in part"
         );
-        Self { is_unknown: true, ..Self::unavailable(detail) }
+        Self { is_outcome_unknown: true, ..Self::unavailable(detail) }
     }
 
     /// Returns the response to a request whose body was cut off, because a newer holder waits.
     pub(super) fn interrupted(stale: Stale) -> Self {
         let detail =
             format!("{stale}; the upload was interrupted, and the handler has seen only its beginning");
-        Self { detail, is_unknown: true, ..FencedError::Stale(stale).into() }
+        Self { detail, is_outcome_unknown: true, ..FencedError::Stale(stale).into() }
     }
 
     /// Builds the response: a gRPC status if the request's content type is gRPC, and otherwise a problem
     /// document.
     pub(super) fn into_response(self, content_type: Option<&HeaderValue>) -> Response<Full<Bytes>> {
-        let Self { status, grpc_code, detail, presented, highest, is_unknown } = self;
+        let Self { status, grpc_code, detail, presented, highest, is_outcome_unknown } = self;
         let is_grpc = content_type.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
 
         let mut response = Response::new(Full::default());
@@ -84,7 +84,7 @@ impl Refusal {
                 headers.insert(name, fence.get().into());
             }
         }
-        if is_unknown {
+        if is_outcome_unknown {
             headers.insert(OUTCOME, HeaderValue::from_static("unknown"));
         }
 
@@ -112,7 +112,7 @@ impl Refusal {
     }
 }
 
-impl From<FencedError> for Refusal {
+impl From<FencedError> for ErrorResponse {
     fn from(error: FencedError) -> Self {
         let detail = error.to_string();
         match error {
@@ -122,7 +122,7 @@ impl From<FencedError> for Refusal {
                 detail,
                 presented: Some(stale.presented),
                 highest: Some(stale.highest),
-                is_unknown: false,
+                is_outcome_unknown: false,
             },
             // The token is implausibly high, so the request is invalid rather than late.
             FencedError::Stray { presented, highest } => {

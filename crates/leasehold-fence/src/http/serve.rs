@@ -1,10 +1,11 @@
 //! The service's side: compares the token, then handles the request.
 //!
-//! A *mark* is the highest fencing token that a resource has accepted for a lease. An admitted request holds
-//! a [`GateGuard`], which keeps requests with higher tokens waiting until its handler has ended.
+//! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] is its key. An
+//! admitted request holds a [`GateGuard`], which keeps requests with higher tokens waiting until its handler
+//! has ended.
 
 use super::{
-    InProcess, Marks, fence_headers, refusal::Refusal, uncancellable::Uncancellable, upload::Upload,
+    InProcess, Marks, fence_headers, refusal::ErrorResponse, uncancellable::Uncancellable, upload::Upload,
 };
 use ::http::{Request, Response, header::CONTENT_TYPE};
 use bytes::Bytes;
@@ -65,7 +66,8 @@ pub struct Fenced<S> {
 }
 
 impl FenceLayer {
-    /// Creates a layer whose mark is stored in this process.
+    /// Creates a layer for the resource and lease that `mark` names. The highest accepted token is kept in
+    /// memory, unless [`Self::marks`] is called.
     #[must_use]
     pub fn new(mark: Mark) -> Self {
         Self { mark, marks: Arc::new(InProcess::default()), is_optional: false }
@@ -78,7 +80,7 @@ impl FenceLayer {
         Self { marks: Arc::new(marks), ..self }
     }
 
-    /// Also handles requests without a token, without a comparison. Use this while some clients do not send
+    /// Lets requests without a token through unchecked. Use this while some clients do not send
     /// tokens yet.
     #[must_use]
     pub fn optional(self) -> Self {
@@ -87,16 +89,17 @@ impl FenceLayer {
 
     /// Checks whether a request may be handled. Returns its token and a guard to keep until the handler ends,
     /// or `None` if the request has no token and needs none.
-    async fn admit<B>(&self, request: &mut Request<B>) -> Result<Option<(Fence, GateGuard)>, Refusal> {
-        let Some((lease, fence)) = fence_headers::read(request.headers()).map_err(Refusal::bad_request)?
+    async fn admit<B>(&self, request: &mut Request<B>) -> Result<Option<(Fence, GateGuard)>, ErrorResponse> {
+        let Some((lease, fence)) =
+            fence_headers::read(request.headers()).map_err(ErrorResponse::bad_request)?
         else {
             let is_exempt = self.is_optional || request.method().is_safe();
-            return if is_exempt { Ok(None) } else { Err(Refusal::missing_token()) };
+            return if is_exempt { Ok(None) } else { Err(ErrorResponse::missing_token()) };
         };
 
         let Mark { resource, lease: expected_lease } = &self.mark;
         if lease != *expected_lease {
-            return Err(Refusal::bad_request(format!(
+            return Err(ErrorResponse::bad_request(format!(
                 "{resource} is protected by lease {expected_lease}, but the token is from lease {lease}"
             )));
         }
@@ -139,14 +142,14 @@ where
         let mut inner = std::mem::replace(&mut self.inner, next);
         let layer = self.layer.clone();
         let content_type = request.headers().get(CONTENT_TYPE).cloned();
-        let refuse =
-            move |refusal: Refusal| Ok(refusal.into_response(content_type.as_ref()).map(Either::Right));
+        let respond_with =
+            move |error: ErrorResponse| Ok(error.into_response(content_type.as_ref()).map(Either::Right));
 
         Box::pin(async move {
             let (fence, guard) = match layer.admit(&mut request).await {
                 Ok(Some(admitted)) => admitted,
                 Ok(None) => return Ok(inner.call(request).await?.map(Either::Left)),
-                Err(refusal) => return refuse(refusal),
+                Err(error) => return respond_with(error),
             };
 
             // Make the request body fail if it stalls while a higher token waits.
@@ -156,9 +159,9 @@ where
             Uncancellable::new(async move {
                 let outcome = while_trusted(&guard, async move { inner.call(request).await }).await;
                 let interruption = upload.and_then(|upload| upload.interruption());
-                let Some(result) = outcome else { return refuse(Refusal::gate_lost(&guard)) };
+                let Some(result) = outcome else { return respond_with(ErrorResponse::gate_lost(&guard)) };
                 if let Some(stale) = interruption {
-                    return refuse(Refusal::interrupted(stale.logged(&layer.mark.resource)));
+                    return respond_with(ErrorResponse::interrupted(stale.logged(&layer.mark.resource)));
                 }
                 Ok(result?.map(Either::Left))
             })

@@ -7,7 +7,8 @@ use std::{
 };
 use tokio::runtime::Handle;
 
-/// Runs in its caller's task, and moves to a task of its own if it is dropped before its end.
+/// Polls the inner future in the caller's task. If dropped before completion, spawns it on the current tokio
+/// runtime, if there is one.
 pub(super) struct Uncancellable<F: Future + Send + 'static> {
     /// `None` once the future has completed or panicked.
     future: Option<Pin<Box<F>>>,
@@ -23,7 +24,7 @@ impl<F: Future + Send + 'static> Future for Uncancellable<F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        // The future is taken out during the poll, so that `drop` does not continue one that has panicked.
+        // The future is taken out during the poll, so that `drop` does not spawn one that has panicked.
         let mut future = self.future.take().expect("not polled after its end");
         let result = future.as_mut().poll(cx);
         if result.is_pending() {

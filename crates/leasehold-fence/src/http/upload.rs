@@ -20,7 +20,7 @@ type BoxError = Box<dyn Error + Send + Sync>;
 
 /// Makes the body of an admitted request fail when its client stalls while a higher fencing token waits.
 ///
-/// [`FenceLayer`](super::FenceLayer) does this by itself for the bodies of axum and tonic. It cannot replace
+/// [`FenceLayer`](super::FenceLayer) does this automatically for axum and tonic bodies. It cannot replace
 /// a body of another type, such as hyper's `Incoming`. There, call this between the layer and the handler:
 /// `ServiceBuilder::new().layer(fence).map_request(interruptible)`.
 pub fn interruptible<B>(request: Request<B>) -> Request<UnsyncBoxBody<B::Data, BoxError>>
@@ -34,7 +34,7 @@ where
     })
 }
 
-/// What the layer and the body of one request share.
+/// The interruption state of one request, shared between the layer and the request body.
 #[derive(Clone)]
 pub(super) struct Upload {
     /// The request's fencing token.

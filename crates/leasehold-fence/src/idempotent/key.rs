@@ -11,8 +11,8 @@ use std::fmt;
 pub struct Key(String);
 
 impl Key {
-    /// Returns the key of one request: the `sequence`-th under this fencing token of the lease, to this
-    /// resource. The same values give the same key in every version of this crate.
+    /// Derives a request's key from the resource and lease in `mark`, the fencing token, and the request's
+    /// sequence number. The same values give the same key in every version of this crate.
     #[must_use]
     pub fn new(mark: &Mark, fence: Fence, sequence: u64) -> Self {
         let mut hash = Sha256::new();
@@ -71,14 +71,15 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_the_same_in_every_version() {
+    fn key_derivation_is_stable() {
         assert_eq!(key("payments", "invoice-run", 7, 0).as_str(), "2be28214-a556-84c6-a130-cbdc167db36c");
     }
 
     #[test]
-    fn no_two_requests_have_one_key() {
-        let all = [("a", "bc", 1, 1), ("ab", "c", 1, 1), ("a", "bc", 1, 2), ("a", "bc", 2, 1)];
-        let keys: HashSet<_> = all.map(|(resource, lease, fence, at)| key(resource, lease, fence, at)).into();
-        assert_eq!(keys.len(), all.len());
+    fn distinct_inputs_give_distinct_keys() {
+        let inputs = [("a", "bc", 1, 1), ("ab", "c", 1, 1), ("a", "bc", 1, 2), ("a", "bc", 2, 1)];
+        let keys: HashSet<_> =
+            inputs.map(|(resource, lease, fence, sequence)| key(resource, lease, fence, sequence)).into();
+        assert_eq!(keys.len(), inputs.len());
     }
 }

@@ -7,8 +7,8 @@ use leasehold_core::{FencedError, Writer};
 /// A single stored value whose writes are fenced, and which the next holder can read. You can implement it
 /// for a database row, for example.
 pub trait Storage: Send + Sync {
-    /// Raises the mark to the writer's fencing token, and then reads the value. So the value contains all
-    /// writes under lower tokens.
+    /// Raises the mark to the writer's fencing token, and then reads the value, which writers with lower
+    /// tokens can no longer change. A value that was never written is returned as `None` or as empty.
     ///
     /// Fails with [`FencedError`] if the fencing token is refused, or if the value cannot be read.
     fn take_over(
@@ -58,7 +58,8 @@ mod file {
         }
     }
 
-    /// Runs on the thread pool for blocking tasks, because file access blocks.
+    /// Runs `write` on tokio's blocking pool, once earlier writes through `file` and its clones have
+    /// finished.
     async fn run_blocking<T: Send + 'static>(
         file: &Fenced,
         writer: &impl Writer,

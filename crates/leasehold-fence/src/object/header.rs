@@ -74,7 +74,8 @@ impl Header {
         Ok((header, body.slice(end + 1..)))
     }
 
-    /// Returns the outcome of the write with this header, according to the present header.
+    /// Returns the outcome of the write that sent this header. `current` is the header stored now, or `None`
+    /// if the object does not exist.
     pub(super) fn outcome(&self, current: Option<&Self>) -> WriteOutcome {
         // `new` puts this write's id first, followed by that of the version which it replaces.
         let id = &self.writes[0];
@@ -103,19 +104,24 @@ mod tests {
     use leasehold_core::ResourceName;
 
     #[test]
-    fn a_write_is_found_among_later_ones_and_never_guessed() {
+    fn derives_outcome_from_write_ids() {
         let mark = Mark { resource: ResourceName::new("r").unwrap(), lease: LeaseName::new("l").unwrap() };
-        let after = |before: Option<&Header>| Header::new(&mark, Fence::FIRST, AttemptId::random(), before);
-        for before in [None, Some(after(None))] {
-            let (ours, other) = (after(before.as_ref()), after(before.as_ref()));
-            assert_eq!(ours.outcome(before.as_ref()), WriteOutcome::Pending);
-            assert_eq!(ours.outcome(Some(&ours)), WriteOutcome::Applied);
-            assert_eq!(ours.outcome(Some(&after(Some(&ours)))), WriteOutcome::Applied);
-            assert_eq!(ours.outcome(Some(&other)), WriteOutcome::Conflict);
-            let much_later = (0..MAX_WRITE_IDS).fold(other, |header, _| after(Some(&header)));
-            assert_eq!(ours.outcome(Some(&much_later)), WriteOutcome::Unknown);
+        let next_header =
+            |previous: Option<&Header>| Header::new(&mark, Fence::FIRST, AttemptId::random(), previous);
+        for previous in [None, Some(next_header(None))] {
+            let (unconfirmed, other) = (next_header(previous.as_ref()), next_header(previous.as_ref()));
+            assert_eq!(unconfirmed.outcome(previous.as_ref()), WriteOutcome::Pending);
+            assert_eq!(unconfirmed.outcome(Some(&unconfirmed)), WriteOutcome::Applied);
+            assert_eq!(unconfirmed.outcome(Some(&next_header(Some(&unconfirmed)))), WriteOutcome::Applied);
+            assert_eq!(unconfirmed.outcome(Some(&other)), WriteOutcome::Conflict);
+            let much_later = (0..MAX_WRITE_IDS).fold(other, |header, _| next_header(Some(&header)));
+            assert_eq!(unconfirmed.outcome(Some(&much_later)), WriteOutcome::Unknown);
         }
-        assert_eq!(after(Some(&after(None))).outcome(None), WriteOutcome::Unknown, "the object was deleted");
+        assert_eq!(
+            next_header(Some(&next_header(None))).outcome(None),
+            WriteOutcome::Unknown,
+            "the object was deleted"
+        );
     }
 
     #[test]
@@ -124,8 +130,9 @@ mod tests {
             resource: ResourceName::new("r").unwrap(),
             lease: LeaseName::new("\"".repeat(200)).unwrap(),
         };
-        let after = |before: Option<&Header>| Header::new(&mark, Fence::MAX, AttemptId::random(), before);
-        let header = (0..MAX_WRITE_IDS).fold(after(None), |header, _| after(Some(&header)));
+        let next_header =
+            |previous: Option<&Header>| Header::new(&mark, Fence::MAX, AttemptId::random(), previous);
+        let header = (0..MAX_WRITE_IDS).fold(next_header(None), |header, _| next_header(Some(&header)));
         assert!((header.line().len() as u64) < MAX_LINE_BYTES);
         assert!(Header::parse(&header.line(), &mark).is_ok());
     }

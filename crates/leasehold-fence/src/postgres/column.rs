@@ -18,9 +18,9 @@ const DEFAULT_LOCK_TIMEOUT: &str = "30s";
 
 /// A column in the user's own table that contains, for each row, the highest fencing token that wrote it.
 ///
-/// For rows that belong to different leases (one per tenant or shard), in a database where the schema of the
-/// marks is not wanted. Each row belongs to one lease. The column is a `bigint`. It is NULL until a fencing
-/// token was accepted:
+/// Use this for rows that belong to different leases (one per tenant or shard), in a database where the
+/// schema of the marks is not wanted. Each row belongs to one lease. The column is a `bigint`. It is NULL
+/// until a fencing token was accepted:
 ///
 /// ```sql
 /// ALTER TABLE shard ADD COLUMN fence bigint CHECK (fence BETWEEN 1 AND 9007199254740991);
@@ -70,7 +70,7 @@ impl FenceColumn {
     /// Accepts and remembers the writer's fencing token for one row, or fails. Call this in your own
     /// transaction, before its writes. Until the transaction ends, no other token is accepted for this row.
     /// If another transaction has locked the row, this waits for 30 s, or for the session's own
-    /// `lock_timeout`, and then fails and names the table's oldest writers.
+    /// `lock_timeout`, and then fails with an error that lists the oldest transactions writing to the table.
     ///
     /// `mark` names the row and its lease in errors and logs. `key_type` is the type of the key column, such
     /// as [`Type::INT8`].

@@ -23,11 +23,13 @@ pub(crate) fn holders(condition: &str) -> String {
     )
 }
 
-/// The name in errors for a transaction that has just ended, or that holds none of the locks.
+/// The placeholder in error messages for a blocker that cannot be identified, because it has just ended or
+/// holds no matching lock.
 pub(crate) const UNKNOWN_HOLDER: &str = "another transaction";
 
-/// Returns a condition that is always true, and limits this transaction's waits for locks to `default`,
-/// unless it has its own limit. The previous value is saved in `leasehold.lock_timeout` for [`RESTORE_WAIT`].
+/// Returns an always-true SQL condition whose side effect is to set the transaction's `lock_timeout` to
+/// `default`, unless one is already set. The previous value is saved in `leasehold.lock_timeout` for
+/// [`RESTORE_WAIT`].
 pub(crate) fn limit_wait(default: &str) -> String {
     format!(
         "pg_catalog.set_config('lock_timeout', CASE

@@ -25,7 +25,7 @@ const UNITS: [(&str, u128); 5] =
 
 /// Formats `trusted_for` as the parameter `$1` of [`SET_IDLE_TIMEOUT`].
 pub(crate) fn idle_timeout_param(trusted_for: Option<Duration>) -> Option<String> {
-    // Zero would mean no limit, and the server's integers have 31 bits.
+    // Zero would mean no limit, and the setting is a signed 32-bit integer.
     trusted_for.map(|left| format!("{}ms", left.as_millis().clamp(1, i32::MAX as u128)))
 }
 
@@ -55,8 +55,8 @@ pub(super) async fn restore_lower_limit<C: GenericClient + Sync>(
 /// Returns whether `previous_timeout`, a setting such as `90s`, is shorter than `limit`. Zero means no
 /// timeout.
 pub(crate) fn is_lower(previous_timeout: &str, limit: Duration) -> bool {
-    let digits = previous_timeout.find(|c: char| !c.is_ascii_digit()).unwrap_or(previous_timeout.len());
-    let (number, unit) = previous_timeout.split_at(digits);
+    let unit_start = previous_timeout.find(|c: char| !c.is_ascii_digit()).unwrap_or(previous_timeout.len());
+    let (number, unit) = previous_timeout.split_at(unit_start);
     let unit_millis = UNITS.iter().find(|(name, _)| *name == unit).map_or(1, |(_, millis)| *millis);
     number.parse::<u128>().is_ok_and(|number| number > 0 && number * unit_millis < limit.as_millis())
 }
@@ -66,13 +66,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lower_limit_is_told_in_any_unit_and_none_is_not_low() {
+    fn is_lower_parses_units_and_treats_zero_as_unlimited() {
         let limit = Duration::from_secs(90);
-        for before in ["1ms", "500", "89999ms", "89s", "1min"] {
-            assert!(is_lower(before, limit), "{before}");
+        for setting in ["1ms", "500", "89999ms", "89s", "1min"] {
+            assert!(is_lower(setting, limit), "{setting}");
         }
-        for before in ["0", "90s", "2min", "1h", "24d", "strange"] {
-            assert!(!is_lower(before, limit), "{before}");
+        for setting in ["0", "90s", "2min", "1h", "24d", "strange"] {
+            assert!(!is_lower(setting, limit), "{setting}");
         }
     }
 }

@@ -14,8 +14,8 @@ use tokio_postgres::{
 /// to date.
 ///
 /// Any number of processes may call this at once, at each start for example. The role must own the schema, or
-/// the marks must already be installed. Another role leaves the functions of releases 0.1.3 and 0.1.4 as they
-/// are.
+/// the marks must already be installed. If the role does not own the functions, those installed by releases
+/// 0.1.3 and 0.1.4 are accepted without an upgrade.
 ///
 /// # Errors
 /// [`FencedError`] with the server's message. The call can be repeated.
@@ -39,8 +39,8 @@ pub async fn install_marks(client: &mut Client, schema: &Identifier) -> Result<(
     commit(tx).await
 }
 
-/// The lock that serialises installations. PostgreSQL fails if two sessions replace one function at the same
-/// time.
+/// The statement that takes an advisory lock to serialise installations. PostgreSQL fails if two sessions
+/// replace one function at the same time.
 pub(crate) const LOCK: &str =
     "SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('leasehold marks', 0))";
 

@@ -1,7 +1,7 @@
 //! A process-wide cache of the fencing token that each mark is known to have reached. On a hit, a write can
 //! send its work without waiting for the result of the check.
 //!
-//! A *mark* is the highest fencing token that a resource has accepted for a lease.
+//! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] is its key.
 //!
 //! The cache is only a hint. The server checks every write. After a false hit, the mark is merely raised in
 //! the same transaction as the user's statements, instead of in an earlier one.
@@ -12,7 +12,7 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
-/// The size of the cache. A mark that shares its slot with another costs a round trip now and then.
+/// The size of the cache. A collision between two marks only costs an occasional round trip.
 const CACHE_SLOTS: u16 = 4096;
 
 static CACHE: [AtomicU64; CACHE_SLOTS as usize] = [const { AtomicU64::new(0) }; CACHE_SLOTS as usize];

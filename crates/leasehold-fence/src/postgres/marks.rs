@@ -1,7 +1,7 @@
 //! The marks of one schema, and transactions that check them.
 //!
-//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *term* is the time for
-//! which one holder has the lease, under one token.
+//! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] identifies one
+//! by resource and lease. A *term* is the time for which one holder has the lease, under one token.
 //!
 //! `transaction::begin` sets a savepoint, by which `transaction::finish` detects work that has ended the
 //! transaction itself.
@@ -109,10 +109,10 @@ impl Marks {
     /// fencing tokens. For another isolation level, call [`accept`](Self::accept) in your own transaction.
     ///
     /// # Errors
-    /// [`FencedError`]. Everything was rolled back, even if `work` failed. Only after `Unknown` may it have
-    /// been committed. That includes work that ends the transaction itself, unless it then loses its
-    /// connection: such a commit cannot be noticed. If this future is dropped, the transaction is rolled
-    /// back, unless the commit was already sent.
+    /// [`FencedError`]. The transaction was rolled back, unless the error is `Unknown`, in which case it may
+    /// have committed. `Unknown` is also returned if `work` ends the transaction itself, but that cannot be
+    /// detected if the connection is then lost. If this future is dropped, the transaction is rolled back,
+    /// unless the commit was already sent.
     pub async fn write<T, E, F>(
         &self,
         client: &mut Client,
@@ -137,10 +137,10 @@ impl Marks {
         let work_result = if can_pipeline {
             transaction::begin(&tx, pin!(self.accept_pipelined(&tx, mark, writer, work))).await
         } else {
-            if let Err(refusal) = self.raise_and_accept(&tx, mark, writer).await {
+            if let Err(error) = self.raise_and_accept(&tx, mark, writer).await {
                 // The rollback is awaited, so that the client is ready again when the caller gets the error.
                 let _ = tx.rollback().await;
-                return Err(refusal);
+                return Err(error);
             }
             cache_entry.remember();
             work(&tx).await.map_err(refused)
@@ -166,7 +166,7 @@ impl Marks {
         Ok(())
     }
 
-    /// Runs `work` without waiting for the answer to the fencing token. The server handles statements in the
+    /// Runs `work` without waiting for the result of the fence check. The server handles statements in the
     /// order in which they are first polled.
     async fn accept_pipelined<T, E, F>(
         &self,

@@ -178,8 +178,8 @@ impl SlotTransaction {
             }
         }
 
-        let work_result = effect(&tx).await.map(drop);
-        work::finish(tx, work_result).await?.map_err(OnceError::Effect)?;
+        let effect_result = effect(&tx).await.map(drop);
+        work::finish(tx, effect_result).await?.map_err(OnceError::Effect)?;
         Ok(Committed::new(self.id))
     }
 
@@ -194,7 +194,8 @@ impl SlotTransaction {
     /// Deletes expired marks in a separate transaction, so that it holds no locks for long, and its conflicts
     /// do not affect the job.
     async fn remove_expired(&self, client: &Client) {
-        // If this fails, the next run tries again. A role without the right to delete leaves it to others.
+        // If this fails, the next run tries again. A role without the `DELETE` privilege leaves the cleanup
+        // to other roles.
         let _ = client.execute_typed(&expire_sql(&self.schema), &[]).await;
     }
 

@@ -1,6 +1,6 @@
 //! Converts the errors of fenced transactions.
 //!
-//! A *mark* is the highest fencing token that a resource has accepted for a lease.
+//! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] is its key.
 
 use leasehold_core::{Fence, FencedError, LeaseName, Mark, ResourceName, Stale};
 use leasehold_postgres_locks::{CommitError, said as describe_error};
@@ -18,23 +18,23 @@ const STRAY_TOKEN: &str = "LH003";
 pub(crate) const NO_MARKS: [SqlState; 3] =
     [SqlState::INVALID_SCHEMA_NAME, SqlState::UNDEFINED_TABLE, SqlState::INSUFFICIENT_PRIVILEGE];
 
-/// The server's error, and what to do. The client's error is not a `source()`, because it would repeat the
-/// same text.
+/// A PostgreSQL error, with advice appended to its message. The wrapped error is not a `source()`, because it
+/// would repeat the same text.
 #[derive(Debug, thiserror::Error)]
 #[error("{}{}", describe_error(.0), .1)]
-struct Refused(tokio_postgres::Error, String);
+struct ErrorWithAdvice(tokio_postgres::Error, String);
 
 /// Returns the SQLSTATE of a [`FencedError::Failed`] that came from the server, for example to retry a
 /// transaction after a serialization failure.
 #[must_use]
 pub fn sql_state(error: &FencedError) -> Option<&SqlState> {
     let FencedError::Failed(error) = error else { return None };
-    let Refused(cause, _) = error.downcast_ref::<Refused>()?;
+    let ErrorWithAdvice(cause, _) = error.downcast_ref::<ErrorWithAdvice>()?;
     cause.code()
 }
 
-/// Converts the error of a statement in a transaction that is now rolled back. For statements on a table with
-/// a [`FenceTrigger`](super::FenceTrigger), where the write itself is refused.
+/// Converts the error of a statement in a transaction that is now rolled back. Use it for statements on a
+/// table with a [`FenceTrigger`](super::FenceTrigger), where the write itself is refused.
 ///
 /// Errors that are not from the server become [`FencedError::Failed`]. So do not pass it the error of a
 /// commit, which may have succeeded: use [`commit`].
@@ -57,7 +57,7 @@ pub fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> FencedError {
 
 /// Wraps an error as [`FencedError::Failed`], with `advice` appended to its message.
 pub(super) fn refused_with(error: tokio_postgres::Error, advice: String) -> FencedError {
-    FencedError::failed(Refused(error, advice))
+    FencedError::failed(ErrorWithAdvice(error, advice))
 }
 
 /// Commits your own transaction. Unlike [`Transaction::commit`], it fails if a statement has failed before,
@@ -70,7 +70,7 @@ pub async fn commit(tx: Transaction<'_>) -> Result<(), FencedError> {
     leasehold_postgres_locks::commit(tx).await.map_err(not_committed)
 }
 
-/// Converts the error of a commit, keeping apart a certain rollback and an unknown outcome.
+/// Converts the error of a commit, distinguishing a definite rollback from an unknown outcome.
 pub(super) fn not_committed(error: CommitError) -> FencedError {
     match error {
         CommitError::Refused(error) => refused(error),

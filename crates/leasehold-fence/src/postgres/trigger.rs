@@ -1,7 +1,7 @@
 //! A table that accepts only fenced writes, whichever program writes.
 //!
-//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *term* is the time for
-//! which one holder has the lease, under one token.
+//! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] is its key. A
+//! *term* is the time for which one holder has the lease, under one token.
 
 use super::{
     SCHEMA,
@@ -58,7 +58,8 @@ pub struct FenceTrigger {
 }
 
 impl FenceTrigger {
-    /// Guards `table` with `mark`, in the schema `leasehold` of the same database.
+    /// Describes triggers that check writes to `table` against `mark`, which is stored in the schema
+    /// `leasehold` of the same database. Call [`Self::install`] to create them.
     #[must_use]
     pub fn new(table: TableName, mark: Mark) -> Self {
         Self { table, schema: SCHEMA.to_owned(), mark }
@@ -103,8 +104,8 @@ impl FenceTrigger {
     /// Creates or replaces the triggers.
     ///
     /// # Errors
-    /// [`FencedError`] with the server's error. This needs the TRIGGER right on the tables, and the schema of
-    /// the marks.
+    /// [`FencedError`] with the server's error. This needs the `TRIGGER` privilege on the tables, and the
+    /// schema of the marks.
     pub async fn install<C: GenericClient + Sync>(&self, client: &C) -> Result<(), FencedError> {
         let install_result = client.batch_execute(&self.to_string()).await;
         install_result.map_err(|error| {
@@ -124,8 +125,8 @@ impl fmt::Display for FenceTrigger {
     }
 }
 
-/// Quotes a string for statements that people copy. An escape string has the same meaning under every server
-/// setting.
+/// Quotes a string as an SQL literal. The `E'…'` form does not depend on `standard_conforming_strings`, so
+/// the statement can be copied to any server.
 fn quote_literal(text: &str) -> String {
     format!("E'{}'", text.replace('\\', r"\\").replace('\'', "''"))
 }
@@ -161,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_cannot_leave_its_quotes() {
+    fn escapes_quotes_and_backslashes_in_names() {
         let name = r"it's \' a name";
         let trigger = FenceTrigger::new(TableName::new("t").unwrap(), Mark::new(name, "l").unwrap());
         assert_eq!(

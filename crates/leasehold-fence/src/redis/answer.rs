@@ -1,26 +1,26 @@
 //! Parses the reply of the Lua script that wraps each fenced write: a status word, and then a result or a
 //! detail.
 //!
-//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *floor* replaces the
-//! marks that were removed.
+//! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] is its key. A
+//! *floor* replaces the marks that were removed.
 
-use super::error::Refused;
+use super::error::ServerError;
 use ::redis::Value;
 use leasehold_core::{Fence, FencedError, Mark, Stale};
 
-/// Converts an answer to the result of the write, or to an error.
+/// Converts the script's reply to the result of the write, or to an error.
 ///
 /// `presented` is the writer's token, and `key` the Redis key of the mark. `is_atomic` says that a failed
 /// script cannot have written anything.
 pub(super) fn read(
-    answer: Value,
+    reply: Value,
     presented: Fence,
     mark: &Mark,
     key: &str,
     is_atomic: bool,
 ) -> Result<Value, FencedError> {
     let unexpected = || FencedError::unknown("the script around the write returned an unexpected answer");
-    let Value::Array(fields) = answer else { return Err(unexpected()) };
+    let Value::Array(fields) = reply else { return Err(unexpected()) };
     let mut fields = fields.into_iter();
     let status = fields.next().and_then(into_text).ok_or_else(unexpected)?;
     let payload = fields.next();
@@ -30,7 +30,7 @@ pub(super) fn read(
 
     let detail = payload.and_then(into_text).unwrap_or_default();
     let highest = || detail.parse().ok().and_then(|number| Fence::new(number).ok()).ok_or_else(unexpected);
-    let refused = Refused::new(&detail);
+    let server_error = ServerError::new(&detail);
     Err(match &*status {
         "stale" => Stale { presented, highest: highest()? }.logged(&mark.resource).into(),
         // The token is implausibly far above the mark.
@@ -44,13 +44,13 @@ pub(super) fn read(
             )
         }
         // Reading or raising the mark failed, so the write did not run.
-        "mark" if refused.is_wrong_type() => {
+        "mark" if server_error.is_wrong_type() => {
             FencedError::unreadable(mark, format!("key {key} has another type of value"))
         }
-        "mark" => FencedError::failed(refused),
+        "mark" => FencedError::failed(server_error),
         // The write itself failed. Redis does not roll back what it had done until then.
-        "work" if is_atomic => FencedError::failed(refused),
-        "work" => FencedError::unknown(refused),
+        "work" if is_atomic => FencedError::failed(server_error),
+        "work" => FencedError::unknown(server_error),
         _ => unexpected(),
     })
 }

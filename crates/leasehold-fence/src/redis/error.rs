@@ -4,12 +4,12 @@
 use ::redis::{ErrorKind, RedisError};
 use leasehold_core::FencedError;
 
-/// The server's error, and what to do.
+/// An error reply from Redis, with advice on how to fix it.
 #[derive(Debug, PartialEq, thiserror::Error)]
-#[error("{said}{advice}")]
-pub(super) struct Refused {
+#[error("{message}{advice}")]
+pub(super) struct ServerError {
     /// The server's message, without the position in the script.
-    said: String,
+    message: String,
     advice: &'static str,
 }
 
@@ -60,10 +60,10 @@ const NEVER_RUN: [&str; 24] = [
     "no upstream host",
 ];
 
-impl Refused {
+impl ServerError {
     pub(super) fn new(raw_message: &str) -> Self {
         let message = strip_script_position(raw_message);
-        let advice = match message.split(' ').next().unwrap_or_default() {
+        let advice = match error_code(message) {
             "WRONGTYPE" => "; the key has another type of value: inspect it, or use another key",
             "OOM" => "; the server has reached its memory limit: raise maxmemory, or free some memory",
             "READONLY" | "MISCONF" | "NOREPLICAS" => {
@@ -72,21 +72,19 @@ impl Refused {
             "CROSSSLOT" => {
                 "; the mark and the data need the same hash tag: store the data of resource prices at keys such as {prices}:all"
             }
-            "NOPERM" | "NOAUTH" | "WRONGPASS" => DENIED_ADVICE,
-            _ if DENIED_IN_SCRIPT.iter().any(|text| message.contains(text)) => DENIED_ADVICE,
+            _ if is_access_denied(message) => DENIED_ADVICE,
             _ => "",
         };
-        Self { said: message.to_owned(), advice }
+        Self { message: message.to_owned(), advice }
     }
 
     /// Whether this error of a whole request proves that the script did not run.
     fn is_before_execution(&self) -> bool {
-        let is_denied = self.advice == DENIED_ADVICE;
-        is_denied || NEVER_RUN.iter().any(|prefix| self.said.starts_with(prefix))
+        is_access_denied(&self.message) || NEVER_RUN.iter().any(|prefix| self.message.starts_with(prefix))
     }
 
     pub(super) fn is_wrong_type(&self) -> bool {
-        self.said.starts_with("WRONGTYPE")
+        self.message.starts_with("WRONGTYPE")
     }
 }
 
@@ -95,11 +93,11 @@ impl Refused {
 pub(super) fn map_request_error(error: RedisError) -> FencedError {
     match error.code() {
         Some(code) => {
-            let refused = Refused::new(&format!("{code} {}", error.detail().unwrap_or_default()));
-            if refused.is_before_execution() {
-                FencedError::failed(refused)
+            let server_error = ServerError::new(&format!("{code} {}", error.detail().unwrap_or_default()));
+            if server_error.is_before_execution() {
+                FencedError::failed(server_error)
             } else {
-                FencedError::unknown(refused)
+                FencedError::unknown(server_error)
             }
         }
         None if error.is_connection_refusal() || NEVER_SENT.contains(&error.kind()) => {
@@ -107,6 +105,17 @@ pub(super) fn map_request_error(error: RedisError) -> FencedError {
         }
         None => FencedError::unknown(error),
     }
+}
+
+/// Returns the first word of an error message, which by convention is its code.
+fn error_code(message: &str) -> &str {
+    message.split(' ').next().unwrap_or_default()
+}
+
+/// Whether the message reports failed authentication or a missing ACL permission.
+fn is_access_denied(message: &str) -> bool {
+    matches!(error_code(message), "NOPERM" | "NOAUTH" | "WRONGPASS")
+        || DENIED_IN_SCRIPT.iter().any(|text| message.contains(text))
 }
 
 /// Removes the position in the script from an error text.
@@ -124,17 +133,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_the_same_wherever_in_a_script_they_were_said() {
+    fn strips_script_position() {
         for message in [
             "OOM no",
             "-OOM no",
             "@user_script: 12: -OOM no\r\n",
             "ERR Error running script (call to f_1): @user_script: 3: -OOM no",
         ] {
-            assert_eq!(Refused::new(message), Refused::new("OOM no"), "{message}");
+            assert_eq!(ServerError::new(message), ServerError::new("OOM no"), "{message}");
         }
         let denied = "@user_script: 1: The user executing the script can't run this command or subcommand";
-        assert_eq!(Refused::new(denied).advice, DENIED_ADVICE);
-        assert_eq!(Refused::new("user_script:1: mine").to_string(), "user_script:1: mine");
+        assert_eq!(ServerError::new(denied).advice, DENIED_ADVICE);
+        assert_eq!(ServerError::new("user_script:1: mine").to_string(), "user_script:1: mine");
     }
 }

@@ -14,7 +14,7 @@ const INITIAL_CURSOR: &str = "0";
 /// Removes the selected marks of a resource, and returns how many. [`Retirement`] says how former holders
 /// stay refused.
 ///
-/// **Call this only when every program that writes under these leases is of release 0.1.4 or later**, and may
+/// **Call this only when every program that writes under these leases uses release 0.1.4 or later**, and may
 /// read the key `{RESOURCE}:fence:`, which has the floors. In Redis the check is part of the writer's script,
 /// so an earlier release would take a removed mark for a new name, and accept any token.
 ///
@@ -29,15 +29,15 @@ pub async fn retire(
     resource: &ResourceName,
     marks: &Retirement,
 ) -> Result<u64, FencedError> {
-    let floors = floor_key(resource);
+    let floors_key = floor_key(resource);
     let prefix = marks.prefix.as_str();
-    let pattern = prefix_pattern(&format!("{floors}{prefix}"));
+    let pattern = prefix_pattern(&format!("{floors_key}{prefix}"));
 
     let mut cursor = INITIAL_CURSOR.to_owned();
     let mut removed: u64 = 0;
     loop {
         let mut step = redis::cmd("EVAL");
-        step.arg(include_str!("retire.lua")).arg(1).arg(&floors);
+        step.arg(include_str!("retire.lua")).arg(1).arg(&floors_key);
         step.arg(&cursor).arg(&pattern).arg(prefix).arg(marks.min_token).arg(marks.max_token);
         let answer = connection.req_packed_command(&step).await.and_then(Value::extract_error);
         let answer = answer.map_err(|error| match removed {

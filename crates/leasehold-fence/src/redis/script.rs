@@ -79,7 +79,7 @@ impl FencedScript {
         std::ptr::eq(self, one_command())
     }
 
-    /// Begins the command, up to and including its keys.
+    /// Builds an `EVALSHA` command with `mark_key` and `keys`. The caller appends the arguments.
     pub(super) fn begin(&self, mark_key: &str, keys: &[impl ToRedisArgs]) -> Cmd {
         let mut call = redis::cmd("EVALSHA");
         call.arg(&self.sha).arg(1 + keys.len()).arg(mark_key);
@@ -89,7 +89,7 @@ impl FencedScript {
         call
     }
 
-    /// Sends the command. If the server has lost the script, sends it again with the full text.
+    /// Sends the command. If the server replies `NOSCRIPT`, retries with `EVAL` and the full text.
     pub(super) async fn send(
         &self,
         connection: &mut (impl ConnectionLike + Send),

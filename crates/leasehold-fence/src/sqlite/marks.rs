@@ -1,7 +1,7 @@
 //! Fenced transactions on SQLite, which compare and raise a mark in the same file as the data.
 //!
-//! A *mark* is the highest fencing token that a resource has accepted for a lease. A *term* is the time for
-//! which one holder has the lease, under one token.
+//! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] is its key. A
+//! *term* is the time for which one holder has the lease, under one token.
 
 use super::work::{self, ENDED_MESSAGE, Outcome};
 use crate::Retirement;
@@ -12,10 +12,10 @@ use rusqlite::{
 };
 use std::error::Error;
 
-/// SQLite's error, and what to do.
+/// A SQLite error, with advice appended to its message.
 #[derive(Debug, thiserror::Error)]
 #[error("{source}{advice}")]
-struct Refused {
+struct ErrorWithAdvice {
     source: rusqlite::Error,
     advice: &'static str,
 }
@@ -26,7 +26,7 @@ struct Refused {
 /// See the [crate's documentation](crate#examples) for an example.
 ///
 /// # Errors
-/// [`FencedError`]. Everything was rolled back, even if `work` failed. Only after `Unknown` may it have been
+/// [`FencedError`]. The transaction was rolled back, unless the error is `Unknown`, in which case it may have
 /// committed.
 pub fn write<T, E, F>(
     db: &mut Connection,
@@ -179,5 +179,5 @@ fn map_sqlite_error(source: rusqlite::Error) -> FencedError {
         }
         _ => "",
     };
-    FencedError::failed(Refused { source, advice })
+    FencedError::failed(ErrorWithAdvice { source, advice })
 }

@@ -135,13 +135,14 @@ impl SlotTransaction {
         match work::run(&tx, effect).map_err(OnceError::from_setup_error)? {
             Outcome::Open(Ok(_)) => {}
             Outcome::Open(Err(error)) => return Err(OnceError::Effect(error)),
-            Outcome::Ended(work_result) => return Err(OnceError::Ended(work_result.err())),
+            Outcome::Ended(effect_result) => return Err(OnceError::Ended(effect_result.err())),
         }
         tx.commit().map_err(OnceError::Commit)?;
         Ok(Committed::new(self.id))
     }
 
-    /// Marks the slot. Returns false if an earlier transaction has marked it.
+    /// Creates the table if needed, deletes expired marks, and marks the slot. Returns `false` if an earlier
+    /// transaction has marked it.
     fn mark(&self, tx: &Transaction<'_>) -> rusqlite::Result<bool> {
         tx.execute_batch(include_str!("slot_mark.sql"))?;
         let inserted_rows = tx.execute(

@@ -5,6 +5,7 @@
 
 use rusqlite::{Error, ErrorCode, Transaction};
 
+/// The error message for [`Outcome::Ended`].
 pub(super) const ENDED_MESSAGE: &str =
     "the transaction ended during the work, by a COMMIT or ROLLBACK of the work or by an error of SQLite";
 
@@ -37,6 +38,6 @@ pub(super) fn run<T>(
 }
 
 /// Returns whether a commit that failed may have reached the file.
-pub(super) fn is_unknown(commit: &Error) -> bool {
-    matches!(commit.sqlite_error_code(), Some(ErrorCode::SystemIoFailure) | None)
+pub(super) fn is_unknown(commit_error: &Error) -> bool {
+    matches!(commit_error.sqlite_error_code(), Some(ErrorCode::SystemIoFailure) | None)
 }

@@ -18,7 +18,7 @@ pub enum TransactionError<E> {
     /// The work failed. Everything that it wrote was rolled back.
     #[error("{0}")]
     Work(E),
-    /// Another session held the lock all the time. The work was not started.
+    /// Another session held the lock for the entire wait. The work was not started.
     #[error(
         "{key} is locked by another session (waited {waited:?}); the work was not started: try again later, or wait longer"
     )]
@@ -62,7 +62,7 @@ pub enum TransactionError<E> {
 }
 
 impl<E> TransactionError<E> {
-    /// Returns whether the work may have written something. If not, it certainly has not.
+    /// Returns whether the work may have written something. `false` guarantees that it wrote nothing.
     ///
     /// The exception is work that sends `COMMIT` itself and then loses its connection: that commit cannot be
     /// noticed.
@@ -87,7 +87,7 @@ impl TransactionError<FencedError> {
 /// An error of sqlx, displayed with advice on what to do.
 #[derive(Debug, thiserror::Error)]
 #[error("{}{advice}", describe_error(.cause))]
-struct Refused {
+struct ErrorWithAdvice {
     cause: sqlx::Error,
     advice: &'static str,
 }
@@ -97,7 +97,7 @@ struct Refused {
 #[must_use]
 pub fn sql_state(error: &FencedError) -> Option<&str> {
     let FencedError::Failed(error) = error else { return None };
-    let Refused { cause, .. } = error.downcast_ref::<Refused>()?;
+    let ErrorWithAdvice { cause, .. } = error.downcast_ref::<ErrorWithAdvice>()?;
     server_error(cause).map(PgDatabaseError::code)
 }
 
@@ -109,7 +109,7 @@ pub fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> FencedError {
         Ok(error) => {
             let refusal = server_error(&error).and_then(|db| parse_fence_refusal(db.code(), db.detail()?));
             let advice = advice(code(&error).as_ref());
-            refusal.unwrap_or_else(|| FencedError::failed(Refused { cause: *error, advice }))
+            refusal.unwrap_or_else(|| FencedError::failed(ErrorWithAdvice { cause: *error, advice }))
         }
         Err(other) => crate::postgres::refused(other),
     }
@@ -118,7 +118,7 @@ pub fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> FencedError {
 /// Converts the error of the statement that retires marks, which needs a privilege of its own.
 pub(super) fn retire_refused(cause: sqlx::Error) -> FencedError {
     let advice = retire_advice(code(&cause).as_ref());
-    FencedError::failed(Refused { cause, advice })
+    FencedError::failed(ErrorWithAdvice { cause, advice })
 }
 
 /// Returns the SQLSTATE of an error that came from the server.

@@ -28,10 +28,11 @@ impl Database {
     /// `READ COMMITTED`, so `work` sees all that earlier holders committed.
     ///
     /// sqlx cannot cancel a statement, so [`TransactionLock::interrupt`] does not apply: a statement of
-    /// `work` runs to its end. The wait of a dropped future is cancelled, through one more connection.
+    /// `work` runs to its end. If this future is dropped while it waits for the lock, the wait is cancelled
+    /// from a separate connection.
     ///
     /// # Errors
-    /// [`TransactionError`]. After `Unknown`, check before you repeat the work.
+    /// [`TransactionError`]. After `Unknown`, check whether the transaction committed before you retry.
     pub async fn locked<T, E, F>(&self, lock: &TransactionLock, work: F) -> Result<T, TransactionError<E>>
     where
         F: AsyncFnOnce(&mut PgConnection) -> Result<T, E>,
@@ -43,7 +44,7 @@ impl Database {
             Err(error) => Err(error),
         };
         let result = finish(tx, work_result).await;
-        guard.give_back();
+        guard.return_to_pool();
         result
     }
 }

@@ -27,7 +27,7 @@ impl Database {
     /// Default: 90 days. A run that is repeated later than this repeats the effect.
     #[must_use]
     pub fn keep_for(mut self, keep: Duration) -> Self {
-        self.keep = keep::clamp(keep);
+        self.retention = keep::clamp(keep);
         self
     }
 
@@ -38,7 +38,7 @@ impl Database {
     /// lists the guarantees.
     ///
     /// # Errors
-    /// [`TransactionError`]. The call can be repeated after every error but `Ended`, also after `Unknown`.
+    /// [`TransactionError`]. The call can be repeated after every error but `Ended`, even after `Unknown`.
     pub async fn exactly_once<T, E, F>(
         &self,
         id: &SlotId,
@@ -69,7 +69,7 @@ impl Database {
                 *by = holder;
             }
         }
-        guard.give_back();
+        guard.return_to_pool();
         result
     }
 
@@ -77,7 +77,7 @@ impl Database {
     async fn mark(&self, tx: &mut PgConnection, id: &SlotId) -> sqlx::Result<MarkOutcome> {
         let insert = || {
             let query = statement(AssertSqlSafe(mark_sql(&self.schema)));
-            query.bind(id.schedule.as_str()).bind(id.slot.unix()).bind(self.keep.as_secs_f64())
+            query.bind(id.schedule.as_str()).bind(id.slot.unix()).bind(self.retention.as_secs_f64())
         };
         let mut result = tx.execute(insert()).await;
         if result.as_ref().err().and_then(code) == Some(SqlState::T_R_SERIALIZATION_FAILURE) {

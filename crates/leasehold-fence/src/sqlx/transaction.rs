@@ -20,14 +20,15 @@ pub(super) fn statement(sql: impl SqlSafeStr) -> Query<'static, Postgres, PgArgu
     sqlx::query(sql).persistent(false)
 }
 
-/// A connection that is closed unless it is given back. sqlx does not roll back a `BEGIN` whose future was
-/// dropped, so the pool's next user would write in a transaction that nobody commits.
+/// A connection that is closed on drop, unless [`Self::return_to_pool`] is called. sqlx does not roll back a
+/// `BEGIN` whose future was dropped, so the pool's next user would write in a transaction that nobody
+/// commits.
 pub(super) struct ConnectionGuard {
     /// Always `Some` until the guard is consumed.
     connection: Option<PoolConnection<Postgres>>,
 }
 
-/// How long a dropped call keeps its connection of the pool, if its server does not answer.
+/// How long a dropped guard waits for the running statement before it closes the connection.
 const MAX_STATEMENT_WAIT: Duration = Duration::from_secs(60);
 
 impl ConnectionGuard {
@@ -45,7 +46,7 @@ impl ConnectionGuard {
     }
 
     /// Returns the connection to the pool. Call this only after the transaction has ended.
-    pub(super) fn give_back(mut self) {
+    pub(super) fn return_to_pool(mut self) {
         self.connection = None;
     }
 }

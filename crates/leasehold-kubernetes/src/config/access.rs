@@ -20,12 +20,12 @@ const HTTPS_PORT: u16 = 443;
 /// service account.
 pub(crate) async fn load_client_config(config: &Config) -> Result<kube::Config, StoreErrorKind> {
     let is_explicit = config.kubeconfig.is_some() || config.context.is_some();
-    let may_use_pod = !is_explicit && variable("KUBERNETES_SERVICE_HOST").is_some();
-    let kubeconfig = load_kubeconfig(config, may_use_pod).or_else(refuse_kubeconfig)?;
+    let allow_in_cluster = !is_explicit && variable("KUBERNETES_SERVICE_HOST").is_some();
+    let kubeconfig = load_kubeconfig(config, allow_in_cluster).or_else(refuse_kubeconfig)?;
     let current_context = kubeconfig.current_context.as_ref().filter(|name| !name.is_empty());
     let mut client_config = match config.context.as_ref().or(current_context).cloned() {
-        None if may_use_pod => from_service_account(config)?,
-        context => from_context(config, kubeconfig, context, may_use_pod).await?,
+        None if allow_in_cluster => from_service_account(config)?,
+        context => from_context(config, kubeconfig, context, allow_in_cluster).await?,
     };
 
     client_config.connect_timeout = Some(config.limits.connect(HANDSHAKE_ROUND_TRIPS));
@@ -38,14 +38,15 @@ pub(crate) async fn load_client_config(config: &Config) -> Result<kube::Config, 
     Ok(client_config)
 }
 
-/// Merges the kubeconfig files. Missing ones are skipped, unless nothing else names a cluster.
-fn load_kubeconfig(config: &Config, may_use_pod: bool) -> Result<Kubeconfig, KubeconfigError> {
+/// Merges the kubeconfig files. Missing files are skipped if at least one exists, or if `allow_in_cluster`
+/// permits a fallback to the pod's service account.
+fn load_kubeconfig(config: &Config, allow_in_cluster: bool) -> Result<Kubeconfig, KubeconfigError> {
     let mut paths: Vec<PathBuf> = match (&config.kubeconfig, variable("KUBECONFIG")) {
         (Some(path), _) => vec![path.clone()],
         (None, Some(paths)) => env::split_paths(&paths).collect(),
         (None, None) => env::home_dir().map(|home| home.join(".kube/config")).into_iter().collect(),
     };
-    if may_use_pod || paths.iter().any(|path| path.exists()) {
+    if allow_in_cluster || paths.iter().any(|path| path.exists()) {
         paths.retain(|path| path.exists());
     }
     paths.iter().try_fold(Kubeconfig::default(), |merged, path| merged.merge(read_kubeconfig(path)?))
@@ -75,11 +76,12 @@ fn check_file_sizes(kubeconfig: &Kubeconfig, context: &Context) -> Result<(), St
         .iter()
         .filter(|entry| Some(&entry.name) == context.user.as_ref())
         .flat_map(|entry| &entry.auth_info);
-    let files = users.flat_map(|user| [&user.client_certificate, &user.client_key, &user.token_file]);
+    let ca_files = clusters.map(|cluster| &cluster.certificate_authority);
+    let user_files = users.flat_map(|user| [&user.client_certificate, &user.client_key, &user.token_file]);
 
     let is_too_large =
         |path: &&String| Path::new(path).metadata().is_ok_and(|file| file.len() > MAX_FILE_BYTES);
-    match files.chain(clusters.map(|cluster| &cluster.certificate_authority)).flatten().find(is_too_large) {
+    match user_files.chain(ca_files).flatten().find(is_too_large) {
         Some(path) => {
             refuse(format!("{path}, which the kubeconfig names, has more than {} MiB", MAX_FILE_BYTES >> 20))
         }
@@ -114,7 +116,7 @@ async fn from_context(
     config: &Config,
     kubeconfig: Kubeconfig,
     name: Option<String>,
-    may_use_pod: bool,
+    allow_in_cluster: bool,
 ) -> Result<kube::Config, StoreErrorKind> {
     let context = kubeconfig.contexts.iter().find(|context| Some(&context.name) == name.as_ref());
     let context = context.and_then(|entry| entry.context.clone()).unwrap_or_default();
@@ -135,7 +137,7 @@ async fn from_context(
 
     trim_token_file(&mut client_config.auth_info)?;
 
-    if may_use_pod {
+    if allow_in_cluster {
         if config.namespace.is_none() && context.namespace.is_none_or(|namespace| namespace.is_empty()) {
             return refuse(
                 "the context of the kubeconfig names no namespace, so it means the pod's here, and `default` elsewhere: \

@@ -42,10 +42,10 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
 
 fn take_non_empty(parameters: &mut Parameters, parameter: &str) -> Result<Option<String>, StoreErrorKind> {
     match parameters.take(parameter) {
-        Some(name) if name.is_empty() => {
+        Some(value) if value.is_empty() => {
             refuse(format!("{parameter} is empty: give it a value, or leave it out"))
         }
-        name => Ok(name),
+        value => Ok(value),
     }
 }
 
@@ -55,7 +55,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn an_address_says_where_leases_are_and_who_we_are() {
+    fn parses_namespace_and_parameters() {
         for (address, shown) in [
             ("kubernetes:", "kubernetes:"),
             ("kubernetes:my-app", "kubernetes:my-app"),
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused_with_the_reason_and_no_secret() {
+    fn rejects_invalid_addresses_without_leaking_secrets() {
         for (address, reason) in [
             ("my-app", "not the address"),
             ("kubernetes://u:canary@host", "from the kubeconfig"),

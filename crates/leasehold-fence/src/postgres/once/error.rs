@@ -15,7 +15,7 @@ pub enum OnceError<E> {
     /// The effect failed. All its writes were rolled back, together with the mark of the slot.
     #[error("{0}")]
     Effect(E),
-    /// The effect was made, but its commit failed, or the answer was lost.
+    /// The effect ran, but the commit failed or its outcome is unknown.
     #[error("{0}{advice}", advice = advice(.0))]
     Commit(#[from] CommitError),
     /// The table of the marks is missing, or this role may not use it. Nothing was written.
@@ -50,7 +50,7 @@ const fn advice(error: &CommitError) -> &'static str {
 }
 
 impl<E> OnceError<E> {
-    /// Returns whether this run may have written something. If not, it certainly has not.
+    /// Returns whether this run may have written something. `false` guarantees that it wrote nothing.
     ///
     /// The exception is work that sends `COMMIT` itself and then loses its connection: that commit cannot be
     /// noticed.

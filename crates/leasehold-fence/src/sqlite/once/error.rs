@@ -19,7 +19,8 @@ pub enum OnceError<E> {
          raise `busy_timeout`"
     )]
     Busy(#[source] Error),
-    /// The effect was made, but its commit failed.
+    /// The effect ran, but the commit failed. [`Self::is_unknown`] tells whether it may still have been
+    /// written.
     #[error("the commit failed ({0}); {outcome}; run the slot again: it takes effect only if it has not done so yet", outcome = describe_outcome(.0))]
     Commit(#[source] Error),
     /// The mark could not be written, for example because the file is read-only. Nothing was written.
@@ -31,12 +32,16 @@ pub enum OnceError<E> {
     Ended(Option<E>),
 }
 
-fn describe_outcome(commit: &Error) -> &'static str {
-    if work::is_unknown(commit) { "it is unknown whether it reached the file" } else { "nothing was written" }
+fn describe_outcome(commit_error: &Error) -> &'static str {
+    if work::is_unknown(commit_error) {
+        "it is unknown whether it reached the file"
+    } else {
+        "nothing was written"
+    }
 }
 
 impl<E> OnceError<E> {
-    /// Returns whether this run may have written something. If not, it certainly has not.
+    /// Returns whether this run may have written something. `false` guarantees that it wrote nothing.
     #[must_use]
     pub fn is_unknown(&self) -> bool {
         match self {
