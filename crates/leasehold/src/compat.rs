@@ -42,7 +42,7 @@ impl Term {
 }
 
 impl Pulse {
-    /// Lets code for 0.0.1 compile. It can never run, because `Pulse` is uninhabited.
+    /// Keeps code written for 0.0.1 compiling. It can never run, because `Pulse` is uninhabited.
     pub fn beat(self) {
         match self.0 {}
     }
@@ -50,7 +50,7 @@ impl Pulse {
 
 /// Implements [`WorkResult`] for common plain types, because in 0.0.1 the work of `hold` could return any
 /// value. A blanket implementation would overlap with the one for `Result`.
-macro_rules! plain_results {
+macro_rules! impl_work_result {
     ($($name:ident $(<$inner:ident>)?),*) => { $(
         impl$(<$inner>)? Sealed for $name$(<$inner>)? {}
 
@@ -66,5 +66,5 @@ macro_rules! plain_results {
     )* };
 }
 
-plain_results!(u8, u16, u32, u64, u128, usize, i8, i16, i32, i64, i128, isize, f32, f64);
-plain_results!(bool, String, Fence, Option<T>, Vec<T>);
+impl_work_result!(u8, u16, u32, u64, u128, usize, i8, i16, i32, i64, i128, isize, f32, f64);
+impl_work_result!(bool, String, Fence, Option<T>, Vec<T>);

@@ -237,8 +237,8 @@ mod tests {
         feature = "kubernetes-any-version"
     ))]
     #[test]
-    fn the_schemes_are_those_of_the_stores() {
-        let known = [
+    fn scheme_prefixes_cover_all_driver_schemes() {
+        let driver_schemes = [
             leasehold_redis::Config::SCHEMES,
             leasehold_postgres::Config::SCHEMES,
             leasehold_etcd::Config::SCHEMES,
@@ -247,7 +247,8 @@ mod tests {
             leasehold_bucket::Config::SCHEMES,
             leasehold_kubernetes::Config::SCHEMES,
         ];
-        for (store, schemes) in STORES[1..8].iter().zip(known) {
+        // Skip SQLite (first) and memory (last), whose schemes `open` matches literally.
+        for (store, schemes) in STORES[1..8].iter().zip(driver_schemes) {
             assert!(schemes.iter().all(|scheme| store.matches_scheme(scheme)), "{schemes:?}");
         }
     }

@@ -56,7 +56,7 @@ pub(crate) struct Shared {
     pub(crate) shutdown_trigger: OnceLock<String>,
     /// The traces of recent terms, for span links.
     pub(crate) origins: Origins,
-    /// The worst ending of a term since shutdown began, for the result of the shutdown.
+    /// The worst outcome of any term since shutdown began, for the result of the shutdown.
     pub(crate) worst_end: WorstEnd,
     /// The error message of each election that has given up. An entry is removed when the election's handle
     /// is dropped.
@@ -67,7 +67,7 @@ pub(crate) struct Shared {
     pub(crate) stop_holds: watch::Sender<Option<StopPlan>>,
     /// The task of each hold keeps a receiver, so that a shutdown can wait for all of them.
     pub(crate) running_holds: watch::Sender<()>,
-    /// Whether the user's server is still answering open requests during a shutdown. Their handlers may need
+    /// Whether the application is still serving in-flight requests during a shutdown. Their handlers may need
     /// new holds.
     pub(crate) is_draining: watch::Sender<bool>,
     /// Sends requests about leases to the store.
@@ -117,7 +117,7 @@ impl Context {
         self.shutdown_trigger.get_or_init(|| trigger.to_owned());
     }
 
-    /// Waits until the user's server is no longer draining its requests. Cancel safe.
+    /// Waits until the application has drained its in-flight requests. Cancel safe.
     pub(crate) async fn wait_until_drained(&self) {
         let _ = self.is_draining.subscribe().wait_for(|is_draining| !is_draining).await;
     }
@@ -151,7 +151,8 @@ impl ShutdownHooks {
         self.0.subscribe()
     }
 
-    /// Tells the subscribers the deadline, and waits until each has dropped its receiver.
+    /// Tells the subscribers the deadline, and waits until each has dropped its receiver. Does not enforce
+    /// the deadline.
     pub(crate) async fn run(&self, deadline: Instant) {
         self.0.send_replace(Some(deadline));
         self.0.closed().await;

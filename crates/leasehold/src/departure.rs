@@ -9,7 +9,7 @@ use crate::{stop_plan::StopPlan, support::reply::Callback};
 use leasehold_core::{ReplicaId, TraceContext};
 use std::{sync::Arc, time::Duration};
 
-/// A request to leave, with its deadlines and the possible successors.
+/// A request to give up a lease, with its deadlines and the possible successors.
 #[derive(Debug, Clone)]
 pub(crate) struct Departure {
     pub(crate) plan: StopPlan,
@@ -43,6 +43,6 @@ pub(crate) struct Inviter {
     pub(crate) invite: Callback<ReplicaId>,
     /// How long an invited replica may take to appear in the roster.
     pub(crate) timeout: Duration,
-    /// Limits the proposals to further members while an earlier one is still open.
+    /// Limits hedging: proposing the handoff to another member while an earlier proposal is unanswered.
     pub(crate) hedging: Hedging,
 }

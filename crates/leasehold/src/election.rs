@@ -157,7 +157,8 @@ pub(crate) struct ElectionState {
     preference_check: Option<PreferenceCheck>,
     /// Hands the lease over if this replica becomes unfit while it leads.
     health_check: Option<JoinSet<()>>,
-    /// Watches for the last other candidate to go, while this replica is leaving but ready to take over.
+    /// Withdraws this replica once no other candidate remains. Runs while it is leaving but ready to take
+    /// over.
     roster_check: Option<AbortOnDrop>,
     /// Updates the peers whose reachability a service checks. For a shard, the group does this.
     _ring_updates: Option<JoinSet<()>>,
@@ -165,7 +166,7 @@ pub(crate) struct ElectionState {
     leader_changes: Changes,
     /// Watches the lease while this replica rests.
     lease_watch: Option<LeaseWatch>,
-    /// Requests of other processes for reports on handoffs, queued until this replica leads.
+    /// Requests from other processes to follow the progress of handoffs, queued until this replica leads.
     early_followers: Vec<Message>,
     /// Identifies this election's subscription to messages from other replicas.
     subscription_id: u64,
@@ -448,6 +449,7 @@ impl ElectionState {
         });
     }
 
+    /// Starts a new campaign, and publishes `Position::Campaigning`.
     fn campaign(&mut self, me: &ActorRef<ElectionMsg>) {
         // Only the first campaign belongs to the trace that started the election. Later ones may begin months
         // after it.
@@ -468,8 +470,8 @@ impl ElectionState {
         self.args.position.send_replace(Position::Campaigning);
     }
 
-    /// Passes a campaign's observations to the succession. Returns whether the lease is probably reserved for
-    /// this replica.
+    /// If `msg` carries a lease record, publishes its leader, checks for flapping and passes it to the
+    /// succession. Returns whether the lease is probably reserved for this replica.
     fn observe(&mut self, msg: &CampaignMsg) -> bool {
         let (CampaignMsg::Observed(record) | CampaignMsg::Inspected(Ok(record))) = msg else { return false };
         self.publish_leader_of(record);
@@ -584,8 +586,8 @@ impl ElectionState {
         let on_started =
             Callback::new(move |()| drop(election.cast(ElectionMsg::Term(TermEvent::Started(fence)))));
         let health = self.args.health.clone();
-        let on_need = Callback::new(move |check| health.add_dependency(check));
-        let leadership = Leadership::new(on_need, warmth, takeover_trace, on_started);
+        let add_dependency = Callback::new(move |check| health.add_dependency(check));
+        let leadership = Leadership::new(add_dependency, warmth, takeover_trace, on_started);
 
         let ctx = &self.args.ctx;
         let worker = ElectedWorker::new(ctx.root.get_id());

@@ -9,7 +9,7 @@ use leasehold_core::{
 };
 use std::{error::Error, sync::Arc, time::Duration};
 
-/// A setting was refused. Nothing was sent to the store.
+/// A setting is invalid. Nothing was sent to the store.
 #[derive(Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
@@ -102,7 +102,7 @@ leasehold_core::debug_as_message!(ConfigError);
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum HoldError {
-    /// A setting was refused. Nothing was sent to the store.
+    /// A setting is invalid. Nothing was sent to the store.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The lease was not acquired, and the work was not started. If the store's answer was lost, the lease
@@ -112,7 +112,7 @@ pub enum HoldError {
     NotAcquired {
         /// The lease.
         name: LeaseName,
-        /// The reason: another replica holds the lease, the time is over, or the store failed.
+        /// The reason: another replica holds the lease, the wait timed out, or the store failed.
         defeat: Defeat,
     },
     /// The lease was lost. The work was dropped before its end if [`is_unknown`](Self::is_unknown), and
@@ -232,7 +232,7 @@ pub enum StartError {
     /// The store could not be opened.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The replica's name was refused.
+    /// The replica's name is invalid.
     #[error(transparent)]
     Name(#[from] NameError),
     /// There is no tokio runtime, or it is shutting down.
@@ -241,7 +241,7 @@ pub enum StartError {
     /// The node was stopped.
     #[error("the node has been stopped: start another one")]
     Stopped,
-    /// The operating system has refused the [thread for renewals](crate::Node::with_renewal_thread).
+    /// The operating system could not spawn the [thread for renewals](crate::Node::with_renewal_thread).
     #[error("the thread for renewals could not be started: {0}")]
     Thread(Arc<std::io::Error>),
 }

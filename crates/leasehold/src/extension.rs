@@ -67,14 +67,15 @@ pub fn interrupted(term: &Term) {
     }
 }
 
-/// Records why an elected worker ends by itself, for the span `term.end`. Only the first call has an effect.
+/// Records why an elected worker ends by itself, for the span `term.end`. `by` names the initiator. Only the
+/// first call has an effect.
 pub fn set_end_reason(term: &Term, by: &str, reason: &str) {
     if let Some(leadership) = term.work.leadership() {
         leadership.set_own_end(by, reason);
     }
 }
 
-/// Returns whether a term is that of an election, which has no foreseeable end.
+/// Returns whether the term belongs to an election, and so runs indefinitely.
 #[must_use]
 pub fn is_elected(term: &Term) -> bool {
     term.work.leadership().is_some()
@@ -119,8 +120,8 @@ pub fn set_shutdown_trigger(node: &Node, trigger: &str) {
     node.context().set_shutdown_trigger(trigger);
 }
 
-/// Shuts a node down while the user's server answers its open requests, which can still take locks. `drained`
-/// must resolve when the server has ended, or has been given up.
+/// Shuts a node down while the application drains its in-flight requests, which can still take locks.
+/// `within` is the shutdown timeout. `drained` must resolve when draining has finished or been abandoned.
 pub async fn shutdown_beside(
     node: &Node,
     within: Duration,

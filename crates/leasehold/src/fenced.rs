@@ -1,7 +1,7 @@
 //! [`Fenced`], an in-process resource that checks fencing tokens.
 //!
-//! The highest token that a resource has accepted is its *mark*. A [`Mark`] value names one, by resource and
-//! lease.
+//! The resource remembers its high-water *mark*, the highest token it has accepted. The type [`Mark`] holds
+//! no token: it is the key (resource and lease name) under which that token is stored.
 
 use crate::{context::Context, error::StartError, node::Node, observe::event::Happening};
 use leasehold_core::{Admit, Fence, FencedError, Mark, Writer, fenced::compare};
@@ -48,7 +48,7 @@ struct ActorGone;
 
 type Write<R> = Box<dyn FnOnce(Result<&mut R, FencedError>) + Send>;
 
-/// One write: its fencing token, and a function that receives the resource or the refusal.
+/// One write: its fencing token, and a function that receives the resource or the error.
 pub(crate) struct FencedMsg<R> {
     fence: Fence,
     write: Write<R>,
@@ -99,7 +99,7 @@ impl<R: Send + 'static> Actor for FencedActor<R> {
     ) -> Result<(), ActorProcessingErr> {
         match state.admit(fence).await {
             Ok(()) => write(Ok(&mut state.resource)),
-            Err(refusal) => write(Err(refusal)),
+            Err(error) => write(Err(error)),
         }
         Ok(())
     }
@@ -107,28 +107,28 @@ impl<R: Send + 'static> Actor for FencedActor<R> {
 
 impl<R> FencedState<R> {
     /// Accepts and remembers a fencing token, unless a higher one was accepted before.
-    async fn admit(&mut self, presented: Fence) -> Result<(), FencedError> {
-        if let Err(refusal) = compare(self.highest, presented) {
-            if let FencedError::Stale(stale) = refusal {
+    async fn admit(&mut self, fence: Fence) -> Result<(), FencedError> {
+        if let Err(error) = compare(self.highest, fence) {
+            if let FencedError::Stale(stale) = error {
                 let Mark { resource, lease } = &self.mark;
-                let origin = self.ctx.origins.of(lease, presented);
+                let origin = self.ctx.origins.of(lease, fence);
                 self.ctx.traces.record_refused_write(lease, resource, &stale, &origin);
                 let resource = resource.as_str().into();
-                self.ctx.events.emit(lease, Some(presented), Happening::StaleRefused { resource, stale });
+                self.ctx.events.emit(lease, Some(fence), Happening::StaleRefused { resource, stale });
             }
-            return Err(refusal);
+            return Err(error);
         }
 
-        if self.storage == MarkStorage::Durable && self.highest != Some(presented) {
-            self.raise_stored_mark(presented).await?;
+        if self.storage == MarkStorage::Durable && self.highest != Some(fence) {
+            self.raise_stored_mark(fence).await?;
         }
-        self.highest = Some(presented);
+        self.highest = Some(fence);
         Ok(())
     }
 
     /// Raises the mark in the store: once per term, because the actor remembers it afterwards.
-    async fn raise_stored_mark(&mut self, presented: Fence) -> Result<(), FencedError> {
-        match self.ctx.store.admit(&self.mark, presented).await {
+    async fn raise_stored_mark(&mut self, fence: Fence) -> Result<(), FencedError> {
+        match self.ctx.store.admit(&self.mark, fence).await {
             Admit::Accepted => Ok(()),
             Admit::Stale(stale) => {
                 self.highest = Some(stale.highest);
@@ -170,7 +170,7 @@ impl<R: Send + 'static> Fenced<R> {
 
 impl Node {
     /// Wraps `resource` in an actor that checks the fencing tokens of `lease`, and lives as long as the node.
-    /// See [`Fenced`] for an example.
+    /// `name` identifies the resource in events and traces. See [`Fenced`] for an example.
     ///
     /// # Errors
     /// [`StartError`] for an invalid name, or if the node was stopped.

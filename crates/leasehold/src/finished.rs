@@ -12,11 +12,11 @@ pub struct Finished<T> {
     pub output: T,
     /// The fencing token under which the work ran.
     pub fence: Fence,
-    /// Set if the lease was lost before the work returned. Then another replica may have held the lease
-    /// during the last steps of the work. If these steps wrote to a resource that does not check fencing
-    /// tokens, look for conflicting writes.
+    /// Set if the lease was lost before the work returned. In that case, another replica may have held the
+    /// lease during the last steps of the work. If these steps wrote to a resource that does not check
+    /// fencing tokens, look for conflicting writes.
     pub lost: Option<LostCause>,
-    /// Whether an actor that is linked below those of the work was killed while it was still stopping or
+    /// Whether a linked descendant of the work's actors was killed while it was still stopping or
     /// draining. Such actors get up to one ttl to finish after the work has returned.
     pub interrupted: bool,
     /// The store's answer to the release, if a release was sent. Unless it is `Released`, the next holder may

@@ -21,13 +21,13 @@ pub struct Handover {
     pub took: Duration,
     /// How long no replica led, if another replica leads now. Measured from the end of the old worker until
     /// the old leader hears that the new worker has started, which for a service is when it admits calls.
-    /// `None` if that worker was still starting when the handoff's time was over.
+    /// `None` if that worker was still starting at the handoff's deadline.
     pub gap: Option<Duration>,
 }
 
 impl Handover {
-    /// Whether the successor holds the lease, but its worker was still starting when the handoff's time was
-    /// over. That start may yet fail.
+    /// Whether the successor holds the lease, but its worker was still starting at the handoff's deadline.
+    /// That start may yet fail.
     #[must_use]
     pub const fn is_start_unconfirmed(&self) -> bool {
         matches!(self.ending, Ending::Done { .. }) && self.gap.is_none()
@@ -52,7 +52,7 @@ pub enum HandOffError {
         /// The reason.
         why: Refusal,
     },
-    /// The election ended before the handoff. The record in the store says who holds the lease.
+    /// The election ended before the handoff completed. The record in the store says who holds the lease.
     #[error("the election for {name} ended before the handoff did: check which replica leads now")]
     Stopped {
         /// The lease.

@@ -27,11 +27,11 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 
-/// The time for the handoff of an unfit leader.
+/// The minimum timeout for an unfit leader's handoff.
 const HANDOFF_TIMEOUT: Duration = Duration::from_secs(30);
 /// On a slow store, the handoff may instead take this many times the store's latency. Half of that time is
 /// for finding a successor, which takes twelve requests to the store.
-const HANDOFF_REQUESTS: u32 = 32;
+const HANDOFF_LATENCY_FACTOR: u32 = 32;
 /// How much later other replicas may notice the beginning or the end of a fault that all share.
 const SHARED_FAULT_DELAY: Duration = Duration::from_secs(3);
 /// The range of the back-off between handoffs that find no successor.
@@ -80,13 +80,13 @@ impl Default for Health {
 }
 
 impl Health {
-    /// Creates the health of a service. `own` reports why others cannot call this replica. `reach` tries
-    /// another replica's address, and must apply a timeout itself.
+    /// Creates the health of a service. `reachability` reports why others cannot call this replica. `dial`
+    /// tries another replica's address, and must apply a timeout itself.
     pub fn new(
-        own: watch::Receiver<Option<Unfit>>,
-        reach: impl Fn(&ReplicaId) -> BoxFuture<'static, Result<(), Arc<str>>> + Send + Sync + 'static,
+        reachability: watch::Receiver<Option<Unfit>>,
+        dial: impl Fn(&ReplicaId) -> BoxFuture<'static, Result<(), Arc<str>>> + Send + Sync + 'static,
     ) -> Self {
-        let network = Network { reachability: own, dial: Arc::new(reach), witnesses: None };
+        let network = Network { reachability, dial: Arc::new(dial), witnesses: None };
         Self::from_parts(Some(network), Vec::new(), Arc::new(Semaphore::new(MAX_HANDOFFS)))
     }
 
@@ -97,7 +97,7 @@ impl Health {
     }
 
     /// Returns a copy of the network checks, for replicas that check each other's reachability through
-    /// `witnesses`.
+    /// `witnesses`. Dependency checks are not copied.
     #[must_use]
     pub fn witnessed_by(&self, witnesses: Witnesses) -> Self {
         let network = self.0.network.clone().map(|network| Network { witnesses: Some(witnesses), ..network });
@@ -286,7 +286,7 @@ async fn wait_for_handoff(
 fn handoff_request(reason: Arc<str>, latency: Duration) -> Ask {
     Ask {
         to: To::Anyone,
-        within: HANDOFF_TIMEOUT.max(latency * HANDOFF_REQUESTS),
+        within: HANDOFF_TIMEOUT.max(latency * HANDOFF_LATENCY_FACTOR),
         otherwise: Otherwise::LeadOn,
         stay: Duration::ZERO,
         by: "its health check".into(),

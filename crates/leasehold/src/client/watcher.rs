@@ -52,6 +52,7 @@ pub(crate) enum WatcherMsg {
     },
     /// The watch of the held leases has reported a record.
     ObservedHeld(LeaseRecord),
+    /// Close all watches.
     Close {
         done: Reply<()>,
     },
@@ -89,6 +90,7 @@ impl Drop for LeaseWatch {
 
 pub(crate) struct Watcher;
 
+/// The state of the [`Watcher`].
 pub(crate) struct Subscriptions {
     store: StoreHandle,
     by_lease: HashMap<LeaseName, Subscription>,
@@ -217,14 +219,14 @@ fn listen(
     store: &StoreHandle,
     scope: Scope,
     me: ActorRef<WatcherMsg>,
-    message: impl Fn(LeaseRecord) -> WatcherMsg + Send + 'static,
+    to_message: impl Fn(LeaseRecord) -> WatcherMsg + Send + 'static,
 ) -> AbortOnDrop {
     let mut events = store.subscribe(scope.clone());
     let incidents = store.incidents().clone();
     let task = spawn(async move {
         loop {
             match events.next().await {
-                WatchEvent::State(record) => drop(me.cast(message(record))),
+                WatchEvent::State(record) => drop(me.cast(to_message(record))),
                 WatchEvent::Trouble(error) => telemetry::watch_failed(&incidents, &scope, &error),
             }
         }

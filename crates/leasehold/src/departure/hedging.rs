@@ -57,7 +57,7 @@ impl Member {
         self.slowest_warm_up.is_some()
     }
 
-    /// Returns whether any proposal holds a guard. One reference is that of `self`.
+    /// Returns whether any proposal holds a guard. `self` accounts for one reference.
     fn is_busy(&self) -> bool {
         Arc::strong_count(&self.first_choices) > 1
     }
@@ -94,7 +94,7 @@ impl Hedging {
         lock(&self.members).get(member).is_some_and(Member::is_busy)
     }
 
-    /// Records that `member` was ready to take over `warm_up_time` after a proposal.
+    /// Records that `member` became ready to take over. `warm_up_time` is measured from the proposal.
     pub(crate) fn on_ready(&self, member: &ReplicaId, warm_up_time: Duration) {
         let mut members = lock(&self.members);
         let observed = members.entry(member.clone()).or_default();
@@ -148,7 +148,7 @@ impl Hedging {
     }
 
     /// Takes the permit to hedge without evidence. Returns `None` if another shard has it, if a hedge has
-    /// already won, or if the group keeps warm.
+    /// already won, or if the group uses `keep_warm`.
     pub(crate) fn try_guess(&self) -> Option<OwnedSemaphorePermit> {
         if self.has_hedge_won.load(Relaxed) || self.late_after.is_some() {
             return None;

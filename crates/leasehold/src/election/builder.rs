@@ -24,7 +24,7 @@ use ractor::{Actor, ActorCell, ActorRef};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
 
-/// An election before its start. Created by [`Node::election`].
+/// A builder for an [`Election`]. Created by [`Node::election`].
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -74,7 +74,7 @@ struct ShardGroup {
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ElectError {
-    /// A setting was refused.
+    /// A setting is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The node has ended, and cannot start an election.
@@ -105,8 +105,8 @@ impl ElectionBuilder {
 
     /// Lets this replica hand leadership over to a candidate of higher [`priority`](Self::priority) while it
     /// leads. The [`Preference`] has the rules that keep leadership from flapping. While leading, the replica
-    /// reads the list of candidates every second to every minute. Default: off, and a priority only decides
-    /// who leads next.
+    /// reads the list of candidates at an interval of between one second and one minute. Default: off, and a
+    /// priority only decides who leads next.
     pub fn prefer(mut self, preference: Preference) -> Self {
         self.preference = Some(preference);
         self
@@ -363,7 +363,8 @@ impl ElectionBuilder {
         self.start(Arc::new(factory))
     }
 
-    /// Boxes the start, so that the actors are compiled once and not in every crate that awaits it.
+    /// Boxes the future of `spawn_election`, so that the actors are compiled once and not in every crate that
+    /// awaits it.
     #[inline(never)]
     fn start(self, factory: Arc<dyn WorkerFactory>) -> BoxFuture<'static, Result<Election, ElectError>> {
         Box::pin(self.spawn_election(factory))

@@ -70,7 +70,7 @@ pub(super) struct Fitness {
 pub(super) struct Candidate {
     acquisition: Acquisition,
     /// Sends a message through the election's mailbox to [`Self::on`].
-    me: Callback<CampaignMsg>,
+    mailbox: Callback<CampaignMsg>,
     priority: i32,
     fitness: Fitness,
     /// The group's limit on concurrent acquire requests. Set only for a shard.
@@ -95,7 +95,7 @@ impl Candidate {
     /// takes it.
     pub(super) fn begin(
         ctx: Context,
-        me: Callback<CampaignMsg>,
+        mailbox: Callback<CampaignMsg>,
         options: AcquireOptions,
         priority: i32,
         fitness: Fitness,
@@ -104,14 +104,14 @@ impl Candidate {
         let (acquisition, actions) = Acquisition::begin(ctx, options, AttemptId::random());
         let mut candidate = Self {
             acquisition,
-            me: me.clone(),
+            mailbox: mailbox.clone(),
             priority,
             fitness,
             pacer,
             is_new_attempt: false,
             lease_watch: None,
             rank: Rank::default(),
-            alarm: Alarm::calling(move || me.call(CampaignMsg::Wake)),
+            alarm: Alarm::calling(move || mailbox.call(CampaignMsg::Wake)),
             delayed_request: None,
         };
         let _ = candidate.perform(actions);
@@ -240,12 +240,13 @@ impl Candidate {
     fn request(&mut self, is_new_attempt: bool, floor: Option<Fence>) {
         self.is_new_attempt = is_new_attempt;
         // The answer is never `None` with `AcquireMode::Plain`, so `Wake` is only a harmless fallback.
-        let done = self.me.reply(|answer: Option<_>| answer.map_or(CampaignMsg::Wake, CampaignMsg::Answered));
+        let done =
+            self.mailbox.reply(|answer: Option<_>| answer.map_or(CampaignMsg::Wake, CampaignMsg::Answered));
         let request = self.acquisition.request(is_new_attempt, floor, AcquireMode::Plain, done);
 
         let is_unfit = self.is_unfit();
-        let gives_head_start = is_new_attempt && (is_unfit || self.may_have_warmer_rival());
-        if gives_head_start {
+        let should_delay = is_new_attempt && (is_unfit || self.may_have_warmer_rival());
+        if should_delay {
             let alarm = self.head_start_alarm(is_unfit);
             self.delayed_request = Some(Box::new(DelayedRequest { request, _alarm: alarm }));
         } else {
@@ -257,8 +258,8 @@ impl Candidate {
     /// candidate may be warm, in which case it follows the rules of [`HeadStart`].
     fn head_start_alarm(&self, is_unfit: bool) -> Alarm {
         let Acquisition { ctx, options, .. } = &self.acquisition;
-        let me = self.me.clone();
-        let mut alarm = Alarm::calling(move || me.call(CampaignMsg::HeadStartOver));
+        let mailbox = self.mailbox.clone();
+        let mut alarm = Alarm::calling(move || mailbox.call(CampaignMsg::HeadStartOver));
         let length = MIN_HEAD_START.max(ctx.stride() * HEAD_START_STRIDES);
 
         let keeps_warm = self.fitness.is_warm.is_some();
@@ -290,7 +291,7 @@ impl Candidate {
     }
 
     /// Returns whether this replica should let others go first. A replica that has just joined its peers
-    /// counts as unfit until one of them has reached it.
+    /// counts as unfit until one of them has reached it, for at most [`NEW_FOR`].
     fn is_unfit(&self) -> bool {
         let Acquisition { ctx, options, .. } = &self.acquisition;
         let health = &self.fitness.health;
@@ -325,7 +326,7 @@ impl Candidate {
     fn read_record(&self) {
         let Acquisition { ctx, options, .. } = &self.acquisition;
         let within = READ_WITHIN.min(options.timing.ttl().max(MIN_READ_TIMEOUT));
-        let done = self.me.reply(CampaignMsg::Inspected);
+        let done = self.mailbox.reply(CampaignMsg::Inspected);
         let _ = ctx.store_client.cast(StoreClientMsg::Inspect { name: options.name.clone(), within, done });
     }
 
@@ -338,8 +339,8 @@ impl Candidate {
             id: *id,
             priority: self.priority,
         };
-        let me = self.me.clone();
-        let on_rank = Callback::new(move |rank| me.call(CampaignMsg::Ranked(rank)));
+        let mailbox = self.mailbox.clone();
+        let on_rank = Callback::new(move |rank| mailbox.call(CampaignMsg::Ranked(rank)));
         let announced = if self.is_shard() {
             AfterAnnounce::RankUntilFirst(on_rank)
         } else {
@@ -348,13 +349,13 @@ impl Candidate {
         let ttl = options.timing.ttl();
         let _ =
             ctx.messenger.cast(MessengerMsg::Enlist { candidacy, ttl, life: EntryLife::FourTtls, announced });
-        let me = self.me.clone();
-        let observe = move |record| me.call(CampaignMsg::Observed(record));
+        let mailbox = self.mailbox.clone();
+        let observe = move |record| mailbox.call(CampaignMsg::Observed(record));
         self.lease_watch = Some(LeaseWatch::begin(&ctx.watcher, &options.name, observe));
     }
 }
 
-/// The head start that a cold candidate gives to warm ones.
+/// The head start that a cold or unfit candidate gives to warm ones.
 ///
 /// It counts from when the store shows the lease as vacant. Otherwise it would elapse during an outage, and
 /// the former holder, whose state ended with its term, would race its warm standby.

@@ -11,8 +11,8 @@ use leasehold_core::WorkEnd;
 use std::{fmt, ops::Deref, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
 
-/// How often `guard` rechecks a term that it cannot use. A renewal that races with the end of trust can
-/// restore the trust without any event.
+/// How often `guard` rechecks a term that it cannot use. A renewal that races with the lease's local deadline
+/// can make the term usable again without any notification.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A running election without a worker, for code that runs on all replicas and asks before each round whether
@@ -158,8 +158,8 @@ impl LeaderElector {
         self.election.standings()
     }
 
-    /// Ends the election like [`Election::stop`]. Open guards get the time that a worker would have to
-    /// finish.
+    /// Ends the election like [`Election::stop`]. Outstanding guards take the place of the worker: they must
+    /// be dropped before `within` elapses.
     pub async fn stop(self, within: Duration) -> Stopped {
         self.election.stop(within).await
     }
@@ -229,7 +229,7 @@ async fn offer_guards(offer: Offer, term: Term) {
     // withdrawn and the last guard is dropped.
     let guards_tx = watch::Sender::new(());
     loop {
-        let change = term.work.quiesce.next_change();
+        let quiesce_changed = term.work.quiesce.next_change();
         if term.is_quiescing() {
             offer.withdraw();
         } else {
@@ -243,7 +243,7 @@ async fn offer_guards(offer: Offer, term: Term) {
         }
         tokio::select! {
             biased;
-            () = change => {}
+            () = quiesce_changed => {}
             () = guards_tx.closed() => return,
         }
     }

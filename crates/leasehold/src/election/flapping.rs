@@ -66,15 +66,15 @@ impl Changes {
 mod tests {
     use super::*;
 
-    /// Returns what a candidate reports after it has seen these terms, at intervals of `every`.
-    fn findings(terms: &[(u64, EndReason)], every: Duration) -> Vec<Flapping> {
+    /// Returns what a candidate reports after it has seen these terms, `interval` apart.
+    fn flapping_reports(terms: &[(u64, EndReason)], interval: Duration) -> Vec<Flapping> {
         let mut changes = Changes::default();
         let mut now = Moment::ORIGIN;
-        let see = |(fence, reason): &(u64, EndReason)| {
-            now = now.after(every);
+        let observe = |(fence, reason): &(u64, EndReason)| {
+            now = now.after(interval);
             changes.record(now, Fence::new(*fence).ok()?, *reason)
         };
-        terms.iter().filter_map(see).collect()
+        terms.iter().filter_map(observe).collect()
     }
 
     #[test]
@@ -83,13 +83,13 @@ mod tests {
             .map(|fence| (fence, if fence == 3 { EndReason::Released } else { EndReason::Expired }))
             .collect();
         let flapping = Flapping { changes: 5, within: Duration::from_mins(4), cause: EndReason::Expired };
-        assert_eq!(findings(&terms, Duration::from_mins(1)), [flapping]);
+        assert_eq!(flapping_reports(&terms, Duration::from_mins(1)), [flapping]);
     }
 
     #[test]
-    fn one_term_seen_often_and_changes_that_are_far_apart_are_no_flapping() {
-        assert_eq!(findings(&[(4, EndReason::Expired); 50], Duration::from_secs(1)), []);
+    fn ignores_repeated_terms_and_infrequent_changes() {
+        assert_eq!(flapping_reports(&[(4, EndReason::Expired); 50], Duration::from_secs(1)), []);
         let terms: Vec<_> = (1..=50).map(|fence| (fence, EndReason::Released)).collect();
-        assert_eq!(findings(&terms, Duration::from_mins(3)), []);
+        assert_eq!(flapping_reports(&terms, Duration::from_mins(3)), []);
     }
 }

@@ -28,11 +28,11 @@ use tokio::{
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub enum Position {
-    /// The replica wants to lead, and does not yet.
+    /// The replica is trying to acquire the lease.
     Campaigning,
     /// The replica leads, under this fencing token.
     Leading(Fence),
-    /// The term under this fencing token is over, but its worker has not ended yet. The worker may block its
+    /// The term under this fencing token is over, but its worker has not ended yet. It may be blocking its
     /// thread.
     Ending(Fence),
     /// The replica pauses before it campaigns again.
@@ -174,8 +174,8 @@ impl Election {
         self.observations.position.clone()
     }
 
-    /// The standings of all terms of this election, in order. Every `Lost` is in the stream. The stream has a
-    /// single consumer.
+    /// The standings (changes in the lease's status) of all terms of this election, in order. Every `Lost` is
+    /// in the stream. The stream has a single consumer.
     pub const fn standings(&mut self) -> &mut Standings {
         &mut self.observations.standings
     }
@@ -185,12 +185,14 @@ impl Election {
     /// once if another replica leads already.
     ///
     /// At most half of `within` is used to find a successor. The worker has the rest to finish, and is then
-    /// dropped. The lease is released after the worker has ended.
+    /// dropped. The lease is released after the worker has ended. `reason` is a human-readable explanation
+    /// for events and spans.
     pub fn step_down(&self, within: Duration, reason: &str) {
         let _ = self.actor.cast(ElectionMsg::StepDown(self.new_departure(within, reason)));
     }
 
-    /// Hands leadership over to another candidate, together with the note that the worker leaves.
+    /// Hands leadership over to another candidate, together with the note that the worker leaves. `to`
+    /// selects the successor, and `reason` is a human-readable explanation for events and spans.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

@@ -37,7 +37,7 @@ const PREFERRED_HANDOFF_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a service reads the roster to update its ring of peers.
 const RING_UPDATE_INTERVAL: Duration = Duration::from_secs(4);
 /// On a store that is slow to report changes, the interval is this many times the store's `wake_up` delay.
-const RING_UPDATE_WAKE_UPS: u32 = 4;
+const RING_UPDATE_LATENCY_FACTOR: u32 = 4;
 
 /// The search for a preferred candidate, during one term.
 pub(super) struct PreferenceCheck {
@@ -70,7 +70,7 @@ impl ElectionState {
                 request::decode(&message).map(|request| self.on_remote_request(&message, request))
             }
             follow::FOLLOW => follow::decode(&message).map(|()| self.on_follow_request(&message)),
-            _ => return self.decode_handoff_message(message),
+            _ => return self.on_encoded_handoff_message(message),
         };
         if let Err(why) = result {
             telemetry::message_unreadable(&message, &why);
@@ -79,7 +79,7 @@ impl ElectionState {
     }
 
     /// Decodes and handles a message between a leader and a candidate.
-    fn decode_handoff_message(&mut self, message: Message) -> ShouldAcquire {
+    fn on_encoded_handoff_message(&mut self, message: Message) -> ShouldAcquire {
         match wire::decode(&message) {
             Ok(handoff_message) => self.on_handoff_message(message.from, handoff_message),
             Err(Unreadable::NotOurs) => {
@@ -243,7 +243,8 @@ pub(super) fn spawn_ring_updates(args: &ElectionArgs) -> Option<JoinSet<()>> {
                     roster.iter().filter(|entry| !entry.is_hint()).map(|candidate| &candidate.replica);
                 ring.set(&ctx.replica, replicas.chain(leader.as_ref().map(|leader| &leader.replica)));
             }
-            sleep(RING_UPDATE_INTERVAL.max(ctx.store.capabilities().wake_up * RING_UPDATE_WAKE_UPS)).await;
+            sleep(RING_UPDATE_INTERVAL.max(ctx.store.capabilities().wake_up * RING_UPDATE_LATENCY_FACTOR))
+                .await;
         }
     });
     Some(task)
@@ -261,7 +262,7 @@ fn progress_report(request_id: Option<HandoffId>, progress: Progress) -> News {
             let is_unconfirmed = handover.is_start_unconfirmed();
             let Handover { id, ending, took, gap } = handover;
             let mut news = News::of(request_id.unwrap_or(id), &Step::Ended(ending), took, gap);
-            // An unconfirmed start is sent as `done` with a reason, because earlier releases would not
+            // An unconfirmed start is sent as `done` with a reason, because older versions would not
             // recognize a new final step.
             if is_unconfirmed {
                 news.why = Some("its worker was still starting when the time was over".into());

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 /// The leader of an election.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leader {
-    /// The replica: this one, or another.
+    /// The id of the leading replica, which may be the local one.
     pub replica: ReplicaId,
     /// The fencing token of its term.
     pub fence: Fence,
@@ -23,8 +23,8 @@ impl Leader {
 
 impl Node {
     /// Follows the holder of the lease `name` without campaigning for it. The value is `None` while the lease
-    /// is vacant, and until the store has answered. During an outage of the store it stays as it was. A slow
-    /// reader sees only the latest. The channel closes when the node ends.
+    /// is vacant, and until the store has answered. During an outage of the store it keeps its last value. A
+    /// slow reader sees only the latest value. The channel closes when the node ends.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

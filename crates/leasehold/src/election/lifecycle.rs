@@ -112,7 +112,7 @@ mod tests {
     use std::time::Duration;
 
     const SECOND: Duration = Duration::from_secs(1);
-    const ALL: [Involvement; 4] =
+    const INVOLVEMENTS: [Involvement; 4] =
         [Involvement::None, Involvement::WarmingUp, Involvement::Ready, Involvement::Leading];
 
     fn departure(now: Instant, seconds: u32, successors: Successors) -> Box<Departure> {
@@ -126,7 +126,7 @@ mod tests {
         lifecycle
     }
 
-    fn nobody() -> Successors {
+    fn no_successors() -> Successors {
         Successors::Named(
             Vec::new(),
             Inviter { invite: Callback::new(drop), timeout: SECOND, hedging: Hedging::default() },
@@ -136,24 +136,29 @@ mod tests {
     #[test]
     fn only_a_leader_or_a_ready_successor_outlasts_the_request_to_leave() {
         let now = Instant::now();
-        let next = |at| ALL.map(|involvement| leaving(now, Successors::Candidates).advance(involvement, at));
-        let half = now + 5 * SECOND;
-        assert_eq!(next(now), [Next::Stop, Next::Stop, Next::WakeAt(half), Next::Continue]);
-        assert_eq!(next(half), [Next::Stop, Next::Stop, Next::Stop, Next::Continue]);
-        assert_eq!(ALL.map(|involvement| Lifecycle::Running.advance(involvement, now)), [Next::Continue; 4]);
+        let next = |at| {
+            INVOLVEMENTS.map(|involvement| leaving(now, Successors::Candidates).advance(involvement, at))
+        };
+        let search_deadline = now + 5 * SECOND;
+        assert_eq!(next(now), [Next::Stop, Next::Stop, Next::WakeAt(search_deadline), Next::Continue]);
+        assert_eq!(next(search_deadline), [Next::Stop, Next::Stop, Next::Stop, Next::Continue]);
+        assert_eq!(
+            INVOLVEMENTS.map(|involvement| Lifecycle::Running.advance(involvement, now)),
+            [Next::Continue; 4]
+        );
     }
 
     #[test]
     fn a_ready_successor_does_not_wait_if_nobody_could_follow_it() {
         let now = Instant::now();
-        assert_eq!(leaving(now, nobody()).advance(Involvement::Ready, now), Next::Stop);
+        assert_eq!(leaving(now, no_successors()).advance(Involvement::Ready, now), Next::Stop);
     }
 
     #[test]
-    fn later_requests_shorten_the_times_and_name_the_successors() {
+    fn leave_requests_merge_deadlines_and_successors() {
         let now = Instant::now();
         let mut lifecycle = leaving(now, Successors::Undecided);
-        lifecycle.leave(departure(now, 4, nobody()));
+        lifecycle.leave(departure(now, 4, no_successors()));
         lifecycle.leave(departure(now, 60, Successors::Undecided));
         let merged = lifecycle.departure().unwrap();
         assert_eq!(merged.plan, StopPlan::new(now, 4 * SECOND));
@@ -174,9 +179,9 @@ mod tests {
     }
 
     #[test]
-    fn a_withdrawal_spares_a_replica_that_has_come_far_enough() {
+    fn withdraw_stops_only_below_involvement_threshold() {
         let stops = |unless| {
-            ALL.map(|involvement| {
+            INVOLVEMENTS.map(|involvement| {
                 let mut lifecycle = Lifecycle::Running;
                 lifecycle.withdraw(involvement, unless);
                 lifecycle.advance(involvement, Instant::now()) == Next::Stop

@@ -1,4 +1,4 @@
-//! Limits how many requests for leases the elections of a group have in flight.
+//! Limits how many acquire requests the elections of a group have in flight.
 //!
 //! If a group requests all its shards at once, the store answers renewals too late. The lost shards are then
 //! requested again, and the store never recovers. So the limit is a congestion window: it grows with each
@@ -55,7 +55,7 @@ impl Pacer {
         Self { state: Arc::new(Mutex::new(state)) }
     }
 
-    /// Queues the request, and sends it when the window has room.
+    /// Queues the request, and sends it when the window has room. Resets the window if nothing is in flight.
     pub(super) fn send(&self, candidate: AttemptId, request: StoreClientMsg) {
         let mut state = lock(&self.state);
         if state.in_flight.is_empty() {
@@ -92,10 +92,10 @@ impl Pacer {
     /// sent.
     pub(super) fn cancel(&self, candidate: AttemptId) -> bool {
         let mut state = lock(&self.state);
-        let is_unsent = state.queued_requests.remove(&candidate).is_some();
+        let was_queued = state.queued_requests.remove(&candidate).is_some();
         state.in_flight.remove(&candidate);
         state.fill_window();
-        is_unsent
+        was_queued
     }
 }
 

@@ -33,7 +33,7 @@ use ractor::ActorRef;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
-/// How often a successor that leaves checks that another candidate could follow it.
+/// How often a successor that is shutting down checks that another candidate remains to take over from it.
 const ROSTER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]
@@ -50,7 +50,7 @@ pub(crate) enum SuccessionMsg {
 /// The leader that last asked this replica to take over.
 struct Proposer {
     replica: ReplicaId,
-    asked_at: Moment,
+    proposed_at: Moment,
 }
 
 /// The state of one election as a possible successor. It outlives individual handoffs.
@@ -147,7 +147,7 @@ impl Succession {
         let is_new_proposal = matches!(message.kind, MessageKind::Propose { .. })
             && self.machine.handoff() != Some(message.handoff);
         if is_new_proposal {
-            self.proposer = Some(Proposer { replica: from.clone(), asked_at: self.ctx.now() });
+            self.proposer = Some(Proposer { replica: from.clone(), proposed_at: self.ctx.now() });
         }
         self.step(Event::Message { from, message })
     }
@@ -227,7 +227,8 @@ impl Succession {
         std::mem::take(&mut self.stay)
     }
 
-    /// Records that this replica's worker has started under this fencing token.
+    /// Records that this replica's worker has started under this fencing token. The state machine gets
+    /// `Granted` only now, because that event confirms the takeover to the old leader.
     pub(super) fn on_started(&mut self, fence: Fence) {
         self.step(Event::Granted(fence));
         if let Some(start_span) = self.start_span.take() {
@@ -347,7 +348,7 @@ impl Succession {
     /// Emits an event for a step of the handoff. `step` is given the leader that proposed it.
     fn emit(&self, id: HandoffId, step: impl FnOnce(ReplicaId) -> Step) {
         let Some(proposer) = &self.proposer else { return };
-        let elapsed = self.ctx.now().since(proposer.asked_at);
+        let elapsed = self.ctx.now().since(proposer.proposed_at);
         let event = Happening::Handoff { id, step: step(proposer.replica.clone()), elapsed, gap: None };
         self.ctx.events.emit(&self.name, None, event);
     }

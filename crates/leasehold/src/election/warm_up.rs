@@ -87,9 +87,9 @@ impl WarmUpObserver {
 
     /// Returns the age from which a cancelled warm-up counts as overdue.
     ///
-    /// A cancellation alone proves nothing: another member may have been quicker, or a shutdown short. A
-    /// rebalancing move gives a warm-up half of `move_within`, and the warm-up is overdue once it has used
-    /// 80% of that half.
+    /// A cancellation alone proves nothing: another member may have been quicker, or a shutdown may have had
+    /// a short timeout. A rebalancing move gives a warm-up half of `move_within`, and the warm-up is overdue
+    /// once it has used 80% of that half.
     pub(crate) fn overdue_after(move_within: Duration) -> Duration {
         move_within / 5 * 2
     }
@@ -139,14 +139,15 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_cancelled_warm_up_counts_only_if_it_was_overdue() {
-        let (sender, steps) = mpsc::channel();
-        let report = Callback::new(move |step| sender.send(step).unwrap());
+        let (sender, reports) = mpsc::channel();
+        let report = Callback::new(move |progress| sender.send(progress).unwrap());
         let observer = WarmUpObserver::new(Duration::from_secs(30), report);
+        // The threshold is 40% of 30 s, or 12 s.
         for (seconds, failures) in [(11, 0), (14, 1)] {
             let observation = observer.begin();
             tokio::time::advance(Duration::from_secs(seconds)).await;
             drop(observation);
-            assert_eq!(steps.try_iter().filter(|step| step.error().is_some()).count(), failures);
+            assert_eq!(reports.try_iter().filter(|progress| progress.error().is_some()).count(), failures);
         }
     }
 }

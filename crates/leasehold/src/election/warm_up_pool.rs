@@ -17,7 +17,7 @@ const MAX_CONCURRENT: usize = 4;
 /// A warm-up is never considered hung before it has run this long.
 const MIN_HANG_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many durations are kept. The history is short, so that one warm-up that was delayed by an outage does
-/// not count forever.
+/// not inflate the timeouts forever.
 const HISTORY_LEN: usize = 8;
 
 #[derive(Debug, Clone)]
@@ -29,7 +29,8 @@ pub(crate) struct WarmUpPool {
 }
 
 impl WarmUpPool {
-    /// Creates a pool. `expected_duration` is how long the user's settings allow a warm-up to take.
+    /// Creates a pool. `expected_duration` is how long the user's settings allow a warm-up to take, and is a
+    /// lower bound for the hang timeout.
     pub(crate) fn new(expected_duration: Duration) -> Self {
         Self {
             permits: Arc::new(Semaphore::new(MAX_CONCURRENT)),

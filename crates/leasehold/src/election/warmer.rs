@@ -1,4 +1,4 @@
-//! Runs the warm-ups of one election, and keeps their value for its next term.
+//! Runs the warm-ups of one election, and keeps their result for its next term.
 //!
 //! ```text
 //!        ┌────────────── a proposal ─────────────┐
@@ -46,16 +46,17 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// reached, so that a slow warm-up eventually succeeds.
 const INITIAL_TIME_LIMIT: Duration = Duration::from_mins(10);
 
-/// What a candidate with `keep_warm` does outside of handoffs. A *copy* is the result of a warm-up.
+/// What a candidate with `keep_warm` does outside of handoffs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StandbyMode {
-    /// The candidate is not the standby. It starts no warm-up, but keeps an existing copy.
+    /// The candidate is not the standby. It starts no warm-up, but keeps an existing warm-up result.
     Off,
-    /// The candidate is the standby, and loads a copy.
+    /// The candidate is the standby, and warms up in advance.
     Warm,
-    /// The candidate is the standby, but a warm-up might crash its process. It keeps an existing copy.
+    /// The candidate is the standby, but a warm-up might crash its process. It keeps an existing warm-up
+    /// result.
     Suspended,
-    /// The candidate is the standby, but its replica has no room for another copy.
+    /// The candidate is the standby, but its replica has no room for another warm-up result.
     Cold,
 }
 
@@ -113,7 +114,7 @@ pub(super) struct ProposalOutcome {
 pub(super) struct Warmer {
     ctx: Context,
     name: LeaseName,
-    me: Callback<WarmerMsg>,
+    mailbox: Callback<WarmerMsg>,
     warm_up: WarmUp,
     /// Set only if `keep_warm` is on.
     pool: Option<WarmUpPool>,
@@ -137,7 +138,7 @@ impl Warmer {
     pub(super) fn new(
         ctx: Context,
         name: LeaseName,
-        me: Callback<WarmerMsg>,
+        mailbox: Callback<WarmerMsg>,
         warm_up: WarmUp,
         pool: Option<WarmUpPool>,
         mode: StandbyMode,
@@ -145,7 +146,7 @@ impl Warmer {
         Self {
             ctx,
             name,
-            me,
+            mailbox,
             warm_up,
             pool,
             mode,
@@ -197,10 +198,10 @@ impl Warmer {
             State::Cold if should_warm_up => {
                 let pause = if self.has_failed { self.retry_backoff.next_delay() } else { Duration::ZERO };
                 let pool = pool.clone();
-                let me = self.me.clone();
+                let mailbox = self.mailbox.clone();
                 let task = spawn_on(&self.ctx.internal_runtime, async move {
                     sleep(pause).await;
-                    me.call(WarmerMsg::Permit(pool.acquire().await));
+                    mailbox.call(WarmerMsg::Permit(pool.acquire().await));
                 });
                 self.state = State::Queued { _task: task.into() };
             }
@@ -245,7 +246,7 @@ impl Warmer {
     /// worker may change it.
     pub(super) fn on_term_begun(&mut self) -> Warmth {
         let warmth = match std::mem::replace(&mut self.state, State::Cold) {
-            State::Warm(value) => Warmth::Warm(value),
+            State::Warm(output) => Warmth::Warm(output),
             state => {
                 self.state = state;
                 self.adopt().map_or(Warmth::Cold, Warmth::Pending)
@@ -279,11 +280,11 @@ impl Warmer {
         if follows_timeout {
             return None;
         }
-        let me = self.me.clone();
+        let mailbox = self.mailbox.clone();
         let run_id = self.run_id;
         let timer = spawn_on(&self.ctx.internal_runtime, async move {
             sleep(time_left).await;
-            me.call(WarmerMsg::Overdue { run_id });
+            mailbox.call(WarmerMsg::Overdue { run_id });
         });
 
         let (output_tx, output_rx) = oneshot::channel();
@@ -298,7 +299,8 @@ impl Warmer {
         }
     }
 
-    /// Drops the copy if this replica is standing by. A warm-up that a term is waiting for continues.
+    /// Drops the warm-up result if this replica is standing by. A warm-up that a term is waiting for
+    /// continues.
     pub(super) fn discard_if_standing_by(&mut self) {
         if self.is_standing_by {
             self.discard();
@@ -309,7 +311,7 @@ impl Warmer {
     fn start(&mut self, span: PendingSpan, permit: Option<OwnedSemaphorePermit>) {
         self.run_id += 1;
         let run_id = self.run_id;
-        let me = self.me.clone();
+        let mailbox = self.mailbox.clone();
         let warm_up = self.warm_up.clone().run();
         // Without `keep_warm`, no timeout is needed, because the end of the handoff cancels the warm-up.
         let limit = self.pool.as_ref().map_or(Duration::MAX, |pool| self.time_limit.max(pool.hang_timeout()));
@@ -317,7 +319,7 @@ impl Warmer {
             let result = timeout(limit, warm_up).await;
             let result =
                 result.unwrap_or_else(|_| Err(format!("the warm-up has taken too long: {limit:?}").into()));
-            me.call(WarmerMsg::Ended { run_id, result: Box::new(result) });
+            mailbox.call(WarmerMsg::Ended { run_id, result: Box::new(result) });
         };
 
         let started_at = Instant::now();
@@ -343,8 +345,8 @@ impl Warmer {
 
         self.has_failed = result.is_err();
         match result {
-            Ok(value) => {
-                self.on_success(*run, value);
+            Ok(output) => {
+                self.on_success(*run, output);
                 let handoff = self.end_proposal(WarmUpProgress::Succeeded)?;
                 Some(ProposalOutcome { handoff, result: Ok(()) })
             }
@@ -356,7 +358,7 @@ impl Warmer {
         }
     }
 
-    fn on_success(&mut self, run: Run, value: WarmUpOutput) {
+    fn on_success(&mut self, run: Run, output: WarmUpOutput) {
         run.span.end("warm", None);
         self.retry_backoff.reset();
         self.time_limit = INITIAL_TIME_LIMIT;
@@ -366,11 +368,11 @@ impl Warmer {
 
         match run.adoption {
             Some(adoption) => {
-                if let Err(unused_value) = adoption.output_tx.send(value) {
-                    self.drop_value(unused_value);
+                if let Err(unused_output) = adoption.output_tx.send(output) {
+                    self.drop_output(unused_output);
                 }
             }
-            None => self.state = State::Warm(value),
+            None => self.state = State::Warm(output),
         }
     }
 
@@ -402,14 +404,14 @@ impl Warmer {
             // This is not an error, since another candidate may just have been quicker. The leader's span
             // says whether this one was late.
             State::Running(run) => run.span.end("stood-down", None),
-            State::Warm(value) => self.drop_value(value),
+            State::Warm(output) => self.drop_output(output),
             State::Cold | State::Queued { .. } => {}
         }
     }
 
-    /// Drops `value` in a task of its own, because the user's destructor may be slow or panic.
-    fn drop_value(&self, value: WarmUpOutput) {
-        spawn_on(&self.ctx.worker_runtime, async move { drop(value) });
+    /// Drops `output` in a task of its own, because the user's destructor may be slow or panic.
+    fn drop_output(&self, output: WarmUpOutput) {
+        spawn_on(&self.ctx.worker_runtime, async move { drop(output) });
     }
 
     fn update_cold_gauge(&mut self, is_cold: bool) {

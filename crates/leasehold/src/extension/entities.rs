@@ -1,4 +1,4 @@
-//! The actor and the measurements of `leasehold-entity`.
+//! The worker actor and the metrics helpers used by `leasehold-entity`.
 //!
 //! How an actor must be implemented depends on ractor's features `async-trait` and `cluster`. The actor is
 //! defined here, so that `leasehold-entity` need not mirror those features.
@@ -72,7 +72,8 @@ impl fmt::Debug for HandlerActor {
     }
 }
 
-/// Each method records the [`Measurement`] of the same name, which documents the arguments.
+/// Unless noted otherwise, each method records the [`Measurement`] of the same name, which documents the
+/// arguments.
 impl Instruments {
     pub fn entity_turn(
         &self,

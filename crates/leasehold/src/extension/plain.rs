@@ -1,4 +1,4 @@
-//! An adapter that turns any actor into a [`Worker`], even if it has no messages for notices.
+//! An adapter that turns any actor into a [`Worker`], even if its message type cannot represent notices.
 //!
 //! A [`Notice`] tells a worker about its lease. For example, `Quiesce` asks it to finish and stop.
 
@@ -8,7 +8,7 @@ use std::marker::PhantomData;
 
 /// Converts notices to an actor's message type `M`.
 pub trait Notices<M>: 'static {
-    /// Returns the message for a notice, or `None` if the actor does not want it.
+    /// Returns the message for a notice, or `None` to drop the notice.
     fn message(notice: Notice) -> Option<M>;
 }
 

@@ -25,14 +25,14 @@ impl StopRequest {
         Self(term.work.quiesce.halfway().subscribe())
     }
 
-    /// Returns whether the term is asked to stop now. This becomes `false` again if a handoff is called off.
+    /// Returns whether a stop request is pending. This becomes `false` again if a handoff is called off.
     #[must_use]
     pub fn is_made(&self) -> bool {
         self.0.borrow().is_some()
     }
 
-    /// Waits until a stop is requested and half of its time is over. A caller that gives up then leaves the
-    /// worker the other half to end.
+    /// Waits until a stop is requested and half of its grace period has elapsed. A caller that stops waiting
+    /// at that point leaves the worker the other half to finish.
     pub async fn halfway(&self) {
         let mut request_rx = self.0.clone();
         loop {

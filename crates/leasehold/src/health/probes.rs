@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 /// How long a leader waits for a better-ranked candidate, once it has reached another or if it is unfit
 /// itself.
-const WAIT_FOR_BETTER: Duration = Duration::from_secs(1);
+const MAX_BETTER_CANDIDATE_WAIT: Duration = Duration::from_secs(1);
 
 /// The wait for a better-ranked candidate is at most the handoff's time limit divided by this.
 const WAIT_DIVISOR: u32 = 16;
@@ -41,7 +41,7 @@ pub(crate) struct Probes {
     /// Whether the leader is fit. An unfit leader may be unable to dial, so it also asks candidates that it
     /// has not reached. They decline if they are unfit.
     is_leader_fit: bool,
-    wait_for_better: Duration,
+    better_candidate_wait: Duration,
     by_replica: Mutex<HashMap<ReplicaId, Probe>>,
 }
 
@@ -54,7 +54,7 @@ impl Probes {
         Some(Arc::new(Self {
             dial,
             is_leader_fit,
-            wait_for_better: WAIT_FOR_BETTER.min(within / WAIT_DIVISOR),
+            better_candidate_wait: MAX_BETTER_CANDIDATE_WAIT.min(within / WAIT_DIVISOR),
             by_replica: Mutex::default(),
         }))
     }
@@ -79,7 +79,8 @@ impl Probes {
         }
     }
 
-    /// Checks that a candidate may be asked to take over. After a failure, the next call dials again.
+    /// Checks that a candidate is reachable. Always succeeds if the leader is unfit. After a failure, the
+    /// next call dials again.
     pub(crate) async fn check(&self, replica: &ReplicaId) -> Result<(), Arc<str>> {
         if !self.is_leader_fit {
             return Ok(());
@@ -104,7 +105,7 @@ impl Probes {
                 }
             }
         };
-        let _ = timeout(self.wait_for_better, until_best_reached).await;
+        let _ = timeout(self.better_candidate_wait, until_best_reached).await;
 
         if !self.is_leader_fit {
             candidates.sort_by_cached_key(|replica| self.state_of(replica) != ProbeState::Connected);

@@ -30,7 +30,7 @@ const REACHABLE_FOR: Duration = Duration::from_secs(12);
 /// How often a replica without a recent incoming connection reads the complaints about itself.
 const COMPLAINT_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// A replica checks its successors in each ring until this many answer.
-const NEIGHBOURS: usize = 2;
+const TARGET_HEALTHY_NEIGHBOURS: usize = 2;
 /// The most successors that a replica checks in one ring. If all fail, it may be unable to dial at all.
 const MAX_NEIGHBOURS: usize = 8;
 /// Once this process has reached its own address, how long further dials must fail before that counts.
@@ -66,7 +66,7 @@ pub struct Ring {
 }
 
 impl Ring {
-    /// Replaces the members of the ring.
+    /// Replaces the members of the ring. `me` is this replica's id, which determines its position.
     pub fn set<'a>(&self, me: &ReplicaId, members: impl IntoIterator<Item = &'a ReplicaId>) {
         self.set_entries(me, members.into_iter().map(|id| (id, None)));
     }
@@ -108,11 +108,12 @@ impl Witnesses {
     /// Checks the neighbours, and tells `report` why this process is unreachable, or `None` if nothing shows
     /// that.
     ///
-    /// The future never resolves, and does not keep the node alive. `dial` must end within 10 s.
+    /// The future never resolves, and does not keep the node alive. `own_address` is the address that this
+    /// process advertises. `dial` opens a new connection to an address, and must finish within 10 s.
     pub fn run<D, R>(
         &self,
         node: &Node,
-        own: Address,
+        own_address: Address,
         dial: D,
         report: R,
     ) -> impl Future<Output = ()> + use<D, R>
@@ -123,7 +124,7 @@ impl Witnesses {
         let witness = Witness {
             ctx: node.context().clone(),
             shared: self.shared.clone(),
-            own_address: own,
+            own_address,
             dial,
             answering: watch::Sender::default(),
             self_dial_failure: watch::Sender::default(),
@@ -331,8 +332,8 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
         }
     }
 
-    /// Returns the replicas to check: in each ring, the successors until [`NEIGHBOURS`] of them are not
-    /// failing.
+    /// Returns the replicas to check: in each ring, the successors until [`TARGET_HEALTHY_NEIGHBOURS`] of
+    /// them are not failing.
     fn neighbours(&self, failing_neighbours: &BTreeMap<ReplicaId, Neighbour>) -> BTreeSet<ReplicaId> {
         let mut neighbours = BTreeSet::new();
         for ring in self.shared.rings.borrow().values() {
@@ -342,7 +343,7 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
                 if !failing_neighbours.contains_key(&peer.replica) {
                     healthy_count += 1;
                 }
-                if healthy_count == NEIGHBOURS {
+                if healthy_count == TARGET_HEALTHY_NEIGHBOURS {
                     break;
                 }
             }
@@ -351,7 +352,7 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
     }
 
     /// Keeps dialling this process's own address. That is the only evidence for a replica that is alone, or
-    /// whose peers are of release 0.1.4.
+    /// whose peers run version 0.1.4.
     async fn dial_itself(&self) {
         let mut grace = Duration::ZERO;
         loop {

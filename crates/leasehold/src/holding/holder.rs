@@ -43,21 +43,21 @@ pub(crate) enum HolderMsg {
     Renewer(RenewerEvent),
     /// A task of the term panicked.
     TaskPanicked { message: Arc<str> },
-    /// The root of a tree has begun its `post_stop`.
+    /// The root of the worker's supervision tree has begun its `post_stop`.
     RootStopping,
     /// The worker has confirmed that it continues, after the request to stop was withdrawn.
     Resumed,
     /// A state of the lease was observed that does not match our claim. There is no record if the lease was
     /// granted again to this same process.
     LeaseChanged(Option<Box<LeaseRecord>>),
-    /// End the term in time, with a successor if there is one.
+    /// End the term by the departure's deadlines, with a successor if there is one.
     Leave(Box<Departure>),
     /// A renewal is overdue during a departure, so the lease may be lost before the worker has had time to
     /// stop.
     RenewalOverdue,
     /// Hand the lease over, or else go on leading.
     HandOff { ask: Box<Ask>, requester: Requester },
-    /// A message of a handoff arrived.
+    /// A handoff message from another replica.
     Message { from: ReplicaId, message: Box<HandoffMessage> },
     /// The result of checking that the candidate of a proposal is in the roster and reachable.
     Checked { candidate: ReplicaId, proposal: HandoffId, result: Result<(), Arc<str>> },

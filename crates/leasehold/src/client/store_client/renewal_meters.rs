@@ -8,9 +8,10 @@ use std::{
     time::Duration,
 };
 
-/// Further measurements are dropped while this many wait for a meter.
+/// The maximum number of queued samples. Further samples are dropped.
 const MAX_BACKLOG: usize = 65_536;
 
+/// An owned [`Measurement::Renewal`], which can be sent to another thread.
 pub(super) struct RenewalSample {
     pub(super) lease: LeaseName,
     pub(super) outcome: &'static str,
@@ -32,7 +33,8 @@ impl RenewalMeters {
         Self { meters, backlog: Arc::default() }
     }
 
-    /// Queues a sample, and starts the blocking task unless it is running.
+    /// Queues a sample, and starts the blocking task unless it is running. Drops the sample if the backlog is
+    /// full.
     pub(super) fn record(&self, sample: RenewalSample) {
         match &mut *lock(&self.backlog) {
             Some(backlog) if backlog.len() < MAX_BACKLOG => backlog.push(sample),

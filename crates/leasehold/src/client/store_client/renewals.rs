@@ -1,8 +1,8 @@
 //! Schedules the renewals of all claims of a node with one timer.
 //!
 //! Each claim has a [`Tenure`], which decides when to renew it. Renewals that are due at about the same time
-//! share one request. A successful renewal only moves the deadline of its grant. All other events are sent to
-//! the renewer that supervises the worker.
+//! share one request. A successful renewal extends the deadline of its grant right here. Outcomes are
+//! reported to the claim's *renewer*, the actor that supervises the worker.
 //!
 //! A *claim* is the store's record that this replica holds a lease. It is *trusted* for its ttl less a safety
 //! margin, counted from when the last successful renewal was sent.
@@ -38,7 +38,7 @@ use tokio::{
 /// expire. Without this limit, workers would keep running after a resume until the timer fires.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
 
-/// After how many ttls without a check-in a renewer counts as hung. It normally checks in once per ttl.
+/// A renewer counts as hung after this many ttls without a check-in. It normally checks in once per ttl.
 const HUNG_AFTER_TTLS: u32 = 2;
 
 /// A claim to renew.
@@ -83,7 +83,7 @@ impl LastSeen {
 pub(crate) enum RenewalEvent {
     /// A renewal succeeded as expected: trust now ends at this moment.
     Renewed(Moment),
-    /// All other actions, in this order.
+    /// Actions of the tenure that the renewer must carry out, in order.
     Actions(Vec<Action>),
 }
 
@@ -180,7 +180,7 @@ impl Renewals {
         if entry.perform(now, actions, &mut self.agenda).is_continue() {
             self.claims.insert(id, entry);
         }
-        self.set_timer(now);
+        self.set_alarm(now);
     }
 
     pub(super) fn forget(&mut self, id: TenureId) {
@@ -197,7 +197,7 @@ impl Renewals {
         {
             self.forget(id);
         }
-        self.set_timer(now);
+        self.set_alarm(now);
     }
 
     /// Handles the claims that are due, and those that may join them.
@@ -216,7 +216,7 @@ impl Renewals {
         for (id, event) in due_claims {
             self.renew_or_end(id, now, event);
         }
-        self.set_timer(now);
+        self.set_alarm(now);
     }
 
     /// Returns whether a claim is so nearly due that it may be renewed early, together with others.
@@ -225,7 +225,8 @@ impl Renewals {
         from.is_some_and(|from| from <= now)
     }
 
-    /// Passes a timer event to the claim's tenure, and forgets the claim if that ends it.
+    /// Passes a timer event to the claim's tenure, and forgets the claim if that ends it or if its renewer
+    /// hangs.
     fn renew_or_end(&mut self, id: TenureId, now: Moment, event: Event) {
         let Some(entry) = self.claims.get_mut(&id) else { return };
         let job = &mut entry.job;
@@ -256,7 +257,7 @@ impl Renewals {
                 self.forget(id);
             }
         }
-        self.set_timer(now);
+        self.set_alarm(now);
     }
 
     /// Takes the renewals to send now.
@@ -268,8 +269,8 @@ impl Renewals {
         !self.agenda.due.is_empty()
     }
 
-    /// Sets one timer for all claims.
-    fn set_timer(&mut self, now: Moment) {
+    /// Sets the alarm for the earliest wake-up, at most [`MAX_SLEEP`] from now.
+    fn set_alarm(&mut self, now: Moment) {
         let Some((first, _)) = self.agenda.wakes.first_key_value() else { return self.alarm.clear() };
         let at = first.at.min(now.after(MAX_SLEEP));
         self.alarm.set_if_earlier(at, at.since(now));

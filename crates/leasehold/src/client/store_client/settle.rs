@@ -22,10 +22,10 @@ use tokio::{
 pub(super) const MIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// For how long a failing release is retried while its holder waits. Further retries run in the background.
 const MAX_RETRY_PERIOD: Duration = Duration::from_secs(5);
-/// The first pause between two requests.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-/// The longest pause between two requests.
-const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// The first delay between retries.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
+/// The longest delay between retries.
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
 /// How long to look for a missing claim. Its request may still be on the network, or in a store that waits
 /// for its disk.
@@ -56,7 +56,7 @@ pub(super) async fn undo(
     let deadline = started_at + ttl;
     let mut backoff = new_backoff(attempt);
     loop {
-        let asked_at = Instant::now();
+        let read_started_at = Instant::now();
         let Ok(result) = timeout_at(deadline, find_and_release(store, name, attempt)).await else {
             return false;
         };
@@ -65,14 +65,14 @@ pub(super) async fn undo(
             (SearchResult::Released, _) | (SearchResult::Absent, Absence::Conclusive) => return true,
             // An immediate error beats `timeout_at` even past the deadline, so the deadline is checked here
             // too.
-            (SearchResult::Unknown(_), _) if asked_at >= deadline => return false,
+            (SearchResult::Unknown(_), _) if read_started_at >= deadline => return false,
             (SearchResult::Unknown(_), _) => sleep_until(retry_at.min(deadline)).await,
             (SearchResult::Absent, Absence::Inconclusive(closing)) => {
                 // A missing claim may still appear, so only a read that began after the search period is
                 // conclusive.
                 let search_period = if *closing.borrow() { CLOSING_SEARCH_PERIOD } else { SEARCH_PERIOD };
                 let search_until = started_at + ttl.min(search_period);
-                if asked_at >= search_until {
+                if read_started_at >= search_until {
                     return true;
                 }
                 if !*closing.borrow() {
@@ -108,10 +108,10 @@ pub(super) async fn find_and_release(
         Err(error) => return SearchResult::Unknown(error.retry()),
     };
     // A record shows no seats, so only the release of a sharer tells whether it has one.
-    let may_be_ours = |claim: &&Claim| {
+    let may_belong_to_attempt = |claim: &&Claim| {
         if attempt.is_shared() { claim.replica.is_shared() } else { claim.attempt == attempt }
     };
-    let Some(claim) = record.claim().filter(may_be_ours) else {
+    let Some(claim) = record.claim().filter(may_belong_to_attempt) else {
         return SearchResult::Absent;
     };
     release_unused(store, &Claim { attempt, ..claim.clone() }).await
@@ -147,8 +147,9 @@ pub(super) async fn raise_counter(store: &StoreHandle, outranked: &Claim, floor:
     }
 }
 
-/// Releases a claim. Repeats it while the outcome is unknown and time is left, because a repeated release
-/// does no harm. `earlier_error` is the error of an earlier request that may have released the claim.
+/// Releases a claim, and raises the fencing counter to `floor`, if given. Releases are idempotent, so an
+/// unknown outcome is retried for up to `within`, capped at [`MAX_RETRY_PERIOD`]. `earlier_error` is the
+/// error of an earlier request that may have released the claim.
 pub(super) async fn release(
     store: &StoreHandle,
     claim: &Claim,
@@ -165,7 +166,7 @@ pub(super) async fn release(
         let error = match store.release(claim, options, floor, time_left).await {
             Release::NotHolder(answer) => match earlier_error {
                 None => return Release::NotHolder(answer),
-                // An earlier attempt, whose answer was lost, may have released the claim.
+                // An earlier request, whose answer was lost, may have released the claim.
                 Some(error) => return resolve_lost_release(store, claim, answer, error, time_left).await,
             },
             Release::Released => return Release::Released,
@@ -213,5 +214,5 @@ pub(super) async fn resolve_lost_release(
 }
 
 fn new_backoff(attempt: AttemptId) -> Backoff {
-    Backoff::new(FIRST_PAUSE, MAX_PAUSE, seed::of(attempt))
+    Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF, seed::of(attempt))
 }

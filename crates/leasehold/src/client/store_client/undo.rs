@@ -9,9 +9,9 @@ use leasehold_core::{AttemptId, Claim, LeaseName, Retry};
 use std::{ops::ControlFlow, time::Duration};
 use tokio::{sync::oneshot, time::timeout};
 
-/// How long to wait for an answer beyond the usual latency. Without an answer, the lease must be read to
-/// learn whether the attempt was granted.
-const ANSWER_WITHIN: Duration = Duration::from_millis(250);
+/// How long to wait for an answer beyond twice the usual latency. Without an answer, the lease must be read
+/// to learn whether the attempt was granted.
+const ANSWER_MARGIN: Duration = Duration::from_millis(250);
 
 /// What is known about the attempt.
 pub(super) enum AttemptState {
@@ -34,8 +34,8 @@ pub(super) async fn run(
     let store = &shared.retried_store;
     let absence = match state {
         AttemptState::Unanswered(answer_rx) => {
-            let within = ANSWER_WITHIN + store.admission().latency() * 2;
-            if timeout(within, answer_rx).await.is_err() {
+            let answer_timeout = ANSWER_MARGIN + store.admission().latency() * 2;
+            if timeout(answer_timeout, answer_rx).await.is_err() {
                 // The answer is late, so search once now. The result can be ignored, because the attempt is
                 // undone again when its request ends.
                 settle::find_and_release(store, name, attempt).await;

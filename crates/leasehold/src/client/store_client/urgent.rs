@@ -1,7 +1,7 @@
 //! A priority channel to the store client, for messages about renewals.
 //!
-//! A burst of callers puts thousands of messages into the mailbox. Behind them, a renewal or its answer would
-//! come too late.
+//! A burst of callers can put thousands of messages into the mailbox. A renewal or its answer that queued
+//! behind them would be handled too late.
 
 use super::{StoreClientMsg, tenure_id::TenureId};
 use leasehold_core::{Moment, Renew};
@@ -12,7 +12,7 @@ use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 pub(super) enum Urgent {
     /// Renewals may be due.
     RenewalsDue,
-    /// The store has answered a batch of renewals.
+    /// The store has answered a batch of renewals, successfully or not.
     Renewed(Vec<RenewalAnswer>),
 }
 

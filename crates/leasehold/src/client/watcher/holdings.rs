@@ -106,25 +106,25 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_our_claim_casts_doubt_unless_it_is_older() {
+    fn differing_record_contradicts_claim_unless_older() {
         let (fence, attempt) = (Fence::new(7).unwrap(), AttemptId::from_bytes([1; 16]));
         let holding = Holding { fence, attempt, on_conflict: Callback::new(drop) };
-        let successor =
+        let reserved =
             || LeaseState::Reserved { successor: ReplicaId::new("b").unwrap(), remaining: Duration::ZERO };
-        for (doubtful, seen) in [
+        for (is_contradicted, seen) in [
             (false, held(7, 1)),
             (true, held(8, 2)),
             // The store lost its counter, and issued the number again.
             (true, held(7, 2)),
             (true, record(Some(7), LeaseState::Vacant)),
-            (true, record(Some(7), successor())),
+            (true, record(Some(7), reserved())),
             (true, record(Some(9), LeaseState::Vacant)),
             (true, record(None, LeaseState::Vacant)),
             (false, held(6, 2)),
             (false, record(Some(6), LeaseState::Vacant)),
-            (false, record(Some(6), successor())),
+            (false, record(Some(6), reserved())),
         ] {
-            assert_eq!(holding.is_contradicted_by(&seen), doubtful, "{seen:?}");
+            assert_eq!(holding.is_contradicted_by(&seen), is_contradicted, "{seen:?}");
         }
     }
 }

@@ -13,7 +13,7 @@ const MAX_CANDIDATES_IN_WARNING: usize = 3;
 /// The facts about one handoff that could explain a cold start.
 #[derive(Default)]
 pub(super) struct ColdStart {
-    /// Why no candidate was asked, although there may be one.
+    /// What prevented the search for candidates, if anything.
     obstacle: Option<&'static str>,
     /// The candidates that were asked and have not left, each with the reason of its last refusal.
     asked_candidates: BTreeMap<ReplicaId, Option<Arc<str>>>,
@@ -48,8 +48,8 @@ impl ColdStart {
         self.obstacle = Some("the candidates could not be read in time");
     }
 
-    /// Forgets the candidates that have left. They start no term, so there is no warning when all replicas
-    /// stop together.
+    /// Records the current candidates, and forgets those that have left. They start no term, so there is no
+    /// warning when all replicas stop together.
     pub(super) fn on_candidates(&mut self, candidates: &[ReplicaId]) {
         self.obstacle = None;
         self.candidate_count = candidates.len();
@@ -119,13 +119,13 @@ impl ColdStart {
             return self.obstacle.map(str::to_owned);
         }
 
-        let mut answers = Vec::new();
+        let mut explanations = Vec::new();
         for (candidate, refusal) in self.asked_candidates.iter().take(MAX_CANDIDATES_IN_WARNING) {
-            answers.push(match refusal {
+            explanations.push(match refusal {
                 Some(why) => format!("{candidate} has declined: {why}"),
                 None => format!("{candidate} was not ready after half of the time to stop"),
             });
         }
-        Some(answers.join("; "))
+        Some(explanations.join("; "))
     }
 }

@@ -49,6 +49,7 @@ impl HeldTerm {
             return;
         }
 
+        // A worker whose dependency has failed is presumed to be stuck on it.
         let is_stuck = self.health.as_ref().and_then(Health::dependency_failure).is_some();
         let end_kind = if is_stuck { EndKind::HandoffOfStuckWorker } else { EndKind::Handoff };
         self.prepare_handoff(id, &mut ask, end_kind);
@@ -113,7 +114,7 @@ impl HeldTerm {
     fn start_trust_check(&mut self, work_until: Instant) {
         let Some(proposals) = &mut self.proposals else { return };
         let claim = self.term.claim.clone();
-        let worker_time = self.settings.trust_for_worker();
+        let reserved_for_worker = self.settings.trust_for_worker();
         let me = self.me.clone();
         let check = spawn_on(&self.ctx.internal_runtime, async move {
             loop {
@@ -122,10 +123,10 @@ impl HeldTerm {
                     // The lease outlasts the stop even without a renewal.
                     return;
                 }
-                if trust <= worker_time {
+                if trust <= reserved_for_worker {
                     return me.call(HolderMsg::RenewalOverdue);
                 }
-                sleep(trust - worker_time).await;
+                sleep(trust - reserved_for_worker).await;
             }
         });
         proposals.trust_check = Some(check.into());
@@ -181,6 +182,7 @@ impl HeldTerm {
         true
     }
 
+    /// Tells the requester with this `id` that its request was refused, and removes it.
     pub(super) fn refuse(&mut self, id: HandoffId, why: Refusal) {
         for requester in self.observers.requesters.extract_if(.., |requester| requester.id == id) {
             requester.progress.call(Progress::Refused(why));
