@@ -11,9 +11,9 @@ use tokio_postgres::Transaction;
 
 /// The first statement of the transaction.
 pub const SAVEPOINT: &str = "SAVEPOINT leasehold_transaction";
-/// The statement before its commit.
+/// Sent before `COMMIT`. Fails if the work has ended the original transaction.
 pub const RELEASE: &str = "RELEASE SAVEPOINT leasehold_transaction";
-/// The statement before its rollback.
+/// Sent before `ROLLBACK`. Fails if the work has ended the original transaction.
 pub const ROLLBACK_TO: &str = "ROLLBACK TO SAVEPOINT leasehold_transaction";
 
 /// An expression that makes the server end this transaction after five idle minutes, unless the session has
@@ -45,6 +45,7 @@ pub async fn finish<T, E>(
     }
     match tx.batch_execute(&format!("{RELEASE}; COMMIT")).await.map_err(classify_commit_error) {
         Ok(()) => {
+            // The transaction has ended, so `tx` must not send a ROLLBACK when it is dropped.
             forget(tx);
             Ok(work_result)
         }

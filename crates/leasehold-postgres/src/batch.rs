@@ -1,8 +1,8 @@
 //! The kinds of request that concurrent callers can combine into one statement, and so into one commit.
 //!
 //! Each statement here takes arrays, and begins each row of its answer with the position of the request that
-//! it belongs to. It skips rows that are locked. The caller of such a row then waits for it alone. The pool
-//! gathers and sends the batches.
+//! it belongs to. It skips rows that are locked. A skipped request is then sent on its own, and waits for the
+//! lock. The pool gathers and sends the batches.
 
 use crate::{
     entry::Keys,
@@ -54,7 +54,7 @@ impl BatchRequest for Get {
     }
 }
 
-/// Lists the group of this key.
+/// Lists all entries that have the same collection and group as this key.
 pub(crate) struct List(pub(crate) Key);
 
 impl BatchRequest for List {

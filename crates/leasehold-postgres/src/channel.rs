@@ -1,8 +1,8 @@
 //! The notification channels for changes.
 //!
-//! All leases share 32 channels, and so do all messages. A listener also receives some notifications that it
-//! does not need, but never has to listen to a thousand channels. Each channel has an advisory lock, which
-//! shows whether anyone listens: see [`statements`](crate::statements).
+//! Leases are hashed onto 32 channels, and messages onto another 32. A listener also receives some
+//! notifications that it does not need, but never has to listen to a thousand channels. Each channel has an
+//! advisory lock, which shows whether anyone listens: see [`statements`](crate::statements).
 
 use crate::config::Schema;
 use leasehold_core::{
@@ -64,7 +64,7 @@ pub(crate) fn encode(key: &Key, entry: &Entry) -> String {
     if payload.len() > MAX_PAYLOAD_BYTES { key_fields } else { payload }
 }
 
-/// Decodes a notification. Returns `None` if leasehold did not send it.
+/// Decodes a notification. Returns `None` if the payload is malformed.
 pub(crate) fn decode(text: &str) -> Option<Event> {
     let mut parts = text.splitn(PAYLOAD_FIELDS, '\n');
     let mut next = || parts.next();
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_told_is_read_again() {
+    fn payload_round_trips() {
         let key = Key::new(Collection::Message, "a replica", "7");
         let mut entry = Entry {
             version: "-5".into(),
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_name_is_not_cut() {
+    fn longest_channel_name_fits_identifier_limit() {
         let schema = Schema::new(&"s".repeat(48)).unwrap();
         assert!(name(&schema, 2 * CHANNELS_PER_COLLECTION - 1).len() <= 63);
     }

@@ -1,5 +1,5 @@
-//! The names of version 0.0.1, on top of `leasehold-postgres-locks` and `leasehold-fence`.
-//! `docs/upgrading.md` lists their replacements.
+//! The deprecated API of version 0.0.1, implemented on top of `leasehold-postgres-locks` and
+//! `leasehold-fence`. `docs/upgrading.md` lists the replacements.
 
 #![allow(deprecated, reason = "these are the deprecated names")]
 
@@ -35,7 +35,7 @@ pub async fn fenced<C: GenericClient + Sync>(
     Mark::new(resource.clone(), lease.clone()).accept(tx, fence).await
 }
 
-/// The highest fencing token that a resource has accepted from a lease.
+/// Identifies the row that stores the highest fencing token that a resource has accepted from a lease.
 #[deprecated = "use `leasehold_fence::postgres::Marks`"]
 #[derive(Debug, Clone)]
 pub struct Mark(fence::Marks, leasehold_core::Mark);

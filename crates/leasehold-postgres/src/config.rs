@@ -66,8 +66,9 @@ impl Config {
     }
 
     /// Returns the settings for a connection of your own to this server. Passwords, certificates and keys are
-    /// read from their files now, so call this again for each connection. The first value is for
-    /// [`connect`](tokio_postgres::Config::connect); the second encrypts as `sslmode` demands.
+    /// read from their files now, so call this again for each connection. Call
+    /// [`connect`](tokio_postgres::Config::connect) on the returned settings with the returned TLS connector,
+    /// which enforces `sslmode`.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -96,6 +97,7 @@ impl Config {
             server.ssl_negotiation(SslNegotiation::Direct);
         }
 
+        // This timeout covers only the TCP handshake, which takes one round trip.
         server.connect_timeout(self.limits.connect(1));
         server
             .keepalives_idle(KEEPALIVE)

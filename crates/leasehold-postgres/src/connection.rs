@@ -2,7 +2,7 @@
 //! answers.
 //!
 //! A connection is *doubted* when an answer is late, and has *timed out* when a request has exceeded its time
-//! limit. The pool avoids it in both cases, until a successful answer clears the marks. A *retired*
+//! limit. The pool avoids it in both cases, until a successful answer clears both flags. A *retired*
 //! connection is never used again.
 
 use crate::{
@@ -153,6 +153,8 @@ impl Connection {
     }
 
     /// Runs one statement, and [doubts](Self::doubt) the connection if that takes longer than `doubt_after`.
+    ///
+    /// A write fails with an unknown outcome if its commit may not have reached the synchronous standby.
     pub(crate) async fn query_or_doubt(
         self: &Arc<Self>,
         statement: &Statement,
@@ -160,13 +162,13 @@ impl Connection {
         doubt_after: Option<Duration>,
     ) -> Result<Vec<Row>, Fault> {
         let mut guard = PendingGuard::begin(self);
-        let commits_before = self.unreplicated_commits.load(Ordering::Acquire);
+        let unreplicated_before = self.unreplicated_commits.load(Ordering::Acquire);
         let answer = self.send(statement, values, doubt_after).await;
-        guard.is_answered = true;
+        guard.is_finished = true;
 
         // The warning about a missing standby arrives before the end of its answer, but names no request. So
         // all writes in progress get an unknown outcome.
-        let is_replicated = self.unreplicated_commits.load(Ordering::Acquire) == commits_before;
+        let is_replicated = self.unreplicated_commits.load(Ordering::Acquire) == unreplicated_before;
         if answer.is_ok() && statement.effect != Effect::None && !is_replicated {
             return Err(unreplicated_error().into());
         }
@@ -182,7 +184,7 @@ impl Connection {
     pub(crate) async fn execute(self: &Arc<Self>, sql: &str) -> Result<(), Fault> {
         let mut guard = PendingGuard::begin(self);
         let answer = self.with_timeout(self.client.batch_execute(sql)).await;
-        guard.is_answered = true;
+        guard.is_finished = true;
         answer
     }
 
@@ -252,19 +254,19 @@ impl Drop for Connection {
 /// server answers or the connection times out.
 struct PendingGuard {
     connection: Arc<Connection>,
-    is_answered: bool,
+    is_finished: bool,
 }
 
 impl PendingGuard {
     fn begin(connection: &Arc<Connection>) -> Self {
         connection.pending_count.fetch_add(1, Ordering::Relaxed);
-        Self { connection: connection.clone(), is_answered: false }
+        Self { connection: connection.clone(), is_finished: false }
     }
 }
 
 impl Drop for PendingGuard {
     fn drop(&mut self) {
-        if self.is_answered {
+        if self.is_finished {
             self.connection.pending_count.fetch_sub(1, Ordering::Relaxed);
             return;
         }

@@ -27,16 +27,16 @@ const NOTIFY_QUEUE_SQL: &str = "SELECT 'notify-queue', (100 OPERATOR(pg_catalog.
       FROM pg_catalog.pg_stat_activity a WHERE a.xact_start IS NOT NULL AND a.backend_type OPERATOR(pg_catalog.=) 'client backend' \
         AND a.pid OPERATOR(pg_catalog.<>) pg_catalog.pg_backend_pid() ORDER BY a.xact_start LIMIT 1)";
 
-/// The usage of the notification queue from which it is reported. The server itself warns from this level on.
+/// The warning threshold for the usage of the notification queue. PostgreSQL uses the same one.
 const QUEUE_WARNING_PERCENT: i64 = 50;
-/// The age from which a transaction is reported. It delays the vacuum of its database, while each renewal
+/// A transaction at least this old is reported. It delays the vacuum of its database, while each renewal
 /// leaves a dead row.
 const OLD_TRANSACTION_SECS: i64 = 3_600;
 /// A statement or transaction timeout below this is reported, because it may cancel renewals.
 const MIN_STATEMENT_TIMEOUT_MS: i64 = 1_000;
 /// An idle timeout below this is reported, because listening connections are only used once a second.
 const MIN_IDLE_TIMEOUT_MS: i64 = 2_000;
-/// The share of the server's connections in use from which it is reported.
+/// The warning threshold for the share of the server's connections that are in use.
 const CONNECTIONS_WARNING_PERCENT: i64 = 90;
 
 /// The server's settings and state by name, as the queries above return them.
@@ -288,8 +288,8 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_may_forget_or_refuse_is_told_and_a_careful_one_is_not() {
-        let careful = [
+    fn reports_only_risky_settings() {
+        let safe_facts = [
             ("recovery", "false"),
             ("fsync", "on"),
             ("full_page_writes", "on"),
@@ -304,12 +304,12 @@ mod tests {
             ("oldest-transaction", "3599 process 7 of user app in database app"),
             ("max_connections", "100"),
         ];
-        assert_eq!(codes(&careful), [""; 0]);
+        assert_eq!(codes(&safe_facts), [""; 0]);
         assert_eq!(
             codes(&[("synchronous_commit", "local"), ("synchronous_standby_names", "*")]),
             ["failover-may-lose"]
         );
-        let careless = [
+        let risky_facts = [
             ("recovery", "true"),
             ("default_transaction_read_only", "on"),
             ("fsync", "off"),
@@ -325,7 +325,7 @@ mod tests {
             ("superuser_reserved_connections", "3"),
         ];
         assert_eq!(
-            codes(&careless),
+            codes(&risky_facts),
             [
                 "standby",
                 "read-only",

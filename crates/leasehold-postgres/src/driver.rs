@@ -59,14 +59,15 @@ pub type PostgresStore = DriverStore<PostgresDriver>;
 
 /// Entries in a table of a PostgreSQL database.
 ///
-/// Its connections run on the tokio runtime on which it was opened, and end with it: as many as `connections`
-/// in the address, one more while something is watched, and one as the crash witness, if it is used.
+/// Its connections run on the tokio runtime on which it was opened, and end with it. The pool has up to
+/// `connections` of them, as set in the address. One more is open while something is watched. The optional
+/// crash witness, a session whose end tells other replicas that this process has died, needs another.
 pub struct PostgresDriver {
     pub(crate) pool: Arc<Pool>,
     pub(crate) session: Session,
     address: Arc<str>,
     capabilities: Capabilities,
-    /// When expired entries were last removed, on [`BootClock`].
+    /// When the last sweep of expired entries started, in nanoseconds of [`BootClock`].
     last_sweep: AtomicU64,
 }
 
@@ -182,6 +183,7 @@ impl PostgresDriver {
             _ => {
                 let puts = swaps.iter().map(async |swap| match &swap.write {
                     Write::Put(value) => self.put(swap, value).await,
+                    // Cannot happen: this chunk starts with a put, so it contains only puts.
                     Write::Extend | Write::Delete => Err(StoreErrorKind::Other.into()),
                 });
                 return join_all(puts).await;

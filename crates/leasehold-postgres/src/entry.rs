@@ -22,6 +22,7 @@ const ORPHANED_COLUMN: usize = 6;
 #[derive(Default)]
 pub(crate) struct Keys<'a> {
     pub(crate) collections: Vec<&'a str>,
+    /// The `group` of each key, which the table stores in its `name` column.
     pub(crate) names: Vec<&'a str>,
     pub(crate) items: Vec<&'a str>,
 }
@@ -57,8 +58,9 @@ impl StoredEntry {
         let session: Option<i64> = row.try_get(SESSION_COLUMN)?;
         let is_orphaned = row.try_get::<_, Option<bool>>(ORPHANED_COLUMN)?.unwrap_or(false);
 
-        let remaining =
-            expires_at.and_then(|end| end.duration_since(now).ok()).filter(|remaining| !remaining.is_zero());
+        let remaining = expires_at
+            .and_then(|expiry| expiry.duration_since(now).ok())
+            .filter(|remaining| !remaining.is_zero());
         let liveness = match remaining {
             Some(_) if is_orphaned => Liveness::Orphaned,
             Some(remaining) => Liveness::Live(remaining),
@@ -71,8 +73,9 @@ impl StoredEntry {
             liveness,
             session: session.map(|session| session.to_string().into()),
         };
-        let expires_at_ms = expires_at
-            .and_then(|end| end.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_millis().try_into().ok());
+        let expires_at_ms = expires_at.and_then(|expiry| {
+            expiry.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_millis().try_into().ok()
+        });
         Ok(Self { entry, now, expires_at_ms })
     }
 }

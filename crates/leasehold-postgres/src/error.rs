@@ -52,8 +52,8 @@ impl From<StoreErrorKind> for Fault {
     }
 }
 
-/// A refusal changes nothing, because the server rolls back a statement that it answers with an error. But an
-/// error that ends the connection may arrive after the change was made, and so may the end of the connection.
+/// The outcome is known if the server has rolled back the statement. It is unknown after a timeout, a fatal
+/// error or a lost connection, any of which may follow the commit.
 impl From<Fault> for DriverError {
     fn from(fault: Fault) -> Self {
         match fault {
@@ -61,8 +61,8 @@ impl From<Fault> for DriverError {
             Fault::Timeout(waited) => Self::unknown(StoreErrorKind::TimedOut(waited))
                 .because("for a slow server, use a longer ttl or response_timeout"),
             Fault::Postgres(error) => {
-                let is_refusal = error.as_db_error().is_some_and(is_rollback);
-                Self::unknown(classify(&error)).with_unknown(!is_refusal).because(describe_error(&error))
+                let is_rolled_back = error.as_db_error().is_some_and(is_rollback);
+                Self::unknown(classify(&error)).with_unknown(!is_rolled_back).because(describe_error(&error))
             }
         }
     }
@@ -118,7 +118,7 @@ impl Fault {
     }
 
     /// Whether a login may have failed only because of the settings that were sent with it. PgBouncer and
-    /// Supavisor then answer `08P01`, Amazon RDS Proxy `0A000`, and Neon passes PgBouncer's words on.
+    /// Supavisor then answer `08P01`, Amazon RDS Proxy `0A000`, and Neon forwards PgBouncer's message.
     pub(crate) fn may_refuse_settings(&self) -> bool {
         self.db_error().is_some_and(|db| {
             let codes = [SqlState::PROTOCOL_VIOLATION, SqlState::FEATURE_NOT_SUPPORTED];
@@ -143,7 +143,7 @@ pub(crate) fn describe_error(error: &tokio_postgres::Error) -> String {
     }
     let message = describe_client_error(error);
     let known_error = CLIENT_ERROR_ADVICE.iter().find(|(text, _)| message.contains(text));
-    known_error.map_or_else(|| unreachable(message), |(_, sentence)| (*sentence).to_owned())
+    known_error.map_or_else(|| unreachable(message), |(_, explanation)| (*explanation).to_owned())
 }
 
 /// The text by which `tokio_postgres` reports a host that accepts no writes.

@@ -20,7 +20,7 @@ use tokio_postgres::{
 
 /// One connection. It is opened when it is needed, and again after it has ended.
 pub struct Session {
-    /// Only the pool's first connection, its renewal slot, is used.
+    /// Only the pool's first connection is used: the one on which a store would renew its leases.
     pool: Pool,
 }
 
@@ -35,13 +35,13 @@ pub struct Failure {
     pub error: StoreError,
     /// Whether the statement may have been carried out, or may still be.
     pub is_unknown: bool,
-    /// The server's error, if it sent one.
+    /// The server's error, if it sent one. It does not prove a rollback: check `is_unknown`.
     pub refusal: Option<Box<DbError>>,
 }
 
 impl Query {
-    /// Creates a query. `place` is its index among the prepared statements: below 16, and unique within the
-    /// session. With `None`, the query is not prepared.
+    /// Creates a query whose parameters have the given `types`. `place` is its index among the prepared
+    /// statements: below 16, and unique within the session. With `None`, the query is not prepared.
     #[must_use]
     pub fn new(sql: String, types: &[Type], place: Option<usize>) -> Self {
         Self {

@@ -23,7 +23,7 @@ const LAYOUT: &str = include_str!("layout.sql");
 /// The layout version that this program supports.
 pub const LAYOUT_VERSION: i32 = 2;
 
-/// Returns the SQL that creates the schema in a database without it, for an administrator to run. Run it in
+/// Returns the SQL that creates the schema if it is missing, for an administrator to run. Run it in
 /// one transaction, for example with `psql --single-transaction`.
 ///
 /// The SQL may be repeated. It fails on a schema with other tables or another layout version, and leaves that
@@ -75,9 +75,9 @@ pub fn grants_sql(schema: &Schema, role: &str) -> Result<String, StoreErrorKind>
     ))
 }
 
-/// Creates the schema in the database of an address, or brings that of an earlier version to the present
-/// layout, with its fencing tokens, marks, notes, predecessors, grants, and the triggers on your tables. It
-/// is one transaction, so it may be interrupted, repeated, and run by several replicas at once.
+/// Creates the store's schema, or upgrades an older one to the current layout. An upgrade preserves its
+/// fencing tokens, marks, notes, predecessors, grants, and the triggers on your tables. It is one
+/// transaction, so it may be interrupted, repeated, and run by several replicas at once.
 ///
 /// This needs the right to create a schema in the database, or a schema that the role owns. For all other
 /// roles, see [`grants_sql`].
@@ -100,7 +100,8 @@ pub async fn migrate(config: &Config) -> Result<(), StoreError> {
         .map_err(|error: DriverError| error.into_store_error(Verb::Connect, &config.address(), None))
 }
 
-/// Creates the schema, or migrates it to the current layout.
+/// Creates the schema, or migrates it to the current layout. If it is up to date, only advances a [lagging
+/// sequence](lagging_sequence).
 pub(crate) async fn lay_out(server: &Arc<Server>) -> Result<(), DriverError> {
     let connection = server.connect(None).await?;
     // An up-to-date schema is handled without a transaction, which a pooler in statement mode would refuse.
@@ -275,7 +276,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_printed_text_names_the_schema_and_leaves_nothing_open() {
+    fn layout_sql_substitutes_all_placeholders() {
         let schema = Schema::new("jobs").unwrap();
         let text = layout_sql(&schema);
         assert!(text.contains("CREATE SCHEMA \"jobs\";"));

@@ -12,7 +12,7 @@
 //! # Addresses
 //! `postgres://USER:PASSWORD@HOST:PORT,HOST:PORT/DATABASE?PARAMETERS`, with the parameters and `PG…`
 //! variables of PostgreSQL's own clients, and `schema`, `connections`, `response_timeout`, `session_poll`,
-//! `migrate`, `password_env` and `password_file`.
+//! `migrate`, `allow_read_only`, `password_env` and `password_file`.
 //! [`docs/semantics/postgres.md`](https://docs.rs/crate/leasehold-postgres/latest/source/docs/semantics/postgres.md)
 //! describes them, and what the store guarantees.
 //!
@@ -67,8 +67,8 @@ pub use layout::{LAYOUT_VERSION, grants_sql, layout_sql, migrate};
 pub use pooler::{backend, is_one_session};
 pub use subscription::PostgresSubscription;
 
-/// Opens a store for `leasehold::connect`. This wrapper makes the driver compile in this crate instead of
-/// that one.
+/// Opens a store for `leasehold::connect`. This wrapper is not generic, so the store's code is instantiated
+/// in this crate rather than in `leasehold`.
 #[doc(hidden)]
 #[inline(never)]
 pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {

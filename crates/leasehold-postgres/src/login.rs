@@ -35,7 +35,7 @@ pub(crate) type Login = (Client, Connection<Socket, Stream>);
 /// The delay before the next address is tried, unless a quarter of the connect timeout is shorter.
 const HEAD_START: Duration = Duration::from_millis(500);
 
-/// Logs in at the first address that answers. Each address has the full connect timeout.
+/// Returns the first login that succeeds on any address. Each attempt gets the full connect timeout.
 ///
 /// With `allows_read_only`, falls back to a read-only session if no host accepts writes, but never on a
 /// standby.
@@ -115,7 +115,7 @@ fn classify_failure(settings: &Config, fault: Fault) -> Fault {
 /// Returns one configuration for each address of each host, in the order in which they are tried. A name that
 /// cannot be resolved is an error only if no other host is left.
 async fn resolve_configs(settings: &Config) -> io::Result<Vec<Config>> {
-    let mut failure = None;
+    let mut lookup_error = None;
     let hosts = settings.get_hosts();
     let addresses = settings.get_hostaddrs();
     let mut configs = Vec::new();
@@ -129,10 +129,10 @@ async fn resolve_configs(settings: &Config) -> io::Result<Vec<Config>> {
                     configs.extend(
                         socket_addresses
                             .iter()
-                            .map(|address| config_for_address(settings, host, ip_of(address), port)),
+                            .map(|address| config_for_address(settings, host, unscoped_ip(address), port)),
                     );
                 }
-                Err(error) => failure = Some(error),
+                Err(error) => lookup_error = Some(error),
             },
             (host, None) => configs.push(config_for_address(settings, host, None, port)),
         }
@@ -142,7 +142,7 @@ async fn resolve_configs(settings: &Config) -> io::Result<Vec<Config>> {
         // Sorting by random keys shuffles the addresses.
         configs.sort_by_cached_key(|_| *AttemptId::random().as_bytes());
     }
-    match failure {
+    match lookup_error {
         Some(error) if configs.is_empty() => Err(error),
         _ => Ok(configs),
     }
@@ -150,7 +150,7 @@ async fn resolve_configs(settings: &Config) -> io::Result<Vec<Config>> {
 
 /// Returns the IP address, or `None` if it has a zone. `tokio_postgres` keeps a zone only if it resolves the
 /// name itself.
-const fn ip_of(address: &SocketAddr) -> Option<IpAddr> {
+const fn unscoped_ip(address: &SocketAddr) -> Option<IpAddr> {
     match address {
         SocketAddr::V6(address) if address.scope_id() != 0 => None,
         _ => Some(address.ip()),

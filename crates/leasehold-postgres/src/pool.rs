@@ -52,7 +52,7 @@ use tokio_postgres::{Row, types::ToSql};
 
 /// The most requests that may queue on the renewal connection before writes open a connection of their own.
 const MAX_QUEUED_REQUESTS: usize = 8;
-/// How often a request is repeated after the server rolled it back because of a conflict.
+/// How many times a request is retried after the server rolled it back because of a conflict.
 const MAX_CONFLICT_RETRIES: u32 = 5;
 
 /// The connections of a store.
@@ -119,9 +119,9 @@ pub(crate) struct Batchers {
 }
 
 impl Batchers {
-    fn new(write_slots: usize) -> Self {
+    fn new(write_slot_count: usize) -> Self {
         // A connection commits one statement at a time, so more batches than connections would only queue.
-        let concurrent_commits = write_slots.max(1);
+        let concurrent_commits = write_slot_count.max(1);
         Self {
             gets: Batcher::default(),
             lists: Batcher::default(),
@@ -242,18 +242,18 @@ impl Pool {
     }
 
     /// Chooses and opens the connection for a batch of `size` requests.
-    async fn permit_for_batch<P: BatchRequest>(
+    async fn permit_for_batch<R: BatchRequest>(
         &self,
         size: usize,
     ) -> Result<ConnectionPermit<'_>, DriverError> {
-        let statement = P::statement(&self.server.statements);
+        let statement = R::statement(&self.server.statements);
         // A lease with several holders is renewed by a batched write, which has no time to wait for a write
         // slot's login.
         let uses_renewal_slot = statement.effect == Effect::None
             || is_renewal()
             || (self.may_share_renewal_slot(size) && !self.renewal_slot.may_be_blocked());
         let slot = if uses_renewal_slot { &self.renewal_slot } else { self.choose_write_slot() };
-        self.permit(slot, P::LOGIN_WAIT).await
+        self.permit(slot, R::LOGIN_WAIT).await
     }
 
     /// Opens the connection of `slot`, or borrows the renewal connection if the login takes longer than
@@ -404,10 +404,10 @@ impl Pool {
 
     /// Sends a request in a batch. Returns [`BatchOutcome::NotExecuted`] at once if there are too few
     /// concurrent callers for one.
-    pub(crate) async fn query_in_batch<P: BatchRequest>(
+    pub(crate) async fn query_in_batch<R: BatchRequest>(
         self: &Arc<Self>,
-        caller: &Caller<'_, P, BatchOutcome>,
-        request: impl FnOnce() -> P,
+        caller: &Caller<'_, R, BatchOutcome>,
+        request: impl FnOnce() -> R,
     ) -> BatchOutcome {
         if !caller.has_company() {
             return BatchOutcome::NotExecuted;
@@ -417,8 +417,8 @@ impl Pool {
     }
 
     /// Sends a request as a batch of its own.
-    pub(crate) async fn query_as_own_batch<P: BatchRequest>(&self, request: P) -> BatchOutcome {
-        let permit = self.permit_for_batch::<P>(1).await;
+    pub(crate) async fn query_as_own_batch<R: BatchRequest>(&self, request: R) -> BatchOutcome {
+        let permit = self.permit_for_batch::<R>(1).await;
         self.query_batch(permit.as_ref().map(|permit| permit.slot), &[request])
             .await
             .pop()
@@ -426,32 +426,32 @@ impl Pool {
     }
 
     /// Sends a request as a batch of its own on the renewal connection. The statement must wait only briefly.
-    pub(crate) async fn query_on_renewal_slot<P: BatchRequest>(&self, request: P) -> BatchOutcome {
+    pub(crate) async fn query_on_renewal_slot<R: BatchRequest>(&self, request: R) -> BatchOutcome {
         let _borrow_guard = self.borrow_lock.lock().await;
         self.query_batch(Ok(&self.renewal_slot), &[request]).await.pop().unwrap_or(BatchOutcome::NotExecuted)
     }
 
     /// Waits for callers to join `batch`, sends it, and delivers the outcomes.
-    async fn send_batch<P: BatchRequest>(self: Arc<Self>, mut batch: Batch<P, BatchOutcome>) {
+    async fn send_batch<R: BatchRequest>(self: Arc<Self>, mut batch: Batch<R, BatchOutcome>) {
         let size = batch.gather().await;
-        let permit = self.permit_for_batch::<P>(size).await;
+        let permit = self.permit_for_batch::<R>(size).await;
         let slot = permit.as_ref().map(|permit| permit.slot);
-        batch.send(async |requests: Vec<P>| self.query_batch(slot, &requests).await).await;
+        batch.send(async |requests: Vec<R>| self.query_batch(slot, &requests).await).await;
     }
 
     /// Runs `requests` as one statement, and returns their outcomes in order. If `slot` is the error of a
     /// failed login, all requests fail with it.
-    async fn query_batch<P: BatchRequest>(
+    async fn query_batch<R: BatchRequest>(
         &self,
         slot: Result<&Slot, &DriverError>,
-        requests: &[P],
+        requests: &[R],
     ) -> Vec<BatchOutcome> {
         let slot = match slot {
             Ok(slot) => slot,
             Err(error) => return requests.iter().map(|_| BatchOutcome::Failed(error.clone())).collect(),
         };
-        let statement = P::statement(&self.server.statements);
-        let arrays = P::arrays(requests);
+        let statement = R::statement(&self.server.statements);
+        let arrays = R::arrays(requests);
         let values: Vec<&(dyn ToSql + Sync)> = arrays.iter().map(|array| &**array as _).collect();
         let Answer { rows, earlier_error } = match self.query(slot, statement, &values).await {
             Ok(answer) => answer,
@@ -478,7 +478,7 @@ fn least_busy(slots: &[Slot]) -> Option<&Slot> {
     slots.iter().min_by_key(|slot| (slot.may_be_blocked(), slot.pending_requests()))
 }
 
-/// Returns what the failure of a batch means for each request. After a refusal they are sent again one by
+/// Returns what the failure of a batch means for each request. After a rollback they are sent again one by
 /// one, because a single row can roll back the whole statement, for example through a trigger.
 fn outcome_of_error(error: &DriverError, statement: &Statement) -> BatchOutcome {
     let may_have_written = error.is_unknown() && statement.effect != Effect::None;

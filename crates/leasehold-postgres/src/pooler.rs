@@ -11,22 +11,22 @@ pub(crate) const POOLER_NOTICE: &str = "the connection to PostgreSQL goes throug
                                  once a second, and there is no crash witness; use the address of the server itself, \
                                  or a pool in session mode";
 
-/// Returns whether all statements of the connection `ours` reach the same server session, as session locks
+/// Returns whether all statements of the connection `client` reach the same server session, as session locks
 /// require.
 ///
-/// `first` is the pid that [`backend`] returned for the first statement of `ours`. `other` is a second
-/// connection to the same address, which competes for the pooler's sessions. `within` limits each wait for a
-/// session.
+/// `first_pid` is the pid that [`backend`] returned for the first statement of `client`. `other` is a second
+/// connection to the same address, which competes for the pooler's sessions. `wait_timeout` limits each wait
+/// for a session.
 ///
 /// # Errors
 /// The server's error, or the end of a connection.
 pub async fn is_one_session(
-    ours: &Client,
-    first: i32,
+    client: &Client,
+    first_pid: i32,
     other: &Client,
-    within: Duration,
+    wait_timeout: Duration,
 ) -> Result<bool, Error> {
-    pooler::is_one_session(ours, first, other, within).await
+    pooler::is_one_session(client, first_pid, other, wait_timeout).await
 }
 
 /// Returns the pid of the server process that currently answers `client`.

@@ -38,9 +38,9 @@ const SETTINGS: &str = "-c search_path=pg_catalog,pg_temp -c default_transaction
 const MAX_UNREAD_NOTIFICATIONS: usize = 4_096;
 /// The longest wait for a session during the check for a pooler. The pooler may have few sessions, and other
 /// clients wait for them too.
-const POOLER_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
+const POOLER_WAIT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The limit for the whole check for a pooler, as a multiple of the response timeout.
-const POOLER_CHECK_RESPONSES: u32 = 4;
+const POOLER_CHECK_FACTOR: u32 = 4;
 /// The default time limit for the login at one host, in units of the limit for one round trip. A login takes
 /// many, because of TLS, SCRAM and the check for a primary.
 const HOST_LOGIN_FACTOR: u32 = 6;
@@ -112,7 +112,7 @@ impl Server {
     }
 
     /// Terminates the server process of a connection that did not answer, so that such backends do not pile
-    /// up.
+    /// up. The request is sent on `connection`, and only if that does not go through a pooler.
     pub(crate) async fn terminate_backend(&self, connection: &Arc<Connection>, backend: Backend) {
         let Backend { pid, seen_at, server_started_at } = backend;
         // A failure is only logged: the role may lack the permission, and the new connection works
@@ -219,14 +219,14 @@ impl Server {
         }
 
         let other = self.connect(None).await?;
-        let wait_limit = self.limits.response().min(POOLER_CHECK_TIMEOUT);
+        let wait_limit = self.limits.response().min(POOLER_WAIT_TIMEOUT);
         let check = is_one_session(connection.client(), connection.backend().pid, other.client(), wait_limit);
         // Each wait for a session has its own limit. This one is for a server that does not answer at all.
-        match timeout(self.limits.response().saturating_mul(POOLER_CHECK_RESPONSES), check).await {
+        match timeout(self.limits.response().saturating_mul(POOLER_CHECK_FACTOR), check).await {
             Ok(answer) => {
-                let is_one = answer?;
-                self.is_transaction_pooler.store(!is_one, Ordering::Relaxed);
-                Ok(is_one)
+                let is_session = answer?;
+                self.is_transaction_pooler.store(!is_session, Ordering::Relaxed);
+                Ok(is_session)
             }
             Err(_) => Err(Fault::Timeout(self.limits.response())),
         }

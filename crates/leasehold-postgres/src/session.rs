@@ -1,5 +1,5 @@
-//! The session of this process, which is its crash witness: an advisory lock on a connection of its own. The
-//! server releases the lock when the operating system ends the process.
+//! The session of this process: an advisory lock on a dedicated connection. The server releases the lock when
+//! the process dies, so it serves as a *crash witness*, by which other replicas detect that at once.
 //!
 //! An entry that ends with the session contains the key of the lock. Each statement that checks whether the
 //! entry is live tries the lock: if it is free, the process or its connection has ended. A restart of the
@@ -27,7 +27,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MIN_RECONNECT_DELAY: Duration = Duration::from_millis(20);
 const MAX_RECONNECT_DELAY: Duration = Duration::from_millis(500);
 
-/// How long to wait for the lock before looking for another holder.
+/// While the lock is not granted, how often earlier connections that still hold it are terminated.
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The result of the last attempt to connect, or `None` while the first one is in progress.
@@ -39,7 +39,7 @@ pub(crate) struct Session {
     key: i64,
     pool: Arc<Pool>,
     // A std mutex, because it is never held across an await.
-    running: Mutex<Option<ConnectionTask>>,
+    connection_task: Mutex<Option<ConnectionTask>>,
     /// Wakes the task to check its connection before [`CHECK_INTERVAL`] has passed.
     check_requested: Arc<Notify>,
 }
@@ -52,10 +52,10 @@ struct ConnectionTask {
 
 impl Session {
     pub(crate) fn new(pool: Arc<Pool>) -> Self {
-        Self { key: random(), pool, running: Mutex::new(None), check_requested: Arc::default() }
+        Self { key: random(), pool, connection_task: Mutex::new(None), check_requested: Arc::default() }
     }
 
-    /// Whether `session` is the id of this session.
+    /// Whether `session` is the id of this session, which is its lock key in decimal.
     pub(crate) fn has_id(&self, session: &str) -> bool {
         session.parse() == Ok(self.key)
     }
@@ -81,9 +81,9 @@ impl Session {
 
     /// Returns the state of the connection. Starts the task if there is none, or if it has given up.
     fn watch_status(&self) -> watch::Receiver<ConnectStatus> {
-        let mut running = lock(&self.running);
+        let mut connection_task = lock(&self.connection_task);
         // `has_changed` fails once the task has ended and dropped its sender.
-        if let Some(task) = &*running
+        if let Some(task) = &*connection_task
             && task.status_rx.has_changed().is_ok()
         {
             return task.status_rx.clone();
@@ -96,7 +96,7 @@ impl Session {
             self.check_requested.clone(),
             status_tx,
         ));
-        *running = Some(ConnectionTask { status_rx: status_rx.clone(), _task: task.into() });
+        *connection_task = Some(ConnectionTask { status_rx: status_rx.clone(), _task: task.into() });
         status_rx
     }
 }

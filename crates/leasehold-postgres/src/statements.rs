@@ -8,7 +8,7 @@ use crate::{channel, config::Schema, error::LOCK_TIMEOUT};
 use leasehold_core::driver::PAGE;
 use tokio_postgres::types::Type;
 
-/// The number of statements that are prepared where possible: the frequent ones.
+/// The capacity of a connection's cache of prepared statements. Only frequent statements are prepared.
 pub(crate) const MAX_PREPARED: usize = 16;
 
 /// How long a batch waits for a transaction that is inserting one of its keys, which it cannot skip. Its
@@ -53,7 +53,7 @@ pub(crate) enum Effect {
     None,
     /// A repetition has the same result.
     Idempotent,
-    /// A repetition would return another answer.
+    /// The statement must not be repeated if it may have been committed.
     Once,
 }
 
@@ -179,7 +179,8 @@ pub(crate) struct Statements {
     pub(crate) ended_sessions: Statement,
     /// Removes expired entries.
     pub(crate) sweep: Statement,
-    /// Reads the server process, its clock, and the settings of the session.
+    /// The first query of a connection. Reads the backend's pid, the server's time, the `leasehold.session`
+    /// marker of the login, and the server's start time.
     pub(crate) greeting: Statement,
     /// Terminates a server process, unless its pid now belongs to another one.
     pub(crate) terminate_backend: Statement,
@@ -429,7 +430,7 @@ impl Builder {
                    AS a (collection, name, item, value, stamp, ttl, session, keeps, channel, version, live, always, permanent, place) \
                    WHERE {short_lock_timeout} AND {enable_warnings}), \
                  inserted AS (INSERT INTO {table} AS e (collection, name, item, value, stamp, expires_at, session) \
-                   SELECT a.collection, a.name, a.item, a.value, a.stamp, {expiry}, a.session FROM a \
+                   SELECT a.collection, a.name, a.item, a.value, a.stamp, {insert_expiry}, a.session FROM a \
                    WHERE a.version IS NULL AND NOT EXISTS (SELECT FROM {table} e WHERE {matches_key} OFFSET 0) AND {has_live_session} \
                    ORDER BY a.collection, a.name COLLATE pg_catalog.\"C\", a.item COLLATE pg_catalog.\"C\" \
                    ON CONFLICT DO NOTHING RETURNING pg_catalog.array_position($5, e.stamp) AS place, e.version), \
@@ -437,7 +438,7 @@ impl Builder {
                      AND CASE WHEN a.always THEN a.permanent OR {live} ELSE e.version {EQ} a.version AND {live} {EQ} a.live END \
                      FOR NO KEY UPDATE SKIP LOCKED) e \
                    WHERE (a.always OR a.version IS NOT NULL) AND {has_live_session}), \
-                 updated AS (UPDATE {table} e SET value = a.value, stamp = a.stamp, expires_at = {end}, session = a.session, \
+                 updated AS (UPDATE {table} e SET value = a.value, stamp = a.stamp, expires_at = {update_expiry}, session = a.session, \
                      attachment = CASE WHEN a.keeps THEN e.attachment END \
                    FROM free a WHERE {matches_key} RETURNING a.place, e.version), \
                  written AS MATERIALIZED (SELECT * FROM inserted UNION ALL SELECT * FROM updated) \
@@ -449,8 +450,8 @@ impl Builder {
                 short_lock_timeout = set_local("lock_timeout", BATCH_LOCK_TIMEOUT),
                 matches_key = same_key("a"),
                 has_live_session = session_is_alive("a.session"),
-                expiry = now_plus("a.ttl"),
-                end = now_plus(&format!(
+                insert_expiry = now_plus("a.ttl"),
+                update_expiry = now_plus(&format!(
                     "COALESCE(a.ttl, CASE WHEN a.collection {EQ} 'lease' AND NOT a.always THEN 0 END)"
                 )),
             ),

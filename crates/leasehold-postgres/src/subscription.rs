@@ -3,8 +3,8 @@
 //! The connection listens to the channels of its topics, and holds their locks in shared mode, so that
 //! writers know that there is a listener. Notifications can be missed for four reasons: a change that began
 //! earlier is not committed yet, there is a pooler, the store may open only one connection, or the server's
-//! notification queue is full. In all these cases, the subscription does not wait, but reads everything once
-//! a second.
+//! notification queue is full. In all these cases, the subscription reports [`Event::Missed`] once a second,
+//! so that the subscriber reads everything again.
 //!
 //! A *session* is an advisory lock that a process holds for as long as it runs. PostgreSQL sends no
 //! notification when such a lock is released, which is why sessions are polled.
@@ -84,7 +84,8 @@ impl PostgresSubscription {
         !self.listening.is_session || self.locked_channels != self.channels
     }
 
-    /// Takes or releases the locks of channels. Returns those for which it succeeded.
+    /// Calls the advisory lock or unlock `function` on each channel. Returns the channels for which it
+    /// succeeded.
     async fn call_lock_function(&self, function: &str, channels: &[i32]) -> Result<Vec<i32>, Fault> {
         let class = channel::lock_class(self.server.config.schema());
         let sql = format!(
@@ -125,10 +126,10 @@ impl PostgresSubscription {
     async fn sync_channels(&mut self) -> Result<(), Fault> {
         let needed_channels: BTreeSet<i32> = self.topics.iter().flat_map(channel::for_topic).collect();
         let schema = self.server.config.schema().clone();
-        let commands = |verb: &str, channels: &[i32]| {
+        let commands = |command: &str, channels: &[i32]| {
             channels
                 .iter()
-                .map(|number| format!("{verb} \"{}\";", channel::name(&schema, *number)))
+                .map(|number| format!("{command} \"{}\";", channel::name(&schema, *number)))
                 .collect::<String>()
         };
 
@@ -169,7 +170,7 @@ impl PostgresSubscription {
         if self.topics.contains(&topic) { Some(event) } else { None }
     }
 
-    /// Looks for a session that has ended.
+    /// Spawns a query for a watched session that has ended.
     fn start_poll(&mut self) {
         let server = self.server.clone();
         let connection = self.listening.connection.clone();

@@ -29,8 +29,8 @@ use tokio::{
 };
 use tokio_postgres::{Row, types::ToSql};
 
-/// How often a write is repeated if the entry had changed, but then matches again: another process changed it
-/// back and forth.
+/// The most attempts of a write that changes no row, although a later read finds its condition met. This
+/// happens if another process changes the entry back and forth.
 const MAX_PUT_ATTEMPTS: usize = 3;
 /// The pause before each attempt to extend or remove a locked row. A lock normally lasts for only one change.
 const LOCK_RETRY_PAUSES_MS: [u64; 6] = [0, 1, 2, 5, 10, 30];
@@ -44,7 +44,7 @@ const SINGLE_LISTENERS_COLUMN: usize = 1;
 /// Whether the entry's channel has listeners, in the row of a batched write. Null if that is unknown.
 const BATCH_LISTENERS_COLUMN: usize = 7;
 
-type Answers = Vec<Result<Swapped, DriverError>>;
+type SwapResults = Vec<Result<Swapped, DriverError>>;
 
 impl PostgresDriver {
     /// Writes one value.
@@ -303,7 +303,7 @@ impl PostgresDriver {
     }
 
     /// Removes one entry whatever its version, in a batch if there are other callers.
-    pub(crate) async fn delete(&self, swap: &Swap) -> Answers {
+    pub(crate) async fn delete(&self, swap: &Swap) -> SwapResults {
         let caller = self.pool.batchers.deletes.enter();
         match self.pool.query_in_batch(&caller, || Delete(swap.key.clone())).await {
             BatchOutcome::Failed(error) => vec![Err(error)],
@@ -314,9 +314,10 @@ impl PostgresDriver {
         }
     }
 
-    /// Extends or removes entries, all in one statement.
-    pub(crate) async fn change_all(&self, statement: &Statement, swaps: &[&Swap]) -> Answers {
-        let mut answers: Vec<Option<Result<Swapped, DriverError>>> = vec![None; swaps.len()];
+    /// Extends or removes entries, all in one statement. Locked rows are retried a few times, and then fail
+    /// with `Locked`.
+    pub(crate) async fn change_all(&self, statement: &Statement, swaps: &[&Swap]) -> SwapResults {
+        let mut results: Vec<Option<Result<Swapped, DriverError>>> = vec![None; swaps.len()];
         let mut pending: Vec<usize> = (0..swaps.len()).collect();
         // Whether an attempt lost its answer. If so, all errors get an unknown outcome, even `Locked`: the
         // session of that attempt may be the one that holds the locks.
@@ -327,18 +328,18 @@ impl PostgresDriver {
             }
             let pending_swaps: Vec<&Swap> = pending.iter().map(|index| swaps[*index]).collect();
             match self.try_change_all(statement, &pending_swaps, &mut may_have_written).await {
-                Ok(results) => {
-                    for (index, answer) in pending.iter().zip(results) {
-                        answers[*index] = answer;
+                Ok(attempt_results) => {
+                    for (index, result) in pending.iter().zip(attempt_results) {
+                        results[*index] = result;
                     }
                 }
                 Err(error) => {
                     for index in &pending {
-                        answers[*index] = Some(Err(error.clone()));
+                        results[*index] = Some(Err(error.clone()));
                     }
                 }
             }
-            pending.retain(|index| answers[*index].is_none());
+            pending.retain(|index| results[*index].is_none());
             if pending.is_empty() {
                 break;
             }
@@ -348,10 +349,10 @@ impl PostgresDriver {
         let locked_error = || Err(StoreErrorKind::Locked(waited).into());
         let with_outcome =
             |error: DriverError| if may_have_written { error.with_unknown(true) } else { error };
-        answers.into_iter().map(|answer| answer.unwrap_or_else(locked_error).map_err(with_outcome)).collect()
+        results.into_iter().map(|result| result.unwrap_or_else(locked_error).map_err(with_outcome)).collect()
     }
 
-    /// Runs the statement once. Returns an answer for each entry, or `None` for one that was skipped because
+    /// Runs the statement once. Returns a result for each entry, or `None` for one that was skipped because
     /// of a lock. Sets `may_have_written` if the pool had to resend the statement after losing an answer.
     async fn try_change_all(
         &self,
@@ -376,26 +377,26 @@ impl PostgresDriver {
             self.pool.query_or_doubt(self.pool.renewal_slot(), statement, &values, doubt_after).await?;
         *may_have_written |= answer.earlier_error.is_some();
 
-        let mut answers = vec![None; swaps.len()];
+        let mut results = vec![None; swaps.len()];
         for row in &answer.rows {
-            if let Some(answer) = answers.get_mut(request_index(row)?) {
-                *answer = Some(Ok(Swapped::Done(read_version(row, VERSION_COLUMN)?)));
+            if let Some(result) = results.get_mut(request_index(row)?) {
+                *result = Some(Ok(Swapped::Done(read_version(row, VERSION_COLUMN)?)));
             }
         }
 
         // An entry without a row has either failed its condition or was locked. Reading it tells which.
-        let pending: Vec<usize> = (0..swaps.len()).filter(|index| answers[*index].is_none()).collect();
+        let pending: Vec<usize> = (0..swaps.len()).filter(|index| results[*index].is_none()).collect();
         if pending.is_empty() {
-            return Ok(answers);
+            return Ok(results);
         }
         let keys: Vec<_> = pending.iter().map(|index| swaps[*index].key.clone()).collect();
         for (index, stored_entry) in pending.into_iter().zip(self.read(&keys).await) {
-            answers[index] = match stored_entry {
+            results[index] = match stored_entry {
                 Ok(stored_entry) => self.result_of_unapplied_change(swaps[index], stored_entry).map(Ok),
                 Err(error) => Some(Err(error)),
             };
         }
-        Ok(answers)
+        Ok(results)
     }
 
     /// Returns the result of an extension or removal that changed no row; `None` if the row must have been

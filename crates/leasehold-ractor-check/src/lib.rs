@@ -1,6 +1,6 @@
 //! Fails to compile if `ractor` has the feature `cluster` or `async-trait`, and `leasehold` does not.
 //!
-//! These features change ractor's traits for every crate of a build, and no crate can ask for the features of
+//! These features change ractor's traits for every crate of a build, and no crate can query the features of
 //! another. The check is a crate of its own so that the build stops here, with one error that names the
 //! remedy, before `leasehold` fails with dozens that do not.
 //!
@@ -37,18 +37,18 @@ mod async_trait {
     use std::pin::Pin;
 
     struct Probe<F>(F);
-    struct Boxed;
-    struct Native;
+    struct BoxedFuture;
+    struct UnboxedFuture;
 
     impl<F: ?Sized> Probe<Pin<Box<F>>> {
-        fn kind(&self) -> Boxed {
-            Boxed
+        fn kind(&self) -> BoxedFuture {
+            BoxedFuture
         }
     }
 
     trait Fallback {
-        fn kind(&self) -> Native {
-            Native
+        fn kind(&self) -> UnboxedFuture {
+            UnboxedFuture
         }
     }
     impl<F> Fallback for Probe<F> {}
@@ -57,7 +57,7 @@ mod async_trait {
         message = "ractor has its feature `async-trait` in this build: enable the feature `async-trait` of leasehold too"
     )]
     trait Unboxed {}
-    impl Unboxed for Native {}
+    impl Unboxed for UnboxedFuture {}
 
     /// Compiles only if `pre_start` returns an unboxed future, so that `kind` resolves to the fallback.
     fn check<A: Actor>(actor: &A, me: ActorRef<A::Msg>, arguments: A::Arguments) -> impl Unboxed {

@@ -100,7 +100,7 @@ struct State {
     /// The tokio runtime for the connections: the one on which the store was opened.
     runtime: Handle,
     /// A task that never completes. If it has ended, so has `runtime`.
-    runtime_probe: AbortHandle,
+    runtime_canary: AbortHandle,
     tasks: JoinSet<()>,
 }
 
@@ -142,7 +142,7 @@ impl State {
     fn on_current_runtime() -> Self {
         let runtime = Handle::current();
         let mut tasks = JoinSet::new();
-        let runtime_probe = tasks.spawn_on(std::future::pending(), &runtime);
+        let runtime_canary = tasks.spawn_on(std::future::pending(), &runtime);
         Self {
             connection: None,
             is_doubted: false,
@@ -152,7 +152,7 @@ impl State {
             probe: None,
             retry: Retry::new(),
             runtime,
-            runtime_probe,
+            runtime_canary,
             tasks,
         }
     }
@@ -258,7 +258,7 @@ impl Client {
     /// Locks the state. If its runtime has shut down, first resets it on the current runtime.
     fn lock_on_live_runtime(&self) -> MutexGuard<'_, State> {
         let mut state = self.lock();
-        if state.runtime_probe.is_finished() {
+        if state.runtime_canary.is_finished() {
             *state = State { generation: state.generation, ..State::on_current_runtime() };
         }
         state
@@ -377,6 +377,7 @@ impl Client {
                 Err(error) if error.is_timeout() => client.doubt_connection(generation),
                 Err(error) if is_connection_lost(error) => {
                     let cause = match error.kind() {
+                        // After a reply that cannot be parsed, the rest of the stream is unusable.
                         ErrorKind::Parse => ConnectionFailure::Unresponsive,
                         _ => ConnectionFailure::Lost,
                     };
@@ -440,8 +441,8 @@ impl Client {
         self.verify_connection(connection).await
     }
 
-    /// Reads the time, which fencing tokens need, and checks the login, because a connection alone does not
-    /// prove that it succeeded.
+    /// Names the connection, and reads the server's time, which fencing tokens need. This also verifies the
+    /// login, which an open connection alone does not prove.
     async fn verify_connection(&self, mut connection: Connection) -> Result<Connection, DriverError> {
         let sent_at = BootClock.now();
         let mut naming_connection = connection.clone();
@@ -469,7 +470,8 @@ impl Client {
         Ok(connection)
     }
 
-    /// Marks the connection as doubted, so that the next request opens another one.
+    /// Marks the connection as doubted, so that the next request opens another one. A Cluster connection is
+    /// replaced in the background instead.
     fn doubt_connection(&self, generation: Generation) {
         if self.is_cluster() {
             return self.abandon_connection(generation, ConnectionFailure::Unresponsive);

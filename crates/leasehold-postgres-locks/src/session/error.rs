@@ -10,7 +10,7 @@ use std::{sync::Arc, time::Duration};
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum NotLocked {
-    /// Another session held the lock all the time.
+    /// Another session held the lock for the whole wait.
     #[error("{key} is locked by another session{}", if waited.is_zero() { String::new() } else { format!(", and was not free within {waited:?}") })]
     Busy {
         /// The lock.
@@ -86,7 +86,8 @@ pub enum NotLocked {
 leasehold_core::debug_as_message!(NotLocked);
 
 impl NotLocked {
-    /// Always false: a lock that the server granted too late ends with its connection.
+    /// Returns whether the outcome is unknown, which it never is: if the server grants the lock after the
+    /// failure, the closed connection releases it.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
         false
@@ -102,7 +103,7 @@ pub enum SessionLost {
     Ended {
         /// The lock.
         key: Key,
-        /// The reason.
+        /// Why the connection ended.
         why: Arc<str>,
     },
     /// No proof arrived in time. The server releases the lock when it gives up on this host.
@@ -125,7 +126,7 @@ pub enum SessionLost {
         /// The lock.
         key: Key,
     },
-    /// The server did not confirm that the lock is held.
+    /// The query that confirms the lock failed.
     #[error("{key} can no longer be trusted: the server did not confirm it ({said})", said = said(error))]
     Failed {
         /// The lock.

@@ -17,7 +17,7 @@ use tokio_postgres::{AsyncMessage, Client, Config, Error, Socket, tls::MakeTlsCo
 pub(super) struct OpenSession {
     _driver: AbortOnDrop,
     pub(super) client: Client,
-    /// The id of the server's process.
+    /// The pid of the session's backend process.
     pub(super) backend: i32,
     /// Why the connection has ended, or `None` while it is open.
     end_reason_rx: watch::Receiver<Option<Arc<str>>>,
@@ -37,7 +37,7 @@ impl OpenSession {
         let is_unreplicated = Arc::<AtomicBool>::default();
         let unreplicated_flag = is_unreplicated.clone();
         let driver = tokio::spawn(async move {
-            let why = loop {
+            let reason = loop {
                 match poll_fn(|cx| connection.poll_message(cx)).await {
                     Some(Ok(AsyncMessage::Notice(notice))) if warns_of_no_standby(&notice) => {
                         unreplicated_flag.store(true, Ordering::Release);
@@ -47,7 +47,7 @@ impl OpenSession {
                     None => break "it was closed".to_owned(),
                 }
             };
-            end_reason_tx.send_replace(Some(why.into()));
+            end_reason_tx.send_replace(Some(reason.into()));
         });
 
         // The session is built before the query, so that a failure or cancellation aborts the driver task.
@@ -56,7 +56,7 @@ impl OpenSession {
         Ok(session)
     }
 
-    /// Returns the value that a query returns, or the default if it returns no row.
+    /// Runs a query, and returns the first column of its first row, or `T::default()` if there is no row.
     pub(super) async fn query_value<T: FromSqlOwned + Default>(&self, sql: &str) -> Result<T, Error> {
         let rows = self.client.query_typed(sql, &[]).await?;
         rows.first().map_or_else(|| Ok(T::default()), |row| row.try_get(0))
@@ -75,12 +75,12 @@ impl OpenSession {
     /// Waits until the connection has ended, and returns the reason.
     pub(super) async fn closed(&self) -> Arc<str> {
         let mut end_reason_rx = self.end_reason_rx.clone();
-        let why = end_reason_rx.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
-        why.unwrap_or_else(|| "its connection task has ended".into())
+        let reason = end_reason_rx.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
+        reason.unwrap_or_else(|| "its connection task has ended".into())
     }
 
     /// Makes the server keep this session while it is idle, but end it when this host has been unreachable
-    /// for `silence`.
+    /// for `silence`. Also makes commits durable, and enables the warnings that the driver task looks for.
     pub(super) async fn configure(&self, silence: Duration) -> Result<(), Error> {
         // Keepalives count in seconds. They are rounded up, because the lock must not be free before its
         // holder stops trusting it.

@@ -16,8 +16,8 @@ pub const MAX_SILENCE: Duration = Duration::from_secs(60 * 60);
 
 const DEFAULT_SILENCE: Duration = Duration::from_secs(10);
 
-/// The timeout of each step to the lock, except the wait for the lock itself. A longer `connect_timeout`
-/// applies to logins.
+/// The timeout of each step of the acquisition, except the wait for the lock itself. A longer
+/// `connect_timeout` applies to logins.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The timeout of each wait inside the pooler check. It is a fraction of a step, so that the check can repeat
@@ -91,12 +91,13 @@ impl WantedLock {
         let session = self.with_timeout(login_timeout, self.connect_to_primary(config, tls.clone())).await?;
         // The second connection is opened before the pooler check, so that a slow login is not taken for a
         // pooler.
-        let other = self
+        let probe = self
             .with_timeout(login_timeout, async {
                 OpenSession::open(config, tls).await.map_err(|error| self.postgres_error(error))
             })
             .await?;
-        self.with_timeout(2 * STEP_TIMEOUT, self.configure(&session, other)).await?;
+        // This covers two steps: the pooler check and the session's settings.
+        self.with_timeout(2 * STEP_TIMEOUT, self.configure(&session, probe)).await?;
 
         self.lock(&session).await?;
         let sent_at = BootClock.now();
@@ -144,10 +145,11 @@ impl WantedLock {
         Ok(session)
     }
 
-    /// Makes sure that the connection has a session of its own, and sets that up.
-    async fn configure(&self, session: &OpenSession, other: OpenSession) -> Result<(), NotLocked> {
+    /// Uses the second connection, `probe`, to check that no pooler shares `session`, and then configures the
+    /// session.
+    async fn configure(&self, session: &OpenSession, probe: OpenSession) -> Result<(), NotLocked> {
         let is_dedicated =
-            is_one_session(&session.client, session.backend, &other.client, POOLER_PROBE_TIMEOUT)
+            is_one_session(&session.client, session.backend, &probe.client, POOLER_PROBE_TIMEOUT)
                 .await
                 .map_err(|error| self.postgres_error(error))?;
         if !is_dedicated {
@@ -184,7 +186,7 @@ impl WantedLock {
     /// Issues a fencing token, which is the id of a new transaction. Later ids are higher even after a
     /// restart, because the transaction writes a record to disk.
     async fn issue_fence(&self, session: &OpenSession) -> Result<Fence, NotLocked> {
-        let number: i64 = session
+        let transaction_id: i64 = session
             .query_value(
                 "SELECT pg_current_xact_id()::text::bigint, pg_logical_emit_message(true, 'leasehold', '')",
             )
@@ -193,7 +195,7 @@ impl WantedLock {
         if session.is_unreplicated() {
             return Err(NotLocked::Unreplicated { key: self.key.clone() });
         }
-        Fence::new(number.unsigned_abs()).map_err(NotLocked::Fence)
+        Fence::new(transaction_id.unsigned_abs()).map_err(NotLocked::Fence)
     }
 }
 

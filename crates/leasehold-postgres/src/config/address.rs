@@ -17,8 +17,7 @@ use std::time::Duration;
 pub(crate) const MAX_CONNECTIONS: usize = 64;
 const DEFAULT_CONNECTIONS: usize = 4;
 const DEFAULT_SESSION_POLL: Duration = Duration::from_millis(10);
-/// The lower bound of the default response timeout. It must exceed the second that a statement may wait for a
-/// lock.
+/// The lower bound of the default response timeout. It must exceed the one-second lock timeout of statements.
 const MIN_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Parses an address, and takes missing parts from the environment.
@@ -203,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_says_which_server_and_shows_no_secret() {
+    fn parses_address_and_redacts_password() {
         for (address, shown) in [
             ("postgres://u:canary@h/app", "postgres://h:5432/app"),
             ("postgresql://u:c%61nary@h:7000/app?schema=jobs", "postgres://h:7000/app?schema=jobs"),
@@ -227,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn the_environment_fills_in_what_the_address_leaves_open() {
+    fn missing_settings_come_from_environment() {
         let env = [
             ("PGHOST", "a,b"),
             ("PGPORT", "7,8"),
@@ -264,7 +263,7 @@ mod tests {
 
     /// No test may connect to the default port, so these are not compared with psql.
     #[test]
-    fn the_default_port_comes_last() {
+    fn default_port_has_lowest_precedence() {
         for (address, shown) in [
             ("postgres://h/d", "postgres://h:7/d"),
             ("postgres://[::1]/d", "postgres://[::1]:7/d"),
@@ -278,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn who_names_an_authority_has_it_checked() {
+    fn derives_trust_from_sslmode_and_sslrootcert() {
         for (address, trust) in [
             ("postgres://h", Trust::Prefer),
             ("postgres://h?sslmode=require", Trust::Require),
@@ -290,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused_with_the_reason_and_no_secret() {
+    fn rejects_invalid_address_without_leaking_password() {
         for (address, reason) in [
             ("leases.db", "not the address"),
             ("mysql://u:canary@h", "not a scheme"),

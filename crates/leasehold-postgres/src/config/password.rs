@@ -16,7 +16,7 @@ use std::{
 use tokio_postgres::{Config, config::Host};
 
 /// The host, port, database and user by which a line of the file is found.
-type Key = [String; 4];
+type LookupKey = [String; 4];
 
 /// A password that may change while the process runs.
 #[derive(Clone)]
@@ -25,12 +25,13 @@ pub(crate) enum Password {
     Explicit(Secret),
     /// From a line of the password file. `initial_password` is the fallback if the line can no longer be
     /// read.
-    Passfile { path: PathBuf, keys: Vec<Key>, initial_password: Secret },
+    Passfile { path: PathBuf, keys: Vec<LookupKey>, initial_password: Secret },
 }
 
 impl Password {
     /// Returns the password of the first server that the password file lists. The servers are a primary and
-    /// its standbys, which share their passwords.
+    /// its standbys, which share their passwords. As in libpq, the file is ignored if other users have access
+    /// to it.
     pub(super) fn from_passfile(
         settings: &Settings,
         server: &Config,
@@ -81,7 +82,8 @@ impl Password {
 }
 
 /// Returns one key for each host. As in libpq, the default socket directory is looked up as `localhost`.
-fn lookup_keys(server: &Config) -> Vec<Key> {
+fn lookup_keys(server: &Config) -> Vec<LookupKey> {
+    // A single port applies to all hosts. If there is none, the default does.
     let ports = server.get_ports().iter().cycle().chain(std::iter::repeat(&super::DEFAULT_PORT));
     let key = |(host, port): (&Host, &u16)| {
         let host = match host {
@@ -102,12 +104,12 @@ fn lookup_keys(server: &Config) -> Vec<Key> {
 
 /// Returns the password of the first line that matches a key, trying the keys in order. A field of `*`
 /// matches anything.
-fn find_password(text: &str, keys: &[Key]) -> Option<String> {
+fn find_password(text: &str, keys: &[LookupKey]) -> Option<String> {
     keys.iter().find_map(|key| text.split(['\r', '\n']).find_map(|line| match_line(line.trim_start(), key)))
 }
 
 /// Returns the password of a line `HOST:PORT:DATABASE:USER:PASSWORD`, if the line matches `key`.
-fn match_line(line: &str, key: &Key) -> Option<String> {
+fn match_line(line: &str, key: &LookupKey) -> Option<String> {
     let mut rest = line;
     for expected_value in key {
         // The raw text is tested, because an escaped `\*` is not a wildcard.

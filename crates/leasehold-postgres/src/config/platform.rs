@@ -21,7 +21,8 @@ pub(super) fn user_file(file: &str, env: impl Fn(&str) -> Option<String>) -> Opt
 #[cfg(unix)]
 pub(super) fn is_open_to_others(path: &Path) -> bool {
     use std::os::unix::fs::MetadataExt;
-    path.metadata().is_ok_and(|file| file.is_file() && file.mode() & 0o077 != 0)
+    const GROUP_AND_OTHER_BITS: u32 = 0o077;
+    path.metadata().is_ok_and(|metadata| metadata.is_file() && metadata.mode() & GROUP_AND_OTHER_BITS != 0)
 }
 
 /// On Windows, libpq assumes that the directory of a password file is private.

@@ -9,9 +9,9 @@ pub(super) const DEFAULT: &str = "leasehold";
 /// them at 63 bytes.
 const MAX_BYTES: usize = 48;
 
-/// The name of a schema: a lower-case letter or `_`, then letters, digits and `_`, at most 48 characters, and
-/// not beginning with `pg_`, which PostgreSQL reserves. The name is inserted into the text of statements, so
-/// no other characters are allowed.
+/// The name of a schema: a lower-case letter or `_`, then lower-case letters, digits and `_`, at most 48
+/// characters in all. PostgreSQL reserves `information_schema` and the prefix `pg_`. The name is inserted
+/// into the text of statements, so no other characters are allowed.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Schema(Arc<str>);
 
@@ -32,8 +32,9 @@ impl Schema {
         let is_valid = name.starts_with(is_start_char)
             && name.len() <= MAX_BYTES
             && name.chars().all(|c| is_start_char(c) || c.is_ascii_digit())
-            && !name.starts_with("pg_");
-        if is_valid && name != "information_schema" {
+            && !name.starts_with("pg_")
+            && name != "information_schema";
+        if is_valid {
             return Ok(Self(name.into()));
         }
         refuse(format!(

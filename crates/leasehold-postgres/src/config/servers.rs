@@ -20,7 +20,7 @@ pub(super) fn client(settings: &Settings, env: Env<'_>) -> Result<Config, StoreE
     let mut client = settings.client()?;
     add_hosts(&mut client, settings)?;
 
-    // `USER` is the last resort, for a container that runs under an id without an account.
+    // `USER` is the last resort, for a container that runs under a uid without a passwd entry.
     let user =
         settings.get("user").map(str::to_owned).or_else(|| whoami::username().ok()).or_else(|| env("USER"));
     if let Some(database) = settings.get("dbname").or(user.as_deref()) {
@@ -68,9 +68,9 @@ fn warn_if_location_changed(client: &Config, settings: &Settings, env: Env<'_>) 
 /// Validates the comma-separated lists `host`, `hostaddr` and `port`, and adds them to `client`.
 fn add_hosts(client: &mut Config, settings: &Settings) -> Result<(), StoreErrorKind> {
     let list = |name| settings.get(name).map_or_else(Vec::new, |list| list.split(',').collect());
-    let [hosts, addresses, ports] = ["host", "hostaddr", "port"].map(list);
-    let host_count = hosts.len().max(addresses.len()).max(1);
-    if !hosts.is_empty() && !addresses.is_empty() && hosts.len() != addresses.len() {
+    let [hosts, hostaddrs, ports] = ["host", "hostaddr", "port"].map(list);
+    let host_count = hosts.len().max(hostaddrs.len()).max(1);
+    if !hosts.is_empty() && !hostaddrs.is_empty() && hosts.len() != hostaddrs.len() {
         return settings.refuse("hostaddr", "must have one address for each host");
     }
 
@@ -98,7 +98,7 @@ fn add_hosts(client: &mut Config, settings: &Settings) -> Result<(), StoreErrorK
                 "must be a name, an IP address or an absolute path, without quotes and blanks",
             );
         }
-        match addresses.get(index) {
+        match hostaddrs.get(index) {
             // With `hostaddr` the connection uses TCP, and TLS needs a host name.
             Some(address) => {
                 let ip = address.parse().or_else(|_| settings.refuse("hostaddr", "must be an IP address"))?;
@@ -132,7 +132,7 @@ fn first_item<'a>(list: Option<&'a str>, default: &'a str) -> &'a str {
     if first.is_empty() { default } else { first }
 }
 
-/// Formats where version 0.1.0 would have connected. It preferred the host behind the `@`, gave it port 5432,
+/// Formats where version 0.1.0 would have connected. It preferred the host after the `@`, gave it port 5432,
 /// and read neither services nor `PGHOSTADDR`.
 fn describe_former_location(settings: &Settings, env: Env<'_>) -> String {
     let get = |name, variable| settings.in_address(name).map(str::to_owned).or_else(|| env(variable));

@@ -45,12 +45,13 @@ fn read_section(path: &Path, name: &str) -> Result<Option<Section>, String> {
     let text = read_file(path)?;
     let heading = format!("[{name}]");
     let mut lines = text.lines().map(str::trim).zip(1..);
+    // This also advances `lines` to just after the heading.
     if !lines.any(|(line, _)| line.starts_with(&heading)) {
         return Ok(None);
     }
 
     let mut section = Section::new();
-    for (line, number) in lines {
+    for (line, line_number) in lines {
         if line.starts_with('[') {
             break;
         }
@@ -62,7 +63,7 @@ fn read_section(path: &Path, name: &str) -> Result<Option<Section>, String> {
                 section.push((key.to_owned(), value.to_owned()));
             }
             // The line may contain a password, so the error shows only its number.
-            _ => return Err(format!("has no NAME=VALUE in line {number}")),
+            _ => return Err(format!("has no NAME=VALUE in line {line_number}")),
         }
     }
     Ok(Some(section))

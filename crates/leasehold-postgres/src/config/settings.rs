@@ -30,7 +30,7 @@ const INTERPRETED: [(&str, &str); 16] = [
 ];
 /// Settings that are passed to the client unchanged, and their environment variables. The variable is empty
 /// if libpq has none.
-const PASSED_ON: [(&str, &str); 8] = [
+const FORWARDED: [(&str, &str); 8] = [
     ("options", "PGOPTIONS"),
     ("application_name", "PGAPPNAME"),
     ("channel_binding", "PGCHANNELBINDING"),
@@ -85,7 +85,7 @@ pub(super) struct Settings {
     values: BTreeMap<&'static str, (String, Source)>,
     /// The password before the `@`, which need not be UTF-8.
     password: Option<Vec<u8>>,
-    /// The first host behind the `@` and its port, even if parameters replace them.
+    /// The first host after the `@` and its port, even if parameters replace them.
     pub(super) authority: Option<Authority>,
 }
 
@@ -200,7 +200,8 @@ impl Settings {
     }
 
     fn read_variable(&mut self, name: &'static str, variable: &'static str, env: Env<'_>) {
-        // An env file may leave line ends in a value. Surrounding blanks are kept only in a password.
+        // An env file may leave line endings in a value. Other surrounding whitespace is kept only in a
+        // password.
         let is_padding = |c: char| matches!(c, '\r' | '\n') || (c.is_whitespace() && name != "password");
         self.set_if_absent(
             name,
@@ -249,7 +250,8 @@ impl Settings {
         }
     }
 
-    /// Refuses a setting with its source, and without its value, which may be a misplaced password.
+    /// Returns an error that names a setting and its source. The value is omitted, because it may be a
+    /// misplaced password.
     pub(super) fn refuse<T>(&self, name: &str, problem: &str) -> Result<T, StoreErrorKind> {
         refuse(match self.values.get(name) {
             Some((_, Source::Variable(variable))) => format!("{variable} {problem}"),
@@ -258,11 +260,11 @@ impl Settings {
         })
     }
 
-    /// Builds a client configuration with the password, and the settings that are passed on.
+    /// Builds a client configuration with the password, and the [`FORWARDED`] settings.
     pub(super) fn client(&self) -> Result<tokio_postgres::Config, StoreErrorKind> {
         let mut client = tokio_postgres::Config::new();
         let mut pairs = String::new();
-        for (name, _) in PASSED_ON {
+        for (name, _) in FORWARDED {
             let Some(value) = self.get(name) else { continue };
             pairs += &format!("{name}='{}' ", value.replace('\\', r"\\").replace('\'', r"\'"));
             // Parsing after each setting lets the error name the invalid one.
@@ -277,7 +279,7 @@ impl Settings {
 
 /// Returns the name and the environment variable of every known setting.
 fn all_settings() -> impl Iterator<Item = (&'static str, &'static str)> {
-    INTERPRETED.into_iter().chain(PASSED_ON).chain(UNSUPPORTED.map(|(name, variable, _)| (name, variable)))
+    INTERPRETED.into_iter().chain(FORWARDED).chain(UNSUPPORTED.map(|(name, variable, _)| (name, variable)))
 }
 
 /// Whether `text` could be read as `HOST/PATH` or `HOST:PORT/PATH`.

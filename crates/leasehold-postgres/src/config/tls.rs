@@ -5,8 +5,7 @@ use leasehold_net::{TlsClient, Verify};
 use tokio_postgres::config::SslMode;
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-/// How much of the server's certificate is checked: `sslmode`, with the meaning that PostgreSQL's own clients
-/// give it.
+/// Whether the connection is encrypted, and how the server's certificate is verified: libpq's `sslmode`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Trust {
     /// Nothing is encrypted.
@@ -27,7 +26,7 @@ pub(crate) enum Trust {
 pub(crate) struct Tls {
     pub(crate) trust: Trust,
     pub(crate) files: address::Tls,
-    /// Whether TLS begins at once, without PostgreSQL's own request for it.
+    /// Whether the TLS handshake starts without a preceding `SSLRequest` (`sslnegotiation=direct`).
     pub(crate) is_direct: bool,
     /// Whether the handshake names the host (Server Name Indication).
     pub(crate) sends_sni: bool,

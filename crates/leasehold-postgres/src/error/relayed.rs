@@ -18,7 +18,7 @@ pub(super) enum PermanentError {
     Denied,
     /// The provider has stopped the database.
     Stopped(&'static str),
-    /// The address cannot work.
+    /// The store's address is misconfigured, for the given reason.
     Config(&'static str),
 }
 
@@ -97,6 +97,6 @@ pub(super) fn permanent_error(error: &DbError) -> Option<&'static PermanentError
     let message = error.message().to_lowercase();
     PERMANENT_ERRORS
         .iter()
-        .find(|(parts, _)| parts.iter().all(|part| message.contains(part)))
+        .find(|(fragments, _)| fragments.iter().all(|fragment| message.contains(fragment)))
         .map(|(_, permanent)| permanent)
 }

@@ -31,7 +31,7 @@ const FIND_HELD: &str = "\
             WHERE locktype = 'advisory' AND datname = current_database())) \
     LIMIT 1";
 
-/// Lists the privileges on the functions of layout 1. Their roles now need privileges on tables.
+/// Lists each function of layout 1 with the roles that may call it. Those roles now need table privileges.
 const LIST_GRANTS: &str = "SELECT proname::text, coalesce(rolname::text, 'public') \
     FROM pg_proc, aclexplode(proacl) LEFT JOIN pg_roles r ON r.oid = grantee \
     WHERE pronamespace = '@schema@'::regnamespace AND grantee <> proowner";
@@ -79,7 +79,7 @@ pub(super) async fn convert(client: &Client, schema: &Schema) -> Result<(), Faul
 
 async fn check_nothing_held(client: &Client, sql: &str) -> Result<(), Fault> {
     match query_pairs(client, sql).await?.pop() {
-        Some((what, name)) => Err(still_held(format_args!("{what} {name:?}")).into()),
+        Some((kind, name)) => Err(still_held(format_args!("{kind} {name:?}")).into()),
         None => Ok(()),
     }
 }

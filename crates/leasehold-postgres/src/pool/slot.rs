@@ -54,8 +54,8 @@ struct State {
     connection: Option<Arc<Connection>>,
     /// The login in progress, which all callers share.
     login: Option<Connecting>,
-    /// The pause before the next login, if the last one has failed.
-    pause: Option<Duration>,
+    /// The delay before the next login, if the last one has failed.
+    reconnect_delay: Option<Duration>,
     backoff: Backoff,
     /// The server process of a closed connection that did not answer. The next connection ends it.
     stale_backend: Option<Backend>,
@@ -64,7 +64,8 @@ struct State {
 impl Slot {
     pub(super) fn new() -> Self {
         let backoff = link::backoff(MIN_RECONNECT_DELAY, MAX_RECONNECT_DELAY);
-        let state = State { connection: None, login: None, pause: None, backoff, stale_backend: None };
+        let state =
+            State { connection: None, login: None, reconnect_delay: None, backoff, stale_backend: None };
         Self { state: Arc::new(state.into()), blocking: BlockingGuard::default() }
     }
 
@@ -116,10 +117,13 @@ impl Slot {
             _ => {}
         }
 
-        let pause = state.pause;
+        let reconnect_delay = state.reconnect_delay;
         let login = state.login.get_or_insert_with(|| {
-            let task =
-                server.runtime.spawn(replace_connection(Arc::downgrade(&self.state), server.clone(), pause));
+            let task = server.runtime.spawn(replace_connection(
+                Arc::downgrade(&self.state),
+                server.clone(),
+                reconnect_delay,
+            ));
             async { task.await.unwrap_or_else(|_| Err(StoreErrorKind::Closed.into())) }.boxed().shared()
         });
         login.clone().right_future()
@@ -148,14 +152,15 @@ impl State {
     }
 }
 
-/// Logs in, and puts the new connection into the slot.
+/// Logs in, and puts the new connection into the slot. Terminates the backend of the old connection if that
+/// has timed out.
 async fn replace_connection(
     slot: Weak<Mutex<State>>,
     server: Arc<Server>,
-    pause: Option<Duration>,
+    reconnect_delay: Option<Duration>,
 ) -> ConnectResult {
-    if let Some(pause) = pause {
-        sleep(pause).await;
+    if let Some(reconnect_delay) = reconnect_delay {
+        sleep(reconnect_delay).await;
     }
     let result = server.connect(None).await.map_err(DriverError::from);
     let Some(slot) = slot.upgrade() else { return result };
@@ -174,13 +179,13 @@ async fn replace_connection(
     state.login = None;
     match &result {
         Ok(connection) => {
-            state.pause = None;
+            state.reconnect_delay = None;
             state.backoff.reset();
             if let Some(old_connection) = state.connection.replace(connection.clone()) {
                 server.runtime.spawn(drain(old_connection, Arc::downgrade(&slot), server.clone()));
             }
         }
-        Err(_) => state.pause = Some(state.backoff.next_delay()),
+        Err(_) => state.reconnect_delay = Some(state.backoff.next_delay()),
     }
     result
 }

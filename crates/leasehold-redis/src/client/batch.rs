@@ -23,7 +23,7 @@ pub(super) enum BatchOutcome {
 
 impl Client {
     /// Sends a request, in a batch with other callers' requests if possible. See
-    /// [`execute_alone`](Self::execute_alone) for repetitions.
+    /// [`execute_alone`](Self::execute_alone) for when it is retried.
     pub(crate) async fn execute(&self, request: impl Into<Request>) -> Result<Answer, DriverError> {
         let request = Arc::new(request.into());
         let may_batch = request.fits_a_batch() && !self.is_sharded();
@@ -72,8 +72,8 @@ impl Client {
         let mut order: Vec<usize> = (0..requests.len()).collect();
         order.sort_by_key(|index| requests[*index].deletes);
 
-        let batch = Request::batch(order.iter().map(|index| &*requests[*index]));
-        let (values, is_repeated) = match self.execute_alone(batch.into()).await {
+        let combined_request = Request::batch(order.iter().map(|index| &*requests[*index]));
+        let (values, is_repeated) = match self.execute_alone(combined_request.into()).await {
             Ok(Answer { value: Value::Array(values), is_repeated }) => (values, is_repeated),
             Ok(_) => {
                 let error = DriverError::unknown(StoreErrorKind::Other)

@@ -14,9 +14,9 @@ use redis::{
 use std::{io, time::Duration};
 use tokio::time::timeout;
 
-/// How often a request that was certainly not carried out is repeated.
+/// How many times a request that was certainly not executed is retried.
 const MAX_RETRIES: u32 = 6;
-/// The pause before the first repetition. It doubles each time.
+/// The delay before the first retry. It doubles each time.
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(5);
 
 /// A connection to all servers of a Cluster.
@@ -68,7 +68,7 @@ pub(super) async fn execute(cluster: &mut Cluster, cmd: &Cmd) -> Result<Value, R
                 }
             }
             Err(error) if is_safe_to_retry(&error) => {
-                // The client has learned that its map is outdated, and is updating it.
+                // Give the Cluster time to settle, and the client time to update its slot map.
                 tokio::time::sleep(FIRST_RETRY_DELAY * 2_u32.pow(retries)).await;
                 cluster.send(cmd).await
             }
@@ -167,7 +167,7 @@ mod tests {
     use leasehold_core::StoreErrorKind;
 
     #[tokio::test]
-    async fn a_refused_connection_says_nothing_about_a_request() {
+    async fn refused_connection_has_unknown_outcome() {
         let refusal = async { Err::<(), _>(io::Error::from(io::ErrorKind::ConnectionRefused).into()) };
         let error = crate::error::failure(&with_timeout(Duration::MAX, refusal).await.unwrap_err());
         assert!(error.is_unknown() && *error.kind() == StoreErrorKind::Unreachable, "I7: {error:?}");

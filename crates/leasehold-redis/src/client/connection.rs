@@ -50,7 +50,8 @@ impl Connection {
         }
     }
 
-    /// Sends a request. If the server does not have the script, sends it again with its text.
+    /// Sends a request. If the server does not have the script, resends the request with the script's source
+    /// instead of its hash.
     pub(crate) async fn execute(&mut self, request: &Request) -> Result<Value, RedisError> {
         match self.send(&request.cmd).await {
             Err(error) if error.kind() == ErrorKind::Server(ServerErrorKind::NoScript) => {
@@ -83,8 +84,8 @@ impl Connection {
         // The script is sent as text rather than by hash, so that it cannot fail with `NOSCRIPT` while `WAIT`
         // is already queued behind it.
         pipeline.add_command(request.with_text());
-        let millis = u64::try_from(wait.timeout.as_millis()).unwrap_or(u64::MAX);
-        pipeline.cmd("WAIT").arg(wait.replicas).arg(millis);
+        let timeout_ms = u64::try_from(wait.timeout.as_millis()).unwrap_or(u64::MAX);
+        pipeline.cmd("WAIT").arg(wait.replicas).arg(timeout_ms);
 
         let mut answers = match self {
             Self::Server(connection, _) => {

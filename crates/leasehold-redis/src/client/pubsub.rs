@@ -13,17 +13,17 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
 /// Connects to the first of the server's IP addresses that answers.
-pub(super) async fn open(server: &Client, config: &Config) -> Result<PubSub, RedisError> {
+pub(super) async fn open(client: &Client, config: &Config) -> Result<PubSub, RedisError> {
     let (ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. }) =
-        server.get_connection_info().addr()
+        client.get_connection_info().addr()
     else {
         // A Unix socket needs no name resolution.
-        return server.get_async_pubsub().await;
+        return client.get_async_pubsub().await;
     };
 
     let mut attempts = Vec::new();
     for address in lookup(host, *port).await? {
-        attempts.push(open_at(server, config, host, address));
+        attempts.push(open_at(client, config, host, address));
     }
     // All addresses are tried at once.
     let result = first_ok(Duration::ZERO, attempts, |error| !error.is_io_error()).await;
@@ -31,12 +31,12 @@ pub(super) async fn open(server: &Client, config: &Config) -> Result<PubSub, Red
 }
 
 async fn open_at(
-    server: &Client,
+    client: &Client,
     config: &Config,
     host: &str,
     address: SocketAddr,
 ) -> Result<PubSub, RedisError> {
-    let settings = server.get_connection_info().redis_settings();
+    let settings = client.get_connection_info().redis_settings();
     let tcp = TcpStream::connect(address).await?;
     tcp.set_nodelay(true)?;
 
@@ -44,17 +44,17 @@ async fn open_at(
     let mut tls = TlsClient::default();
     tls.files = files.clone();
     tls.verify = if config.skips_verify { Verify::Nothing } else { Verify::Full };
-    match encrypt(tcp, &tls, host).await {
+    match tls_handshake(tcp, &tls, host).await {
         Some(stream) => PubSub::new(settings, stream).await,
         // Fall back to the `redis` crate's own TLS, which may trust more authorities, depending on its
         // enabled features. If that fails too, the error is the same as for any other connection.
-        None => server.get_async_pubsub().await,
+        None => client.get_async_pubsub().await,
     }
 }
 
 /// Performs the TLS handshake. Returns `None` on any failure, because the caller's fallback reports the
 /// error.
-async fn encrypt(tcp: TcpStream, tls: &TlsClient, host: &str) -> Option<TlsStream<TcpStream>> {
+async fn tls_handshake(tcp: TcpStream, tls: &TlsClient, host: &str) -> Option<TlsStream<TcpStream>> {
     let config = tls.config_with(ensure_provider()).ok()?;
     let name = ServerName::try_from(host.to_owned()).ok()?;
     TlsConnector::from(Arc::new(config)).connect(name, tcp).await.ok()

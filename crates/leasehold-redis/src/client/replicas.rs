@@ -38,7 +38,8 @@ pub(crate) struct ReplicatedAnswer {
 }
 
 impl Client {
-    /// Sends a request as [`execute`](Self::execute) does, and then waits until replicas have its write.
+    /// Sends a request followed by `WAIT`, which blocks until `wait.replicas` replicas have the write or
+    /// `wait.timeout` has passed. Retries as [`execute`](Self::execute) does, but never batches.
     pub(crate) async fn execute_then_wait(
         &self,
         request: &Request,
@@ -54,7 +55,7 @@ impl Client {
             let result = self.take_or_connect(wait).await;
             let mut connection = result.map_err(|error| error.with_unknown(history.is_repeated))?;
             let answer = connection.execute_then_wait(request, wait).await;
-            let server = connection.sentinel_host();
+            let sentinel_host = connection.sentinel_host();
             if answer.as_ref().is_err_and(is_connection_lost) {
                 // If one connection has ended, the idle ones have probably ended too.
                 lock(&self.inner.replicas.idle).clear();
@@ -63,7 +64,7 @@ impl Client {
             }
 
             if let Some((value, replicas)) =
-                self.resolve_answer(request, server, answer, &mut history).await?
+                self.resolve_answer(request, sentinel_host, answer, &mut history).await?
             {
                 let replicas = replicas.map_err(|error| failure(&error));
                 return Ok(ReplicatedAnswer { value, is_repeated: history.is_repeated, replicas });
