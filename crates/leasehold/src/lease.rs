@@ -91,14 +91,14 @@ use tracing::Span;
 /// # Fairness
 ///
 /// Callers that wait are served by [priority](Self::priority), and then in the order of their arrival, on
-/// all replicas together. From 128 waiters on, a caller with `m` of its priority ahead waits for at most
-/// `m + m / 63` of their holds.
+/// all replicas together. With 128 or more waiters, the order is approximate: a caller with `m` waiters of
+/// the same priority ahead of it waits for at most `m + m / 63` of their holds.
 ///
 /// # Deadlocks
 ///
 /// A lease is not reentrant: work that asks for its own lease waits for itself, which is logged as a warning
 /// at once. With [`shared`](Self::shared) or [`and`](Self::and), it gets [`ConfigError::Nested`]. A task that
-/// the work has spawned is a caller of its own, and waits.
+/// the work has spawned counts as a separate caller, and waits.
 ///
 /// Any wait of 30 s is logged once with the holder: as a warning if that is this replica, otherwise at level
 /// info. Work that waits for a name which sorts before one that it holds can deadlock with a hold of both,
@@ -130,7 +130,7 @@ pub struct Lease {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Verbosity {
     Normal,
-    /// Only trouble with the lease is logged above level debug.
+    /// Only lease problems are logged above debug level.
     Quiet,
 }
 
@@ -181,7 +181,7 @@ impl Lease {
     /// Creates a lease for use within this crate. Its hold skips admission.
     pub(crate) fn with(node: Node, name: LeaseName, options: LeaseOptions) -> Self {
         let mut lease = Self::new(node, Ok(name.into()));
-        // An internal hold serves no request, so it gets no extra time while a server drains.
+        // An internal hold serves no request, so it gets no extra time while the application's server drains.
         lease.owner.may_be_request = false;
         Self { options, needs_admission: false, ..lease }
     }
@@ -232,10 +232,12 @@ impl Lease {
 
     /// Declares that the work of `term` needs this hold in order to finish. The node's
     /// [shutdown](Node::shutdown) then neither refuses nor stops the hold while that term is trusted, until
-    /// nine tenths of the time for stopping workers have passed. This has no effect outside of a shutdown.
+    /// 90% of the shutdown's timeout for stopping workers has elapsed. This has no effect outside of a
+    /// shutdown.
     ///
-    /// Use it in a linked child of a worker, for a last flush, or in a scheduled job. End a loop of such
-    /// holds by [`Term::is_quiescing`], and not by [`HoldError::Stopped`], which comes late.
+    /// Use it in a linked child of a worker, for a last flush, or in a scheduled job. A loop of such holds
+    /// should exit on [`Term::is_quiescing`], because [`HoldError::Stopped`] is only returned late in the
+    /// shutdown.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -262,10 +264,10 @@ impl Lease {
         self
     }
 
-    /// Holds this lease too, exclusively. The work runs only while all its leases are trusted, and gets the
-    /// term of the first name. [`Term::of`] has the others.
+    /// Also holds the lease `name`, exclusively. The work runs only while all its leases are trusted, and
+    /// gets the term of the first name. [`Term::of`] has the others.
     ///
-    /// A hold has at most 64 names. They are acquired in the order of their bytes, so such holds never
+    /// A hold has at most 64 names. They are acquired in bytewise order, so such holds never
     /// deadlock among themselves. A repeated name counts once. All settings apply to each lease, but one
     /// [`wait`](Self::wait) covers them all. If one is not acquired, the others are released with their notes
     /// unchanged.
@@ -320,8 +322,8 @@ impl Lease {
     /// The store is given 2 s to answer a request, or up to half the ttl if it is a server. If the store does
     /// not answer, the call ends after that time or after the wait, whichever is longer. A shorter wait still
     /// gets a free lease from a store that answers each request in that time. So does a
-    /// [sharer](Self::shared) whose wait ends beside a term that it may join. If many nodes join at once,
-    /// that can take up to 45 s.
+    /// [sharer](Self::shared) whose wait ends during a shared term that it may join. If many nodes join at
+    /// once, that can take up to 45 s.
     ///
     /// A lease that is [overdue](crate::store::LeaseStore::is_overdue) when the wait ends is watched for at
     /// most its ttl.
@@ -348,7 +350,7 @@ impl Lease {
     /// # When the call takes longer
     ///
     /// A [sharer](Self::shared) first leaves a free lease to a waiting exclusive caller: usually for 100 ms,
-    /// and at most for the time of a [store's answer](Self::wait).
+    /// and at most for the [store's response timeout](Self::wait).
     ///
     /// A lease that is [overdue](crate::store::LeaseStore::is_overdue) is watched for at most its ttl first.
     /// If the answer is lost, the request is repeated for at most 5 s, to learn its outcome.
@@ -415,8 +417,8 @@ impl Lease {
     }
 
     /// Like [`hold`](Self::hold), for request handlers: the work runs in the caller's task, so it may borrow,
-    /// and need not be `Send`. Its result, with its own error type, is [`Finished::output`]. Only trouble
-    /// with the lease is logged above level debug.
+    /// and need not be `Send`. Its result, with its own error type, is [`Finished::output`]. Only lease
+    /// problems are logged above debug level.
     ///
     /// If the lease is lost, the work is dropped at its next `.await`. It has always ended before the lease
     /// is released. A panic of the work is passed on after the release.
@@ -443,7 +445,7 @@ impl Lease {
         F: FnOnce(Term) -> Fut,
         Fut: Future<Output = Result<T, E>>,
     {
-        let _keeps_node = self.node.clone();
+        let _keep_node_alive = self.node.clone();
         let describe_error = |_: &E| "the work returned an error".into();
         let Outcome { work_result, hold_result, has_begun } = if self.others.is_empty() {
             let (term_tx, term_rx) = oneshot::channel();
@@ -476,7 +478,7 @@ impl Lease {
     /// because only they end your work when the lease is lost.
     ///
     /// If you drop the future, the caller leaves the queue, and what may have been acquired is released. Only
-    /// trouble with the lease is logged above level debug.
+    /// lease problems are logged above debug level.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

@@ -119,8 +119,9 @@ macro_rules! lease_option_setters {
             self
         }
 
-        /// If renewals fail, how long before the end of trust the worker is asked to stop. Default zero: the
-        /// worker is notified that the lease is in jeopardy, and is dropped at the end of trust.
+        /// If renewals fail, how long before the trust deadline (the lease's expiry less the
+        /// [`margin`](Self::margin)) the worker is asked to stop. Default zero: the worker is notified that
+        /// the lease is in jeopardy, and is dropped at the deadline.
         pub fn grace(mut self, grace: std::time::Duration) -> Self {
             self.$($options).+.grace = grace;
             self
@@ -155,7 +156,7 @@ macro_rules! lease_option_setters {
         /// After a loss, the process waits for the worker for at most half of the [`margin`](Self::margin).
         /// So the process ends before the store grants the lease to another replica. If the worker may block
         /// all threads of its runtime, give renewals [their own runtime](crate::NodeBuilder::renew_on).
-        /// Otherwise nothing can run that ends the process.
+        /// Otherwise no thread is left to abort the process.
         pub fn abort_on_overrun(mut self, on: bool) -> Self {
             self.$($options).+.abort_on_overrun = on;
             self
@@ -164,12 +165,12 @@ macro_rules! lease_option_setters {
         /// The longest time without a sign of progress from the worker. After that, the lease is no longer
         /// renewed, and is lost within a ttl. Must be longer than [`renew_every`](Self::renew_every).
         ///
-        /// An actor shows progress by each message that it finishes. So this setting finds an actor that
-        /// waits for an answer that never comes, also in `pre_start` or `post_start`. A future, and an actor
-        /// that takes longer for one message or for its start, call
+        /// Each message that an actor finishes counts as progress, so this setting detects an actor that is
+        /// stuck at an `.await`, including in `pre_start` or `post_start`. A worker that is a future, or an
+        /// actor that needs longer than this to start or to handle a message, must call
         /// [`Term::heartbeat`](crate::Term::heartbeat).
         ///
-        /// Default: no limit. A worker may wait for any time, and loses its lease only if it *blocks its
+        /// Default: no limit. A worker may wait indefinitely, and loses its lease only if it *blocks its
         /// thread* for a ttl. Calls of [`Term::spawn_blocking`](crate::Term::spawn_blocking) are not observed
         /// in either case.
         pub fn max_silence(mut self, max: std::time::Duration) -> Self {

@@ -11,7 +11,7 @@
 //!
 //! - **[`leasehold-service`]** lets any replica call the elected actor, and subscribe to its events.
 //! - **[`leasehold-entity`]** keeps a durable state for each key in your PostgreSQL or SQLite, with messages,
-//!   timers, tasks and histories. Start there to build a service with state.
+//!   timers, tasks and histories. Start there to build a stateful service.
 //!
 //! This example runs a future under a lease:
 //!
@@ -32,8 +32,7 @@
 //! # Ok(())
 //! # }
 //! ```
-//!
-//! # Map
+//! # API overview
 //! Start with a [`Node`]: one replica on one store. [`connect`] lists the addresses of stores.
 //!
 //! | to | use |
@@ -50,7 +49,7 @@
 //! | call the leader, or the owner of a key, from any replica | the crate [`leasehold-service`] |
 //! | keep a durable state for each key, or a worker's checkpoint | the crate [`leasehold-entity`] |
 //! | run a job once in each slot of a timetable | [`schedule`] |
-//! | change the leader by plan, or stop on a signal | [`handoff`], [`shutdown`] |
+//! | hand leadership over gracefully, or stop on a signal | [`handoff`], [`shutdown`] |
 //! | follow events and measurements | [`observe`], and the crate [`leasehold-otel`] |
 //! | work under the lock of a PostgreSQL session | `session_lock`, with the feature `postgres` |
 //! | test without a server | [`MemoryStore`], [`TokioClock`] |

@@ -6,18 +6,18 @@ use leasehold_core::{
     driver::address::normalize,
 };
 
-/// Brings the store at `url` to the layout of this version, as `leasehold doctor --migrate` does. Tokens,
-/// marks, notes, predecessors and fence triggers are kept. It may be interrupted, repeated, and run by
-/// several processes at once.
+/// Migrates the store at `url` to this version's layout, like `leasehold doctor --migrate`. Fencing tokens,
+/// the highest tokens that resources have accepted, notes, records of previous terms and fence triggers are
+/// preserved. The migration may be interrupted, repeated, and run by several processes at once.
 ///
 /// SQLite, Redis and PostgreSQL had an earlier layout; other stores are only opened. A missing file or schema
 /// is created. [`docs/upgrading.md`](https://docs.rs/crate/leasehold/latest/source/docs/upgrading.md) has the
 /// steps.
 ///
 /// # Errors
-/// Like [`connect`](crate::connect); also the kind `NotLaidOut` while a program of the earlier layout holds a
-/// lease or a gate. After an error that [is unknown](StoreError::is_unknown), the store may be migrated, or
-/// in part: call it again.
+/// Fails like [`connect`](crate::connect), and with the kind `NotLaidOut` while a process that uses the
+/// earlier layout holds a lease or a gate (a lock on a resource). If the [outcome is
+/// unknown](StoreError::is_unknown), the store may be fully or partly migrated, so call this function again.
 pub async fn migrate(url: &str) -> Result<(), StoreError> {
     migrate_by_driver(url).await.map_err(|error| {
         // These errors can interrupt a migration halfway, so the caller must not assume that nothing has

@@ -48,7 +48,7 @@ use tokio::{runtime::Handle, sync::oneshot};
 /// All actors of a node are below one root in ractor's supervision tree. They have no global names, so a
 /// process may have several nodes: for several stores or, in tests, as several replicas.
 ///
-/// When the last clone is dropped, and the last election that was made from it, the node shuts down in the
+/// Once all clones and all elections created from them have been dropped, the node shuts down in the
 /// background. Use [`Node::shutdown`] to wait for that.
 #[derive(Clone)]
 pub struct Node {
@@ -161,8 +161,8 @@ impl Node {
             .await
     }
 
-    /// Starts an actor that a shutdown must stop and join. A shutdown that begins meanwhile waits for the
-    /// start and then stops the actor, even if the caller is gone.
+    /// Starts an actor that a shutdown stops by calling `stop`, and then joins. A shutdown that begins
+    /// meanwhile waits for the start and then stops the actor, even if the caller is gone.
     pub(crate) async fn spawn_child<A>(
         &self,
         actor: A,
@@ -288,7 +288,7 @@ impl Node {
     /// **Holds.** The work of a hold is asked to stop at once, and new holds are refused. For the holds of an
     /// elected worker, both happen only when that worker is asked to stop, and has answered its calls.
     /// [`Lease::for_term`](crate::Lease::for_term) delays them further. So if request handlers take locks,
-    /// wait for the end of your server first.
+    /// wait for your server to finish draining first.
     ///
     /// **Releases.** If the store does not confirm a release, the release is repeated while time is left and
     /// the error may be temporary. So a shutdown may take all of its time if the store cannot be reached.
@@ -297,7 +297,7 @@ impl Node {
     /// node looks for its claim for up to a quarter of a second after that, and releases it. If the request
     /// arrives at the store even later, its claim has no holder, and expires.
     ///
-    /// The result is the same for all shutdowns of a node, at the same time or later. It is
+    /// Concurrent and later calls return the same result. It is
     /// [`Stopped::Killed`] if the node had already [ended](Node::stopped) by itself.
     ///
     /// If you drop the future, the shutdown continues in the background.
@@ -305,8 +305,8 @@ impl Node {
         self.shutdown_while_draining(within, None).await
     }
 
-    /// Shuts the node down while `server` drains. Request handlers can take holds until `server` has ended or
-    /// another shutdown begins.
+    /// Shuts the node down while the application's `server` drains. Request handlers can take holds until
+    /// `server` has ended or another shutdown begins.
     pub(crate) async fn shutdown_while_draining(
         &self,
         within: Duration,

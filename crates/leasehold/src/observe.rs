@@ -1,7 +1,7 @@
-//! Events and measurements of leases, for logs, metrics, traces and people.
+//! Events and measurements of leases, for logs, metrics and traces.
 //!
-//! Do not base decisions on them, because they may be out of date when you read them. The worker calls
-//! [`Term::check`](crate::Term::check) instead.
+//! Do not base decisions on them, because they may be out of date when you read them. To find out whether a
+//! lease is still held, call [`Term::check`](crate::Term::check) instead.
 
 pub(crate) mod cause;
 pub(crate) mod event;

@@ -6,7 +6,7 @@
 //!
 //! The store client sends the renewals of all claims together. While they succeed, the renewer is not
 //! involved. It is notified when they fail, and when the term is over. In addition, it checks the clock about
-//! once per ttl: if the end of trust has passed without a notification, it ends by itself (I4). This check
+//! once per ttl: if the trust deadline has passed without a notification, it ends by itself (I4). This check
 //! also shows the store client that the worker is still supervised.
 //!
 //! *Trust* is the time for which this process may rely on its claim: the ttl less a safety margin, counted
@@ -42,7 +42,7 @@ use std::{sync::Arc, time::Duration};
 
 #[derive(Debug)]
 pub(crate) enum RenewerMsg {
-    /// Check whether the end of trust has passed.
+    /// Check whether the trust deadline has passed.
     CheckTrust,
     /// Actions of the [`Tenure`] state machine, which the store client runs and passes on.
     Actions(Vec<Action>),
@@ -75,7 +75,7 @@ pub(crate) struct RenewerArgs {
     pub(crate) standings: StandingFeed,
     /// When the granted request was sent.
     pub(crate) sent: Moment,
-    /// The remaining time that the store reported.
+    /// The remaining ttl that the store reported with the grant.
     pub(crate) remaining: Duration,
     /// The longest time that the worker may go without progress, if the user has set one.
     pub(crate) max_silence: Option<Duration>,
@@ -219,7 +219,7 @@ impl RenewerState {
     /// end.
     pub(crate) fn begin(
         &mut self,
-        start: impl FnOnce(&RenewerArgs) -> Option<Callback<Notice>>,
+        start_worker: impl FnOnce(&RenewerArgs) -> Option<Callback<Notice>>,
     ) -> Result<(), ActorProcessingErr> {
         let args = &self.args;
         let seed = seed::of(args.term.claim.grant.claim().attempt);
@@ -228,7 +228,7 @@ impl RenewerState {
         let tenure = tenure.with_heartbeats(args.max_silence.unwrap_or_else(|| args.timing.ttl()));
 
         if !tenure.is_over()
-            && let Some(notify) = start(args)
+            && let Some(notify) = start_worker(args)
         {
             self.notify = Some(notify.clone());
             args.holder.call(RenewerEvent::WorkerSpawned { notify });
@@ -236,10 +236,10 @@ impl RenewerState {
 
         let is_for_store_client =
             |action: &Action| matches!(action, Action::Renew { .. } | Action::WakeAt(_));
-        let (renewals, other_actions) = initial_actions.into_iter().partition(is_for_store_client);
+        let (renewal_actions, other_actions) = initial_actions.into_iter().partition(is_for_store_client);
         self.perform(other_actions)?;
         self.check_trust()?;
-        self.start_renewals(tenure, renewals)
+        self.start_renewals(tenure, renewal_actions)
     }
 
     /// Handles a message. On an error, the renewer must end.

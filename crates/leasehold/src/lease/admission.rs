@@ -44,7 +44,7 @@ pub(super) fn start(hold: PendingHold, needs_admission: bool) -> Result<StartFut
     Ok(Either::Right(Box::pin(BackloggedHold::enqueue(hold, shutdown).wait())))
 }
 
-/// The caller's end of a hold in the backlog. Dropping it gives up.
+/// The caller's end of a hold in the backlog. Dropping it cancels the wait.
 struct BackloggedHold {
     /// This field is dropped first, so that the caller's work is never dropped under the backlog's lock.
     entry: BacklogEntry,
@@ -58,7 +58,7 @@ struct BackloggedHold {
 }
 
 /// Why a caller has stopped waiting in the backlog.
-enum WaitEnd {
+enum WaitOutcome {
     Started(HoldHandle),
     TimedOut,
     Stopped,
@@ -80,6 +80,7 @@ impl BackloggedHold {
         let queue = hold.joins_queue().then(|| hold.choice.roster.clone());
         let pending = Arc::new(Mutex::new(Some(hold)));
         let (handle_tx, handle_rx) = oneshot::channel();
+        // The callback returns whether the hold was started and its handle delivered.
         let on_admission = Box::new({
             let pending = pending.clone();
             move || {
@@ -100,7 +101,7 @@ impl BackloggedHold {
     /// Waits until the task of the hold is spawned. On a timeout or a shutdown, removes the hold from the
     /// backlog and returns the caller's error.
     async fn wait(mut self) -> Result<HoldHandle, HoldError> {
-        let end = {
+        let outcome = {
             // The timers belong to the node's runtime, because the caller may run on another executor.
             let runtime = self.ctx.internal_runtime.clone();
             let mut waiting = pin!(self.wait_for_admission());
@@ -110,7 +111,7 @@ impl BackloggedHold {
             })
             .await
         };
-        if let WaitEnd::Started(handle) = end {
+        if let WaitOutcome::Started(handle) = outcome {
             return Ok(handle);
         }
         drop(self.entry);
@@ -118,7 +119,7 @@ impl BackloggedHold {
             // The admission has won the race. The task observes the same deadline and the same shutdown.
             return Ok(self.handle_rx.try_recv().expect("the handle is sent under that lock"));
         };
-        let abandoned = if matches!(end, WaitEnd::TimedOut) {
+        let abandoned = if matches!(outcome, WaitOutcome::TimedOut) {
             Abandoned::Defeat(not_admitted(&hold))
         } else {
             self.shutdown.on_abandoned();
@@ -134,10 +135,10 @@ impl BackloggedHold {
     ///
     /// The first stage ends at the caller's own deadline. Even a very short wait should get a free lease from
     /// a slow store, so each further stage extends the wait to a longer minimum.
-    async fn wait_for_admission(&mut self) -> WaitEnd {
+    async fn wait_for_admission(&mut self) -> WaitOutcome {
         for min_wait in [Duration::ZERO, QUICK_ANSWER, ANSWER_WITHIN, self.limits.time_for_answer] {
-            if let Some(end) = self.wait_until(self.limits.deadline(min_wait)).await {
-                return end;
+            if let Some(outcome) = self.wait_until(self.limits.deadline(min_wait)).await {
+                return outcome;
             }
             if min_wait.is_zero() {
                 if self.is_exclusive {
@@ -154,31 +155,31 @@ impl BackloggedHold {
                 self.entry.on_overdue();
             }
         }
-        WaitEnd::TimedOut
+        WaitOutcome::TimedOut
     }
 
     /// Returns `None` if the hold is still in the backlog at the `deadline`.
-    async fn wait_until(&mut self, deadline: Option<Moment>) -> Option<WaitEnd> {
+    async fn wait_until(&mut self, deadline: Option<Moment>) -> Option<WaitOutcome> {
         while deadline.is_none_or(|deadline| self.ctx.now() < deadline) {
-            let end = tokio::select! {
+            let outcome = tokio::select! {
                 biased;
                 result = &mut self.handle_rx => match result {
-                    Ok(handle) => WaitEnd::Started(handle),
-                    Err(_) if self.limits.have_expired(self.ctx.now()) => WaitEnd::TimedOut,
-                    Err(_) => WaitEnd::Stopped,
+                    Ok(handle) => WaitOutcome::Started(handle),
+                    Err(_) if self.limits.have_expired(self.ctx.now()) => WaitOutcome::TimedOut,
+                    Err(_) => WaitOutcome::Stopped,
                 },
                 // This comes before all timers, because they panic once the node's runtime has shut down.
-                _ = self.ctx.root.wait(None) => WaitEnd::Stopped,
-                _ = self.shutdown.next(&self.ctx) => WaitEnd::Stopped,
+                _ = self.ctx.root.wait(None) => WaitOutcome::Stopped,
+                _ = self.shutdown.next(&self.ctx) => WaitOutcome::Stopped,
                 () = sleep_until(&self.ctx, deadline) => continue,
             };
-            return Some(end);
+            return Some(outcome);
         }
         None
     }
 }
 
-/// Spawns the task of an admitted hold. If its time is over or the node refuses it, the hold stays in
+/// Spawns the task of an admitted hold. If it has timed out or the node refuses it, the hold stays in
 /// `pending`.
 fn try_spawn(pending: &mut Option<PendingHold>) -> Option<HoldHandle> {
     let hold = pending.as_ref()?;
@@ -213,7 +214,7 @@ impl TimeLimits {
         match self.patience {
             Patience::Forever => None,
             Patience::Try => Some(self.begun.after(min_wait)),
-            Patience::Until(end) => Some(end.max(self.begun.after(min_wait))),
+            Patience::Until(deadline) => Some(deadline.max(self.begun.after(min_wait))),
         }
     }
 

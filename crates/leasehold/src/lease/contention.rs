@@ -1,4 +1,5 @@
-//! Detects whether a sharer's request to join is slow because of contention, or because the store is silent.
+//! Detects whether a sharer's request to join is slow because of contention, or because the store is
+//! unresponsive.
 //!
 //! A *sharer* holds a lease together with others, and the *roster* is the store's list of waiters. A sharer
 //! that keeps losing compare-and-swap races writes a *lull* into the roster, an entry that asks others to
@@ -10,7 +11,7 @@ use std::{future::pending, time::Duration};
 use tokio::sync::oneshot;
 
 /// The pause between two reads of the roster.
-const READ_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the probe runs. The limit makes `try_once` end even if its join never wins a race.
 const MAX_PROBE_TIME: Duration = Duration::from_secs(30);
 
@@ -20,7 +21,7 @@ const MAX_PROBE_TIME: Duration = Duration::from_secs(30);
 pub(super) struct ContentionProbe {
     /// When to read the roster next. `None` if a read is in flight or the probe is not running.
     pub(super) next_read: Option<Moment>,
-    /// When a read has last shown a lull.
+    /// When a lull was last seen.
     pub(super) seen_at: Option<Moment>,
     /// When to stop polling. `None` until the probe is started.
     stop_at: Option<Moment>,
@@ -30,7 +31,7 @@ pub(super) struct ContentionProbe {
 
 impl ContentionProbe {
     pub(super) fn start(&mut self, now: Moment) {
-        self.next_read = Some(now.after(READ_EVERY));
+        self.next_read = Some(now.after(POLL_INTERVAL));
         self.stop_at = Some(now.after(MAX_PROBE_TIME));
     }
 
@@ -56,7 +57,7 @@ impl ContentionProbe {
         let now = ctx.now();
         self.lull_rx = None;
         let is_running = self.stop_at.is_some_and(|stop_at| now < stop_at);
-        self.next_read = if is_running { Some(now.after(READ_EVERY)) } else { None };
+        self.next_read = if is_running { Some(now.after(POLL_INTERVAL)) } else { None };
         if has_lull {
             self.seen_at = Some(now);
         }

@@ -11,9 +11,9 @@ use crate::{
 use leasehold_core::{Moment, campaign::Patience};
 use std::time::Duration;
 
-/// The minimum time that the store has for an answer, however short the wait is.
+/// The lower bound of the store's response timeout, however short the caller's wait is.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// Multiplies the time for an answer in a `try_once`, once the store has answered at all. Such a call has no
+/// Multiplies the response timeout of a `try_once`, once the store has answered at all. Such a call has no
 /// time limit of its own, and joining a shared lease may take many compare-and-swap attempts.
 const TRY_TIMEOUT_FACTOR: u32 = 2;
 
@@ -23,7 +23,7 @@ pub(super) struct Deadline {
     begun: Moment,
     /// The limit that the caller has set: a single try, a point in time, or none.
     patience: Patience,
-    /// How long the store may take for one answer before it counts as unresponsive.
+    /// The store's response timeout. See [`time_for_answer`].
     pub(super) time_for_answer: Duration,
     /// Whether the deadline may be extended past the caller's limit while the store keeps answering.
     pub(super) awaits_answers: bool,
@@ -40,7 +40,7 @@ impl Deadline {
         Self { begun: options.begun, patience: options.patience, time_for_answer, awaits_answers }
     }
 
-    /// Returns the end of the caller's wait, or `None` for a try or an unlimited wait.
+    /// Returns the end of the caller's wait, or `None` for `try_once` or an unlimited wait.
     pub(super) const fn end_of_wait(&self) -> Option<Moment> {
         if let Patience::Until(end) = self.patience { Some(end) } else { None }
     }
@@ -58,7 +58,7 @@ impl Deadline {
         }
 
         let Progress { answered_at, asked_at } = progress();
-        let Some(answered_at) = answered_at.filter(|at| self.counts_answer(*at)) else {
+        let Some(answered_at) = answered_at.filter(|at| self.is_recent_answer(*at)) else {
             return Some(minimum);
         };
         // Count from the unanswered request if that is older than the last answer. Otherwise answers to other
@@ -68,19 +68,21 @@ impl Deadline {
         Some(minimum.max(since.after(self.time_for_answer * factor)))
     }
 
-    /// Returns whether this is a try and the store has answered. The request's own timeouts then end the try.
+    /// Returns whether this is a `try_once` call and the store has answered. From then on, only the request's
+    /// own timeouts apply.
     pub(super) fn is_answered_try(&self, progress: Progress) -> bool {
-        self.patience == Patience::Try && progress.answered_at.is_some_and(|at| self.counts_answer(at))
+        self.patience == Patience::Try && progress.answered_at.is_some_and(|at| self.is_recent_answer(at))
     }
 
     /// Returns whether an answer at `at` counts for this call. One from just before the call does, because
     /// the queue reuses such a read.
-    fn counts_answer(&self, at: Moment) -> bool {
+    fn is_recent_answer(&self, at: Moment) -> bool {
         at.after(STALE_AFTER) >= self.begun
     }
 }
 
-/// Returns how long the store may take for one answer before it counts as silent.
+/// Returns the response timeout, after which the store counts as unresponsive: half of the store's request
+/// timeout or of the ttl, whichever is shorter, but at least [`ANSWER_WITHIN`].
 pub(super) fn time_for_answer(ctx: &Context, options: &AcquireOptions) -> Duration {
     ANSWER_WITHIN.max(ctx.store.time_limit().min(options.timing.ttl()) / 2)
 }

@@ -1,4 +1,4 @@
-//! Type erasure for the work of `Lease::hold`, so that the hold is compiled once and not for each closure.
+//! Type erasure for the work of `Lease::hold`, which avoids monomorphizing that method for each closure.
 
 use crate::{
     error::HoldError,
@@ -29,7 +29,7 @@ impl ErasedWork {
         F: FnOnce(Term) -> Fut + Send + 'static,
         Fut: Future<Output = R> + Send + 'static,
     {
-        Self(Box::new(|term| Box::pin(async { erase(work(term).await) })))
+        Self(Box::new(|term| Box::pin(async { erase_result(work(term).await) })))
     }
 
     /// Makes the work run in its caller's span and trace, although another task polls it.
@@ -46,7 +46,7 @@ impl ErasedWork {
     }
 }
 
-fn erase(result: impl WorkResult<Output: Send + 'static>) -> Result<ErasedOutput, BoxError> {
+fn erase_result(result: impl WorkResult<Output: Send + 'static>) -> Result<ErasedOutput, BoxError> {
     Ok(ErasedOutput(Box::new(result.into_result()?)))
 }
 

@@ -44,17 +44,17 @@ use tokio::{runtime::Handle, sync::oneshot};
 /// # }
 /// ```
 ///
-/// # Dropping it
+/// # Drop behaviour
 /// A drop, on any thread, releases the lease in the background. So a `try_once` right after it may still find
-/// the lease busy. The next holder is [told](Term::predecessor) that the end of the work is unknown, or after
-/// a panic, that the work has failed.
+/// the lease busy. The next holder is [told](Term::predecessor) that the outcome of the work is unknown, or
+/// after a panic, that the work has failed.
 ///
-/// A guard that is leaked is renewed for ever, unless [`Lease::max_silence`] is set.
+/// A guard that is leaked is renewed forever, unless [`Lease::max_silence`] is set.
 ///
 /// # In a shutdown
-/// [`Term::quiescing`] resolves, and the [shutdown](Node::shutdown) waits for the guard. When the time for
-/// work is over, the checks of the term fail. If the guard outlives the shutdown, the shutdown returns
-/// [`Stopped::Killed`](crate::Stopped::Killed), and the lease expires.
+/// [`Term::quiescing`] resolves, and the [shutdown](Node::shutdown) waits for the guard. Once the timeout for
+/// stopping workers has expired, [`Term::check`] fails. If the guard outlives the shutdown, the shutdown
+/// returns [`Stopped::Killed`](crate::Stopped::Killed), and the lease expires.
 #[must_use = "dropping it releases the lease, and so does `let _ =`; give it a name"]
 pub struct LeaseGuard {
     term: Term,
@@ -109,7 +109,8 @@ impl LeaseGuard {
         &self.term
     }
 
-    /// Returns the number of the place, from 0, if this is the guard of a semaphore.
+    /// Returns the zero-based index of the semaphore's lease (its *place*) that this guard holds, or `None`
+    /// for a plain lease.
     #[must_use]
     pub fn place(&self) -> Option<u32> {
         self.term.claim.place.as_ref().map(|place| place.number)
@@ -118,15 +119,15 @@ impl LeaseGuard {
     /// Ends the tasks of the term, releases the lease, and waits for the store as [`Lease::hold`] does. The
     /// next holder is told that the work has finished, unless you have called [`Term::work_ended`].
     ///
-    /// A release that the store does not confirm is no error: it is logged, and repeated in the background.
-    /// If you drop the future, the lease is still released.
+    /// A release that the store does not confirm is not an error: it is logged, and retried in the
+    /// background. If you drop the future, the lease is still released.
     ///
     /// # Errors
-    /// The term has not ended in order, so another holder may have worked beside you:
+    /// Fails if the term did not end cleanly, in which case another holder may have run concurrently:
     ///
     /// * [`HoldError::Lost`] if the lease was lost, or if failed renewals have begun its
     ///   [`grace`](Lease::grace);
-    /// * [`HoldError::Stopped`] if the node has ended, or its shutdown had no more time;
+    /// * [`HoldError::Stopped`] if the node has ended, or its shutdown timed out;
     /// * [`HoldError::Panicked`] if a task or actor of the term has failed.
     pub async fn release(mut self) -> Result<(), HoldError> {
         let last_check = self.term.check();

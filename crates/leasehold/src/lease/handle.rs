@@ -95,10 +95,10 @@ pub(super) async fn join_all(
     for mut hold in holds {
         results.push(hold.join().await);
     }
-    let mut reports = results.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let mut ended_holds = results.into_iter().collect::<Result<Vec<_>, _>>()?;
     // Move the primary lease to the front (`false` sorts first), because `merge` keeps the first name.
-    reports.sort_by_key(|hold| hold.report.name != *primary_name);
-    reports
+    ended_holds.sort_by_key(|hold| hold.report.name != *primary_name);
+    ended_holds
         .into_iter()
         .reduce(EndedHold::merge)
         .ok_or_else(|| HoldError::Stopped { name: primary_name.clone() })
@@ -110,7 +110,8 @@ impl EndedHold {
         self.lost.is_none() && !matches!(self.report.term.worker, WorkerOutcome::Failed(_))
     }
 
-    /// Merges in the loss, failure or unconfirmed release of another lease of the same work.
+    /// Merges in the report of another lease of the same work, keeping any loss, failure or unconfirmed
+    /// release.
     fn merge(mut self, other: Self) -> Self {
         self.lost = self.lost.or(other.lost);
         // `Killed` names no cause, so prefer the outcome that the other lease has recorded.

@@ -82,7 +82,7 @@ impl Holding {
                 self.renewer =
                     Renewer::Actor(self.holder.start_renewer(factory, inbox.ctx.root.clone()).await.ok()?);
             }
-            WorkSite::Caller(caller) => match ScopedRenewer::start(inbox, &mut self.holder, caller) {
+            WorkSite::Caller(term_tx) => match ScopedRenewer::start(inbox, &mut self.holder, term_tx) {
                 Some(renewer) => self.renewer = Renewer::Scoped(Box::new(renewer)),
                 None => self.end_renewer(),
             },
@@ -124,8 +124,8 @@ impl Holding {
             }
             Msg::ToHolder(HolderMsg::Released(answer)) => self.on_released(answer),
             Msg::ToHolder(msg) => self.holder.on(msg),
-            Msg::ToRenewer(msg) => self.send_to_renewer(msg),
-            Msg::RenewerCommand(RenewerCommand::Recheck) => self.send_to_renewer(RenewerMsg::Recheck),
+            Msg::ToRenewer(msg) => self.send_to_scoped_renewer(msg),
+            Msg::RenewerCommand(RenewerCommand::Recheck) => self.send_to_scoped_renewer(RenewerMsg::Recheck),
             Msg::RenewerCommand(RenewerCommand::Stop | RenewerCommand::Kill)
                 if matches!(self.renewer, Renewer::Scoped(_)) =>
             {
@@ -153,7 +153,7 @@ impl Holding {
         }
     }
 
-    /// Handles every timer that is due.
+    /// Handles every timer that is due, and has a scoped renewer check that the lease is still valid.
     fn on_wake(&mut self, ctx: &Context) {
         let now = ctx.now();
         if let Some(period) = self.seat_check_period()
@@ -174,11 +174,11 @@ impl Holding {
         if self.holder.alarm.take_due(now) {
             self.holder.on(HolderMsg::Wake);
         }
-        self.send_to_renewer(RenewerMsg::CheckTrust);
+        self.send_to_scoped_renewer(RenewerMsg::CheckTrust);
     }
 
     /// Passes a message to a scoped renewer. An actor receives its messages through its own mailbox.
-    fn send_to_renewer(&mut self, msg: RenewerMsg) {
+    fn send_to_scoped_renewer(&mut self, msg: RenewerMsg) {
         if let Renewer::Scoped(renewer) = &mut self.renewer
             && renewer.state.on(msg).is_err()
         {

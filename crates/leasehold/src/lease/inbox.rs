@@ -21,6 +21,7 @@ use ractor::ActorStatus;
 use std::{borrow::Cow, future::pending, time::Duration};
 use tokio::sync::watch;
 
+/// A message to the task of a hold.
 #[derive(Debug)]
 pub(super) enum Msg {
     /// Stop waiting for the lease, or give running work `within` to finish. `by` names who asked for the
@@ -54,7 +55,8 @@ pub(super) enum Msg {
 pub(crate) struct StopHandle(Sender<Msg>);
 
 impl StopHandle {
-    /// Gives up waiting, or gives the work `within` to finish.
+    /// Cancels the wait for the lease, or gives running work `within` to finish. `by` names the requester,
+    /// and is reported along with `reason`.
     pub(crate) fn stop(&self, within: Duration, by: Cow<'static, str>, reason: &'static str) {
         self.0.send(Msg::Stop { within, by, reason });
     }
@@ -128,7 +130,7 @@ impl Inbox {
     }
 }
 
-/// Sleeps until `at` on the node's clock, or for ever if it is `None`.
+/// Sleeps until `at` on the node's clock, or forever if it is `None`.
 pub(super) async fn sleep_until(ctx: &Context, at: Option<Moment>) {
     match at {
         Some(at) => tokio::time::sleep(ctx.until(at)).await,

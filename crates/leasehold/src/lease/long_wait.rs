@@ -5,10 +5,10 @@ use leasehold_core::{Held, LeaseName, Moment, campaign::Obstacle, store::Sharers
 use std::time::Duration;
 
 /// How long a caller waits before that is logged.
-const LONG_WAIT: Duration = Duration::from_secs(30);
-/// Replaces [`LONG_WAIT`] for a wait that violates the lock order, and so may be part of a deadlock.
-const LONG_WAIT_AGAINST_ORDER: Duration = Duration::from_secs(10);
-/// How many sharers a message names.
+const LOG_AFTER: Duration = Duration::from_secs(30);
+/// Replaces [`LOG_AFTER`] for a wait that violates the lock order, and so may be part of a deadlock.
+const OUT_OF_ORDER_LOG_AFTER: Duration = Duration::from_secs(10);
+/// The maximum number of sharers (holders of a shared lease) that an error message lists.
 const MAX_NAMED_SHARERS: usize = 5;
 
 /// Logs one message if a wait lasts too long.
@@ -21,9 +21,10 @@ pub(super) struct LongWait {
 }
 
 impl LongWait {
-    /// Starts timing a wait. `outer_lease` is held by the work that waits, and sorts after the wanted name.
+    /// Starts timing a wait. `outer_lease` is held by the work that waits, and sorts after the requested
+    /// lease.
     pub(super) fn new(begun: Moment, outer_lease: Option<Box<LeaseName>>) -> Self {
-        let threshold = if outer_lease.is_some() { LONG_WAIT_AGAINST_ORDER } else { LONG_WAIT };
+        let threshold = if outer_lease.is_some() { OUT_OF_ORDER_LOG_AFTER } else { LOG_AFTER };
         Self { begun, log_at: Some(begun.after(threshold)), outer_lease }
     }
 
@@ -38,7 +39,7 @@ impl LongWait {
         self.log_at = None;
         let Some(Obstacle::Held(Held { by: holder, fence, .. })) = ticket.obstacle() else {
             // No holder is known, so check again later. Store failures are logged by the request itself.
-            self.log_at = Some(now.after(LONG_WAIT));
+            self.log_at = Some(now.after(LOG_AFTER));
             return;
         };
 

@@ -28,7 +28,7 @@ pub(super) struct EnclosingTerm {
     claim: Weak<ClaimState>,
 }
 
-/// The terms within whose work a hold is called.
+/// The terms that enclose a call, that is, the leases that the calling task already holds.
 #[derive(Clone)]
 pub(super) struct Nesting {
     node: ActorId,
@@ -98,8 +98,8 @@ impl Nesting {
         term: Term,
         work: impl FnOnce(Term) -> Fut,
     ) -> tokio::task::futures::TaskLocalFuture<Vec<EnclosingTerm>, Fut> {
-        // Prune the terms that are gone. Otherwise the list would grow without bound if each work starts the
-        // next hold before it ends.
+        // Prune the terms that are gone. Otherwise the list would grow without bound in a chain of holds that
+        // each start the next before they end.
         self.terms.retain(|enclosing| enclosing.claim.strong_count() > 0);
         self.terms.extend(
             term.claims().iter().map(|claim| EnclosingTerm { node: self.node, claim: Arc::downgrade(claim) }),

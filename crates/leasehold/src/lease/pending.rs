@@ -22,7 +22,7 @@ use leasehold_core::LeaseName;
 use std::sync::Arc;
 use tracing::Span;
 
-/// All that is needed to spawn a [`HoldTask`].
+/// Everything needed to spawn a [`HoldTask`].
 pub(super) struct PendingHold {
     pub(super) node: Node,
     pub(super) choice: LeaseChoice,
@@ -45,19 +45,21 @@ pub(super) struct PendingHold {
 }
 
 impl PendingHold {
-    /// Returns whether the hold joins the queue of its lease. An exclusive try asks the store directly.
+    /// Returns whether the hold joins the queue of its lease. An exclusive `try_once` asks the store
+    /// directly.
     pub(super) const fn joins_queue(&self) -> bool {
         !self.demand.is_try() || self.demand.access.is_shared()
     }
 
-    /// Returns `None` if the node has ended, or its shutdown refuses the hold.
+    /// Registers the hold with its node. Returns `None` if the node has ended, or its shutdown refuses the
+    /// hold.
     pub(super) fn open_inbox(&self) -> Option<Inbox> {
         Inbox::open(self.node.context(), self.owner.clone(), self.obeys_shutdown)
     }
 
     /// Joins the queue, and spawns the task.
     pub(super) fn spawn(self, inbox: Inbox) -> HoldHandle {
-        // The caller gets its position here, because tasks do not start in the order in which they are
+        // Take the queue position before spawning, because tasks do not start in the order in which they are
         // spawned.
         let ticket = self.joins_queue().then(|| {
             let caller = Caller { demand: self.demand, on_event: inbox.callback(Msg::Queue) };

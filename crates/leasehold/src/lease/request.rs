@@ -32,8 +32,8 @@ use tokio::sync::oneshot;
 pub(super) enum Answer {
     Granted(Box<Win>),
     Held(Held),
-    /// [`AcquireMode::IfNew`] has met a free lease that was held before, or an inherited request has given
-    /// up.
+    /// The caller must send a new request: [`AcquireMode::IfNew`] found a free lease that was held before, or
+    /// an inherited request gave up.
     AskAgain,
 }
 
@@ -43,7 +43,7 @@ pub(super) enum Abandoned {
     Stopped,
     /// The lease stayed held, or the store failed.
     Defeat(Defeat),
-    /// A defeat during a shared term, with a description of who blocked the caller.
+    /// Like `Defeat`, but during a shared term, and with a description of who blocked the caller.
     Blocked(Defeat, Box<str>),
 }
 
@@ -119,7 +119,7 @@ impl Request {
         }
     }
 
-    /// Takes over the request of a caller that has left, and that had the same timing.
+    /// Takes over the request of a caller that has given up. Both callers have the same timing settings.
     pub(super) fn inherit(handover: Handover, options: AcquireOptions) -> Self {
         let mut request = *handover.downcast::<Self>().expect("only requests are handed over");
         let acquisition = &mut request.acquisition;
@@ -316,6 +316,7 @@ impl Request {
     /// Returns when the caller stops waiting for this request, or `None` if no deadline applies.
     fn give_up_at(&self, now: Moment, deadline: Deadline, position: CallerPosition<'_>) -> Option<Moment> {
         let end = deadline.at(now, || self.progress(position))?;
+        // Once the store has answered a `try_once`, the request's own timeout replaces the deadline.
         let uses_request_timeout =
             now >= end && !self.is_inherited && deadline.is_answered_try(self.progress(position));
         if uses_request_timeout { None } else { Some(end) }
@@ -330,7 +331,7 @@ impl Request {
     }
 }
 
-/// Waits for the answer to the request in flight, or for ever if there is none. Cancel safe.
+/// Waits for the answer to the request in flight, or forever if there is none. Cancel safe.
 async fn next_answer(in_flight: &mut Option<oneshot::Receiver<Option<Acquired>>>) -> Option<Acquired> {
     if let Some(receiver) = in_flight {
         let answer = receiver.await;

@@ -95,7 +95,7 @@ impl ScopedTerm {
         self.work.liveness.set_idle();
     }
 
-    /// Returns whether all claims are trusted, and none is about to end.
+    /// Returns whether every lease is still valid, and the work has not been asked to stop.
     pub(super) fn may_begin(&self) -> bool {
         !self.work.quiesce.is_asked() && self.is_trusted()
     }
@@ -134,7 +134,7 @@ impl ScopedTerm {
 
     /// Runs the work, and returns its result or its panic. Returns `None` if the term ends first.
     ///
-    /// The work is dropped before `self`, also if this future is dropped.
+    /// The work is dropped before `self`, even if this future is dropped.
     pub(super) async fn run<T, E, Fut>(
         mut self,
         work: impl FnOnce(Term) -> Fut,
@@ -150,11 +150,12 @@ impl ScopedTerm {
             term.work.begin();
             work(term).await
         };
-        let guarded = pin!(AssertUnwindSafe(work_future).catch_unwind());
+        let no_unwind = pin!(AssertUnwindSafe(work_future).catch_unwind());
+        // Check for a kill first, so that killed work is not polled again.
         let result = tokio::select! {
             biased;
             () = self.wait_for_kill() => return None,
-            result = self.work.liveness.watch(paced(guarded, || self.work.quiesce.is_pending())) => result,
+            result = self.work.liveness.watch(paced(no_unwind, || self.work.quiesce.is_pending())) => result,
         };
 
         self.outcome = match &result {

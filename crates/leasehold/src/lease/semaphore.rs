@@ -16,11 +16,12 @@ use std::time::Duration;
 /// The longest suffix that is appended to a semaphore's name: that of the last possible place.
 const LONGEST_SUFFIX: &str = "/place/255";
 
-/// Lets a limited number of callers work at once, on all replicas together. Created by [`Node::semaphore`].
+/// Lets a limited number of callers work at once, across all replicas. Created by [`Node::semaphore`].
 ///
-/// Each *place* is the lease `NAME/place/I`, with `I` from 0. So it expires if its holder crashes, and has
-/// fencing tokens of its own. Tokens of different places cannot be compared. A holder that is paused until
-/// its lease has expired may resume beside its successor, and so exceed the limit.
+/// A semaphore consists of `limit` leases called *places*, named `NAME/place/I` with a zero-based `I`. Each
+/// expires if its holder crashes, and has its own fencing tokens. Tokens of different places cannot be
+/// compared. A holder that is paused until its lease has expired may resume while its successor is running,
+/// and so exceed the limit.
 ///
 /// The limit is not stored. While callers disagree about it, the highest applies.
 ///
@@ -42,7 +43,7 @@ pub struct Semaphore {
 }
 
 impl Semaphore {
-    /// The highest limit.
+    /// The largest `limit` that [`Node::semaphore`] accepts.
     pub const MAX_LIMIT: u32 = 256;
 
     lease_option_setters!(lease.options);

@@ -112,7 +112,7 @@ impl MultiHold {
         let runtime = ctx.internal_runtime.clone();
         let trace_origin = ctx.traces.caller();
         let hold = Box::pin(self.hold(work)).in_current_span();
-        let task = spawn_owned(&runtime, async move { trace_origin.poll(hold).await });
+        let task = spawn_abort_on_drop(&runtime, async move { trace_origin.poll(hold).await });
         task.await.unwrap_or(Err(HoldError::Stopped { name }))
     }
 
@@ -134,7 +134,8 @@ impl MultiHold {
         work_state.liveness.expect_poll();
         let work_future = combined_term.run(run_work, WorkError::describe);
         let work_task = ElectedWorker::scope(self.lease.owner.worker.clone(), work_future);
-        let task_result = spawn_owned(&self.lease.node.context().worker_runtime, work_task).await.flatten();
+        let task_result =
+            spawn_abort_on_drop(&self.lease.node.context().worker_runtime, work_task).await.flatten();
         let hold_result = self.join().await;
 
         // A panic's payload can be discarded, because `hold_result` has its message.
@@ -237,8 +238,8 @@ impl MultiHold {
         let base = Lease::with(self.lease.node.clone(), name.clone(), self.lease.options.clone());
         Lease {
             owner: self.lease.owner.clone(),
-            // Only the first lease waits for a saturated store, because later ones would hold leases
-            // meanwhile.
+            // Only the first lease waits for a saturated store, because waiting for a later one would tie up
+            // the leases already acquired.
             needs_admission: self.holds.is_empty(),
             access,
             wait: self.next_wait(),
@@ -272,7 +273,7 @@ impl MultiHold {
 }
 
 /// Runs a task that is aborted when this future is dropped. Returns `None` if the task does not complete.
-async fn spawn_owned<T: Send + 'static>(
+async fn spawn_abort_on_drop<T: Send + 'static>(
     runtime: &Handle,
     task: impl Future<Output = T> + Send + 'static,
 ) -> Option<T> {

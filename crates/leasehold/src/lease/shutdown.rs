@@ -25,8 +25,8 @@ pub(super) struct Owner {
     pub(super) worker: Option<ElectedWorker>,
     /// The term that was passed to `Lease::for_term`.
     pub(super) term: Option<Grant>,
-    /// Whether the caller may be a request handler of a draining server. Handlers cannot be distinguished
-    /// from other tasks.
+    /// Whether the caller may be a request handler of the application's server, and so may take leases while
+    /// that server drains. Handlers cannot be distinguished from other tasks.
     pub(super) may_be_request: bool,
 }
 
@@ -69,7 +69,7 @@ pub(super) struct ShutdownWatch {
     /// Whether a shutdown has begun that has not reached the hold yet.
     is_pending: bool,
     pub(super) owner: Owner,
-    /// The work of the hold, from the grant on.
+    /// The state of the hold's work. `None` until the lease is granted.
     pub(super) work: Option<Arc<WorkState>>,
 }
 
@@ -90,8 +90,9 @@ impl ShutdownWatch {
     /// Handles a hold that ends before its work has begun. Past the shutdown's deadline for holds, the owning
     /// worker is told, because one of its calls may have been cut off.
     pub(super) fn on_abandoned(&self) {
-        let is_too_late = self.plan_rx.borrow().is_some_and(|plan| Instant::now() >= plan.hold_until);
-        if is_too_late && let Some(worker) = &self.owner.worker {
+        let is_past_hold_deadline =
+            self.plan_rx.borrow().is_some_and(|plan| Instant::now() >= plan.hold_until);
+        if is_past_hold_deadline && let Some(worker) = &self.owner.worker {
             worker.on_hold_refused();
         }
     }

@@ -23,7 +23,7 @@ use crate::{
 use leasehold_core::LeaseName;
 use std::sync::Arc;
 
-/// The lease that was held, and how its term has ended.
+/// The result of a hold: which lease was held, and how its term ended.
 pub(super) struct HoldReport {
     pub(super) name: LeaseName,
     pub(super) term: Box<TermReport>,
@@ -91,7 +91,7 @@ impl HoldTask {
         let report = holding.run(&mut self.inbox, site).await;
         self.ticket = holding.into_ticket();
         if self.choice.is_semaphore() {
-            self.record_leaving(&name);
+            self.record_place_left(&name);
         }
         Ok(HoldReport { name, term: report.ok_or(Abandoned::Stopped)? })
     }
@@ -109,6 +109,8 @@ impl HoldTask {
         Box::pin(waiting.acquire(&mut self.ticket)).await
     }
 
+    /// Sets up the holding phase, which takes over the ticket, and registers the work with the shutdown
+    /// watch.
     fn begin_term(&mut self, won_place: WonPlace) -> Box<Holding> {
         let args = self.holder_args(won_place);
         self.inbox.shutdown.work = Some(args.term.work.clone());
@@ -141,7 +143,7 @@ impl HoldTask {
 
     /// Tells the meters that this replica no longer uses one lease of a semaphore. [`HoldTelemetry`] does so
     /// only for the name of the semaphore itself.
-    fn record_leaving(&self, lease: &LeaseName) {
+    fn record_place_left(&self, lease: &LeaseName) {
         let ctx = &self.inbox.ctx;
         ctx.meters.record(&Measurement::Left { lease, replica: &ctx.replica });
     }

@@ -14,9 +14,9 @@ use leasehold_core::{LeaseName, campaign::Patience};
 /// A hold that has been reported as a candidate. Dropping this reports that the hold has left.
 pub(super) struct HoldTelemetry {
     ctx: Context,
-    /// The lease to report on drop. `None` for a sharer, because meters do not track sharers as candidates.
+    /// The lease to report on drop. `None` for a shared hold, which meters do not track as a candidate.
     exclusive_lease: Option<LeaseName>,
-    /// The span of the wait. `None` for a try, for a hold that is not traced, and after the wait.
+    /// The span of the wait. `None` for `try_once`, for a hold that is not traced, and after the wait.
     pub(super) wait_span: Option<Box<WaitSpan>>,
 }
 

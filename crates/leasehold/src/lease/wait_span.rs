@@ -1,4 +1,4 @@
-//! The tracing span that covers a hold's wait in its queue.
+//! The tracing span that covers a caller's wait for a lease.
 
 use super::request::Abandoned;
 use crate::{
@@ -13,7 +13,7 @@ use leasehold_core::{
 };
 use tracing::Span;
 
-/// Records the outcome of the wait, and the holder that it waited for, when dropped.
+/// The span of one wait. On drop, it records the outcome and the holder that blocked the caller.
 pub(super) struct WaitSpan {
     span: Span,
     /// The value for the span's field `outcome`. It stays "cancelled" unless a result is recorded.

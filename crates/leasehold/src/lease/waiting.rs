@@ -1,11 +1,12 @@
-//! The waiting phase of a hold, which ends when one of the wanted leases is granted or the caller gives up.
+//! The waiting phase of a hold, which ends when one of the requested leases is granted or the caller gives
+//! up.
 //!
 //! A caller in a queue sends one [`Request`] for each offer that the queue makes. An exclusive `try_once`
 //! bypasses the queue, and asks for each place in turn.
 //!
 //! A *place* is one of the leases that would satisfy the caller: a semaphore has several, and a plain lease
-//! is its own only place. A *sharer* asks for shared access. The *roster* is the store's list of waiters, and
-//! a *barrier* is an entry in it that keeps new sharers out, so that the term of crashed sharers can expire.
+//! has exactly one. A *sharer* asks for shared access. The *roster* is the store's list of waiters, and a
+//! *barrier* is an entry in it that keeps new sharers out, so that the term of crashed sharers can expire.
 
 use super::{
     deadline::Deadline,
@@ -38,16 +39,16 @@ use std::{
 const OVERDUE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long an exclusive caller that has timed out still waits for the sharers to be read and a barrier to be
 /// set.
-const EXAMINE_WITHIN: Duration = Duration::from_secs(1);
+const EXAMINE_SHARERS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The lease that a hold has acquired, with its index among the wanted places.
+/// The lease that a hold has acquired, with its index among the requested places.
 pub(super) struct WonPlace {
     pub(super) place: usize,
     pub(super) win: Box<Win>,
 }
 
 /// How a caller's wait in the queue ended.
-enum QueueEnd {
+enum QueueOutcome {
     Won(WonPlace),
     /// A sharer with no time left was blocked by this obstacle.
     Refused(Option<Obstacle>),
@@ -62,11 +63,12 @@ pub(super) struct Waiting<'a> {
     access: Access,
     priority: i32,
     deadline: Deadline,
-    /// When the store has last answered, once the caller is outside of the queue.
+    /// When the store last answered. Only tracked here while the caller is outside the queue.
     answered_at: Option<Moment>,
     /// The places that this caller has asked for, with their holders.
     refusals: BTreeMap<usize, Held>,
-    /// Whether the wait of a sharer is over. The queue may still serve or dismiss it.
+    /// Whether the caller has no time left to wait: it used `try_once`, or is a sharer past its time limit.
+    /// The queue may still serve or dismiss such a sharer.
     is_impatient: bool,
     span: Option<&'a mut WaitSpan>,
     long_wait: LongWait,
@@ -110,12 +112,12 @@ impl<'a> Waiting<'a> {
         };
 
         let refusal = match self.wait_in_queue(&mut queue_ticket).await {
-            Ok(QueueEnd::Won(won)) => {
+            Ok(QueueOutcome::Won(won)) => {
                 *ticket = Some(queue_ticket);
                 return Ok(won);
             }
-            Ok(QueueEnd::Refused(obstacle)) => obstacle,
-            Ok(QueueEnd::TimedOut) => None,
+            Ok(QueueOutcome::Refused(obstacle)) => obstacle,
+            Ok(QueueOutcome::TimedOut) => None,
             Err(abandoned) => {
                 if let Some(request) = self.inbox.take_handover() {
                     queue_ticket.hand_over(request);
@@ -148,7 +150,7 @@ impl<'a> Waiting<'a> {
             self.refusals.insert(ONLY_PLACE, held);
         } else if self.is_impatient {
             if blockers.is_none() && self.refusals.is_empty() {
-                // The sharer could have joined that term, so the real obstacle is the silent store.
+                // The sharer could have joined that term, so the real obstacle is the unresponsive store.
                 obstacle.take_if(|last| matches!(last, Obstacle::Held(held) if held.by.is_shared()));
             }
         } else if self.deadline.awaits_answers {
@@ -174,7 +176,8 @@ impl<'a> Waiting<'a> {
             return Ok(ticket.blocker().map(|blocker| blocker.to_string()));
         }
         self.examine_sharers(held, self.inbox.callback(Msg::Sharers).reply(|sharers| sharers.map(Box::new)));
-        let reply = self.wait_for_reply(EXAMINE_WITHIN, |msg| matches!(msg, Msg::Sharers(_))).await?;
+        let reply =
+            self.wait_for_reply(EXAMINE_SHARERS_TIMEOUT, |msg| matches!(msg, Msg::Sharers(_))).await?;
         let Some(Msg::Sharers(Some(sharers))) = reply else { return Ok(None) };
         Ok(Some(long_wait::describe_sharers(&sharers)))
     }
@@ -200,19 +203,19 @@ impl<'a> Waiting<'a> {
     fn examine_sharers(&self, held: &Held, done: Reply<Option<Sharers>>) {
         let ctx = &self.inbox.ctx;
         let name = &self.choice.name;
-        let needs_end = match self.access {
+        let needs_term_to_end = match self.access {
             Access::Exclusive => true,
             // A sharer cannot join a term whose fencing token is below the highest that its node has seen.
             Access::Shared => ctx.floors.get(name) > Some(held.fence),
             Access::SharedAtOnce => false,
         };
-        if held.by.is_shared() && needs_end {
+        if held.by.is_shared() && needs_term_to_end {
             let _ = ctx.messenger.cast(MessengerMsg::ExamineSharers { name: name.clone(), done });
         }
     }
 
     /// Handles the queue's events until the wait is over.
-    async fn wait_in_queue(&mut self, ticket: &mut Ticket) -> Result<QueueEnd, Abandoned> {
+    async fn wait_in_queue(&mut self, ticket: &mut Ticket) -> Result<QueueOutcome, Abandoned> {
         loop {
             let end = self.queue_deadline(ticket);
             let msg = next_unless_stopped(self.inbox, earliest([end, self.long_wait.log_at])).await;
@@ -220,15 +223,15 @@ impl<'a> Waiting<'a> {
                 span.on_obstacle(ticket.obstacle().as_ref());
             }
             if let Msg::Queue(event) = msg?
-                && let Some(queue_end) = self.on_queue_event(event, ticket).await?
+                && let Some(outcome) = self.on_queue_event(event, ticket).await?
             {
-                return Ok(queue_end);
+                return Ok(outcome);
             }
             let now = self.inbox.ctx.now();
             // Compute the deadline again, because an answer from the store may have extended it.
             let has_timed_out = self.queue_deadline(ticket).is_some_and(|end| now >= end);
             if has_timed_out && !self.become_impatient(ticket) {
-                return Ok(QueueEnd::TimedOut);
+                return Ok(QueueOutcome::TimedOut);
             }
             self.long_wait.log_if_due(&self.inbox.ctx, &self.choice.name, ticket);
         }
@@ -263,7 +266,7 @@ impl<'a> Waiting<'a> {
         &mut self,
         event: QueueEvent,
         ticket: &mut Ticket,
-    ) -> Result<Option<QueueEnd>, Abandoned> {
+    ) -> Result<Option<QueueOutcome>, Abandoned> {
         let (place, mut request) = match event {
             QueueEvent::Offer(Offer { place, mode, id }) => {
                 if let Some(span) = &mut self.span
@@ -280,10 +283,10 @@ impl<'a> Waiting<'a> {
                 ticket.on_attached();
                 let trace = self.options.trace.clone();
                 let win = Win::new(&self.inbox.ctx, self.options, join.sent, join.granted.clone(), trace);
-                return Ok(Some(QueueEnd::Won(WonPlace { place: ONLY_PLACE, win: Box::new(win) })));
+                return Ok(Some(QueueOutcome::Won(WonPlace { place: ONLY_PLACE, win: Box::new(win) })));
             }
             QueueEvent::Dismissed(obstacle) => {
-                return Ok(Some(QueueEnd::Refused(obstacle.map(|obstacle| *obstacle))));
+                return Ok(Some(QueueOutcome::Refused(obstacle.map(|obstacle| *obstacle))));
             }
         };
 
@@ -318,7 +321,7 @@ impl<'a> Waiting<'a> {
         answer: Result<Answer, Abandoned>,
         is_inconclusive: bool,
         ticket: &mut Ticket,
-    ) -> Result<Option<QueueEnd>, Abandoned> {
+    ) -> Result<Option<QueueOutcome>, Abandoned> {
         match answer {
             Ok(Answer::Granted(win)) => {
                 if self.access.is_shared() {
@@ -326,13 +329,13 @@ impl<'a> Waiting<'a> {
                 } else {
                     ticket.on_granted(place, win.claim.grant.fence(), win.remaining);
                 }
-                return Ok(Some(QueueEnd::Won(WonPlace { place, win })));
+                return Ok(Some(QueueOutcome::Won(WonPlace { place, win })));
             }
             Ok(Answer::Held(held)) => {
                 self.refusals.insert(place, held.clone());
                 ticket.on_refused(Some(held.clone()));
                 if self.is_impatient && !is_inconclusive {
-                    return Ok(Some(QueueEnd::Refused(Some(Obstacle::Held(held)))));
+                    return Ok(Some(QueueOutcome::Refused(Some(Obstacle::Held(held)))));
                 }
             }
             Ok(Answer::AskAgain) => ticket.on_refused(None),
@@ -398,7 +401,7 @@ impl<'a> Waiting<'a> {
         }))
     }
 
-    /// Reads all places, and counts those that are held as refusals.
+    /// Reads all places, and moves those that are held from `untried_places` to the refusals.
     async fn skip_held_places(&mut self, untried_places: &mut VecDeque<usize>) -> Result<(), Abandoned> {
         let done = self.inbox.callback(Msg::Places).reply(|records| records);
         let places = self.choice.places.clone();

@@ -31,7 +31,7 @@ use std::{
 };
 use tokio::{runtime::Handle, sync::watch};
 
-/// A node before its start. Created by [`Node::builder`].
+/// Configures and starts a [`Node`]. Created by [`Node::builder`].
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -71,7 +71,7 @@ impl NodeBuilder {
         }
     }
 
-    /// The id of this replica, in readable form. Default: the process id and a random number. Two processes
+    /// Sets the human-readable id of this replica. Default: the process id and a random number. Two processes
     /// with the same id are still two candidates with two claims.
     pub fn replica(mut self, id: impl AsRef<str>) -> Self {
         self.replica = Some(ReplicaId::new(id.as_ref()));
@@ -97,8 +97,8 @@ impl NodeBuilder {
     /// does not lose its lease because of late renewals. Renewal depends on the worker's heartbeat instead: a
     /// worker that is stuck loses its lease within two ttls.
     ///
-    /// The connections of a store run on the runtime where the store was opened. Open the store of a server
-    /// on `runtime` too, with [`connect_on`](crate::connect_on). [`Node::with_renewal_thread`] does both.
+    /// The connections of a store run on the runtime where the store was opened. Open a networked store on
+    /// `runtime` too, with [`connect_on`](crate::connect_on). [`Node::with_renewal_thread`] does both.
     pub fn renew_on(mut self, runtime: Handle) -> Self {
         self.renew_on = Some(runtime);
         self
@@ -186,6 +186,7 @@ impl NodeBuilder {
         let floors = Floors::default();
         let is_metered = !self.meters.is_empty();
         let meters = Meters::new(self.meters);
+        // The probe measures the runtime's lag, and is disabled with a custom clock.
         let (clock, probe) = match self.clock {
             Some(clock) => (clock, Probe::idle()),
             None => (

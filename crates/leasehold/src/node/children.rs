@@ -48,8 +48,8 @@ pub(super) struct Reservation {
 }
 
 impl Children {
-    /// Reserves an entry; `None` once the shutdown has begun. Both are decided under one lock, so a shutdown
-    /// either prevents a start or waits for it.
+    /// Reserves an entry, or returns `None` once the shutdown has begun. This takes the same lock as
+    /// [`Self::close`], so a shutdown either prevents a start or waits for it.
     pub(super) fn reserve(&self) -> Option<Reservation> {
         let mut registry = self.registry();
         if registry.is_closed {
@@ -68,12 +68,13 @@ impl Children {
         self.registry().is_closed
     }
 
-    /// Waits until there are actors to stop, or no start is in progress. Returns the actors; none if all have
-    /// ended. They stay in the list, so that two concurrent shutdowns both wait for all of them.
+    /// Waits until there are actors to stop, or no start is in progress. Returns the running actors, or an
+    /// empty list if all have ended. They stay in the list, so that two concurrent shutdowns both wait for
+    /// all of them.
     pub(super) async fn wait_for_running(&self) -> Vec<Child> {
         loop {
             let mut start_ended = std::pin::pin!(self.shared.start_ended.notified());
-            // Registered before the list is read, so that no arrival in between is missed.
+            // Registered before the list is read, so that no notification in between is missed.
             start_ended.as_mut().enable();
             {
                 let registry = self.registry();

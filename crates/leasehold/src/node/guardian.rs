@@ -1,7 +1,7 @@
 //! An actor between the user's supervisor and the node's root, which turns a stop by that supervisor into a
 //! graceful shutdown.
 //!
-//! The root cannot do this in its own `post_stop`: ractor links no new children to a stopping actor, and
+//! The root cannot do this in its own `post_stop`: ractor does not link new children to a stopping actor, and
 //! workers still spawn actors to acquire leases during a shutdown.
 
 use super::WeakNode;
@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 
 /// The parent of the root, if the node has a supervisor.
 pub(super) struct Guardian {
-    /// Set once the node has started.
+    /// The node to shut down. Set once the node has started, which is after this actor is spawned.
     pub(super) node: Arc<OnceLock<WeakNode>>,
 }
 

@@ -11,12 +11,13 @@ use tokio::{
 /// because a store that was opened on it can outlive its node.
 pub(super) async fn runtime() -> Result<&'static Handle, StartError> {
     static RUNTIME: OnceCell<Handle> = OnceCell::const_new();
-    RUNTIME.get_or_try_init(start).await.map_err(|error| StartError::Thread(Arc::new(error)))
+    RUNTIME.get_or_try_init(spawn_thread).await.map_err(|error| StartError::Thread(Arc::new(error)))
 }
 
-async fn start() -> io::Result<Handle> {
+/// Spawns the thread, and returns its runtime's handle. The thread exits if the handle cannot be delivered.
+async fn spawn_thread() -> io::Result<Handle> {
     let (handle_tx, handle_rx) = oneshot::channel();
-    let run = move || match Builder::new_current_thread().enable_all().build() {
+    let thread_main = move || match Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => {
             if handle_tx.send(Ok(runtime.handle().clone())).is_ok() {
                 runtime.block_on(pending::<()>());
@@ -24,6 +25,6 @@ async fn start() -> io::Result<Handle> {
         }
         Err(error) => drop(handle_tx.send(Err(error))),
     };
-    thread::Builder::new().name("leasehold-renew".to_owned()).spawn(run)?;
+    thread::Builder::new().name("leasehold-renew".to_owned()).spawn(thread_main)?;
     handle_rx.await.map_err(io::Error::other)?
 }

@@ -27,7 +27,7 @@ impl StoreActors {
 }
 
 pub(crate) enum RootMsg {
-    /// Returns the three actors; sent once, when the node starts.
+    /// Requests the [`StoreActors`]. Sent once, when the node starts.
     GetStoreActors(RpcReplyPort<StoreActors>),
 }
 
@@ -94,8 +94,8 @@ impl Actor for Root {
     ) -> Result<(), ActorProcessingErr> {
         let Some(child_id) = ended_child(event) else { return Ok(()) };
         state.args.children.on_actor_ended(child_id);
-        // Elections and holders may end at any time. But without any one of these three actors, no lease can
-        // be renewed or released. So the whole node ends now, which kills every worker.
+        // Elections and holders may end at any time. The store actors are not restarted, and leases depend on
+        // them, so losing one stops the whole node, which kills every worker.
         if state.actors.as_ref().is_some_and(|actors| actors.contains(child_id)) {
             me.stop(Some("one of its actors ended".into()));
         }

@@ -34,6 +34,7 @@ pub(super) struct ShutdownParts {
 /// Shuts the node down gracefully, and kills whatever still runs after `within`.
 pub(super) async fn stop(parts: ShutdownParts, within: Duration) -> Stopped {
     let now = Instant::now();
+    // Cap the timeout, so that a huge `within` does not overflow the `Instant`.
     let deadline = now + within.min(leasehold_core::timing::MAX_TTL);
     if parts.is_first {
         // Releases that were unconfirmed before the shutdown do not count: they have expired, or the store
@@ -59,14 +60,15 @@ pub(super) async fn stop(parts: ShutdownParts, within: Duration) -> Stopped {
         root.stop(None);
     } else {
         // Out of time: kill the whole tree. The leases are left to expire, so none is released while its
-        // worker may still run (invariant I6).
+        // worker may still run (I6 in `docs/invariants.md`).
         root.kill();
     }
     let _ = root.wait(Some(ROOT_EXIT_TIMEOUT)).await;
     outcome
 }
 
-/// Stops all elections, groups, schedules and holds, and then closes the messenger and the watcher.
+/// Stops all elections, groups, schedules and holds, waits for the application's server to drain, and then
+/// closes the messenger and the watcher.
 async fn stop_gracefully(parts: &ShutdownParts, plan: StopPlan) {
     // If another shutdown is under way, the earlier deadlines apply.
     parts.ctx.stop_holds.send_modify(|current_plan| {
@@ -108,7 +110,7 @@ async fn finish_requests(parts: &ShutdownParts, deadline: Instant) -> bool {
     let close_request =
         timeout_at(deadline, request(|done| store_client.cast(StoreClientMsg::Close { done }).is_ok()));
     match close_request.await {
-        Ok(Some(have_all_ended)) => have_all_ended,
+        Ok(Some(all_finished)) => all_finished,
         // The store client has ended, and the whole tree with it, which the caller detects.
         Ok(None) => true,
         Err(_elapsed) => false,

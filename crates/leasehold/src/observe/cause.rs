@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 /// Replaces an id or a number in a pattern.
 const PLACEHOLDER: char = '#';
-/// The minimum length of a hex id without digits. A shorter word of the letters a to f may be English.
+/// The minimum length of a hex id without digits. A shorter run of the letters a to f may be an English word.
 const MIN_HEX_ID_LEN: usize = 8;
 /// The minimum length of the random part of a prefixed id. Fewer letters would not make it unique.
 const MIN_TOKEN_LEN: usize = 10;
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_stay() {
+    fn preserves_error_codes() {
         for error in [
             "the charge failed with status 402.",
             "the gateway answered 503",
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn amounts_and_ids_are_no_codes() {
+    fn does_not_mistake_amounts_or_ids_for_codes() {
         for error in [
             "order 503 is late",
             "the query returned 17 rows",

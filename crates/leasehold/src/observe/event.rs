@@ -44,7 +44,7 @@ macro_rules! log_routine {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Event {
-    /// The wall clock at the event, for people to read. leasehold never uses it to decide about a lease.
+    /// The wall-clock time of the event. It is informational: no lease decision depends on it.
     pub at: SystemTime,
     /// The lease.
     pub lease: LeaseName,
@@ -63,7 +63,7 @@ pub struct Event {
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub enum Happening {
-    /// A campaign began.
+    /// This replica began trying to acquire the lease.
     Campaigning,
     /// This replica acquired the lease.
     Acquired {
@@ -78,12 +78,12 @@ pub enum Happening {
     Jeopardy {
         /// The reason.
         cause: JeopardyCause,
-        /// The time until the end of trust.
+        /// How much longer the lease can be trusted without a renewal.
         remaining: Duration,
     },
     /// A renewal succeeded.
     Renewed {
-        /// The time until the end of trust.
+        /// How much longer the lease can be trusted without a renewal.
         remaining: Duration,
     },
     /// The store reported a longer remaining time than the requested ttl. Its clock may have jumped.
@@ -93,7 +93,7 @@ pub enum Happening {
         /// The time that is left, as the store reported it.
         remaining: Duration,
     },
-    /// The term is over.
+    /// The term ended involuntarily.
     Lost {
         /// The reason.
         cause: LostCause,
@@ -105,7 +105,7 @@ pub enum Happening {
         /// The reason.
         reason: Arc<str>,
     },
-    /// The worker has ended, and everything that it started through its term.
+    /// The worker and everything that it started through its term have ended.
     WorkerEnded {
         /// The outcome.
         outcome: WorkerOutcome,
@@ -414,7 +414,7 @@ fn cause_and_symptom(stall: Option<&Stall>, observed_cause: &dyn fmt::Display) -
 /// A user's callback for events.
 pub(crate) type Observer = dyn Fn(&Event) + Send + Sync;
 
-/// Receives the events of one node's actors.
+/// Delivers the events of one node to the log and to the observers.
 #[derive(Clone)]
 pub(crate) struct Events {
     replica: ReplicaId,
@@ -428,7 +428,7 @@ impl Events {
         Self { replica, observers: observers.into(), incidents, probe: Probe::idle() }
     }
 
-    /// Lets the warnings name the stalls that `probe` sees.
+    /// Sets the probe that detects runtime stalls, so that warnings can report a stall as their cause.
     pub(crate) fn with_probe(self, probe: Probe) -> Self {
         Self { probe, ..self }
     }
@@ -447,16 +447,22 @@ impl Events {
     /// Emits an event of the term that `claim` identifies. If `is_quiet`, it is logged at level debug.
     pub(crate) fn emit_of(&self, claim: &Claim, what: Happening, is_quiet: bool) {
         let is_shared = claim.attempt.is_shared();
-        self.emit_routine(&Event { is_shared, ..self.event(&claim.name, Some(claim.fence), what) }, is_quiet);
+        self.publish_maybe_quietly(
+            &Event { is_shared, ..self.event(&claim.name, Some(claim.fence), what) },
+            is_quiet,
+        );
     }
 
     /// Emits `Campaigning`, which precedes an acquisition. If `is_quiet`, it is logged at level debug.
     pub(crate) fn emit_campaigning(&self, lease: &LeaseName, is_shared: bool, is_quiet: bool) {
-        self.emit_routine(&Event { is_shared, ..self.event(lease, None, Happening::Campaigning) }, is_quiet);
+        self.publish_maybe_quietly(
+            &Event { is_shared, ..self.event(lease, None, Happening::Campaigning) },
+            is_quiet,
+        );
     }
 
     /// Publishes an event. If `is_quiet`, the usual log line is replaced by a short one at level debug.
-    fn emit_routine(&self, event: &Event, is_quiet: bool) {
+    fn publish_maybe_quietly(&self, event: &Event, is_quiet: bool) {
         if is_quiet {
             let Event { lease, replica, what, .. } = event;
             let fence = event.fence.map(Fence::get);

@@ -18,7 +18,7 @@ pub(super) struct Observers {
     pub(super) owner: Callback<TermEvent>,
     /// Publishes the term's *standing*: whether its lease is held, at risk or lost.
     pub(super) standings: StandingFeed,
-    /// Whether the first `Held` standing has arrived. It stands for the grant, and is not reported as a
+    /// Whether the first `Held` standing has arrived. It only repeats the grant, and is not reported as a
     /// renewal.
     pub(super) has_seen_grant: bool,
     /// Whether to warn if the next leader may start without its warm-up. Set if this replica has a warm-up,
@@ -26,7 +26,7 @@ pub(super) struct Observers {
     pub(super) warns_of_cold_start: bool,
     /// The latest problem that would explain a loss: a failed renewal, or a forced release.
     pub(super) last_problem: Option<Box<str>>,
-    /// Set from the first request for a handoff.
+    /// The state of the latest handoff. `None` until one is requested.
     pub(super) handoff: Option<Box<HandoffObservers>>,
     /// The requesters that wait for the end of the handoff.
     pub(super) requesters: Vec<Requester>,
@@ -85,6 +85,7 @@ pub(super) struct HandoffObservers {
     pub(super) is_starting: bool,
     /// Collects the reasons why the next leader may start without its warm-up.
     pub(super) cold_start: ColdStart,
+    /// How the handoff ended. `None` while it is in progress.
     pub(super) ending: Option<Ending>,
 }
 
@@ -106,7 +107,8 @@ impl HandoffObservers {
     }
 }
 
-/// The most followers of one term, because each costs a message per step. The oldest is dropped first.
+/// The maximum number of followers per term, since each costs a message per step. The oldest is dropped
+/// first.
 const MAX_FOLLOWERS: usize = 16;
 
 /// Other processes that follow every handoff of one term. A follower subscribes again with each new leader.

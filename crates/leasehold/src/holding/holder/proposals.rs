@@ -30,9 +30,9 @@ use tokio::{
 /// The delay before the first check that a candidate is still in the roster. Most candidates answer sooner,
 /// and cost no further read.
 const FIRST_CHECK_DELAY: Duration = Duration::from_millis(250);
-/// The longest pause between two checks of a candidate, which may warm up for long.
+/// The longest interval between two checks of a candidate, which may take a long time to warm up.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// The shortest pause between two reads of the roster while waiting for an invited replica.
+/// The shortest interval between two reads of the roster while waiting for an invited replica.
 const MIN_INVITATION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The delay before the successor is reminded to take the lease. On a nearby store, most successors have it
 /// by then.
@@ -46,12 +46,12 @@ pub(super) struct Proposals {
     holder: Callback<HolderMsg>,
     lease: LeaseName,
     pub(super) successors: Successors,
-    /// In a departure, the deadline for finding a successor.
+    /// The deadline for finding a successor, if the leader is leaving.
     pub(super) search_until: Instant,
     /// Set for a service, whose successor must be reachable.
     probes: Option<Arc<Probes>>,
-    /// The shortest pause between two checks that a candidate is still in the roster.
-    check_pause: Duration,
+    /// The shortest interval between two checks that a candidate is still in the roster.
+    min_check_interval: Duration,
     /// When candidates are first checked. The delay counts from the first proposal, so that it is paid only
     /// once if many candidates have left together.
     first_check_at: Option<Instant>,
@@ -60,7 +60,7 @@ pub(super) struct Proposals {
     guess_permit: Option<OwnedSemaphorePermit>,
     /// The task that reminds the successor to take the lease. Cancelled when a later term is seen.
     reminder: Option<AbortOnDrop>,
-    /// In a departure, the task that tells the holder when a renewal is overdue.
+    /// The task that tells a leaving leader when a renewal is overdue.
     pub(super) trust_check: Option<AbortOnDrop>,
 }
 
@@ -91,7 +91,7 @@ impl Proposals {
             successors: Successors::Candidates,
             search_until: Instant::now(),
             probes,
-            check_pause: FIRST_CHECK_DELAY.max(noticed_within),
+            min_check_interval: FIRST_CHECK_DELAY.max(noticed_within),
             first_check_at: None,
             open: BTreeMap::new(),
             guess_permit: None,
@@ -181,7 +181,8 @@ impl Proposals {
         let _ = self.ctx.messenger.cast(MessengerMsg::Candidates { name: self.lease.clone(), done });
     }
 
-    /// Registers a new or repeated proposal. Returns the message if it can be sent now.
+    /// Registers a new or repeated proposal. Returns the message if it can be sent now. Otherwise it is held
+    /// back until the candidate has been checked, and a group member is invited to the roster.
     pub(super) fn propose(&mut self, to: &ReplicaId, proposal: HandoffMessage) -> Option<HandoffMessage> {
         let inviter = inviter_of(&self.successors);
         let open_proposal = self.open.get_mut(to).filter(|open| open.id == proposal.handoff);
@@ -212,8 +213,10 @@ impl Proposals {
             lease: self.lease.clone(),
             candidate: to.clone(),
             proposal: proposal.handoff,
-            pause: self.check_pause,
-            first_check_at: *self.first_check_at.get_or_insert_with(|| Instant::now() + self.check_pause),
+            min_interval: self.min_check_interval,
+            first_check_at: *self
+                .first_check_at
+                .get_or_insert_with(|| Instant::now() + self.min_check_interval),
         };
         let busy_guard = if self.open.is_empty() {
             inviter.map(|inviter| inviter.hedging.add_first_choice(to))
@@ -242,12 +245,12 @@ impl Proposals {
     /// reservation first, and an immediate message would only compete with its acquire request for the store.
     pub(super) fn remind_later(&mut self, to: ReplicaId, reminder: &HandoffMessage, latency: Duration) {
         // Leave the successor most of the remaining time to act on the reminder.
-        let max_pause = reminder.remaining / 8;
-        let pause = REMIND_AFTER.max(latency * REMIND_AFTER_ROUND_TRIPS).min(max_pause);
+        let max_delay = reminder.remaining / 8;
+        let delay = REMIND_AFTER.max(latency * REMIND_AFTER_ROUND_TRIPS).min(max_delay);
         let messenger = self.ctx.messenger.clone();
         let message = wire::encode(reminder, &self.ctx.replica);
         let task = spawn_on(&self.ctx.internal_runtime, async move {
-            sleep(pause).await;
+            sleep(delay).await;
             let _ = messenger.cast(MessengerMsg::Send { to, message });
         });
         self.reminder = Some(task.into());
@@ -267,8 +270,8 @@ impl Proposals {
     }
 }
 
-/// Returns the candidates other than `leader`, in roster order. Hints are entries that stand for no
-/// candidate.
+/// Returns the candidates other than `leader`, in roster order. Skips hints, which are roster entries that do
+/// not represent a candidate.
 fn other_candidates(roster: Vec<Candidacy>, leader: &ReplicaId) -> Vec<ReplicaId> {
     roster
         .into_iter()
@@ -289,8 +292,8 @@ struct CandidateCheck {
     lease: LeaseName,
     candidate: ReplicaId,
     proposal: HandoffId,
-    /// The shortest pause between two reads of the roster.
-    pause: Duration,
+    /// The shortest interval between two reads of the roster.
+    min_interval: Duration,
     /// When the roster is first read to see whether the candidate has left.
     first_check_at: Instant,
 }
@@ -302,7 +305,7 @@ impl CandidateCheck {
             if !self.wait_for_candidacy(inviter.timeout).await {
                 return self.report(Err("it has not followed its invitation".into()));
             }
-            self.first_check_at = Instant::now() + self.pause;
+            self.first_check_at = Instant::now() + self.min_interval;
         }
         let dial = async { self.report(self.dial(probes).await) };
         tokio::join!(dial, self.watch_candidacy());
@@ -343,7 +346,7 @@ impl CandidateCheck {
         sleep_until(self.first_check_at).await;
         while self.is_in_roster().await {
             // Sleeping for the elapsed time doubles the interval with each read, up to the maximum.
-            sleep(proposed_at.elapsed().min(MAX_CHECK_INTERVAL).max(self.pause)).await;
+            sleep(proposed_at.elapsed().min(MAX_CHECK_INTERVAL).max(self.min_interval)).await;
         }
         self.report(Err("it is no longer a candidate".into()));
     }

@@ -38,7 +38,7 @@ pub(crate) struct TermReport {
 }
 
 impl TermReport {
-    /// Returns the result of a stop that ended this term.
+    /// Returns how cleanly the term stopped. An unconfirmed release takes precedence over interrupted work.
     pub(crate) fn stopped(&self) -> Stopped {
         if !self.is_confirmed() {
             Stopped::Unconfirmed
@@ -49,7 +49,7 @@ impl TermReport {
         }
     }
 
-    /// Whether the store knows that the term is over, so that no replica has to wait for its expiry.
+    /// Returns whether the store knows that the term is over, so that no replica has to wait for its expiry.
     pub(crate) const fn is_confirmed(&self) -> bool {
         matches!(self.cause, LostCause::NotHolder(_))
             || matches!(self.release, Some(Release::Released | Release::NotHolder(_)))

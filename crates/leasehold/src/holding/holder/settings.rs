@@ -13,19 +13,19 @@ use leasehold_core::{
 };
 use std::time::Duration;
 
-/// The store round trips that delivering one message takes: it is written, announced, listed, read and
+/// The number of store round trips needed to deliver one message: it is written, announced, listed, read and
 /// removed, and may wait for one other request.
-const REQUESTS_PER_MESSAGE: u32 = 6;
-/// The time to stop for a worker whose dependency is unavailable. The worker is probably blocked on that
+const ROUND_TRIPS_PER_MESSAGE: u32 = 6;
+/// The stop timeout for a worker whose dependency is unavailable. The worker is probably blocked on that
 /// dependency, so more time would not help.
 const STUCK_WORKER_TIMEOUT: Duration = Duration::from_secs(5);
 /// On a nearby store, a leader that has handed over is a candidate again within this time.
 const REJOIN_WITHIN: Duration = Duration::from_millis(150);
-/// The latency from which the store counts as slow. A shorter delay may just come from a busy host.
+/// The latency at which the store counts as slow. A shorter delay may just come from a busy host.
 const SLOW_LATENCY: Duration = Duration::from_secs(1);
-/// The fewest store round trips of a search for a successor: the roster is read, and two messages are written
-/// and removed.
-const REQUESTS_PER_SEARCH: u32 = 5;
+/// The minimum number of store round trips needed to find a successor: the roster is read, and two messages
+/// are written and removed.
+const MIN_ROUND_TRIPS_PER_SEARCH: u32 = 5;
 
 /// The way in which a term is ending, which determines the timeouts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub(crate) struct Settings {
     pub(crate) max_silence: Option<Duration>,
     /// The longest time that a candidate may take to notice a message or a release.
     pub(crate) noticed_within: Duration,
-    /// Whether the events of every term are logged at level debug.
+    /// Whether routine events, such as a release, are logged at debug level.
     pub(crate) is_quiet: bool,
 }
 
@@ -74,7 +74,7 @@ impl Settings {
     /// Returns the limits of a search for a successor that may take `within`, if a renewal takes `latency`.
     pub(super) fn search_limits(&self, latency: Duration, within: Duration) -> SearchLimits {
         // How long to wait for a candidate to appear if there is none yet.
-        let enlist = REJOIN_WITHIN.max(self.noticed_within).max(latency * REQUESTS_PER_MESSAGE * 2);
+        let enlist = REJOIN_WITHIN.max(self.noticed_within).max(latency * ROUND_TRIPS_PER_MESSAGE * 2);
         SearchLimits { within, answer: self.plan(latency).answer, enlist }
     }
 
@@ -90,7 +90,7 @@ impl Settings {
     /// Returns the timeouts for the steps that end a term.
     fn plan(&self, latency: Duration) -> Plan {
         let Plan { answer, window, .. } = Plan::default();
-        let delivery = latency * REQUESTS_PER_MESSAGE;
+        let delivery = latency * ROUND_TRIPS_PER_MESSAGE;
         Plan {
             // An answer takes two deliveries: the message to the candidate, and its reply.
             answer: answer.max(self.noticed_within).max(delivery * 2),
@@ -130,7 +130,7 @@ impl Settings {
 /// Returns whether the store is too slow to find a successor `within` the given time. A search would then
 /// only take time from the worker and the release.
 pub(super) fn is_too_slow_to_search(latency: Duration, within: Duration) -> bool {
-    latency >= SLOW_LATENCY && latency * REQUESTS_PER_SEARCH > within
+    latency >= SLOW_LATENCY && latency * MIN_ROUND_TRIPS_PER_SEARCH > within
 }
 
 /// What a holder needs to run a term that was just granted.
@@ -142,7 +142,7 @@ pub(crate) struct HolderArgs {
     pub(crate) standings: StandingFeed,
     /// When the granted request was sent.
     pub(crate) sent: Moment,
-    /// The remaining time that the store reported.
+    /// The remaining ttl that the store reported with the grant.
     pub(crate) remaining: Duration,
     /// Receives the events of the term: the election or hold that started this holder.
     pub(crate) owner: Callback<TermEvent>,

@@ -16,6 +16,7 @@ use leasehold_core::{
 use std::time::Duration;
 use tracing::Span;
 
+/// The open spans of a handoff, and the state needed to record their outcomes.
 pub(super) struct HandoffSpans {
     /// The spans of the open proposals, the oldest first.
     proposals: Vec<(ReplicaId, Span)>,
@@ -105,12 +106,12 @@ impl HandoffSpans {
     fn on_ready(&mut self, successor: &ReplicaId) {
         self.is_ready = true;
         self.last_refusal = None;
-        let mut is_overtaken = true;
+        let mut precedes_successor = true;
         for (to, span) in self.proposals.drain(..) {
             if to == *successor {
-                is_overtaken = false;
+                precedes_successor = false;
                 span.record("outcome", "ready");
-            } else if is_overtaken {
+            } else if precedes_successor {
                 record_late(&span, "silent");
             } else {
                 span.record("outcome", "withdrawn");
@@ -118,7 +119,7 @@ impl HandoffSpans {
         }
     }
 
-    fn open_steps(&self) -> impl Iterator<Item = &Span> {
+    fn open_step_spans(&self) -> impl Iterator<Item = &Span> {
         self.proposals.iter().map(|(_, span)| span).chain(&self.step).chain(self.quiesce.as_deref())
     }
 
@@ -132,7 +133,7 @@ impl HandoffSpans {
     /// successor has confirmed its start.
     pub(super) fn end(mut self, ending: &Ending, gap: Option<Duration>, worker: &WorkerEnd) {
         let failure = self.failure(ending, gap);
-        for span in self.open_steps() {
+        for span in self.open_step_spans() {
             span.record("outcome", ending.as_str());
             if let Some(failure) = &failure {
                 failure.record(span);
@@ -177,11 +178,11 @@ impl HandoffSpans {
     }
 }
 
-/// Marks open steps as cancelled. There are any only if the node was killed, for example when a shutdown
-/// timed out.
+/// Marks open steps as cancelled. Steps are left open only if the node was killed, for example when a
+/// shutdown timed out.
 impl Drop for HandoffSpans {
     fn drop(&mut self) {
-        for span in self.open_steps() {
+        for span in self.open_step_spans() {
             record_cancelled(span, "the handoff was cut off in this step");
         }
     }
@@ -193,7 +194,7 @@ fn record_late(proposal: &Span, outcome: &str) {
 }
 
 /// Describes a worker's outcome for a span. `reported` is what the worker passed to `Term::work_ended`, for
-/// example from a command's exit status.
+/// example from a child process's exit status.
 pub(super) fn worker_end(outcome: &WorkerOutcome, reported: WorkEnd, is_interrupted: bool) -> WorkerEnd {
     const KILLED: &str = "the worker had not stopped when its time was over, and was killed";
     let failed = |name, kind, message: &str| WorkerEnd { name, failure: Some(Failure::new(kind, message)) };

@@ -52,8 +52,8 @@ pub(crate) struct HeldTerm {
     pub(super) acquired_at: Moment,
     /// When the granted request was sent.
     requested_at: Moment,
-    /// The time that the store has granted.
-    granted_time: Duration,
+    /// The remaining ttl that the store reported with the grant.
+    granted_ttl: Duration,
     /// Decides when the lease may be released.
     pub(super) machine: TermEnd,
     pub(crate) alarm: Alarm,
@@ -112,7 +112,7 @@ impl HeldTerm {
             me,
             acquired_at,
             requested_at: sent,
-            granted_time: remaining,
+            granted_ttl: remaining,
             ctx,
             settings,
             term,
@@ -181,7 +181,7 @@ impl HeldTerm {
             holder: Callback::new(move |event| me.call(HolderMsg::Renewer(event))),
             standings: self.observers.standings.clone(),
             sent: self.requested_at,
-            remaining: self.granted_time,
+            remaining: self.granted_ttl,
             max_silence: self.settings.max_silence,
         };
         (KillOnDrop::new(self.worker_cell(), self.term.clone()), args)
@@ -305,7 +305,7 @@ impl HeldTerm {
 
     fn on_standing_changed(&mut self, standing: Standing) {
         if self.cause.is_some() {
-            // The end was already reported. This standing was overtaken, and is outdated.
+            // The end was already reported. Any standing that arrives after it is stale.
             return;
         }
         match &standing {
@@ -330,8 +330,9 @@ impl HeldTerm {
         self.observers.standings.send(self.claim().fence, standing);
     }
 
-    /// Asks the store at once, so that a forced release, or a new holder after a false crash report, is
-    /// noticed before the next renewal. An observation does not end the term, because it may be outdated.
+    /// Makes the renewer verify the claim immediately, so that a forced release, or a new holder after a
+    /// false crash report, is noticed before the next renewal. The observed `record` alone does not end the
+    /// term, because it may be stale.
     fn on_lease_changed(&mut self, record: Option<&LeaseRecord>) {
         if let Some(record) = record {
             if let Predecessor::Forced { ended, by, reason } = &record.predecessor
@@ -368,7 +369,7 @@ impl HeldTerm {
             self.emit(Happening::Lost { cause: cause.clone() });
         }
         self.observers.standings.send(self.claim().fence, Standing::Lost { cause: cause.clone() });
-        self.emit_ending();
+        self.notify_owner_of_ending();
         self.cause = Some(cause);
     }
 
@@ -441,9 +442,9 @@ impl HeldTerm {
         }
     }
 
-    /// Reports that the term is ending, so that `position` no longer says `Leading`, however long the worker
-    /// takes to end.
-    fn emit_ending(&self) {
+    /// Tells the owner that the term is ending, so that an election's position is no longer `Leading`,
+    /// however long the worker takes to end.
+    fn notify_owner_of_ending(&self) {
         self.observers.owner.call(TermEvent::Ending(self.claim().fence));
     }
 
@@ -460,7 +461,8 @@ impl HeldTerm {
         }
     }
 
-    /// Ends the term of a hold.
+    /// Ends the term of a hold, giving the worker `within` to stop. `by` names the requester, and is reported
+    /// along with `reason`.
     pub(crate) fn stop(&mut self, within: Duration, by: Arc<str>, reason: Arc<str>) {
         self.stop_request.get_or_insert(StopRequest { by, reason, cause: LostCause::Released });
         self.step(Event::Leave { within });
@@ -520,7 +522,7 @@ impl HeldTerm {
             // End the grant before the kill, so that checks also fail in code that the kill cannot stop (I4).
             self.term.claim.grant.end(self.expected_cause());
         }
-        self.emit_ending();
+        self.notify_owner_of_ending();
         self.worker.kill(&self.term);
     }
 
@@ -550,7 +552,7 @@ impl HeldTerm {
         // If linked descendants are still stopping, give them time. The state machine then learns of the end
         // in `on_worker_joined`.
         if self.machine.phase() <= Phase::Quiescing && self.worker.wind_down(&self.term) {
-            self.emit_ending();
+            self.notify_owner_of_ending();
             self.on_worker_stopping();
         } else {
             self.step(Event::WorkerEnded);
@@ -626,7 +628,8 @@ impl HeldTerm {
             ttl: self.settings.timing.ttl(),
             done: self.me.reply(HolderMsg::Released),
         };
-        // After a loss, the lease is probably not ours to pass on.
+        // After a loss, this node probably no longer holds the lease, so it cannot pass it to the next
+        // caller.
         let is_lost = self.cause.as_ref().is_some_and(|cause| !cause.is_voluntary());
         match &mut self.ticket {
             Some(ticket) => ticket.release(request, is_lost),

@@ -18,6 +18,7 @@ use tracing::Span;
 /// A cap on timeouts that is practically unlimited, but does not overflow an `Instant`.
 const MAX_TIMEOUT: Duration = Duration::from_hours(365 * 24);
 
+/// The holder's handle to its worker, and the worker's lifecycle state.
 #[derive(Default)]
 pub(super) struct HeldWorker {
     pub(super) cell: Arc<WorkerCell>,
@@ -80,8 +81,8 @@ impl HeldWorker {
             notify.call(Notice::Quiesce { within, done: note_tx.into() });
         }
 
-        // The phase changes last, so that the worker gets its notice before the work under any other leases
-        // that it has taken.
+        // The phase changes last, so that the worker is notified before any work that runs under its nested
+        // leases.
         term.work.set_phase(WorkerPhase::Quiescing { until: now + timeout });
     }
 
@@ -115,7 +116,8 @@ impl HeldWorker {
         has_stopping_descendants
     }
 
-    /// Settles the outcome once the worker and its children have been joined.
+    /// Determines the outcome once the worker and its children have been joined. `start_error` is set if the
+    /// worker failed to start.
     ///
     /// If a descendant was killed while stopping, the worker counts as killed, even if the root had finished.
     /// If the worker's start or a call was cut short, the term is marked as interrupted.

@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 /// A change in the state of the worker or of its lease.
 #[derive(Debug)]
 pub(crate) enum RenewerEvent {
-    /// The worker was spawned, and can receive notices.
+    /// The worker was spawned, and receives notices, such as a request to stop, through `notify`.
     WorkerSpawned { notify: Callback<Notice> },
     /// The worker has ended. Tasks that it started may still run.
     WorkerEnded(WorkerOutcome),
@@ -17,6 +17,6 @@ pub(crate) enum RenewerEvent {
     WorkerJoined { not_started: Option<Arc<str>> },
     /// The lease was renewed, is at risk after a failed or late renewal, or is lost.
     StandingChanged(Standing),
-    /// Renewals are failing, so the worker should stop `within` the time for which the lease is still valid.
+    /// Renewals are failing, so the worker should stop. `within` is how much longer the lease is valid.
     LastCall { within: Duration },
 }

@@ -1,5 +1,5 @@
-//! The means to kill a worker. They are shared by the *renewer*, which spawns the worker and keeps its lease
-//! alive, and the *holder*, which ends the term.
+//! The handle for killing a worker. It is shared by the *renewer*, which spawns the worker and keeps its
+//! lease alive, and the *holder*, which ends the term.
 
 use crate::term::Term;
 use leasehold_core::LostCause;
@@ -19,7 +19,7 @@ pub(crate) struct WorkerCell {
 enum KillTarget {
     /// The worker is an actor that was spawned as the renewer's child.
     Actor(ActorCell),
-    /// The worker is not such an actor, or its spawn failed.
+    /// The worker is not a child actor of the renewer, or its spawn failed.
     NoActor,
 }
 
@@ -29,8 +29,8 @@ impl WorkerCell {
         self.target.get().is_some()
     }
 
-    /// Ends the worker at its next `.await`, even while it is starting. Call this only once its term, or its
-    /// time to stop, is over.
+    /// Ends the worker at its next `.await`, even while it is starting. Call this only once its term has
+    /// ended or its stop timeout has expired.
     pub(crate) fn kill(&self) {
         if let Some(KillTarget::Actor(worker)) = self.target.get() {
             worker.kill();
