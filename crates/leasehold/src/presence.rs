@@ -110,6 +110,7 @@ impl Address {
     /// If the URL is longer than 200 bytes.
     pub fn entry(&self, replica: &ReplicaId) -> Result<Candidacy, NameError> {
         let name = Self::roster(replica);
+        // The entry's `replica` field carries the URL; see the table in the module docs.
         let replica = ReplicaId::new(self.url.as_str())?;
         Ok(Candidacy { name, replica, id: self.process, priority: 0 })
     }
@@ -139,8 +140,8 @@ pub(crate) struct Complaint {
 impl Complaint {
     pub(crate) const TTL: Duration = Duration::from_secs(15);
 
-    fn roster(about: AttemptId) -> LeaseName {
-        LeaseName::new(format!("complaints~{}", String::from(about))).expect("a short name")
+    fn roster(process: AttemptId) -> LeaseName {
+        LeaseName::new(format!("complaints~{}", String::from(process))).expect("a short name")
     }
 
     /// Keeps the complaint in the store until the returned entry is dropped. `previous_entry` is the entry
@@ -148,7 +149,7 @@ impl Complaint {
     pub(crate) fn file(
         &self,
         ctx: &Context,
-        about: AttemptId,
+        process: AttemptId,
         previous_entry: Option<RosterEntry>,
     ) -> RosterEntry {
         let priority = self.reaches_others.into();
@@ -159,14 +160,14 @@ impl Complaint {
             return previous_entry;
         }
 
-        let name = Self::roster(about);
+        let name = Self::roster(process);
         let ttl = Self::TTL.max(ctx.store.capabilities().min_ttl);
         let entry = Candidacy { name, replica: self.by.clone(), id: AttemptId::random(), priority };
         RosterEntry::keep(ctx, entry, Duration::ZERO, Refresh::with_fixed_ttl(ttl))
     }
 
-    pub(crate) async fn read(store: &StoreHandle, about: AttemptId) -> Result<Vec<Self>, StoreError> {
-        let entries = store.candidates(&Self::roster(about)).await?.into_iter();
+    pub(crate) async fn read(store: &StoreHandle, process: AttemptId) -> Result<Vec<Self>, StoreError> {
+        let entries = store.candidates(&Self::roster(process)).await?.into_iter();
         Ok(entries.map(|entry| Self { by: entry.replica, reaches_others: entry.priority > 0 }).collect())
     }
 }
@@ -197,8 +198,8 @@ impl QuarantineCause {
         Self { text, _entry: Some(RosterEntry::keep(ctx, entry, Duration::ZERO, refresh)) }
     }
 
-    /// Reads the first 200 bytes of a member's cause. There is none for a member that has only just started,
-    /// or is of release 0.1.5.
+    /// Reads the first 200 bytes of a member's cause. Returns `None` if the member has only just started, or
+    /// runs version 0.1.5, which publishes no cause.
     pub async fn read(store: &StoreHandle, member: AttemptId) -> Result<Option<String>, StoreError> {
         Ok(store.candidates(&Self::roster(member)).await?.pop().map(|entry| entry.replica.to_string()))
     }
@@ -227,7 +228,7 @@ impl Marker {
 
 /// How a [`RosterEntry`] is refreshed.
 pub(crate) struct Refresh {
-    /// How long an announcement lasts. It doubles after each, up to `longest`.
+    /// The initial ttl of the entry. It doubles after each successful announcement, up to `longest`.
     pub(crate) ttl: Duration,
     pub(crate) longest: Duration,
     /// How often the entry is announced within its ttl.
@@ -263,7 +264,7 @@ impl RosterEntry {
         Ok(Self::keep(node.context(), candidacy, ttl / REFRESHES_PER_TTL, refresh))
     }
 
-    /// Announces `candidacy` in the background, first after `delay`.
+    /// Spawns a task that announces `candidacy` after `delay`, and then refreshes it according to `refresh`.
     pub(crate) fn keep(ctx: &Context, candidacy: Candidacy, mut delay: Duration, refresh: Refresh) -> Self {
         let Refresh { mut ttl, longest, times, marker } = refresh;
         let (candidacy_tx, mut candidacy_rx) = watch::channel(candidacy);
@@ -303,7 +304,7 @@ impl RosterEntry {
         Self { candidacy: candidacy_tx, task }
     }
 
-    /// Announces the entry again now, in the background, as after the store has lost it.
+    /// Announces the entry again now, in the background, for example after the store has lost it.
     pub fn refresh(&self) {
         self.candidacy.send_modify(|_| ());
     }

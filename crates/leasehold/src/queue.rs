@@ -1,9 +1,9 @@
 //! The queue in which a node's callers wait for a lease, or for any place of a semaphore.
 //!
 //! Each waiter is listed in the *roster*, a list in the store that orders the waiters of all nodes. A waiter
-//! asks the store only when its queue *offers* it a place. Only the store grants leases, so a stale view of
-//! the roster can cost fairness or time, but never mutual exclusion. Only `seats` affects safety.
-//! `docs/reference/holds.md` has the rules.
+//! sends an acquire request only when its queue *offers* it a place. Only the store grants leases, so a stale
+//! view of the roster can cost fairness or time, but never mutual exclusion. Of the modules below, only
+//! `seats` affects safety. `docs/reference/holds.md` has the rules.
 //!
 //! A *place* is one of the leases that would satisfy a caller. A *sharer* is a caller that wants shared
 //! access, and a *seat* is the store's entry for the overlapping sharers of one node.
@@ -13,7 +13,7 @@
 //! | `choice`, `key` | what a caller waits for, and its position |
 //! | `ticket` | a caller's handle to its queue |
 //! | `runner` | carries out what the arbiter decides |
-//! | `arbiter` | decides who may ask, using the modules below |
+//! | `arbiter` | decides who may send an acquire request, using the modules below |
 //! | `place` | what is known about one lease |
 //! | `roster` | who is ahead |
 //! | `reads` | how old the last read of the roster or the lease is |

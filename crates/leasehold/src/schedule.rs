@@ -31,9 +31,9 @@
 //! slot due ─► read the ledger ─► ask for the lease ─► claim the slot ─► run ─► record the outcome ─► release
 //!                                      └ another replica holds it: stand by, in case it crashes
 //! ```
-//! The lease decides which replica runs a slot. The ledger records which slots were run. The ledger is needed
-//! because a lease does not remember: if a job is shorter than the difference between two clocks, both hosts
-//! would run it.
+//! The lease decides which replica runs a slot. The *ledger*, a record in the store, tracks which slots were
+//! run. The ledger is needed because a lease only prevents concurrent runs: if a job took less time than the
+//! clock skew between two hosts, both would run it.
 
 mod actor;
 mod attempt;

@@ -1,4 +1,4 @@
-//! How spans report errors, and which ends of a handoff are errors.
+//! How spans report errors, and which handoff outcomes count as errors.
 //!
 //! A *handoff* is a planned change of leader. It is *aborted* if the old leader keeps the lease, and ends as
 //! *released* if the old leader gave the lease up without a confirmed successor.
@@ -13,8 +13,8 @@ use tracing::Span;
 /// The longest reason or message in a span, in bytes.
 const MAX_TEXT_BYTES: usize = 1024;
 
-/// Truncates a text for a span, or for a log line, which becomes a span event. A collector may refuse a whole
-/// batch because of one large value.
+/// Truncates `text` to 1 KiB for use in a span field or a log line, which becomes a span event. A collector
+/// may refuse a whole batch because of one large value.
 #[must_use]
 pub fn truncate(text: &str) -> Cow<'_, str> {
     if text.len() <= MAX_TEXT_BYTES {
@@ -72,7 +72,7 @@ impl Failure {
         Some(Self::new(kind, ending))
     }
 
-    /// Replaces the message by a more exact one, if there is one.
+    /// Replaces the message with a more specific one, if given.
     pub(crate) fn with_message(self, message: Option<String>) -> Self {
         Self { kind: self.kind, message: message.unwrap_or(self.message) }
     }
@@ -87,7 +87,7 @@ impl Failure {
     }
 }
 
-/// The outcome of a term's worker, as spans record it.
+/// How a worker (the user's code that runs while the lease is held) ended, as recorded in spans.
 pub(crate) struct WorkerEnd {
     /// The value of the span's `worker` field.
     pub(crate) name: &'static str,

@@ -37,7 +37,7 @@ const EXCERPT_CHARS: usize = 200;
 /// How many crashed replicas are logged in one period. A larger failure is obvious from other signs.
 const MAX_CRASHES: usize = 256;
 
-/// Logs a line about a lease at the `level`, or at level debug if [`Incidents::is_first`] has counted it as a
+/// Logs a line about a lease at `level`, or at debug level if [`Incidents::is_first`] has counted it as a
 /// repetition.
 #[doc(hidden)]
 #[macro_export]
@@ -107,7 +107,8 @@ impl Incidents {
     }
 
     /// Warns if the previous term ended without a release, because of an outage or a vanished holder. Each
-    /// outage or holder is logged once per period, however many leases it affects.
+    /// outage or holder is logged once per period, however many leases it affects. `store_error` is the last
+    /// error that the campaign has seen since the previous holder renewed.
     pub(crate) fn on_elected(&self, granted: &Granted, ttl: Duration, store_error: Option<&StoreError>) {
         let Granted { claim, predecessor, .. } = granted;
         let (ended, message) = match predecessor {
@@ -166,7 +167,7 @@ pub(crate) struct Repetitions {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause {
     /// The hash of the cause's [`error_pattern`].
-    Known(u64),
+    Pattern(u64),
     /// All causes beyond [`MAX_CAUSES`].
     Other,
 }
@@ -175,7 +176,7 @@ impl Cause {
     fn of(text: &str, lease: &str) -> Self {
         let mut hasher = DefaultHasher::new();
         error_pattern(text, lease).hash(&mut hasher);
-        Self::Known(hasher.finish())
+        Self::Pattern(hasher.finish())
     }
 }
 
@@ -191,7 +192,7 @@ struct Occurrence {
 struct Count {
     /// The latest occurrence is quoted, because the first may name a host that has long since recovered.
     latest: Occurrence,
-    /// The repetitions since the last line.
+    /// The repetitions since this warning was last logged.
     unlogged: u64,
     /// Runs [`log_each_period`].
     _task: AbortOnDrop,
@@ -277,7 +278,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn causes_differ_by_more_than_their_ids_numbers_and_leases() {
+    async fn deduplication_ignores_ids_numbers_and_lease_names() {
         let (incidents, _group) = with_group();
         let is_first = |lease: &str, cause: &str| incidents.is_first("failed", lease, &cause);
         assert!(is_first("g/partition/a", "order 17 of 3f2a-beef is 1.5 s late on g/partition/a"));
@@ -289,7 +290,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn causes_beyond_the_limit_are_counted_together_and_all_are_forgotten_after_a_quiet_period() {
+    async fn merges_excess_causes_and_forgets_all_after_quiet_period() {
         let (incidents, group) = with_group();
         let is_first = |length: usize| incidents.is_first("failed", "g/partition/a", &"x".repeat(length));
         assert_eq!((1..=1000).filter(|length| is_first(*length)).count(), MAX_CAUSES + 1);

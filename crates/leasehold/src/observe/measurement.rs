@@ -12,11 +12,11 @@ use std::{
     time::Duration,
 };
 
-/// One measurement. Measurements are too frequent to be an [`Event`](crate::observe::Event), or are useful
-/// only in large numbers.
+/// A data point that is too frequent to be an [`Event`](crate::observe::Event), or is useful only in
+/// aggregate.
 ///
-/// Events report each change. Measurements report how long things took. `leasehold-otel` turns both into
-/// OpenTelemetry metrics.
+/// Events report state changes, and measurements report durations, counts and gauges. `leasehold-otel` turns
+/// both into OpenTelemetry metrics.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub enum Measurement<'a> {
@@ -39,12 +39,12 @@ pub enum Measurement<'a> {
         /// request waited to be sent with others.
         took: Duration,
         /// For a successful renewal: the time between the sending of the previous successful request and the
-        /// sending of this one. Trust is counted from the sending.
+        /// sending of this one. The holder counts the lease's validity from the send time.
         gap: Option<Duration>,
         /// The lease's ttl, for comparison with `took` and `gap`.
         ttl: Duration,
     },
-    /// A worker has ended, and everything that it started through its term.
+    /// A worker and all tasks and actors that it spawned through its term have stopped.
     WorkerStop {
         /// The lease.
         lease: &'a LeaseName,
@@ -80,7 +80,8 @@ pub enum Measurement<'a> {
         oldest_undecided: Option<Slot>,
         /// Whether the schedule is paused.
         is_paused: bool,
-        /// Whether the ledger has another definition than this replica, or is ahead of its clock.
+        /// Whether the ledger has a different definition from this replica's, or is ahead of this replica's
+        /// clock.
         is_mismatched: bool,
     },
     /// A schedule has ended on a replica. Remove its gauges.
@@ -97,7 +98,7 @@ pub enum Measurement<'a> {
         /// `ok`, `not-delivered` or `unknown`; for entities also `failed`. A call that its caller drops is
         /// `unknown`.
         outcome: &'static str,
-        /// The whole time, including the wait for a leader.
+        /// The total duration, including the wait for a leader.
         took: Duration,
     },
     /// Follows each [`Call`](Self::Call), with more details. Count only one of the two.
@@ -111,7 +112,7 @@ pub enum Measurement<'a> {
         outcome: &'static str,
         /// Why the call failed, such as `overloaded` or `no-leader`; `cancelled` if its caller dropped it.
         error: Option<&'static str>,
-        /// The whole time, including the wait for a leader.
+        /// The total duration, including the wait for a leader.
         took: Duration,
     },
     /// A call or cast has entered or left a leader's queue. The changes add up to the number of waiting
@@ -164,7 +165,7 @@ pub enum Measurement<'a> {
         crashes: usize,
         /// Whether this replica is unfit because it cannot use the database of the group's entities.
         lacks_database: bool,
-        /// Whether the warm-ups of several shards have lately failed on this replica, or were too slow.
+        /// Whether the warm-ups of several shards have recently failed on this replica, or were too slow.
         fails_warm_ups: bool,
         /// The sum of the published loads of the shards that this replica leads; `None` unless it has the
         /// setting [`balance_by_load`](crate::shards::ShardsBuilder::balance_by_load).
@@ -181,8 +182,8 @@ pub enum Measurement<'a> {
         /// The replica.
         replica: &'a ReplicaId,
     },
-    /// The store keeps a replica from campaigning, or no longer does. A failure that may pass is reported
-    /// after three seconds.
+    /// The store keeps a replica from campaigning, or no longer does. A possibly transient failure is
+    /// reported after three seconds.
     #[non_exhaustive]
     Obstructed {
         /// The lease, or a group of shards whose members cannot be read.
@@ -226,7 +227,7 @@ pub enum Measurement<'a> {
         trigger: &'static str,
         /// `changed`, `read`, `failed`, or `repeated` for a call that was answered from its receipt.
         outcome: &'static str,
-        /// The time of the handler, and of reading and writing its state as JSON.
+        /// The time spent in the handler, and in converting its state from and to JSON.
         took: Duration,
     },
     /// A batch of turns was sent to the database of the entities.
@@ -278,7 +279,7 @@ pub enum Measurement<'a> {
         task: &'static str,
         /// `ok`, `failed`, or `dropped` after a cancellation or at the end of its term.
         outcome: &'static str,
-        /// The time of the run.
+        /// How long the run took.
         took: Duration,
     },
     /// An alarm, message, timer, task or result that has failed is tried again.
@@ -291,14 +292,14 @@ pub enum Measurement<'a> {
         /// The number of consecutive failures, on any replica.
         failures: u64,
     },
-    /// The messages of a kind were counted. Each replica counts those of all shards.
+    /// The message backlog of one entity kind. Each replica reports the total over all shards.
     #[non_exhaustive]
     EntityBacklog {
         /// The group of shards.
         group: &'a LeaseName,
-        /// The messages that wait, without timers and tasks.
+        /// The number of pending messages, excluding timers and tasks.
         waiting: u64,
-        /// The dead letters.
+        /// The number of dead letters.
         dead: u64,
         /// For how long the oldest message, or the oldest due timer or result, has waited.
         oldest: Duration,
@@ -317,7 +318,7 @@ pub enum Measurement<'a> {
         /// How long the oldest waiting task has been due.
         oldest: Duration,
     },
-    /// The database has a kind that this replica does not serve.
+    /// The database contains an entity kind that this replica does not serve.
     #[non_exhaustive]
     EntityUnserved {
         /// The group of shards that has the kind.
@@ -337,7 +338,7 @@ pub enum Measurement<'a> {
         /// `state`, `task`, or `message`, which includes timers and results.
         stored: &'static str,
     },
-    /// A shared hold has got its lease, or has ended. The changes add up to the sharers of this node.
+    /// A shared hold has acquired its lease, or has ended. The changes add up to the sharers of this node.
     #[non_exhaustive]
     SharedHolds {
         /// The lease.

@@ -12,12 +12,12 @@ use std::{
 /// The most lease names for which a node remembers traces. This bounds memory if a service uses a new name
 /// for each order, for example. Forgetting a trace only costs span links.
 ///
-/// The node's cache of the highest fencing tokens has the same limit. That cache is only a second safeguard,
-/// because a store that can lose its counter issues no token below its clock.
+/// The node's cache of the highest fencing tokens has the same limit. Evicting from that cache is safe too: a
+/// store that can lose its token counter uses its clock as a lower bound for new tokens.
 pub(crate) const MAX_REMEMBERED_LEASES: usize = 1 << 14;
 
 /// The traces of the latest terms of each lease, as far as this process knows them. A stale write is linked
-/// to the trace of its term. Empty without a propagator.
+/// to the trace of its term. Stays empty unless the node has a trace propagator.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Origins {
     /// The recent terms of each lease, oldest first.
@@ -26,7 +26,7 @@ pub(crate) struct Origins {
     losses: Arc<Mutex<HashMap<LeaseName, Loss>>>,
 }
 
-/// An elected term that this node has lost.
+/// A term that this node won in an election and then lost.
 #[derive(Debug, Clone)]
 pub(crate) struct Loss {
     pub(crate) fence: Fence,

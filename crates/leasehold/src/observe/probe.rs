@@ -98,7 +98,7 @@ impl fmt::Display for Stall {
     }
 }
 
-/// The probe of a node's runtimes. Cloning it copies one pointer, because each held lease has one.
+/// The probe of a node's runtimes. It is cheap to clone, because each held lease keeps a clone.
 #[derive(Clone)]
 pub(crate) struct Probe {
     shared: Arc<Shared>,
@@ -117,21 +117,21 @@ struct Shared {
 /// The number of held leases by ttl, and the tasks that run while there are any.
 #[derive(Default)]
 struct HeldLeases {
-    terms: BTreeMap<Duration, TermCount>,
+    by_ttl: BTreeMap<Duration, LeaseCount>,
     tasks: Vec<AbortHandle>,
-    /// Kept because the loss of a lease is logged only after the lease has been removed from `terms`.
-    last_ended: Option<EndedTerm>,
+    /// Kept because the loss of a lease is logged only after the lease has been removed from `by_ttl`.
+    last_ended: Option<EndedLease>,
 }
 
 /// How many leases with one ttl are held.
-struct TermCount {
+struct LeaseCount {
     timing: Timing,
     count: usize,
 }
 
 /// A lease that is no longer held.
 #[derive(Clone, Copy)]
-struct EndedTerm {
+struct EndedLease {
     timing: Timing,
     at: Moment,
 }
@@ -139,13 +139,13 @@ struct EndedTerm {
 impl HeldLeases {
     /// Returns the timing of the held lease with the shortest ttl, which a stall would cost first.
     fn shortest_timing(&self) -> Option<Timing> {
-        self.terms.values().next().map(|held| held.timing)
+        self.by_ttl.values().next().map(|held| held.timing)
     }
 
-    /// Like `shortest_timing`, but also considers the last term if it ended less than its ttl ago.
+    /// Like `shortest_timing`, but also considers the last lease if it ended less than its ttl ago.
     fn shortest_recent_timing(&self) -> Option<Timing> {
         let recently_ended = match self.last_ended {
-            Some(EndedTerm { timing, at }) if BootClock.now().since(at) < timing.ttl() => Some(timing),
+            Some(EndedLease { timing, at }) if BootClock.now().since(at) < timing.ttl() => Some(timing),
             _ => None,
         };
         [self.shortest_timing(), recently_ended].into_iter().flatten().min_by_key(Timing::ttl)
@@ -247,10 +247,11 @@ impl Probe {
         }
     }
 
-    /// Keeps the probe running until the returned guard is dropped.
+    /// Registers a held lease with this `timing`, and keeps the probe running until the returned guard is
+    /// dropped.
     pub(crate) fn during(&self, timing: Timing) -> ProbeGuard {
         let mut leases = self.lock();
-        let held = leases.terms.entry(timing.ttl()).or_insert(TermCount { timing, count: 0 });
+        let held = leases.by_ttl.entry(timing.ttl()).or_insert(LeaseCount { timing, count: 0 });
         held.count += 1;
 
         if leases.tasks.is_empty() {
@@ -270,10 +271,10 @@ impl Probe {
     }
 
     /// Stops the probe's tasks if no lease is held, and returns whether it did. This is checked at each
-    /// sample and not when a term ends, so that short terms do not each start new tasks.
-    fn end_if_idle(&self) -> bool {
+    /// sample and not when a lease ends, so that short-lived leases do not each start new tasks.
+    fn stop_if_no_leases(&self) -> bool {
         let mut leases = self.lock();
-        if leases.terms.is_empty() {
+        if leases.by_ttl.is_empty() {
             for task in leases.tasks.drain(..) {
                 task.abort();
             }
@@ -281,7 +282,7 @@ impl Probe {
                 lock(&target.lag).due = None;
             }
         }
-        leases.terms.is_empty()
+        leases.by_ttl.is_empty()
     }
 
     fn lock(&self) -> MutexGuard<'_, HeldLeases> {
@@ -298,12 +299,12 @@ pub(crate) struct ProbeGuard {
 impl Drop for ProbeGuard {
     fn drop(&mut self) {
         let mut leases = self.probe.lock();
-        let Some(held) = leases.terms.get_mut(&self.ttl) else { return };
+        let Some(held) = leases.by_ttl.get_mut(&self.ttl) else { return };
         held.count -= 1;
         if held.count == 0 {
             let timing = held.timing;
-            leases.terms.remove(&self.ttl);
-            leases.last_ended = Some(EndedTerm { timing, at: BootClock.now() });
+            leases.by_ttl.remove(&self.ttl);
+            leases.last_ended = Some(EndedLease { timing, at: BootClock.now() });
         }
     }
 }
@@ -328,7 +329,7 @@ async fn sample_lag(probe: Probe, target: ProbedRuntime) {
             let started_at = Instant::now();
             sleep_until(started_at + SAMPLE_INTERVAL).await;
             probe.record_lag(&target);
-            if probe.end_if_idle() {
+            if probe.stop_if_no_leases() {
                 return;
             }
             probe.record_tick(runtime);

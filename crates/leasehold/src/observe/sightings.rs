@@ -10,7 +10,7 @@ const EXPIRY_TOLERANCE: Duration = Duration::from_secs(1);
 /// What one campaign has observed.
 #[derive(Debug)]
 pub(crate) struct Sightings {
-    me: ReplicaId,
+    local_replica: ReplicaId,
     ttl: Duration,
     pub(crate) last_held: Option<Sighting>,
     /// The store outage since `last_held`, if there was one.
@@ -20,7 +20,8 @@ pub(crate) struct Sightings {
 /// An observation that the lease was held.
 #[derive(Debug)]
 pub(crate) struct Sighting {
-    /// When the holder last renewed, assuming that it uses the same ttl as this replica.
+    /// The estimated time of the holder's last renewal (not of the observation), assuming that it uses the
+    /// same ttl as this replica.
     pub(crate) at: Moment,
     pub(crate) holder: ReplicaId,
     pub(crate) fence: Fence,
@@ -37,13 +38,14 @@ pub(crate) struct Outage {
 }
 
 impl Sightings {
-    pub(crate) const fn new(me: ReplicaId, ttl: Duration, last_held: Option<Sighting>) -> Self {
-        Self { me, ttl, last_held, outage: None }
+    pub(crate) const fn new(local_replica: ReplicaId, ttl: Duration, last_held: Option<Sighting>) -> Self {
+        Self { local_replica, ttl, last_held, outage: None }
     }
 
     /// Updates the observations from an event of the campaign.
     pub(crate) fn on(&mut self, now: Moment, event: &Event) {
         match event {
+            // A lease that is only reserved for a successor has no holder yet.
             Event::Answered { answer: Acquire::Held(held), .. } if !held.reserved => {
                 self.on_held(now, &held.by, held.fence, held.remaining);
             }
@@ -64,7 +66,7 @@ impl Sightings {
     /// or a new term proves that a leader has survived it.
     fn on_held(&mut self, now: Moment, holder: &ReplicaId, fence: Fence, remaining: Duration) {
         // Ignore this replica's own grant, which the watch may report before the acquire request returns.
-        if *holder == self.me {
+        if *holder == self.local_replica {
             return;
         }
         let expiry = now.after(remaining);
@@ -97,8 +99,9 @@ mod tests {
         Moment::from_nanos(second * 1_000_000_000)
     }
 
-    /// Returns when the holder has last renewed, and whether an outage has followed.
-    fn see(
+    /// Reports the lease as held at `second`. Returns the estimated renewal time, and whether an outage is
+    /// recorded.
+    fn observe_held(
         sightings: &mut Sightings,
         second: u64,
         holder: &str,
@@ -111,14 +114,18 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_counts_from_the_last_renewal_and_an_outage_until_the_next() {
+    fn estimates_renewal_time_and_keeps_outage_until_next_renewal() {
         let mut sightings = Sightings::new("me".try_into().unwrap(), Duration::from_secs(6), None);
-        assert_eq!(see(&mut sightings, 5, "a", 1, 2), (at(1), false));
+        assert_eq!(observe_held(&mut sightings, 5, "a", 1, 2), (at(1), false));
         let error = StoreError::new(StoreErrorKind::Unreachable, Verb::Acquire, "store");
         sightings.on(at(6), &Event::ReadFailed(error));
-        assert_eq!(see(&mut sightings, 30, "a", 1, 6), (at(1), true));
-        assert_eq!(see(&mut sightings, 33, "a", 1, 3), (at(1), true));
-        assert_eq!(see(&mut sightings, 36, "a", 1, 5), (at(35), false));
-        assert_eq!(see(&mut sightings, 41, "me", 2, 6), (at(35), false), "its own grant is no sighting");
+        assert_eq!(observe_held(&mut sightings, 30, "a", 1, 6), (at(1), true));
+        assert_eq!(observe_held(&mut sightings, 33, "a", 1, 3), (at(1), true));
+        assert_eq!(observe_held(&mut sightings, 36, "a", 1, 5), (at(35), false));
+        assert_eq!(
+            observe_held(&mut sightings, 41, "me", 2, 6),
+            (at(35), false),
+            "its own grant is no sighting"
+        );
     }
 }

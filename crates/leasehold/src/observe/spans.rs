@@ -22,7 +22,8 @@ use leasehold_core::{
 use std::{fmt, future::poll_fn, ops::Deref, pin::Pin, sync::Arc, time::Duration};
 use tracing::{Id, Instrument, Span, field::Empty};
 
-// Like the macros of `tracing`, but a panic in a subscriber ends only the span, not the actor.
+// Like the macros of `tracing`, but a panicking subscriber yields a disabled span, and does not crash the
+// actor.
 macro_rules! debug_span {
     ($($args:tt)*) => {
         catch_subscriber_panic(|| tracing::debug_span!(target: TARGET, $($args)*)).unwrap_or_else(Span::none)
@@ -47,8 +48,8 @@ macro_rules! fallible_span {
 pub trait Propagator: Send + Sync + fmt::Debug + 'static {
     /// The trace context of a span, to send with a message.
     fn inject(&self, span: &Span) -> TraceContext;
-    /// The trace context of the code that runs now, whose innermost span is `span`. A filter may hide that
-    /// span from the exporter. By default, this is the context of `span`.
+    /// The trace context of the currently running code, whose innermost span is `span`. A filter may hide
+    /// that span from the exporter. By default, this is the context of `span`.
     #[doc(hidden)]
     fn inject_current(&self, span: &Span) -> TraceContext {
         self.inject(span)
@@ -110,7 +111,7 @@ impl Drop for OwnedSpan {
 pub(crate) struct PendingSpan {
     span: OwnedSpan,
     /// The error message to record on drop. `None` once the span has an outcome.
-    if_dropped: Option<&'static str>,
+    cancel_message: Option<&'static str>,
 }
 
 impl PendingSpan {
@@ -120,7 +121,7 @@ impl PendingSpan {
 
     /// Records the outcome, but leaves the span open until `self` is dropped.
     pub(crate) fn set_outcome(&mut self, outcome: &str, failure: Option<&Failure>) {
-        self.if_dropped = None;
+        self.cancel_message = None;
         self.span.record("outcome", outcome);
         if let Some(failure) = failure {
             failure.record(&self.span);
@@ -138,7 +139,7 @@ impl Deref for PendingSpan {
 
 impl Drop for PendingSpan {
     fn drop(&mut self) {
-        if let Some(message) = self.if_dropped {
+        if let Some(message) = self.cancel_message {
             record_cancelled(&self.span, message);
         }
     }
@@ -294,9 +295,9 @@ impl Traces {
         OwnedSpan { span, traces: self.clone() }
     }
 
-    /// Makes `span` a child of `parent`. `if_dropped` is its error message if it never gets an outcome.
-    fn pending(&self, span: Span, parent: &TraceContext, if_dropped: &'static str) -> PendingSpan {
-        PendingSpan { span: self.own(self.child(span, parent)), if_dropped: Some(if_dropped) }
+    /// Makes `span` a child of `parent`. `cancel_message` is its error message if it never gets an outcome.
+    fn pending(&self, span: Span, parent: &TraceContext, cancel_message: &'static str) -> PendingSpan {
+        PendingSpan { span: self.own(self.child(span, parent)), cancel_message: Some(cancel_message) }
     }
 
     /// Returns an origin whose spans are linked to `trace`, without becoming its children.
@@ -339,7 +340,7 @@ impl Traces {
     }
 
     /// Opens the span of an election's acquire request. Its parent is the request's trace, and never the
-    /// current span.
+    /// current span. It is also linked to `link`, unless that is empty.
     pub(crate) fn acquire_for_election(&self, request: &AcquireRequest, link: &TraceContext) -> Span {
         let span = fallible_span!(
             parent: None, "lease.acquire", lease = %request.name, replica = %request.replica,
@@ -351,7 +352,8 @@ impl Traces {
         span
     }
 
-    /// Opens the span of one batch of renewals. Only failed or slow renewals also get their own spans.
+    /// Opens the span of one request that renews `batch` leases. Only failed or slow renewals also get their
+    /// own spans.
     pub(crate) fn renew_batch(&self, batch: usize) -> Span {
         debug_span!("lease.renew.batch", batch = integer(batch))
     }
@@ -426,6 +428,7 @@ impl Traces {
             Step::Proposed(to) => {
                 fallible_span!(parent: handoff, "handoff.propose", %to, outcome = Empty, reason = Empty,)
             }
+            // The worker has stopped. `heir` duplicates `successor`, here and below.
             Step::Joined => {
                 fallible_span!(parent: handoff, "handoff.commit", successor = Empty, heir = Empty, outcome = Empty,)
             }

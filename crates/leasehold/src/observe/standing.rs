@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 /// How many unread standings are kept. Older ones are dropped, and the reader learns how many.
 const MAX_UNREAD: usize = 1_024;
 
-/// One entry of [`Standings`].
+/// One entry of [`Standings`]: a standing, and the term to which it applies.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct Stood {
@@ -30,8 +30,9 @@ pub struct Stood {
 
 /// The standings of one lease or election, in order.
 ///
-/// A slow reader misses some `Held` and `Jeopardy` of a term, and sees the latest. It sees the `Lost` of
-/// every term, and each step of a handoff. A slow reader does not delay renewals.
+/// A slow reader sees only the latest of a term's consecutive `Held` and `Jeopardy` updates. It sees every
+/// `Lost` and each step of a handoff, unless it falls more than 1,024 entries behind (see
+/// [`Stood::skipped`]). A slow reader does not delay renewals.
 #[derive(Debug)]
 pub struct Standings {
     shared: Arc<Shared>,
@@ -151,7 +152,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_slow_reader_sees_every_loss_and_only_the_latest_of_what_went_before() {
+    async fn merges_held_updates_but_keeps_every_loss() {
         let (feed, mut standings) = Standings::open();
         for term in 1..=3 {
             let fence = Fence::new(term).unwrap();
@@ -162,8 +163,8 @@ mod tests {
         }
         drop(feed);
         let mut seen = Vec::new();
-        while let Some(stood) = standings.next().await {
-            seen.push((stood.fence.get(), stood.standing));
+        while let Some(entry) = standings.next().await {
+            seen.push((entry.fence.get(), entry.standing));
         }
         let lost = Standing::Lost { cause: LostCause::Expired };
         let term = |n| [(n, held(99)), (n, lost.clone())];
@@ -171,7 +172,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_reader_that_never_reads_is_told_how_much_it_missed() {
+    async fn reports_entries_skipped_on_overflow() {
         let (feed, mut standings) = Standings::open();
         for term in 1..=(MAX_UNREAD as u64 + 7) {
             feed.send(Fence::new(term).unwrap(), Standing::Lost { cause: LostCause::Expired });

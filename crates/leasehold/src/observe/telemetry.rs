@@ -15,7 +15,8 @@ use std::{fmt, time::Duration};
 /// The target of logs and spans. Users filter by it, so it is independent of this module's path.
 pub(super) const TARGET: &str = "leasehold::telemetry";
 
-// Like the macros of `tracing`, but a panic in a subscriber ends only the log message, not the actor.
+// Like the macros of `tracing`, but a panicking subscriber only loses the message, and does not crash the
+// actor.
 macro_rules! debug {
     ($($args:tt)*) => {
         catch_subscriber_panic(|| tracing::debug!(target: TARGET, $($args)*)).unwrap_or_default()
@@ -45,6 +46,7 @@ pub(crate) fn meter_panicked(measurement: &dyn fmt::Debug) {
     warn!(?measurement, "a meter panicked; the measurement is passed to the next meter");
 }
 
+/// Warns that the actor that renews a lease and supervises its worker is unresponsive.
 pub(crate) fn renewer_hangs(claim: &Claim) {
     warn!(
         lease = %claim.name, fence = claim.fence.get(),
@@ -188,21 +190,21 @@ pub(crate) fn watch_failed(incidents: &Incidents, scope: &Scope, error: &dyn fmt
 }
 
 /// Warns that this replica has replaced the stored definition of a schedule with its own.
-pub(crate) fn definition_replaced(name: &LeaseName, ours: &Definition, theirs: &Definition) {
+pub(crate) fn definition_replaced(name: &LeaseName, ours: &Definition, stored: &Definition) {
     let ours = format!("{ours:#}");
-    let theirs = format!("{theirs:#}");
+    let stored = format!("{stored:#}");
     warn!(
-        schedule = %name, definition = ours, before = theirs,
+        schedule = %name, definition = ours, before = stored,
         "the schedule has changed; all replicas use this definition from now on"
     );
 }
 
 /// Warns that this replica follows another replica's definition of a schedule.
-pub(crate) fn definition_adopted(name: &LeaseName, ours: &Definition, theirs: &Definition) {
+pub(crate) fn definition_adopted(name: &LeaseName, ours: &Definition, stored: &Definition) {
     let ours = format!("{ours:#}");
-    let theirs = format!("{theirs:#}");
+    let stored = format!("{stored:#}");
     warn!(
-        schedule = %name, definition = theirs, ours,
+        schedule = %name, definition = stored, ours,
         "another replica has a newer definition of the schedule, and this replica uses it"
     );
 }
@@ -210,7 +212,7 @@ pub(crate) fn definition_adopted(name: &LeaseName, ours: &Definition, theirs: &D
 /// Logs the next slots of a timetable, as a warning if other cron implementations would read it differently.
 pub(crate) fn timetable_read(name: &LeaseName, timetable: &Timetable, now: Slot) {
     const SLOTS_SHOWN: usize = 3;
-    let next = || {
+    let next_slots = || {
         timetable
             .after(now)
             .take(SLOTS_SHOWN)
@@ -219,8 +221,8 @@ pub(crate) fn timetable_read(name: &LeaseName, timetable: &Timetable, now: Slot)
             .join(", ")
     };
     match timetable.ambiguity() {
-        Some(ambiguity) => warn!(schedule = %name, %timetable, next = next(), "{ambiguity}"),
-        None => tracing::info!(schedule = %name, %timetable, next = next(), "scheduled"),
+        Some(ambiguity) => warn!(schedule = %name, %timetable, next = next_slots(), "{ambiguity}"),
+        None => tracing::info!(schedule = %name, %timetable, next = next_slots(), "scheduled"),
     }
 }
 
@@ -263,6 +265,7 @@ pub(crate) fn inbox_failed(error: &dyn fmt::Display) {
     debug!(%error, "the inbox could not be opened; messages from other replicas are not read until it is");
 }
 
+/// Warns that sending a message to another replica failed.
 pub(crate) fn message_lost(
     incidents: &Incidents,
     message: &Message,

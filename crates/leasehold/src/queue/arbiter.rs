@@ -17,7 +17,8 @@
 //!
 //! Three cases save a round trip. A lease that may be new is asked for without the roster, on the condition
 //! that it is new. A node that becomes the first in line reads the roster while the holder still works. And
-//! if the next waiter is on this node, its request carries the release before it: see [`Arbiter::pass_on`].
+//! if the next waiter is on this node, the release and its acquire are sent as one request: see
+//! [`Arbiter::pass_on`].
 
 mod sharers;
 #[cfg(test)]
@@ -49,11 +50,11 @@ use std::{
 };
 
 /// For how long a place stays free before the first nodes check whether those ahead still wait.
-const FIRST_RECHECK: Duration = Duration::from_millis(10);
+const FIRST_RECHECK_DELAY: Duration = Duration::from_millis(10);
 /// For how long after a local caller has given up the queue expects other nodes' callers to give up too.
 const RECENT_GIVE_UP: Duration = Duration::from_secs(5);
 /// How long an offer usually waits for a read of the roster. After that, progress matters more than fairness.
-const ROSTER_WITHIN: Duration = Duration::from_secs(1);
+const ROSTER_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Config {
@@ -91,9 +92,9 @@ pub(super) enum Action {
     OfferIfNew(Key),
     /// This sharer may ask for the only place.
     OfferShared(Key, ShareMode),
-    /// This sharer has got a seat of this node, and has left the queue.
+    /// This sharer was attached to a seat of this node, and has left the queue.
     Attached(Key),
-    /// This impatient sharer has left the queue because of its obstacle.
+    /// This sharer's wait has run out while it is still blocked, so it was removed from the queue.
     Dismissed(Key),
     /// Enter all waiters in the roster that are not there yet.
     Enlist,
@@ -115,7 +116,7 @@ pub(super) enum Action {
 /// The times by which a caller distinguishes a slow store from a silent one.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Progress {
-    /// When the store has last answered.
+    /// When the store last answered.
     pub(crate) answered_at: Option<Moment>,
     /// When the unanswered acquire request began, if there is one.
     pub(crate) asked_at: Option<Moment>,
@@ -141,7 +142,7 @@ struct Waiter {
     /// The longest time for which the waiter leaves a free place to others.
     max_yield_time: Duration,
     since: Moment,
-    /// Whether the first write of its roster entry is over.
+    /// Whether the first write of its roster entry has completed.
     is_enlisted: bool,
     has_offer: bool,
     /// The entry whose turn an exclusive waiter uses for its offer.
@@ -178,7 +179,7 @@ pub(super) struct Arbiter {
     pub(super) turns: Turns,
     congestion: Congestion,
     /// Whether an exclusive caller has left during its request, and no grant has come since.
-    has_wasted_request: bool,
+    has_abandoned_request: bool,
     /// The sharers whose wait is over, by their `impatient_from`.
     impatient: BTreeMap<u64, Key>,
     /// The reads that [`Action::CheckLease`] starts.
@@ -188,7 +189,7 @@ pub(super) struct Arbiter {
     /// When the read of all places began, if one is in flight.
     reading_places_since: Option<Moment>,
     is_watching: bool,
-    /// When the store has last answered a request of this queue.
+    /// When the store last answered a request of this queue.
     answered_at: Option<Moment>,
     /// When a sharer's request was last seen losing compare-and-swap races. That shows that the store works,
     /// so [`Self::progress`] counts it as an answer followed by a new request.
@@ -219,7 +220,7 @@ impl Arbiter {
             shared_entries: SharedEntries::default(),
             turns: Turns::default(),
             congestion: Congestion::default(),
-            has_wasted_request: false,
+            has_abandoned_request: false,
             impatient: BTreeMap::new(),
             checks: Reads::default(),
             refusals: 0,
@@ -282,7 +283,7 @@ impl Arbiter {
         self.local_window = LocalWindow::new(self.config.window());
         self.hints.reset_lull_wait();
         self.is_watching = false;
-        self.has_wasted_request = false;
+        self.has_abandoned_request = false;
         for place in self.places.iter_mut().filter(|place| !place.has_local_term()) {
             *place = Place::unknown(now);
         }
@@ -334,7 +335,7 @@ impl Arbiter {
     }
 
     /// Handles a request that was not granted. The waiter keeps its position. `held` is the term that the
-    /// store has named, if any.
+    /// store reported as holding the place, if any.
     pub(super) fn on_answer(&mut self, now: Moment, key: Key, held: Option<Held>) {
         self.answered_at = Some(now);
         if let Some(held) = &held
@@ -386,7 +387,7 @@ impl Arbiter {
         self.end_offer(now, key, Some(Held { by, fence, remaining, reserved: false }));
         let grant = self.new_grant(id, idle, access.is_shared());
         self.roster.on_grant(now, &grant);
-        self.has_wasted_request = false;
+        self.has_abandoned_request = false;
         self.remove_waiter(key, turn.map_or(key, |turn| turn.key))
     }
 
@@ -571,14 +572,14 @@ impl Arbiter {
     /// Chooses the heir of an exclusive request. An heir may overtake the waiters of other nodes, so a short
     /// queue chooses one only if the previous request was abandoned too.
     fn heir_of_turn(&mut self, key: Key, leaver: &Waiter) -> Option<Key> {
-        let is_repeated = std::mem::replace(&mut self.has_wasted_request, true);
+        let is_repeated = std::mem::replace(&mut self.has_abandoned_request, true);
         let next = self.next_waiter()?;
         let heir = &self.waiters[&next];
-        let is_alike = heir.access == Access::Exclusive
+        let is_compatible = heir.access == Access::Exclusive
             && next.priority() == key.priority()
             && heir.timing == leaver.timing
             && heir.crash_witness == leaver.crash_witness;
-        (is_alike && (is_repeated || self.should_move_up())).then_some(next)
+        (is_compatible && (is_repeated || self.should_move_up())).then_some(next)
     }
 
     /// Returns whether waiters move up into the turn of one that leaves. They do in a long or congested
@@ -683,8 +684,8 @@ impl Arbiter {
         self.may_ask(now, key).then_some(place)
     }
 
-    /// Reads all places if too many have only seemed free. Returns whether offers must wait for that read,
-    /// which they do for a window at most.
+    /// Reads all places if too many that seemed free turned out to be held. Returns whether offers must wait
+    /// for that read, which they do for a window at most.
     fn awaits_places(&mut self, now: Moment, available: usize) -> bool {
         if self.reading_places_since.is_none()
             && !self.is_watching
@@ -728,11 +729,12 @@ impl Arbiter {
     /// moves up, any node may be first, so all read at once.
     fn next_recheck(&self, free_since: Moment, ahead: Ahead) -> Moment {
         let stride = self.config.stride;
-        let are_leaving = self.congestion.gave_up_at.is_some_and(|at| free_since.since(at) < RECENT_GIVE_UP);
-        let first = if are_leaving && !self.should_move_up() {
+        let callers_are_giving_up =
+            self.congestion.gave_up_at.is_some_and(|at| free_since.since(at) < RECENT_GIVE_UP);
+        let first = if callers_are_giving_up && !self.should_move_up() {
             free_since
         } else {
-            free_since.after(FIRST_RECHECK + stride * ahead.nodes.saturating_sub(2))
+            free_since.after(FIRST_RECHECK_DELAY + stride * ahead.nodes.saturating_sub(2))
         };
         match self.reads.last_at() {
             Some(last) if last >= first => last.after(last.since(free_since).max(stride / 2)),
@@ -759,7 +761,7 @@ impl Arbiter {
         false
     }
 
-    /// Delays a waiter, and enters it in the roster only after a window. A shorter delay is not worth the
+    /// Delays a waiter, and adds it to the roster only after a window. A shorter delay is not worth the
     /// writes.
     fn delay(&mut self, now: Moment, key: Key) -> ServeOutcome {
         if self.is_due_or_wake(now, self.waiters[&key].since.after(self.config.window())) {
@@ -780,7 +782,8 @@ impl Arbiter {
                 true
             }
             Freshness::Stale | Freshness::BeforeArrival => {
-                let within = ROSTER_WITHIN.max(self.config.stride).min(self.waiters[&key].max_yield_time);
+                let within =
+                    ROSTER_READ_TIMEOUT.max(self.config.stride).min(self.waiters[&key].max_yield_time);
                 let started_at = self.read_roster(now);
                 self.is_due_or_wake(now, started_at.after(within))
             }

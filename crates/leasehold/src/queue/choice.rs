@@ -15,7 +15,7 @@ const MIN_REFUSALS_BEFORE_READ: usize = 2;
 /// place.
 #[derive(Debug, Clone)]
 pub(crate) struct LeaseChoice {
-    /// The name that the caller has given.
+    /// The name of the lease or semaphore, as given by the caller.
     pub(crate) name: LeaseName,
     /// The name of the roster that lists the waiters.
     pub(crate) roster: LeaseName,
@@ -36,7 +36,8 @@ impl From<LeaseName> for LeaseChoice {
     }
 }
 
-/// Returns whether reading all places is cheaper than asking for the `untried` ones in turn.
+/// Returns whether reading all places is cheaper than asking for the `untried` ones in turn, after `refusals`
+/// requests have found their place held.
 pub(crate) const fn should_read_places(refusals: usize, untried: usize) -> bool {
     refusals >= MIN_REFUSALS_BEFORE_READ && untried > ROUND_TRIPS_WITH_READ
 }
@@ -65,9 +66,10 @@ pub(crate) struct Demand {
     pub(crate) timing: Timing,
     /// Whether the store should end the lease as soon as this process dies.
     pub(crate) crash_witness: bool,
-    /// The caller's time limit. Only a sharer queues with a limit of zero.
+    /// The caller's time limit. It can be zero only for shared access; exclusive callers that do not wait
+    /// bypass the queue.
     pub(crate) wait: Duration,
-    /// The time that the store has for an answer, however short the wait is.
+    /// The minimum time allowed for the store to respond, however short `wait` is.
     pub(crate) time_for_answer: Duration,
 }
 

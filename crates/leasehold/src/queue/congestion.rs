@@ -11,15 +11,15 @@ use std::time::Duration;
 const MIN_RUN_LENGTH: u32 = 8;
 /// A run ends when no caller has given up for this long.
 const MAX_GAP: Duration = Duration::from_secs(1);
-/// A read is slow if it exceeds the quickest read by this factor. A store that is only distant is thus not
-/// slow.
-const SLOWDOWN: u32 = 3;
+/// A read is slow if it exceeds the quickest read by this factor. The threshold is relative, so that high
+/// network latency alone does not count.
+const SLOW_READ_FACTOR: u32 = 3;
 /// Reads up to this duration never count as slow, because they hardly delay a hold.
-const SLOW_READ: Duration = Duration::from_millis(10);
+const SLOW_READ_FLOOR: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Congestion {
-    /// When an exclusive caller has last given up.
+    /// When an exclusive caller last gave up waiting.
     pub(super) gave_up_at: Option<Moment>,
     /// How many callers have given up in a row.
     run_length: u32,
@@ -36,7 +36,7 @@ impl Congestion {
 
     /// Returns whether a read with this latency is slow for this store. `false` before the first read.
     pub(super) fn is_slow(&self, latency: Duration) -> bool {
-        self.quickest_read.is_some_and(|quickest| latency > SLOW_READ.max(quickest * SLOWDOWN))
+        self.quickest_read.is_some_and(|quickest| latency > SLOW_READ_FLOOR.max(quickest * SLOW_READ_FACTOR))
     }
 
     pub(super) fn on_given_up(&mut self, now: Moment, is_roster_costly: bool) {

@@ -11,10 +11,11 @@ use super::{
 use leasehold_core::{AttemptId, Moment};
 use std::{collections::HashMap, time::Duration};
 
-/// How many requests one entry can cost. An entry is reused for as many round trips, or entries would
-/// saturate the node's connections.
+/// How many requests one entry can cost. An entry is reused for that many round trips, because creating
+/// entries any faster would saturate the node's connections.
 const REQUESTS_PER_ENTRY: u32 = 5;
-/// The longest time for which an entry is reused. A sharer never overtakes a writer that arrived longer ago.
+/// The longest time for which an entry is reused. Reuse lets a sharer overtake exclusive waiters that arrived
+/// after the entry was created, so this bounds the unfairness.
 const MAX_REUSE_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
@@ -29,7 +30,7 @@ pub(super) struct SharedEntries {
 struct LatestEntry {
     id: AttemptId,
     priority: i32,
-    since: Moment,
+    created_at: Moment,
 }
 
 impl SharedEntries {
@@ -54,17 +55,19 @@ impl SharedEntries {
 
         let usable_for = (latency * REQUESTS_PER_ENTRY).clamp(STALE_AFTER, MAX_REUSE_TIME);
         let entry = match self.latest {
-            Some(latest) if latest.priority == demand.priority && now.since(latest.since) < usable_for => {
+            Some(latest)
+                if latest.priority == demand.priority && now.since(latest.created_at) < usable_for =>
+            {
                 latest
             }
-            _ => LatestEntry { id: new_id, priority: demand.priority, since: now },
+            _ => LatestEntry { id: new_id, priority: demand.priority, created_at: now },
         };
         self.latest = Some(entry);
         *self.sharer_counts.entry(entry.id).or_default() += 1;
         entry.id
     }
 
-    /// Records that a sharer has stopped waiting, and forgets its entry if no other sharer uses that.
+    /// Records that a sharer has stopped waiting, and forgets its entry if no other sharer uses it.
     pub(super) fn on_left(&mut self, id: AttemptId) {
         let Some(count) = self.sharer_counts.get_mut(&id) else { return };
         *count -= 1;

@@ -23,19 +23,20 @@ struct LullWait {
 }
 
 impl Hints {
-    /// Takes the hints out of a roster.
+    /// Removes the hints from `roster`, and stores them in place of the previous ones.
     pub(super) fn take_from(&mut self, roster: &mut Vec<Candidacy>) {
         self.barrier = Barrier::latest_in(roster);
         self.lulls = roster.iter().filter(|entry| entry.is_lull()).map(|entry| entry.id).collect();
         roster.retain(|entry| !entry.is_hint());
     }
 
-    /// Returns the mode of request for a sharer that has no exclusive waiter ahead.
+    /// Returns the mode for a shared request that has no exclusive waiter ahead. It depends on the latest
+    /// barrier.
     pub(super) fn join_mode(&self) -> ShareMode {
         ShareMode::behind(self.barrier)
     }
 
-    /// Returns since when the due request has been waiting for lulls to end, or `None` if it may be sent. The
+    /// Returns when the next request started waiting for lulls to end, or `None` if it may be sent. The
     /// first call after a reset begins the wait.
     pub(super) fn lull_wait_since(&mut self, now: Moment) -> Option<Moment> {
         let lull_wait =

@@ -6,11 +6,11 @@
 //!
 //! | id | bytes 0 to 3 | bytes 4 to 15; the rest is random |
 //! |---|---|---|
-//! | waiter | its queue | 4 of its own |
-//! | waiter with a long window | its queue | 4 of its own, `trn`, 2 of milliseconds |
-//! | attempt | its queue | the 4 of its waiter |
-//! | attempt for an entry that has further turns | its queue | the 4 of that entry, inverted |
-//! | extension | its queue | `extend`, 2 of milliseconds |
+//! | waiter | queue id | 4 bytes that identify the waiter |
+//! | waiter with a long window | queue id | 4 bytes that identify the waiter, `trn`, the window in milliseconds (`u16`) |
+//! | attempt | queue id | the 4 identifying bytes of its waiter |
+//! | attempt for an entry that has further turns | queue id | the 4 identifying bytes of that entry, inverted |
+//! | extension | queue id | `extend`, the window in milliseconds (`u16`) |
 //!
 //! A claim's attempt id thus shows which waiter was served, and the others move up without reading the
 //! roster. The ids of a sharer's entry and attempts end with `shr`.
@@ -67,7 +67,8 @@ pub(crate) fn new_attempt(entry: AttemptId) -> AttemptId {
 }
 
 /// Returns the id for a turn that is not the last of its entry. Applying this twice yields the entry's id
-/// again. Versions up to 0.1.9 match the result with no entry, and so keep the entry in their order.
+/// again. Versions up to 0.1.9 find no entry that matches the result, so they correctly treat the entry as
+/// still waiting.
 pub(super) fn of_earlier_turn(entry: AttemptId) -> AttemptId {
     let mut id = *entry.as_bytes();
     for byte in &mut id[QUEUE_BYTES..WAITER_BYTES] {
@@ -122,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_have_the_bytes_that_earlier_releases_read() {
+    fn id_layout_is_stable() {
         let queue = QueueId(*b"QQQQ");
         let random = AttemptId::from_bytes(*b"0123456789abcdef");
         let waiter = queue.waiter(random, Duration::from_millis(100));

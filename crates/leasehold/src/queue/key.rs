@@ -5,7 +5,9 @@ use std::cmp::Reverse;
 /// Identifies a waiter. Keys sort by descending priority, and then by arrival.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Key {
+    // Must stay the first field, because the derived `Ord` compares fields in order.
     priority: Reverse<i32>,
+    /// The waiter's sequence number, which is unique within its queue.
     pub(super) arrival: u64,
 }
 

@@ -9,8 +9,8 @@ use leasehold_core::{AttemptId, Fence, Held, LeaseRecord, LeaseState, Moment, Re
 use std::time::Duration;
 
 /// The range of the back-off between reads of a lease that is about to expire.
-const MIN_READ_PAUSE: Duration = Duration::from_millis(1);
-const MAX_READ_PAUSE: Duration = Duration::from_secs(1);
+const MIN_READ_BACKOFF: Duration = Duration::from_millis(1);
+const MAX_READ_BACKOFF: Duration = Duration::from_secs(1);
 
 /// A point in the life of a lease. Answers and records arrive in any order, and the higher version is the
 /// later one.
@@ -86,7 +86,7 @@ pub(super) struct Place {
     local_term: Option<Fence>,
     /// The minimum time until the next read. It grows while the store keeps reporting that the same term is
     /// about to expire, which would otherwise cause a busy loop.
-    read_pause: Duration,
+    read_backoff: Duration,
 }
 
 impl Place {
@@ -101,7 +101,7 @@ impl Place {
             shared_term: None,
             join_refusal: None,
             local_term: None,
-            read_pause: Duration::ZERO,
+            read_backoff: Duration::ZERO,
         }
     }
 
@@ -115,7 +115,7 @@ impl Place {
         self.version.term
     }
 
-    /// Returns since when the place has been free, unless it is offered to a waiter already.
+    /// Returns when the place became free, or `None` if it is not free or is already offered to a waiter.
     pub(super) const fn available_since(&self) -> Option<Moment> {
         match self.state {
             State::Free { since } if self.offer.is_none() => Some(since),
@@ -186,7 +186,7 @@ impl Place {
         self.offer.is_some_and(|offer| offer.waiter == waiter)
     }
 
-    /// Ends the open offer. `held` is the term that the store has named, if any.
+    /// Ends the open offer. `held` is the term that the store reported as holding the place, if any.
     pub(super) fn on_answer(&mut self, now: Moment, held: Option<&Held>) {
         let Some(offer) = self.offer.take() else { return };
         let Some(held) = held else { return };
@@ -248,6 +248,7 @@ impl Place {
         let stage = match &record.state {
             LeaseState::Held { .. } => Stage::Held,
             LeaseState::Reserved { successor, .. } if successor != local_replica => Stage::Reserved,
+            // A lease that is reserved for this replica is free as far as this queue is concerned.
             LeaseState::Reserved { .. } | LeaseState::Vacant => Stage::Over,
         };
         let version = Version { term: record.counter, stage };
@@ -284,12 +285,12 @@ impl Place {
     }
 
     fn set_taken(&mut self, now: Moment, version: Version, remaining: Duration) {
-        self.read_pause = if self.term() == version.term && remaining <= self.read_pause {
-            (self.read_pause * 2).clamp(MIN_READ_PAUSE, MAX_READ_PAUSE)
+        self.read_backoff = if self.term() == version.term && remaining <= self.read_backoff {
+            (self.read_backoff * 2).clamp(MIN_READ_BACKOFF, MAX_READ_BACKOFF)
         } else {
-            MIN_READ_PAUSE
+            MIN_READ_BACKOFF
         };
-        self.state = State::Taken { until: now.after(remaining.max(self.read_pause)) };
+        self.state = State::Taken { until: now.after(remaining.max(self.read_backoff)) };
         self.version = version;
     }
 }

@@ -40,8 +40,9 @@ impl Freshness {
 #[derive(Debug, Clone, Copy)]
 struct Read {
     at: Moment,
-    /// How many waiters had arrived when the read began.
-    arrivals: u64,
+    /// The value of the queue's arrival counter, from which waiters get their sequence numbers, when the read
+    /// began.
+    latest_seq: u64,
 }
 
 /// The reads of one kind, of which at most one is in flight.
@@ -59,8 +60,8 @@ pub(super) struct Reads {
 }
 
 impl Reads {
-    pub(super) const fn begin(&mut self, now: Moment, arrivals: u64) {
-        self.in_flight = Some(Read { at: now, arrivals });
+    pub(super) const fn begin(&mut self, now: Moment, latest_seq: u64) {
+        self.in_flight = Some(Read { at: now, latest_seq });
         self.is_requested = false;
     }
 
@@ -87,16 +88,16 @@ impl Reads {
         self.last.map(|read| read.at)
     }
 
-    /// Returns how many waiters had come when the last read began.
+    /// Returns the value of the arrival counter when the last read began, or 0 if there was no read.
     pub(super) fn last_arrivals(&self) -> u64 {
-        self.last.map_or(0, |read| read.arrivals)
+        self.last.map_or(0, |read| read.latest_seq)
     }
 
-    /// Returns the freshness of the last read for the waiter with the number `arrival`. That number matters
-    /// only if other nodes want the lease too.
-    pub(super) fn freshness(&self, now: Moment, arrival: u64, is_contended: bool) -> Freshness {
+    /// Returns the freshness of the last read for the waiter with the sequence number `waiter_seq`. That
+    /// number matters only if other nodes want the lease too.
+    pub(super) fn freshness(&self, now: Moment, waiter_seq: u64, is_contended: bool) -> Freshness {
         match self.last {
-            Some(read) if is_contended && read.arrivals < arrival => Freshness::BeforeArrival,
+            Some(read) if is_contended && read.latest_seq < waiter_seq => Freshness::BeforeArrival,
             _ => Freshness::of(now, self.last_at()),
         }
     }

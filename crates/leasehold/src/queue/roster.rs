@@ -22,7 +22,7 @@ const MAX_NODES: usize = 32;
 const IGNORED_WINDOWS: u32 = 10;
 /// How often a semaphore's waiter must be overtaken before it is ignored. Waiters ask for different places
 /// concurrently, so some overtaking happens by chance.
-const OVERTAKEN_BY_CHANCE: usize = 3;
+const OVERTAKES_BEFORE_IGNORING: usize = 3;
 
 /// A summary of the other nodes' waiters that are ahead of a local waiter.
 #[derive(Debug, Clone, Copy, Default)]
@@ -63,7 +63,7 @@ struct Entry {
     times_overtaken: usize,
     /// Until when the waiter is ignored. Without this limit, a waiter that was slow once would starve.
     ignored_until: Option<Moment>,
-    /// The number of the read since which this queue has waited for the entry.
+    /// The sequence number of the read that added this entry, or last reset it.
     first_read: u64,
 }
 
@@ -85,7 +85,7 @@ impl Entry {
         match self.extension {
             // Half of the window is enough, because nodes see the same events at different times.
             Some(extension) => grant.idle >= grant.max_yield_time.min(extension.window / 2),
-            None => self.times_overtaken >= grant.places.min(OVERTAKEN_BY_CHANCE),
+            None => self.times_overtaken >= grant.places.min(OVERTAKES_BEFORE_IGNORING),
         }
     }
 }
@@ -169,7 +169,7 @@ impl Roster {
             let long_window = id::window_of_waiter(&candidacy).map(|window| Extension { window, id });
             let extension = extensions.get(&QueueId::of(id)).copied().or(long_window);
             // A waiter gets another chance when it was ignored for long enough, or if a new extension shows
-            // that it lives.
+            // that it is alive.
             let is_unchanged = |entry: &Entry| {
                 entry.extension == extension && entry.ignored_until.is_none_or(|until| now < until)
             };
@@ -215,8 +215,8 @@ impl Roster {
             .filter(|entry| entry.queue() != self.local_queue)
     }
 
-    /// Counts the waiters ahead of this queue's next waiter, and may stop at `enough`. A sharer does not
-    /// count other sharers. `local_before` is as in [`Self::others_before`].
+    /// Counts the waiters ahead of this queue's next waiter, and may stop counting once it has found `enough`
+    /// of them. A sharer does not count other sharers. `local_before` is as in [`Self::others_before`].
     ///
     /// An ignored node still counts if another waiter is behind it, because that waiter may be respecting its
     /// window, and must not be overtaken meanwhile.
@@ -342,7 +342,7 @@ impl Roster {
 
     /// Removes the entry of a local waiter that has left.
     pub(super) fn on_left(&mut self, waiter: AttemptId) {
-        // An uncontended hold skips the hashing.
+        // Check for emptiness first, so that the uncontended path avoids hashing the id.
         if !self.listed.is_empty() && self.listed.remove(&waiter) {
             self.remove_first(|entry| entry.candidacy.id == waiter);
         }

@@ -155,8 +155,9 @@ impl Queues {
 pub(super) struct Queue {
     choice: LeaseChoice,
     pub(super) arbiter: Arbiter,
-    /// The flag of [`Queues`] to update with the first answer, if this lease may be new.
+    /// The flag [`Queues::was_last_new`], to be updated with the first answer, if this lease may be new.
     was_last_new: Option<Arc<AtomicBool>>,
+    /// Whether a sharer has ever joined. Only then is the arbiter's highest known fencing token kept current.
     has_had_sharers: bool,
     waiting: WaitState,
 }
@@ -170,7 +171,7 @@ struct WaitState {
     unlisted: BTreeMap<Key, (AttemptId, Duration)>,
     /// The entries that have been sent to the roster, and must be withdrawn.
     listed: HashSet<AttemptId>,
-    /// The ttl of the caller that was listed last, which an extension gets too.
+    /// The lease ttl of the most recently listed caller. It also applies to `extension` and `stand_in`.
     last_ttl: Duration,
     /// The roster entry by which this node asks for more time to take a free lease.
     extension: Option<AttemptId>,
@@ -213,8 +214,8 @@ impl Queue {
         self.remove_caller(ctx, key, emptied_entry);
     }
 
-    /// Cleans up after a caller that has left the arbiter. `emptied_entry` is the exclusive entry that has
-    /// gone with it.
+    /// Cleans up after a caller that has left the arbiter. `emptied_entry` is the exclusive roster entry that
+    /// no caller uses any more, if there is one.
     pub(super) fn remove_caller(&mut self, ctx: &Context, key: Key, emptied_entry: Option<EntryName>) {
         let Some((caller, id)) = self.waiting.callers.remove(&key) else { return };
         let entry =

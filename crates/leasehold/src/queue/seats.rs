@@ -1,9 +1,10 @@
 //! Tracks this node's *seats*, its entries in the record of a shared lease, and the holds that use each.
 //!
 //! A *hold* is one caller's use of the lease. The first hold creates a seat by a request, the *join*. Later
-//! holds *attach* to the seat, and get a copy of that grant. Each behaves as if its own answer had come late:
-//! it counts the lease's validity from when the join was sent, and renews for itself. The holds share only
-//! the release, which is sent after the work of all of them has ended (I29 in `docs/invariants.md`).
+//! holds *attach* to the seat, and get a copy of that grant. Each treats it as a delayed response to a
+//! request of its own: it counts the lease's validity from when the join was sent, and renews for itself. The
+//! holds share only the release, which is sent after the work of all of them has ended (I29 in
+//! `docs/invariants.md`).
 //!
 //! A hold that ends earlier releases nothing. It learns whether the seat outlasted its work from a *check*, a
 //! read of the lease.
@@ -20,7 +21,7 @@ use std::{
 };
 
 /// The minimum time that a detached hold waits for a check of its seat.
-const CHECK_WITHIN: Duration = Duration::from_secs(1);
+const MIN_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// On a slow store, a check may take this many times as long as the join, because it may have to wait for
 /// another check, and be retried.
 const CHECK_TIMEOUT_FACTOR: u32 = 4;
@@ -28,6 +29,7 @@ const CHECK_TIMEOUT_FACTOR: u32 = 4;
 /// A join that the store has granted.
 #[derive(Debug)]
 pub(crate) struct Join {
+    /// When the request was sent.
     pub(crate) sent: Moment,
     pub(crate) timing: Timing,
     pub(crate) granted: Granted,
@@ -100,7 +102,7 @@ impl Seats {
             // Holds that waited for a slow join may still attach, because they are no worse off than
             // `winner`.
             open_until: Some(join.sent.after(join.timing.renew_every()).max(now)),
-            time_for_check: CHECK_WITHIN.max(now.since(join.sent) * CHECK_TIMEOUT_FACTOR),
+            time_for_check: MIN_CHECK_TIMEOUT.max(now.since(join.sent) * CHECK_TIMEOUT_FACTOR),
             join: Arc::new(join),
             confirmed_at: Some(now),
             is_being_checked: false,
@@ -166,8 +168,8 @@ impl Seats {
         None
     }
 
-    /// Returns how long a hold that has just detached waits for its answer. `None` if it has one, or was the
-    /// last.
+    /// Returns how long a hold that has just detached waits for its answer. Returns `None` if it was already
+    /// answered, or was the seat's last working hold and so sent the release.
     pub(super) fn time_for_check(&self, hold: Key) -> Option<Duration> {
         let seat = &self.seats[self.seat_by_hold.get(&hold)?];
         let awaits_check = !seat.working_holds.is_empty() && !lock(&seat.pending_replies).is_empty();

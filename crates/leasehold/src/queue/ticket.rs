@@ -20,7 +20,8 @@ use leasehold_core::{AttemptId, Fence, Held, Moment, ReleaseOptions, campaign::O
 use std::{ops::Range, time::Duration};
 use tokio::sync::oneshot;
 
-/// A caller's position in a queue, and then its place. Dropping it lets the next caller go on.
+/// Represents a caller while it waits in a queue, and then while it holds a place. Dropping it lets the next
+/// caller proceed.
 pub(crate) struct Ticket {
     runner: Runner,
     key: Key,
@@ -30,7 +31,7 @@ pub(crate) struct Ticket {
     /// seat.
     pub(crate) seat_check_period: Option<Range<Moment>>,
     /// Dropping this sender lets the next caller proceed, if its request carried this caller's release.
-    successor: Option<oneshot::Sender<()>>,
+    unblock_successor: Option<oneshot::Sender<()>>,
 }
 
 #[derive(Clone, Copy)]
@@ -45,7 +46,7 @@ impl Ticket {
     pub(crate) fn take(ctx: &Context, queues: &Queues, choice: &LeaseChoice, caller: Caller) -> Self {
         let runner = queues.runner(ctx, choice);
         let (key, id) = runner.step(|queue, now| queue.join(now, caller));
-        Self { runner, key, id, state: State::Waiting, seat_check_period: None, successor: None }
+        Self { runner, key, id, state: State::Waiting, seat_check_period: None, unblock_successor: None }
     }
 
     /// Reports that the request was not granted, with the holder if that is known. The caller keeps its
@@ -58,6 +59,7 @@ impl Ticket {
         });
     }
 
+    /// Reports an exclusive grant of `place`, which expires after `remaining` unless it is renewed.
     pub(crate) fn on_granted(&mut self, place: usize, fence: Fence, remaining: Duration) {
         self.state = State::Holding { place, fence };
         self.runner.step(|queue, now| {
@@ -97,7 +99,7 @@ impl Ticket {
         });
     }
 
-    /// Reports that the sharer's wait is over. It is still served if no term blocks it.
+    /// Reports that the sharer's time limit has run out. It is still served if no term blocks it.
     pub(crate) fn on_impatient(&self) {
         self.runner.step(|queue, _| queue.arbiter.on_impatient(self.key));
     }
@@ -125,7 +127,7 @@ impl Ticket {
         self.runner.step(|queue, now| {
             let Some(next) = queue.arbiter.pass_on(now, place, fence) else { return };
             let (reported_tx, reported_rx) = oneshot::channel();
-            self.successor = Some(reported_tx);
+            self.unblock_successor = Some(reported_tx);
             queue.offer(next, place, AcquireMode::After(Box::new(release), reported_rx));
         });
     }

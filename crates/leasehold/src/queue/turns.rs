@@ -20,7 +20,8 @@ const CONGESTED_PARTS: usize = 3;
 /// The number of entries per priority to which a congested queue shrinks as callers give up.
 const CONGESTED_ENTRIES: usize = CONGESTED_PARTS + 1;
 
-/// Identifies an entry by the key and the id of the caller that opened it.
+/// Identifies an entry by the key and the id of the caller that opened it. In the result of
+/// [`Turns::begin_use`], `id` may instead be derived from that id.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct EntryName {
     pub(super) key: Key,
@@ -85,9 +86,9 @@ impl Turns {
         self.entries.values().map(|entry| entry.id)
     }
 
-    /// Reserves the first free turn for a request, and returns the id for its attempts. Only the last turn
-    /// uses the entry's own id, because other nodes stop waiting for an entry once they see its id in a
-    /// claim.
+    /// Reserves the first free turn for a request, and returns its entry's key. The returned `id` is the one
+    /// from which to derive attempt ids. Only the last turn uses the entry's own id, because other nodes stop
+    /// waiting for an entry once they see its id in a claim.
     pub(super) fn begin_use(&mut self, priority: i32) -> EntryName {
         let key = self.first_free(priority);
         let entry = self.entries.get_mut(&key).expect("the entry was just found");
@@ -164,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_steady_queue_of_twenty_thousand_has_no_more_entries_than_one_of_two_thousand() {
+    fn entry_count_is_bounded_regardless_of_queue_length() {
         for waiters in [2_000, 20_000] {
             let mut turns = Turns::default();
             for arrival in 1..3 * waiters {
@@ -172,14 +173,15 @@ mod tests {
                 if arrival > waiters {
                     let used = turns.begin_use(0);
                     turns.end_use(used.key);
-                    let has_ended = turns.remove(used.key).is_some();
+                    let is_entry_removed = turns.remove(used.key).is_some();
                     assert_eq!(
                         used.id.as_bytes() == &[1; 16],
-                        has_ended,
+                        is_entry_removed,
                         "only the last turn names its entry"
                     );
                 }
             }
+            // Expect about `PARTS` entries, plus a partly filled one at each end.
             assert!(turns.ids().count() <= 66, "{} entries for {waiters}", turns.ids().count());
         }
     }

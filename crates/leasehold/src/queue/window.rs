@@ -1,4 +1,5 @@
-//! Adapts this node's *window*, the time that it has to take a free lease before the nodes behind it may.
+//! Adapts this node's *window*, the time that it has to take a free lease before later waiters may overtake
+//! it.
 //!
 //! A node that keeps missing its window asks for a longer one, by adding an *extension* to the roster, the
 //! store's list of waiters. Slow nodes thus get more time, and crashed nodes do not.
@@ -31,7 +32,7 @@ impl LocalWindow {
         self.extend_at = None;
     }
 
-    /// Records that a waiter from behind has overtaken this node. Returns the longer window to ask for, if
+    /// Records that a later waiter has overtaken this node. Returns the longer window to ask for, if
     /// one is due. `latency` is the duration of one request to the store.
     pub(super) fn on_overtaken(&mut self, now: Moment, latency: Duration) -> Option<Duration> {
         let extend_at = *self.extend_at.get_or_insert_with(|| now.after(self.length));

@@ -87,7 +87,7 @@ pub(crate) struct ScheduleState {
     /// Whether the definition in force may belong to another version of the job. This replica then runs no
     /// slots.
     is_outdated: bool,
-    /// Whether the actor is in the pause after a failure, which no message cuts short.
+    /// Whether the actor is backing off after a failure. Only the timer ends the back-off.
     is_backing_off: bool,
     alarm: Alarm,
     /// The task that follows the election of `led_by`.
@@ -263,8 +263,9 @@ impl ScheduleState {
         self.last_own_progress = if definition == self.args.settings.definition() {
             Some(*through)
         } else {
-            // A ledger that has gone back was restored from a backup, so its definition is not newer than
-            // ours. Keep the progress in that case, so that the next read puts ours back in force.
+            // A ledger whose progress has regressed was restored from a backup, so its definition is not
+            // newer than this replica's. Keep the progress in that case, so that the next read reinstates the
+            // local definition.
             self.last_own_progress.filter(|progress| through < progress)
         };
         self.report_ledger(&ledger.ledger);
@@ -312,7 +313,7 @@ impl ScheduleState {
         for lane in self.lanes.values_mut() {
             lane.stop_waiting();
         }
-        self.end_if_idle();
+        self.stop_if_idle();
     }
 
     /// Drains, and starts to record in the ledger that the schedule was removed on purpose.
@@ -338,7 +339,7 @@ impl ScheduleState {
         *self.args.settings.ending.borrow()
     }
 
-    fn end_if_idle(&self) {
+    fn stop_if_idle(&self) {
         if self.lanes.is_empty() {
             self.me.stop(None);
         }
@@ -412,20 +413,20 @@ impl ScheduleState {
     /// Logs a changed definition or a wrong clock, and updates the gauges.
     fn report_ledger(&mut self, ledger: &Ledger) {
         let settings = &self.args.settings;
-        let differs_from_ours = ledger.definition != *settings.definition();
+        let differs_from_local = ledger.definition != *settings.definition();
         let was_outdated =
             std::mem::replace(&mut self.is_outdated, is_outdated(settings, &ledger.definition));
         let has_changed = was_outdated != self.is_outdated
             || self.cached_ledger.as_ref().is_none_or(|stored| stored.ledger.definition != ledger.definition);
         if has_changed && self.is_outdated {
             let ours = format!("{:#}", settings.definition());
-            let theirs = format!("{:#}", ledger.definition);
+            let in_force = format!("{:#}", ledger.definition);
             tracing::warn!(
-                schedule = %settings.name, definition = theirs, ours,
+                schedule = %settings.name, definition = in_force, ours,
                 "another replica has a newer definition of the schedule, which is not known to have the \
                  same job, so this replica stands by; update it, or stop the replicas of that definition"
             );
-        } else if has_changed && differs_from_ours {
+        } else if has_changed && differs_from_local {
             telemetry::definition_adopted(&settings.name, settings.definition(), &ledger.definition);
         }
 
@@ -440,7 +441,7 @@ impl ScheduleState {
             last_success: ledger.last_success(),
             oldest_undecided: ledger.oldest_undecided(),
             is_paused: ledger.paused.is_some(),
-            is_mismatched: differs_from_ours || is_ahead,
+            is_mismatched: differs_from_local || is_ahead,
         });
     }
 
@@ -621,7 +622,7 @@ impl ScheduleState {
     fn on_attempt_end(&mut self, lane: u8, end: AttemptEnd) {
         self.lanes.remove(&lane);
         if self.is_ending() {
-            return self.end_if_idle();
+            return self.stop_if_idle();
         }
         match end {
             AttemptEnd::Held(Ok(AttemptResult { ledger, failed_fence })) => {

@@ -61,8 +61,8 @@ pub(super) async fn attempt(
     term: Term,
     on_claim: impl Fn(StoredLedger) + Send,
 ) -> Result<AttemptResult, StoreError> {
-    // Whenever no job runs, `pass_on` marks the term as unused, so that the next term gets the state that the
-    // previous holder of the lease left for this one.
+    // Every path that runs no job calls `pass_on`. That marks this term as unused, so that any state left by
+    // the previous holder is forwarded to the next one.
     let version_check = match &cached_ledger {
         Some(StoredLedger { ledger, .. }) if has_inherited_run(&settings, ledger, lane) => {
             let is_same_job = versions::inherits_slots(&settings, &ledger.definition)
@@ -212,8 +212,8 @@ pub(super) async fn run_job(
     };
 
     // Attempt 1 need not be the first run, because interrupted attempts and manual runs are not counted.
-    let is_first = attempt == 1 && occasion != Occasion::Backfill && !ledger.may_have_run(slot);
-    let is_marked_already = || is_first && run.found_mark.load(Relaxed);
+    let is_first_run = attempt == 1 && occasion != Occasion::Backfill && !ledger.may_have_run(slot);
+    let is_marked_already = || is_first_run && run.found_mark.load(Relaxed);
     let job = async {
         let outcome = settings.job.run(run.clone()).await;
         if is_marked_already() {
@@ -231,8 +231,8 @@ pub(super) async fn run_job(
     JobEnd { outcome, output: run.output.replace(String::new()), is_marked_already: is_marked_already() }
 }
 
-/// Marks an error as having an unknown outcome: the job has run, even if the store certainly did not record
-/// that.
+/// Marks an error as having an unknown outcome: the job has already run, so the caller must not assume that
+/// nothing happened, even if the write definitely failed.
 pub(super) const fn job_has_run(error: StoreError) -> StoreError {
     error.with_unknown(true)
 }

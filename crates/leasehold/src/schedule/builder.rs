@@ -88,15 +88,15 @@ const MAX_CATCH_UP: u32 = 1_000;
 impl<P: Promise> ScheduleBuilder<P> {
     lease_option_setters!(options);
 
-    /// Makes the schedule due by a cron expression in a time zone, such as `("0 2 * * *", "Europe/Berlin")`.
+    /// Runs the job according to a cron expression in a time zone, such as `("0 2 * * *", "Europe/Berlin")`.
     /// See [`Timetable::cron`].
     pub fn cron(mut self, expression: &str, zone: &str) -> Self {
         self.timetable = Some(Timetable::cron(expression, zone));
         self
     }
 
-    /// Makes the schedule due once in every interval. Intervals are counted from the beginning of 1970 in
-    /// UTC, so that all replicas agree. See [`Timetable::every`].
+    /// Runs the job once per `interval`. Intervals are aligned to the Unix epoch, so that all replicas agree.
+    /// See [`Timetable::every`].
     pub fn every(mut self, interval: Duration) -> Self {
         self.timetable = Some(Timetable::every(interval));
         self
@@ -124,9 +124,9 @@ impl<P: Promise> ScheduleBuilder<P> {
     /// [`job_version`](Self::job_version).
     ///
     /// # How soon replicas follow
-    /// A replica that changes the definition sends a message to the others, which follow at once. If both
-    /// sends of the message are lost, or the others are older than 0.1.4, they follow at their next slot, or
-    /// within two hours.
+    /// A replica that changes the definition sends a message to the others, which follow at once. The message
+    /// is sent twice. If both copies are lost, or the others are older than 0.1.4, they follow at their next
+    /// slot, or within two hours.
     ///
     /// The others go back to their own definition 10 to 20 s after the last replica of the newer one has
     /// stopped. A replica that was killed counts as alive for up to four hours. If it introduced the
@@ -178,8 +178,8 @@ impl<P: Promise> ScheduleBuilder<P> {
     }
 
     /// Sets the pause after the first failure of a slot, rounded up to whole seconds. It doubles with each
-    /// further failure, up to five minutes; a longer one stays as it is. The replica that failed waits up to
-    /// 5 s more, so that others go first.
+    /// further failure, up to five minutes; a `first` pause longer than that stays constant. The replica that
+    /// failed waits up to 5 s more, so that others go first.
     ///
     /// By default the pauses are 1, 2, 4 and 8 s for a job that runs every minute, and 1, 8, 64 and 300 s for
     /// a nightly one.
@@ -256,14 +256,14 @@ impl<P: Promise> ScheduleBuilder<P> {
     ///
     /// The job runs as a task of its own, under a lease that is renewed meanwhile.
     ///
-    /// * If the job fails, it returns an error.
+    /// * The job reports a failure by returning an error.
     /// * If the lease is lost, the job is dropped at its next `.await`. Another replica repeats or skips the
     ///   slot, as the promise says.
-    /// * If the job is [asked to stop](crate::Term::quiescing), it finishes, or returns an error. After an
-    ///   error, the slot stays due, if the promise says so.
+    /// * If the job is [asked to stop](crate::Term::quiescing), it should either finish or return an error.
+    /// After an error, the slot stays due, if the promise says so.
     ///
     /// # Errors
-    /// [`ScheduleError`] for a setting that cannot work. If the store cannot be reached, the schedule logs a
+    /// [`ScheduleError`] for an invalid setting. If the store cannot be reached, the schedule logs a
     /// warning and tries again.
     pub async fn run<F, Fut, E>(self, job: F) -> Result<Schedule, ScheduleError>
     where
@@ -297,7 +297,7 @@ impl<P: Promise> ScheduleBuilder<P> {
     /// leaves the stored definition as it is. `job` serves [`Schedule::run_now`] and [`Schedule::backfill`].
     ///
     /// # Errors
-    /// [`ScheduleError::NotFound`], [`ScheduleError::Store`], or a setting that cannot work.
+    /// [`ScheduleError::NotFound`], [`ScheduleError::Store`], or an invalid setting.
     pub async fn attach<F, Fut, E>(self, job: F) -> Result<Schedule, ScheduleError>
     where
         F: Fn(Run) -> Fut + Send + Sync + 'static,
@@ -332,8 +332,8 @@ impl<P: Promise> ScheduleBuilder<P> {
 
     fn definition(&self, timetable: Timetable) -> Definition {
         let missed = match self.missed {
-            // Round to whole seconds, as the ledger does. Otherwise the stored definition would never equal
-            // this one.
+            // Truncate to whole seconds, as the ledger does. Otherwise the stored definition would never
+            // equal this one.
             Missed::CatchUp { max, window } => {
                 Missed::CatchUp { max, window: Duration::from_secs(window.as_secs()) }
             }
@@ -391,8 +391,8 @@ impl<P: Promise> ScheduleBuilder<P> {
 }
 
 impl Node {
-    /// Sets up a schedule. `promise` says how often a slot is run. `name` is also the name of a lease. An
-    /// invalid name is reported when the schedule is started.
+    /// Sets up a schedule. `promise` is the guarantee for each slot: at most once, at least once or exactly
+    /// once. `name` is also the name of a lease. An invalid name is reported when the schedule is started.
     ///
     /// See [`ScheduleBuilder`] for an example.
     pub fn schedule<P: Promise>(&self, name: impl AsRef<str>, promise: P) -> ScheduleBuilder<P> {

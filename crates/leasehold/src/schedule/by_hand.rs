@@ -28,8 +28,8 @@ enum ManualRun {
 
 impl Schedule {
     /// Runs the job once on this replica, as soon as no other run is in progress, even if the schedule is
-    /// paused. Slots that are due are run too. If the job fails, it is not repeated. Dropping the future ends
-    /// the job.
+    /// paused. This does not replace the regular runs of slots that are due. If the job fails, it is not
+    /// repeated. Dropping the future ends the job.
     ///
     /// # Examples
     /// ```
@@ -52,8 +52,8 @@ impl Schedule {
     /// # The window of the run
     /// The [window](super::Run::since) is the time that no slot has covered yet, which the next slot covers
     /// again. With [`ExactlyOnce`](super::ExactlyOnce) no time is covered twice: the run is claimed like a
-    /// slot, and so is repeated if it is cut off, and the next window begins after it. While a slot is open
-    /// or due, the window of such a run is empty.
+    /// slot, and so is repeated if it is interrupted, and the next window begins after it. While a slot is
+    /// open or due, the window of such a run is empty.
     ///
     /// # Errors
     /// [`ScheduleError::Hold`] if the lease was not acquired, or was lost; [`ScheduleError::Store`]. A failed
@@ -69,8 +69,8 @@ impl Schedule {
     /// A slot that waits for a retry gets the window of that retry. If it succeeds, it is not tried again.
     ///
     /// An [`ExactlyOnce`](super::ExactlyOnce) job changes nothing if its slot is already marked. A job that
-    /// goes by [`since`](super::Run::since) needs no backfill, and would cover the time twice, unless the
-    /// slot has failed because another environment had marked it.
+    /// selects its work by [`since`](super::Run::since) needs no backfill, and would cover the time twice,
+    /// unless the slot has failed because another environment had marked it.
     ///
     /// # Errors
     /// [`ScheduleError::Early`], before anything is run, if the range has a slot in the future. Otherwise

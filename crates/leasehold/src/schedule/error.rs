@@ -12,7 +12,7 @@ use std::time::Duration;
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ScheduleError {
-    /// A setting was refused. Nothing was sent to the store.
+    /// A setting is invalid. Nothing was sent to the store.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The cron expression, the time zone or the interval is invalid. Nothing was sent to the store.
@@ -23,7 +23,7 @@ pub enum ScheduleError {
         /// The reason.
         why: TimetableError,
     },
-    /// The schedule has no timetable.
+    /// Neither `cron` nor `every` was called, so the schedule has no timetable.
     #[error("schedule {name} has no slots: say when it is due, by `cron` or `every`")]
     NoSlots {
         /// The schedule.
@@ -76,8 +76,8 @@ pub enum ScheduleError {
     /// The run did not begin, or did not finish.
     #[error(transparent)]
     Hold(#[from] HoldError),
-    /// The call has run the job, for earlier slots of a backfill or as earlier attempts, but the next run did
-    /// not begin.
+    /// The job ran at least once (for an earlier slot of a backfill, or in an earlier attempt), but the next
+    /// run did not begin.
     #[error("the job has run, last for slot {last}, but the next run did not begin: {error}")]
     #[non_exhaustive]
     Incomplete {

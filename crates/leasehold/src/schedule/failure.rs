@@ -52,13 +52,13 @@ impl Failure {
         if report.is_open || matches!(report.outcome, SlotOutcome::Done | SlotOutcome::Skipped(_)) {
             return None;
         }
-        let last = ledger.past.iter().find(|run| run.slot == report.slot && !run.is_manual())?;
+        let last_run = ledger.past.iter().find(|run| run.slot == report.slot && !run.is_manual())?;
         // The job's output is stored with the attempt, which its fencing token identifies.
         let failed_attempt =
-            ledger.failed_attempts(last).into_iter().find(|attempt| attempt.run.fence == last.fence);
+            ledger.failed_attempts(last_run).into_iter().find(|attempt| attempt.run.fence == last_run.fence);
         Some(match failed_attempt {
             Some(attempt) => Self::GivenUp { run: attempt.run, output: attempt.output },
-            None => Self::GivenUp { run: last.clone(), output: None },
+            None => Self::GivenUp { run: last_run.clone(), output: None },
         })
     }
 }
@@ -78,7 +78,8 @@ impl FailureHook {
         Self { callback: Arc::new(move |failure| callback(failure).boxed()), calls: Arc::default() }
     }
 
-    /// Runs the callback in its own task, so that a slow or panicking callback delays no slot.
+    /// Runs the callback in its own task, so that a slow or panicking callback does not hold up the schedule.
+    /// `name` identifies the schedule in the warning about an unfinished call.
     pub(super) fn call(&self, name: &LeaseName, failure: Failure, runtime: &tokio::runtime::Handle) {
         let callback = self.callback.clone();
         let mut calls = lock(&self.calls);
@@ -99,7 +100,7 @@ impl FailureHook {
     }
 }
 
-/// A guard that logs a warning if a call is aborted or panics, because nobody repeats the call.
+/// A guard that logs a warning if a call is aborted or panics, because the call is never retried.
 struct WarnOnDrop {
     schedule: LeaseName,
     slot: Slot,

@@ -72,7 +72,7 @@ impl Schedule {
         Ok(self.ledger().await?.definition)
     }
 
-    /// Returns the next `count` slots, the next one first.
+    /// Returns the next `count` slots, earliest first.
     ///
     /// # Errors
     /// [`ScheduleError::Store`]
@@ -81,8 +81,8 @@ impl Schedule {
         Ok(timetable.after(self.settings.now()).take(count).collect())
     }
 
-    /// Returns the latest finished runs, at most ten, with the last one first. If ten have failed, the last
-    /// success takes the tenth place. Slots that the timetable's rules skip are not included; they are
+    /// Returns the latest finished runs, at most ten, newest first. If the last ten all failed, the oldest is
+    /// replaced by the most recent success. Slots that the timetable's rules skip are not included; they are
     /// [events](crate::observe::Event).
     ///
     /// # Errors
@@ -91,12 +91,12 @@ impl Schedule {
         Ok(self.ledger().await?.finished().cloned().collect())
     }
 
-    /// Returns the attempts that failed or crashed, of open slots and of the [latest runs](Self::past), with
-    /// the last one first.
+    /// Returns the attempts that failed or crashed, of open slots and of the [latest runs](Self::past),
+    /// newest first.
     ///
-    /// A ledger has 4 KiB. That is enough for ten runs, the five attempts of one slot, and the latest
-    /// [output](super::Run::keep_output). Older attempts and output are kept while there is room. A replica
-    /// older than 0.1.4 may drop them when it records a run.
+    /// A ledger is limited to 4 KiB. That is enough for ten runs, the five attempts of one slot, and the
+    /// latest [output](super::Run::keep_output). Older attempts and output are kept while there is room. A
+    /// replica older than 0.1.4 may drop them when it records a run.
     ///
     /// # Errors
     /// [`ScheduleError::Store`]
@@ -113,7 +113,7 @@ impl Schedule {
         Ok(self.ledger().await?.paused)
     }
 
-    /// Pauses the schedule on all replicas, until any replica resumes it. The present run continues. Slots
+    /// Pauses the schedule on all replicas, until any replica resumes it. A run in progress continues. Slots
     /// that fall due meanwhile are skipped, and with them those that were waiting to begin. A slot that waits
     /// for a retry stays open.
     ///
@@ -170,8 +170,9 @@ impl Schedule {
 
     /// Like [`drain`](Self::drain), for a job that is removed on purpose, such as by a new configuration.
     ///
-    /// Replicas that still have the schedule go on. If none has, the schedule is not overdue, and a replica
-    /// that starts it again does not run the slots in between. A slot that waits for a retry stays open.
+    /// Replicas that still have the schedule keep running it. If there are none, the schedule does not become
+    /// overdue, and a replica that starts it again does not run the slots in between. A slot that waits for a
+    /// retry stays open.
     ///
     /// The retirement is recorded in the ledger. If the store fails, a warning is logged, and the node tries
     /// again in the background. If the node ends before a retry succeeds, the slots count as missed.

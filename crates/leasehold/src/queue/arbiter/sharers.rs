@@ -8,9 +8,9 @@
 //! node, or else joins the term. If there is one, it gets only a vacant lease, after that waiter's window.
 //!
 //! A sharer whose wait is over, or that only tries, is *impatient*. It keeps to the same rules, and is
-//! dismissed once new reads of the roster and the lease show a term in its way, or the lease cannot be read.
-//! If it asked the store instead, it could take the lease that a writer has waited for, and thousands of such
-//! joins would keep each other from ever ending.
+//! dismissed once new reads of the roster and the lease show that a term blocks it, or the lease cannot be
+//! read. If it asked the store instead, it could take the lease that a writer has waited for, and thousands
+//! of such joins would conflict so often that none would complete.
 
 use super::{Action, Arbiter, ServeOutcome, Waiter};
 use crate::queue::{
@@ -45,7 +45,7 @@ pub(crate) enum Blocker {
 
 /// Event handlers and queries.
 impl Arbiter {
-    /// Returns the id of the roster entry for a caller that is about to join.
+    /// Returns the id of the roster entry for a caller that is about to enter the queue.
     pub(in crate::queue) fn assign_entry(
         &mut self,
         now: Moment,
@@ -146,10 +146,10 @@ impl Arbiter {
 
         // Sharers that joined ahead of an exclusive waiter, or without knowing of it, could keep it out for
         // ever.
-        let is_first = !self.reads.has_last_failed
+        let no_writer_ahead = !self.reads.has_last_failed
             && !self.has_local_writer_before(key)
             && !self.roster.has_exclusive_ahead(key.priority(), self.listed_before(key));
-        if is_first && waiter.access == Access::Shared {
+        if no_writer_ahead && waiter.access == Access::Shared {
             if let Some((seat, freshness)) = self.seats.find_open(now, waiter.timing, self.floor) {
                 return self.attach(now, key, seat, freshness);
             }
@@ -159,9 +159,10 @@ impl Arbiter {
         }
 
         let ahead = self.roster.writers_ahead(key.priority(), self.listed_before(key));
-        let has_open_term = is_joinable && is_first;
+        let has_open_term = is_joinable && no_writer_ahead;
         if has_open_term || self.missed_place(now, ahead, waiter.max_yield_time).is_some() {
-            let mode = if is_first { self.mode_without_writer_ahead(now, key) } else { ShareMode::BeginOnly };
+            let mode =
+                if no_writer_ahead { self.mode_without_writer_ahead(now, key) } else { ShareMode::BeginOnly };
             // A request that may only begin a term is bound to fail while one is open.
             let is_futile = has_open_term && mode == ShareMode::BeginOnly;
             return if self.may_ask(now, key) && !is_futile {
@@ -209,17 +210,17 @@ impl Arbiter {
         ServeOutcome::Served
     }
 
-    /// Returns the first sharer that can inherit the request of `leaving` without overtaking a writer.
-    pub(super) fn heir_of_join(&self, leaving: &Waiter) -> Option<Key> {
+    /// Returns the first sharer that can inherit the request of `leaver` without overtaking a writer.
+    pub(super) fn heir_of_join(&self, leaver: &Waiter) -> Option<Key> {
         let mut sharers = self.waiters.iter().take_while(|(_, waiter)| waiter.access == Access::Shared);
-        let (&key, _) = sharers.find(|(_, waiter)| !waiter.has_offer && waiter.timing == leaving.timing)?;
+        let (&key, _) = sharers.find(|(_, waiter)| !waiter.has_offer && waiter.timing == leaver.timing)?;
         let local_before = self.listed_before(key);
-        let is_entitled = if leaving.may_join {
+        let may_inherit = if leaver.may_join {
             self.is_clear_of_writers(key, local_before)
         } else {
             self.roster.writers_ahead(key.priority(), local_before).waiters == 0
         };
-        is_entitled.then_some(key)
+        may_inherit.then_some(key)
     }
 
     /// Delays a sharer that can probably attach to the seat being requested. Reads the roster now, because
@@ -275,8 +276,8 @@ impl Arbiter {
         }
     }
 
-    /// Returns whether the roster shows who was there when this sharer came, and no writer of another node
-    /// before it.
+    /// Returns whether the roster was read recently enough to cover this sharer's arrival, and lists no
+    /// writer of another node ahead of it. `local_before` is the number of local entries ahead.
     fn is_clear_of_writers(&self, key: Key, local_before: usize) -> bool {
         !self.reads.has_last_failed
             && Freshness::of(self.waiters[&key].since, self.reads.last_at()).is_usable()
