@@ -101,10 +101,10 @@ impl SessionHoldError {
 ///
 /// # Guarantees
 /// * If the lock is lost, the work is dropped at its next `.await`. The lock counts as lost when its
-///   connection ends, when a [proof](SessionLock::prove) fails or does not arrive in time, or when the actor
-///   that holds the lock ends for any other reason.
-/// * [`Term::check`] compares the clock with the end of trust, as for a lease. [`Term::fence`] is
-///   [`SessionLock::fence`]: send it with each write.
+///   connection ends, when a [liveness check](SessionLock::prove) fails or does not arrive in time, or when
+///   the actor that holds the lock ends for any other reason.
+/// * [`Term::check`] fails once the lock can no longer be assumed to be held, as for a lease. [`Term::fence`]
+///   is [`SessionLock::fence`]: send it with each write.
 /// * The lock is released only after the work has ended, with everything that it gave to [`Term::spawn`].
 ///   Work that blocks its thread keeps the lock.
 /// * If you drop the future, the work is dropped, and then the lock is released in the background.
@@ -112,7 +112,7 @@ impl SessionHoldError {
 /// # Errors
 /// [`SessionHoldError`] if the lock was lost, if the work panicked or returned an error, or if the holder was
 /// stopped.
-#[expect(clippy::manual_async_fn, reason = "`Send` by declaration, as `Lease::hold`")]
+#[expect(clippy::manual_async_fn, reason = "the signature must guarantee a `Send` future")]
 pub fn hold<R, F, Fut>(
     lock: SessionLock,
     work: F,
@@ -155,8 +155,8 @@ where
 
         // The report arrives after the work has ended and the lock has been released.
         let Report { lost } = report_rx.await.map_err(|_| SessionHoldError::Stopped)?;
-        if let Some(why) = child_failure.get() {
-            return Err(SessionHoldError::Panicked(why.clone()));
+        if let Some(message) = child_failure.get() {
+            return Err(SessionHoldError::Panicked(message.clone()));
         }
         match (result_slot.take(), lost) {
             (Some(Ok(output)), lost) => Ok(Locked { output, fence, lost }),

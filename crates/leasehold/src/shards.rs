@@ -17,15 +17,15 @@
 //!
 //! There is no coordinator. Each replica computes the same assignment from the group's members and the
 //! shards' holders. It campaigns for the shards that it should lead or stand by for, and hands over those
-//! that another replica should lead. The leases exclude each other as always, so replicas whose views differ
-//! lose only time.
+//! that another replica should lead. Each shard's lease still guarantees mutual exclusion, so a disagreement
+//! between replicas can only cause delays.
 //!
-//! Join a group once on each node. Its members need different replica ids, as the default gives them.
+//! Join a group once on each node. Its members need distinct replica ids, which they have by default.
 //!
 //! # When shards move
 //!
-//! At rest, each replica is within one shard of its share, which includes a shard that keeps failing. A group
-//! can also [balance by load](ShardsBuilder::balance_by_load).
+//! In a steady state, each replica is within one shard of its share. Shards that keep failing count towards
+//! the share too. A group can also [balance by load](ShardsBuilder::balance_by_load).
 //!
 //! | event | what happens |
 //! |---|---|
@@ -50,7 +50,7 @@
 //! what fails on different members. A member in *quarantine* keeps its shards, and gets only those that have
 //! failed and stay vacant for half a ttl. If all members are in quarantine, all take shards.
 //!
-//! | evidence | consequence | its end |
+//! | evidence | consequence | when it ends |
 //! |---|---|---|
 //! | three times, a shard fails on a member within 30 s, and then works on one that had no failure | quarantine | after 1 minute, doubling up to 16; after 5 s if all members are in quarantine |
 //! | terms of a member expire, and one whose own terms have not takes over | that counts like one such failure, at most once in a ttl | as above |
@@ -70,11 +70,11 @@
 //!
 //! # If the store loses its data
 //!
-//! The running members store their count again. The first start of a group gives them 0.5 s to do so, and up
-//! to 4 s on a store that is polled. If they are cut off for longer, replicas with another count can start.
-//! That count is revoked when the earlier members return: its replicas drop their workers and leave the
-//! group, and [`Shards::failed`] resolves. Replicas of 0.1.3 neither revoke nor stop, and refuse both counts
-//! after a revocation.
+//! The running members store the shard count again. The first start of a group gives them 0.5 s to do so, and
+//! up to 4 s on a store that is polled. If they are cut off for longer, replicas with another count can
+//! start. That count is revoked when the earlier members return: its replicas drop their workers and leave
+//! the group, and [`Shards::failed`] resolves. Replicas of 0.1.3 neither revoke nor stop, and refuse both
+//! counts after a revocation.
 //!
 //! # Names
 //!

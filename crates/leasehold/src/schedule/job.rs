@@ -18,12 +18,12 @@ use std::{
     time::Duration,
 };
 
-type Work = Pin<Box<dyn Future<Output = Result<(), BoxError>> + Send>>;
+type JobFuture = Pin<Box<dyn Future<Output = Result<(), BoxError>> + Send>>;
 
 /// The job of a schedule, and its time limits. Clones share the same job.
 #[derive(Clone)]
 pub(super) struct Job {
-    work: Arc<dyn Fn(Run) -> Work + Send + Sync>,
+    work: Arc<dyn Fn(Run) -> JobFuture + Send + Sync>,
     /// How long the lease is kept from the start of a run, even if the job ends sooner.
     pub(super) at_least_for: Duration,
     /// The timeout of one run.
@@ -39,14 +39,14 @@ impl Job {
         Fut: Future<Output = Result<P::Done, E>> + Send + 'static,
         E: Into<BoxError>,
     {
-        let boxed_work = move |run: Run| -> Work {
+        let boxed_work = move |run: Run| -> JobFuture {
             let future = work(run.clone());
             Box::pin(async move { P::check(&run, future.await.map_err(Into::into)?) })
         };
         Self { work: Arc::new(boxed_work), at_least_for, at_most_for }
     }
 
-    /// Runs the job once. A panic counts as a failure.
+    /// Runs the job once. A panic or a timeout counts as a failure.
     pub(super) async fn run(&self, run: Run) -> SlotOutcome {
         let term = run.term.clone();
         let outcome = self.call(run).await;
@@ -93,14 +93,14 @@ impl Job {
     }
 }
 
-/// Classifies a job's error. A job that was asked to stop returns an error if its work is not done, which is
-/// no failure.
+/// Classifies a job's error. A job that was asked to stop reports unfinished work as an error, so that counts
+/// as an interruption rather than a failure.
 fn classify_error(term: &Term, error: &(dyn std::error::Error + Send + Sync)) -> SlotOutcome {
     if term.is_quiescing() { SlotOutcome::Interrupted } else { failed(&error.to_string()) }
 }
 
-fn failed(why: &str) -> SlotOutcome {
-    SlotOutcome::Failed(why.into())
+fn failed(reason: &str) -> SlotOutcome {
+    SlotOutcome::Failed(reason.into())
 }
 
 impl fmt::Debug for Job {

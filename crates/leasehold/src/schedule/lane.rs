@@ -1,9 +1,9 @@
 //! The state of one *lane* of a schedule: a lease that allows one run at a time.
 //!
 //! A schedule has one lane, or several if its runs may overlap. A lane's lease is an ordinary lease, so other
-//! code may hold it too, even in shared mode, like a read lock. Such *sharers* can follow each other for
-//! ever. A replica that finds them therefore queues for the lease, which keeps new sharers out, instead of
-//! only watching it.
+//! code may hold it too, even in shared mode, like a read lock. Such *sharers* can keep it held indefinitely
+//! by overlapping. A replica that finds them therefore queues for the lease, which keeps new sharers out,
+//! instead of only watching it.
 
 use super::{
     attempt::attempt,
@@ -84,10 +84,10 @@ impl Lane {
 
             // A cancellation can race with the grant of the lease, and must never drop a job that has begun.
             // Whichever side sets this flag first wins. A cancelled wait yields `Ok(None)`.
-            let is_decided = Arc::new(AtomicBool::new(false));
-            let is_decided_for_work = is_decided.clone();
+            let race_flag = Arc::new(AtomicBool::new(false));
+            let work_race_flag = race_flag.clone();
             let work = move |term: Term| async move {
-                let is_cancelled = is_decided_for_work.swap(true, Ordering::Relaxed);
+                let is_cancelled = work_race_flag.swap(true, Ordering::Relaxed);
                 if is_cancelled {
                     // No job runs, so leave the previous holder's state for the next one.
                     term.pass_on();
@@ -97,7 +97,7 @@ impl Lane {
             };
             let cancelled_before_work = async {
                 let _ = cancel_rx.await;
-                let has_work_begun = is_decided.swap(true, Ordering::Relaxed);
+                let has_work_begun = race_flag.swap(true, Ordering::Relaxed);
                 !has_work_begun
             };
 
@@ -141,7 +141,7 @@ impl Lane {
         matches!(self, Self::Free | Self::Shared)
     }
 
-    /// Asks the job to stop within this time.
+    /// Asks the job to stop before `within` has elapsed. `by` names the requester.
     pub(super) fn stop(&self, within: Duration, by: &str) {
         if let Self::Trying { hold: Some(hold), .. } = self {
             hold.stop(within, by.to_owned().into(), "the schedule is being stopped");
@@ -218,13 +218,14 @@ impl StandingBy {
         }
     }
 
-    fn read_after(&mut self, pause: Duration) {
+    /// Schedules a read of the lease, replacing any that has not been sent yet.
+    fn read_after(&mut self, delay: Duration) {
         let client = self.settings.ctx.store_client.clone();
         let name = self.lease.clone();
         let lane = self.lane;
         let me = self.me.clone();
         let read = async move {
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(delay).await;
             let done = Reply::new(move |result| {
                 let message = match result {
                     Ok(record) => ScheduleMsg::LeaseSeen { lane, record },

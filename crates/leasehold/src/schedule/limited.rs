@@ -12,13 +12,14 @@ use tokio::time::timeout;
 
 /// The ledgers of a store, with a timeout on each request.
 ///
-/// The requests do not count towards the handle's requests in flight, because the change that makes them may
-/// be counted already.
+/// The requests do not count towards the [`StoreHandle`]'s in-flight requests, because the enclosing ledger
+/// update may already be counted.
 pub(super) struct TimeLimitedLedgers {
     pub(super) store: StoreHandle,
 }
 
 impl TimeLimitedLedgers {
+    /// Awaits `request` with the timeout configured for `verb`, the kind of store operation.
     async fn with_timeout<T>(&self, verb: Verb, request: BoxFuture<'_, T>) -> Result<T, StoreError> {
         let limit = self.store.limit(verb);
         timeout(limit, request)

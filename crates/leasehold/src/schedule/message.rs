@@ -18,9 +18,9 @@ pub(crate) enum ScheduleMsg {
     Drain,
     /// Drain, and record that the schedule is removed on purpose.
     Retire,
-    /// The ledger was read, or could not be.
+    /// A read of the ledger has completed or failed.
     Read(Result<LedgerRead, StoreError>),
-    /// This replica has changed the ledger, for example by claiming a slot, and this is the result.
+    /// This replica has changed the ledger, for example by claiming a slot, and this is the updated ledger.
     Changed(StoredLedger),
     /// An attempt has started to use the lease of a lane. `hold` lets the actor stop it.
     HoldStarted { lane: u8, hold: StopHandle },
@@ -40,7 +40,7 @@ impl ractor::Message for ScheduleMsg {}
 /// How an attempt to acquire the lease of a lane and run a slot has ended.
 #[derive(Debug)]
 pub(crate) enum AttemptEnd {
-    /// The lease was held, with this result.
+    /// This replica acquired the lease. Carries the result of the work done under it.
     Held(Result<AttemptResult, StoreError>),
     /// Another replica holds the lease, or the wait for it was cancelled.
     Busy,

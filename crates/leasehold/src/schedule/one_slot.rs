@@ -60,7 +60,7 @@ impl<P: Promise> ScheduleBuilder<P> {
     ///
     /// # Errors
     /// [`ScheduleError`] if a setting or the slot is invalid, if the store failed, or if the lease was lost.
-    /// The slot then stays due, if the promise says so.
+    /// The slot then remains due, unless it has already been recorded as run; see [`Promise`].
     pub async fn run_slot<F, Fut, E>(self, slot: Slot, job: F) -> Result<Option<SlotOutcome>, ScheduleError>
     where
         F: Fn(Run) -> Fut + Send + Sync + 'static,
@@ -130,7 +130,8 @@ impl<P: Promise> ScheduleBuilder<P> {
 }
 
 /// Checks without the lease whether the slot is decided, because most replicas arrive after it has run.
-/// Returns `false` if the store fails or is slow, so that the caller checks again under the lease.
+/// Returns `false` if the store fails or is slow, so that the caller checks again under the lease. Also
+/// records the slot as missed if a later one has overtaken it.
 async fn is_already_decided(settings: &Settings, slot: Slot) -> bool {
     let Ok(Ok(Some(stored))) = timeout(PRECHECK_TIMEOUT, settings.read()).await else { return false };
     let mut ledger = Ledger::clone(&stored.ledger);
@@ -148,11 +149,11 @@ async fn is_already_decided(settings: &Settings, slot: Slot) -> bool {
     if ledger.overtaken(slot, replica, now).is_none() {
         return true;
     }
-    let report = |ledger: &mut Ledger, now| ((), Vec::from_iter(ledger.overtaken(slot, replica, now)));
-    matches!(timeout(PRECHECK_TIMEOUT, settings.change(Some(stored), None, report)).await, Ok(Ok(_)))
+    let record_missed = |ledger: &mut Ledger, now| ((), Vec::from_iter(ledger.overtaken(slot, replica, now)));
+    matches!(timeout(PRECHECK_TIMEOUT, settings.change(Some(stored), None, record_missed)).await, Ok(Ok(_)))
 }
 
-/// The result of holding the lease.
+/// What [`claim_and_run`] did with the slot, or why it could not run it.
 enum SlotStep {
     /// This replica has run the job once.
     Ran(SlotOutcome),

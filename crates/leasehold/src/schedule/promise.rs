@@ -8,7 +8,7 @@ use crate::worker::BoxError;
 use leasehold_core::schedule::{Committed, Promise as StoredPromise};
 use std::sync::atomic::Ordering::Relaxed;
 
-/// How often a slot of a schedule is run: [`AtMostOnce`], [`AtLeastOnce`] or [`ExactlyOnce`].
+/// The delivery guarantee for each slot of a schedule: [`AtMostOnce`], [`AtLeastOnce`] or [`ExactlyOnce`].
 ///
 /// A process can crash between the effect of a job and the mark that the job was done. So the mark is made
 /// before the effect, after it, or in the same transaction.
@@ -20,8 +20,8 @@ pub trait Promise: sealed::Sealed + Send + Sync + 'static {
     #[doc(hidden)]
     fn stated(&self) -> StoredPromise;
 
-    /// Checks that the value that the job returned belongs to this run, and tells the run if the job has
-    /// found a mark.
+    /// Checks that the value that the job returned belongs to this run, and records in `run` whether the slot
+    /// was already marked.
     #[doc(hidden)]
     fn check(run: &Run, done: Self::Done) -> Result<(), BoxError>;
 }
@@ -67,7 +67,7 @@ pub struct AtLeastOnce {
 }
 
 impl AtLeastOnce {
-    /// Sets the number of attempts after which a slot is given up, at least one. Default 5.
+    /// Sets the number of attempts after which a slot is given up. Zero is treated as one. Default 5.
     #[must_use]
     pub const fn attempts(attempts: u32) -> Self {
         Self { attempts: if attempts == 0 { 1 } else { attempts } }
@@ -107,15 +107,15 @@ impl Promise for AtLeastOnce {
 /// begins after it. A job should not repeat a failed commit itself: return the error, and let the schedule
 /// retry.
 ///
-/// After a backfill of slots that the schedule has yet to catch up on, no slot up to the last of them fails
-/// for its mark.
+/// If a backfill covers slots that the schedule has not caught up on yet, an existing mark is not a failure
+/// for any slot up to the last backfilled one.
 #[derive(Debug, Clone, Copy)]
 pub struct ExactlyOnce {
     attempts: u32,
 }
 
 impl ExactlyOnce {
-    /// Sets the number of attempts after which a slot is given up, at least one. Default 5.
+    /// Sets the number of attempts after which a slot is given up. Zero is treated as one. Default 5.
     #[must_use]
     pub const fn attempts(attempts: u32) -> Self {
         Self { attempts: if attempts == 0 { 1 } else { attempts } }

@@ -17,8 +17,9 @@ use leasehold_core::{
 };
 use std::{sync::Arc, time::Duration};
 
-/// The range of the back-off between attempts to record a retirement.
+/// The shortest back-off between attempts to record a retirement.
 const MIN_BACKOFF: Duration = Duration::from_millis(500);
+/// The longest back-off between those attempts.
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The result of reading the ledger.
@@ -119,13 +120,11 @@ pub(super) async fn read_ledger(
     last_own_progress: Option<Slot>,
     maybe_abandoned: Option<Definition>,
 ) -> Result<LedgerRead, StoreError> {
-    let ours = settings.definition();
+    let local = settings.definition();
     // Announce the job version first, so that a replica that sees this definition also finds the version.
     versions::announce(settings).await;
     let abandoned = match maybe_abandoned {
-        Some(theirs) if are_replicas_gone(settings, &theirs, &settings.fallback_ledger()).await => {
-            Some(theirs)
-        }
+        Some(other) if are_replicas_gone(settings, &other, &settings.fallback_ledger()).await => Some(other),
         _ => None,
     };
 
@@ -148,12 +147,12 @@ pub(super) async fn read_ledger(
         settings.report_failure(Failure::Overdue { slot });
     }
     if let Some(old_definition) = &displaced {
-        telemetry::definition_replaced(&settings.name, ours, old_definition);
+        telemetry::definition_replaced(&settings.name, local, old_definition);
     }
 
     let in_force = &stored.ledger.definition;
     versions::compare(settings, in_force).await?;
-    let is_abandoned = in_force != ours && are_replicas_gone(settings, in_force, &stored.ledger).await;
+    let is_abandoned = in_force != local && are_replicas_gone(settings, in_force, &stored.ledger).await;
     Ok(LedgerRead { ledger: stored, displaced, is_abandoned })
 }
 
@@ -163,29 +162,30 @@ pub(super) fn is_stalled(settings: &Settings, ledger: &Ledger) -> bool {
     versions::is_outdated(settings, &ledger.definition) && ledger.overdue(settings.now()).is_some()
 }
 
+/// Returns whether `definition` is abandoned. If `ledger` is stalled, an empty roster is proof enough.
 async fn are_replicas_gone(settings: &Settings, definition: &Definition, ledger: &Ledger) -> bool {
     roster::is_abandoned(settings, definition, is_stalled(settings, ledger)).await
 }
 
-/// Puts `ours` in force if the ledger's definition is `abandoned` or has a lower revision. With `wins_ties`,
+/// Puts `local` in force if the ledger's definition is `abandoned` or has a lower revision. With `wins_ties`,
 /// an equal revision is enough. Returns the replaced definition, if any, and the reports of skipped slots.
 fn apply_definition(
     ledger: &mut Ledger,
-    ours: &Definition,
+    local: &Definition,
     wins_ties: bool,
     abandoned: Option<&Definition>,
     now: Slot,
 ) -> (Option<Definition>, Vec<SlotReport>) {
-    let theirs = ledger.definition.clone();
-    let is_tie = ours.revision == theirs.revision && *ours != theirs;
-    if abandoned == Some(&theirs) {
+    let other = ledger.definition.clone();
+    let is_tie = local.revision == other.revision && *local != other;
+    if abandoned == Some(&other) {
         // Start early enough to run the slot at which this replica found the definition abandoned.
         let recent = earliest_on_time(now).max(ledger.through);
         // The new definition applies after `from`, so that must be one second before the slot.
-        let from = ours.timetable.latest(recent, now).map_or(now, |slot| slot.plus(-1));
-        (Some(theirs), ledger.redefine(ours, from))
-    } else if ours.revision > theirs.revision || (wins_ties && is_tie) {
-        (Some(theirs), ledger.redefine(ours, now))
+        let from = local.timetable.latest(recent, now).map_or(now, |slot| slot.plus(-1));
+        (Some(other), ledger.redefine(local, from))
+    } else if local.revision > other.revision || (wins_ties && is_tie) {
+        (Some(other), ledger.redefine(local, now))
     } else {
         (None, ledger.sweep(now))
     }

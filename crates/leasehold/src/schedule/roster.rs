@@ -22,14 +22,14 @@ use futures_util::future::join_all;
 use leasehold_core::{AttemptId, Candidacy, LeaseName, Message, TraceContext, schedule::Definition};
 use std::{collections::BTreeSet, time::Duration};
 
-/// The first ttl of the entry of a replica that has displaced a definition. It doubles with each
-/// announcement, so a short-lived canary is soon forgotten, and a long-lived replica makes few requests.
+/// The first ttl of the entry of a replica that has displaced a definition. It doubles with each refresh, so
+/// a short-lived canary is soon forgotten, and a long-lived replica makes few requests.
 const FIRST_TTL: Duration = Duration::from_secs(10);
 /// The longest ttl of an entry, and so the longest time for which a killed replica counts as alive.
 const MAX_TTL: Duration = Duration::from_hours(4);
 /// How often an entry is written within its ttl.
 const REFRESHES_PER_TTL: u32 = 2;
-/// The priority that tells the entry of a replica from the marker.
+/// The priority that distinguishes a replica's entry from the marker.
 const REPLICA_PRIORITY: i32 = 0;
 /// How long a replica that stops waits for the store to remove its entry.
 pub(super) const WITHDRAW_TIMEOUT: Duration = Duration::from_millis(500);
@@ -108,11 +108,12 @@ pub(super) async fn notify(settings: &Settings, definition: &Definition) {
 pub(super) struct Subscription {
     ctx: Context,
     name: LeaseName,
-    /// Tells this subscription from others to the same name.
+    /// Distinguishes this subscription from others to the same name.
     id: u64,
 }
 
 impl Subscription {
+    /// Calls `on_change` for each notification addressed to this replica's definition.
     pub(super) fn start(settings: &Settings, on_change: impl Fn() + Send + Sync + 'static) -> Option<Self> {
         let name = roster_name(&settings.name, settings.definition())?;
         let id = seed::fresh();

@@ -63,7 +63,8 @@ pub enum Occasion {
 }
 
 impl Run {
-    /// Returns the names of the schedule and of the slot, to mark the slot in a database.
+    /// Returns the schedule's name and the slot, which together identify the slot when marking it in a
+    /// database.
     #[must_use]
     pub fn id(&self) -> SlotId {
         self.id.clone()
@@ -111,11 +112,12 @@ impl Run {
         self.term.fence()
     }
 
-    /// Returns the mark with which this run's fencing token is compared at a resource.
+    /// Returns the key under which `resource` tracks the highest fencing token that it has accepted for this
+    /// run's lease. This is unrelated to marking a slot as committed.
     ///
     /// Runs that [overlap](super::Overlap::Allow) hold different leases, whose tokens cannot be compared. All
-    /// attempts of one slot hold the same lease. So this mark refuses an earlier attempt of this slot, but no
-    /// concurrent run of another.
+    /// attempts of one slot hold the same lease. The resource therefore rejects an earlier attempt of this
+    /// slot, but not a concurrent run of another slot.
     ///
     /// # Errors
     /// [`NameError`] if `resource` is not a valid name.

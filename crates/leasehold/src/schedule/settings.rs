@@ -32,7 +32,7 @@ use tokio::sync::watch;
 
 /// The longest sleep, so that a change of the system clock, or a suspend, is noticed within this time.
 pub(super) const LONGEST_SLEEP: Duration = Duration::from_secs(30);
-/// More skipped slots than this share one line of the log.
+/// A series of skipped slots longer than this is logged as a single summary line.
 const MAX_SKIPS_LOGGED_SINGLY: usize = 10;
 /// The lane that every schedule has. Manual and externally triggered runs use only this one.
 pub(super) const FIRST_LANE: u8 = 0;
@@ -57,7 +57,7 @@ pub(super) struct Settings {
 
 /// The result of one edit of the ledger. It is acted on only after the edit has been stored.
 struct Decision<A> {
-    answer: A,
+    output: A,
     reports: Vec<SlotReport>,
     /// Skipped slots that were too many to get a report each.
     skipped_range: Option<SkippedRange>,
@@ -95,7 +95,7 @@ impl Settings {
     }
 
     /// Changes the ledger, and reports the slots that the change decides. Retries for as long as the caller
-    /// waits. Returns the last answer of `decide`, and the ledger as it is stored now.
+    /// waits. Returns the last output of `decide`, and the ledger as it is stored now.
     ///
     /// `decide` gets the ledger to edit and the current time, and may run several times. `cached_ledger` is
     /// the caller's copy of the ledger, and `term` the lease that it holds, if any.
@@ -115,17 +115,17 @@ impl Settings {
         let edit = |ledger: &mut Ledger| {
             let before = ledger.clone();
             let now = self.now();
-            let (answer, reports) = decide(ledger, now);
+            let (output, reports) = decide(ledger, now);
             if let Some(term) = term {
                 ledger.attribute_crashes(&reports, term.predecessor());
             }
             ledger.remember_missed(&reports, &self.ctx.replica, now);
-            Decision { answer, reports, skipped_range: before.skipped_range(ledger, now) }
+            Decision { output, reports, skipped_range: before.skipped_range(ledger, now) }
         };
 
         let store = TimeLimitedLedgers { store: self.ctx.store.clone() };
         let request = Box::pin(change(&store, &self.name, cached_ledger, create, edit));
-        let (Decision { answer, reports, skipped_range }, stored) = request.await?;
+        let (Decision { output, reports, skipped_range }, stored) = request.await?;
 
         if was_lost.into_inner() {
             telemetry::ledger_restored(&self.name);
@@ -138,9 +138,10 @@ impl Settings {
             self.report_failure(failure);
         }
         self.report(reports, term);
-        Ok((answer, stored))
+        Ok((output, stored))
     }
 
+    /// Passes `failure` to the user's `on_failure` hook, if there is one.
     pub(super) fn report_failure(&self, failure: Failure) {
         if let Some(hook) = &self.on_failure {
             hook.call(&self.name, failure, &self.ctx.worker_runtime);
@@ -167,7 +168,8 @@ impl Settings {
     /// Keeps the ledger for [`fallback_ledger`](Self::fallback_ledger), and notes the fencing tokens in it.
     fn remember(&self, ledger: &Arc<Ledger>) {
         // A store that has lost a lease could issue lower tokens again, with which an unfinished run cannot
-        // be taken over. Raising the floor makes the next acquisition ask for a higher token.
+        // be taken over. Raising the floor, the highest token seen, makes the next acquisition ask for a
+        // higher token.
         for run in &ledger.runs {
             if let Ok(lease) = lease_name(&self.name, run.lane) {
                 self.ctx.floors.raise(&lease, run.fence);

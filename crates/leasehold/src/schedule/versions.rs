@@ -88,7 +88,7 @@ pub(super) async fn compare(settings: &Settings, in_force: &Definition) -> Resul
         && in_force != settings.definition()
     {
         let in_force_hash = hash_of(in_force);
-        let is_same = version.matches_all_entries(settings, |definition| definition == in_force_hash).await?;
+        let is_same = version.matches_all_entries(settings, |entry_hash| entry_hash == in_force_hash).await?;
         lock(&version.state).compatible_definition = if is_same { Some(in_force.clone()) } else { None };
     }
     Ok(())
@@ -101,10 +101,10 @@ pub(super) fn is_outdated(settings: &Settings, in_force: &Definition) -> bool {
     in_force != settings.definition() && lock(&version.state).compatible_definition.as_ref() != Some(in_force)
 }
 
-/// Returns whether the definitions before the one in force had this replica's job, so that it may run the
-/// slots that they have left open.
+/// Returns whether this replica may run the slots that earlier definitions left open. If its job has a
+/// version, definitions other than `in_force` must be on record, all with that version.
 pub(super) async fn inherits_slots(settings: &Settings, in_force: &Definition) -> Result<bool, StoreError> {
     let Some(version) = &settings.version else { return Ok(true) };
     let in_force_hash = hash_of(in_force);
-    version.matches_all_entries(settings, |definition| definition != in_force_hash).await
+    version.matches_all_entries(settings, |entry_hash| entry_hash != in_force_hash).await
 }

@@ -30,8 +30,8 @@ use tokio::{
     time::{interval, timeout},
 };
 
-/// How often the grant's end of trust is updated and compared with the clock. One long timer would not do,
-/// because timers stop while the machine is suspended, and trust keeps running out.
+/// How often the grant's deadline is updated and compared with the clock. One long timer would not do,
+/// because timers stop while the machine is suspended, but the deadline still approaches.
 const TRUST_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long linked actors may go on stopping or draining after the work has ended. Under a lease, they get
 /// its ttl.
@@ -98,8 +98,8 @@ impl Actor for LockHolder {
         term.work.children.supervised_by(me.get_cell());
         let child_failure = args.child_failure.clone();
         let holder = me.clone();
-        term.work.children.on_failure(move |why| {
-            let _ = child_failure.set(why);
+        term.work.children.on_failure(move |reason| {
+            let _ = child_failure.set(reason);
             holder.stop(None);
         });
         // If a resource has accepted a higher fencing token, there is a newer holder, so treat the lock as
@@ -152,12 +152,12 @@ impl Actor for LockHolder {
     async fn handle(
         &self,
         _: ActorRef<LockHolderMsg>,
-        LockHolderMsg::LockLost(why): LockHolderMsg,
+        LockHolderMsg::LockLost(reason): LockHolderMsg,
         state: &mut LockHolderState,
     ) -> Result<(), ActorProcessingErr> {
         // End the grant first, so that all checks fail, and then abort the tasks. Returning an error stops
         // this actor, and the worker with it.
-        let cause = LostCause::SessionEnded(why);
+        let cause = LostCause::SessionEnded(reason);
         state.term.claim.grant.end(cause.clone());
         state.term.work.children.abort();
         let claim = state.term.claim.grant.claim();
@@ -215,11 +215,11 @@ async fn monitor_session(
     let Some(lost) = loss else { return Ok(lock) };
 
     // End the grant here, so that checks fail at once, even before the actor handles the message.
-    let why: Arc<str> = lost.to_string().into();
-    term.claim.grant.end(LostCause::SessionEnded(why.clone()));
-    let _ = holder.cast(LockHolderMsg::LockLost(why));
+    let reason: Arc<str> = lost.to_string().into();
+    term.claim.grant.end(LostCause::SessionEnded(reason.clone()));
+    let _ = holder.cast(LockHolderMsg::LockLost(reason));
 
-    // Keep the connection open while the worker may still run. The server may still count the lock as held,
+    // Keep the connection open while the worker may still run. PostgreSQL may still count the lock as held,
     // and closing would release it too early.
     let _ = joined_rx.wait_for(|is_joined| *is_joined).await;
     drop(lock);

@@ -43,7 +43,7 @@ pub(super) enum Stickiness {
     Failed,
     /// The previous term was released without a failure.
     Released,
-    /// The previous term ended in any other way, or there was none.
+    /// The shard is moved last: its previous term ended in any other way, or there was none.
     Full,
 }
 
@@ -118,7 +118,7 @@ pub(super) fn standbys(
     standbys
 }
 
-/// Returns the standby of a shard in a group that keeps warm: the member other than its owner with the
+/// Returns the standby of a shard in a group with `keep_warm`: the member other than its owner with the
 /// highest weighted rendezvous score. Quotas and loads do not count, because each change of a standby costs a
 /// warm-up.
 pub(super) fn warm_standby(members: &[Member], shard: &Shard) -> Option<usize> {
@@ -163,19 +163,20 @@ fn quotas(
     let weight =
         |member: usize| if Some(member) == excluded_member { 0 } else { usize::from(members[member].weight) };
     let total = (0..members.len()).map(weight).sum::<usize>().max(1);
+    // The fractional part of a member's exact share, as a numerator over `total`.
     let fraction = |member| count * weight(member) % total;
-    let mut shares: Vec<_> = (0..members.len()).map(|member| count * weight(member) / total).collect();
+    let mut member_quotas: Vec<_> = (0..members.len()).map(|member| count * weight(member) / total).collect();
 
     // Hand out the remainder, first to the members that would otherwise have to give up a shard.
     let mut order: Vec<_> = (0..members.len()).filter(|&member| fraction(member) > 0).collect();
     order.sort_by_cached_key(|&index| {
-        Reverse((nth_held(index, shares[index]), fraction(index), members[index].hash))
+        Reverse((nth_held(index, member_quotas[index]), fraction(index), members[index].hash))
     });
-    let remainder = count - shares.iter().sum::<usize>();
+    let remainder = count - member_quotas.iter().sum::<usize>();
     for member in order.into_iter().take(remainder) {
-        shares[member] += 1;
+        member_quotas[member] += 1;
     }
-    shares
+    member_quotas
 }
 
 /// Chooses the member with the highest score for the shard among those with a free slot, and takes that slot.

@@ -103,8 +103,8 @@ impl Node {
     /// until all replicas have removed it. The note of a removed name stays in the store.
     ///
     /// # Limits
-    /// A partition's lease is `GROUP/partition/NAME`. If that is no valid [`LeaseName`](crate::LeaseName), an
-    /// error is logged, and the partition gets no worker. A set of more than
+    /// A partition's lease is `GROUP/partition/NAME`. If that is not a valid [`LeaseName`](crate::LeaseName),
+    /// an error is logged, and the partition gets no worker. A set of more than
     /// [`MAX_SHARDS`](super::MAX_SHARDS) names is refused at the start; later, it is logged and ignored.
     pub fn partitions(
         &self,
@@ -177,8 +177,9 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     /// Default: off.
     ///
     /// The setting takes effect once all members have it and a load above zero is published, and after the
-    /// [settle time](Self::settle). A shard moves only if the receiver ends at least a tenth below the
-    /// giver's load, each divided by its [weight](Self::weight).
+    /// [settle time](Self::settle). A shard moves only if the receiver's load after the move is at least 10%
+    /// below the current holder's load before it. Each load is divided by the member's
+    /// [weight](Self::weight).
     ///
     /// # How loads are measured
     /// The first load of a shard is published a minute into its term. The load is an average over five
@@ -226,8 +227,8 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     ///
     /// The worker of a suspect starts after two further requests to the store, for which it waits at most
     /// 2 s. A suspect moves for balance only if all shards of its holder are suspects, and is then a suspect
-    /// no longer. With a strike, it does not move for balance, and has no standby. A death in a warm-up is no
-    /// strike.
+    /// no longer. With a strike, it does not move for balance, and has no standby. A crash during a warm-up
+    /// does not count as a strike.
     ///
     /// Strikes last an hour. Deploys add none, and replicas that are lost together count once. A term that is
     /// lost in an outage of the store makes its shard a suspect. Three replicas that die one after the other
@@ -392,8 +393,8 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     /// [`ElectionBuilder::keep_warm`](crate::ElectionBuilder::keep_warm) describes the timing of warm-ups. In
     /// a group, a term allows a warm-up at least [`move_within`](Self::move_within).
     ///
-    /// * A member keeps copies of up to twice its share, and stands by cold for the rest. Plan for three
-    ///   times the memory.
+    /// * A member keeps warm-up results for up to twice its share of the shards, and stands by cold for the
+    ///   rest. Plan for three times the memory.
     /// * A member runs four standby warm-ups at once. Warm-ups for a move do not wait for them, and continue
     ///   if the move runs out of time.
     /// * The standby depends only on the holder, the members and their weights. So the shards of a crashed
@@ -409,7 +410,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
 
     /// Joins the group, and runs `work` for each shard while this replica leads it, like
     /// [`ElectionBuilder::lead`](crate::ElectionBuilder::lead). The work should return when
-    /// [`Term::quiescing`] resolves; otherwise each move takes [its whole time](Self::move_within).
+    /// [`Term::quiescing`] resolves; otherwise each move runs until [its timeout](Self::move_within).
     ///
     /// # Examples
     /// ```

@@ -1,4 +1,4 @@
-//! Logs one line when the shards of this replica change, in place of several for each shard.
+//! Logs one summary line per burst of shard moves on this replica, instead of several lines per shard.
 
 use crate::observe::subscriber::catch_subscriber_panic;
 use leasehold_core::{
@@ -54,7 +54,7 @@ impl ChangeLog {
         }
         let mut pending = lock(&self.shared.change);
         if pending.is_none() {
-            self.task = Some(spawn(log_when_over(self.shared.clone())).into());
+            self.task = Some(spawn(log_at_deadline(self.shared.clone())).into());
         }
         let change =
             pending.get_or_insert(Change { gained: 0, given_up: 0, leading: 0, begun_at: now, log_at: now });
@@ -87,7 +87,7 @@ impl Shared {
 }
 
 /// Logs the pending change at its deadline, which further moves may postpone.
-async fn log_when_over(shared: Arc<Shared>) {
+async fn log_at_deadline(shared: Arc<Shared>) {
     while let Some(at) = shared.log_at() {
         if at <= Instant::now() {
             return shared.log();

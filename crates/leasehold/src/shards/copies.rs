@@ -13,7 +13,7 @@ pub(super) struct CopyState {
     pub(super) mode: StandbyMode,
     /// Whether the election may keep a copy.
     is_admitted: bool,
-    /// Since when the plan has no use for the election.
+    /// When this replica stopped having a reason to campaign for the shard; `None` while it has one.
     unused_since: Option<Instant>,
 }
 
@@ -31,7 +31,8 @@ pub(super) struct Demand<'a> {
 impl CopyState {
     pub(super) const NEW: Self = Self { mode: StandbyMode::Off, is_admitted: false, unused_since: None };
 
-    /// Returns whether the election may stay for the sake of its copy, although it has no role.
+    /// Returns whether the election may keep running to preserve its copy, even if this replica is meant
+    /// neither to lead the shard nor to stand by for it.
     pub(super) const fn may_stay(&self) -> bool {
         self.is_admitted
     }

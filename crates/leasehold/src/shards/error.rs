@@ -66,13 +66,15 @@ impl ShardsError {
     pub fn is_unknown(&self) -> bool {
         match self {
             Self::Store(error) => error.is_unknown(),
-            // The marker is stored as soon as its lease is granted.
+            // The layout is recorded by acquiring a marker lease, which may have been granted before the
+            // error.
             Self::NotCreated(_) => true,
             _ => false,
         }
     }
 
-    /// Converts the error of a hold of the layout's lock or marker.
+    /// Converts an error from holding one of the leases that lock and record a new group's layout. Only
+    /// errors without a more specific variant become `NotCreated`.
     pub(super) fn not_created(error: HoldError) -> Self {
         match error {
             HoldError::NotAcquired { defeat: Defeat::Store(error), .. } => Self::Store(error),

@@ -16,7 +16,7 @@ pub(super) struct Change {
     pub(super) holder: Option<ReplicaId>,
     /// The holder of the previous term, if that term has expired.
     pub(super) expired_on: Option<ReplicaId>,
-    /// How the previous term ended. Only the first change that shows the end has this.
+    /// How the previous term ended. Set only on the first change that shows its end.
     pub(super) end: Option<TermEnd>,
     /// Whether the change was seen after the first plan. Earlier records show terms that are long past, or
     /// belong to an earlier process.
@@ -35,7 +35,7 @@ pub(super) struct TermEnd {
     pub(super) is_against_plan: bool,
 }
 
-/// The numbers of other members that are active and in quarantine.
+/// How many of the other members are active, and how many are in quarantine.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Peers {
     pub(super) active: usize,

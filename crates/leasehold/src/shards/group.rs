@@ -68,7 +68,7 @@ const SHARDS_PER_DEBOUNCE: usize = 256;
 const MEMBERS_PER_DEBOUNCE: usize = 16;
 /// How long after a change the standbys are updated. The delay lets takeovers go first, and saves requests
 /// for transient states.
-const STANDBYS_AFTER: Duration = Duration::from_millis(500);
+const STANDBY_UPDATE_DELAY: Duration = Duration::from_millis(500);
 /// How long the replicas of a small, idle group wait for each other before they claim shards.
 pub(super) const START_DELAY: Duration = Duration::from_millis(300);
 /// How long a large group that is starting waits for another member after each join.
@@ -312,7 +312,7 @@ impl Group {
                     return;
                 }
             }
-            GroupMsg::LeasesRead(answers) => self.on_leases_read(answers, now),
+            GroupMsg::LeasesRead(records) => self.on_leases_read(records, now),
             GroupMsg::Loads { loads, started_at } => self.view.on_loads(&loads, started_at),
             GroupMsg::Suspects { read, started_at } => self.view.on_suspects(read, started_at),
             GroupMsg::Invited(shards) => self.invitations.receive(shards, now),
@@ -340,7 +340,7 @@ impl Group {
                 return self.leave(trigger.as_deref().unwrap_or("it leaves the group"), *plan, now);
             }
         }
-        self.standbys_at.get_or_insert(now + STANDBYS_AFTER);
+        self.standbys_at.get_or_insert(now + STANDBY_UPDATE_DELAY);
         self.reconcile_at(now + self.debounce());
     }
 
@@ -372,9 +372,9 @@ impl Group {
     }
 
     /// Applies a read of several leases. A record is `None` if its read has failed.
-    fn on_leases_read(&mut self, answers: Vec<(LeaseName, Option<LeaseRecord>)>, now: Instant) {
-        self.view_sync.on_read(&answers, now);
-        for (name, record) in answers {
+    fn on_leases_read(&mut self, records: Vec<(LeaseName, Option<LeaseRecord>)>, now: Instant) {
+        self.view_sync.on_read(&records, now);
+        for (name, record) in records {
             if let Some(record) = record {
                 let change = self.view.on_read(&record, now);
                 self.on_record(&record, change, now);
@@ -461,7 +461,7 @@ impl Group {
     /// members, so larger groups reconcile less often.
     fn debounce(&self) -> Duration {
         let size = self.view.shards.len() * self.view.members.len().div_ceil(MEMBERS_PER_DEBOUNCE);
-        (DEBOUNCE * size.div_ceil(SHARDS_PER_DEBOUNCE).max(1) as u32).min(STANDBYS_AFTER)
+        (DEBOUNCE * size.div_ceil(SHARDS_PER_DEBOUNCE).max(1) as u32).min(STANDBY_UPDATE_DELAY)
     }
 
     fn on_shard_event(&mut self, name: &LeaseName, event: ShardEvent, now: Instant) {
@@ -672,7 +672,8 @@ impl Group {
         });
     }
 
-    /// Starts the elections in which this replica has a role, and withdraws from the others.
+    /// Starts the elections in which this replica has a role, and withdraws from the others. Standby
+    /// elections are started only if `with_standbys` is set, which happens when `standbys_at` is due.
     fn campaign(&mut self, with_standbys: bool, now: Instant) {
         let eligibility = Eligibility {
             taker: self.view.taker(),
@@ -692,8 +693,8 @@ impl Group {
             let role = eligibility.role(&self.view, &self.invitations, name, shard, now);
             let needs_election = role == Role::Claim || (role == Role::Standby && with_standbys);
             if needs_election && !self.local_shards.contains_key(name) {
-                let group_hold = self.group_hold.as_ref().and_then(GroupHold::term).cloned();
-                let election = (self.settings.start_election)(name, self.me.get_cell(), group_hold);
+                let group_term = self.group_hold.as_ref().and_then(GroupHold::term).cloned();
+                let election = (self.settings.start_election)(name, self.me.get_cell(), group_term);
                 let local = LocalShard::start(name.clone(), election, self.me.clone(), now);
                 self.local_shards.insert(name.clone(), local);
             }

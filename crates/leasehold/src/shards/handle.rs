@@ -12,8 +12,8 @@ use ractor::{ActorId, ActorRef};
 use std::time::Duration;
 use tokio::{sync::watch, time::Instant};
 
-/// A handle to this replica's membership in a group. Dropping it leaves the group in the background, as
-/// [`Shards::stop`] with 5 s does.
+/// A handle to this replica's membership in a group. Dropping it leaves the group in the background, like
+/// [`Shards::stop`] with a timeout of 5 s.
 ///
 /// `K` names a shard: `u32` for [`Node::shards`](crate::Node::shards), `String` for
 /// [`Node::partitions`](crate::Node::partitions).
@@ -88,7 +88,8 @@ impl<K> Shards<K> {
     ///
     /// The future resolves if the election of a shard has given up after a permanent error of the store. It
     /// also resolves, with the kind `Config`, if this replica leaves because the store had lost the group,
-    /// which now runs with another count. [`on_signal`](crate::shutdown::on_signal) notices that too.
+    /// which now runs with a different shard count. [`on_signal`](crate::shutdown::on_signal) notices that
+    /// too.
     pub async fn failed(&self) -> StoreError {
         let mut report = self.report.clone();
         let failed = report.wait_for(|report| report.failure.is_some());
@@ -100,9 +101,9 @@ impl<K> Shards<K> {
         }
     }
 
-    /// Hands all shards over, and leaves the group. The handoffs begin in the first sixth of `within`. Their
-    /// other times are those of [`Election::stop`](crate::Election::stop). The result is the worst of all
-    /// shards.
+    /// Hands all shards over, and leaves the group. The handoffs begin in the first sixth of `within`.
+    /// Otherwise, each follows the same deadlines as [`Election::stop`](crate::Election::stop). The result is
+    /// the worst of all shards.
     ///
     /// If you drop the future, the replica still leaves.
     pub async fn stop(mut self, within: Duration) -> Stopped {

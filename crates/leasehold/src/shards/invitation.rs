@@ -21,14 +21,15 @@ pub(super) struct Invitations {
     /// How long the sender waits for an invitation to take effect, and how long the receiver honours it.
     pub(super) valid_for: Duration,
     unsent: BTreeMap<ReplicaId, Vec<LeaseName>>,
-    /// Until when this replica is invited to these shards.
+    /// When each received invitation expires, by shard.
     received: BTreeMap<LeaseName, Instant>,
 }
 
 impl Invitations {
-    /// Creates an empty set, for a store on which a message may take the time `delivery`.
-    pub(super) fn new(delivery: Duration) -> Self {
-        Self { valid_for: VALID_FOR + delivery * 2, unsent: BTreeMap::new(), received: BTreeMap::new() }
+    /// Creates an empty set. `delivery_time` is how long the store may take to deliver a message. Invitations
+    /// stay valid for an extra round trip.
+    pub(super) fn new(delivery_time: Duration) -> Self {
+        Self { valid_for: VALID_FOR + delivery_time * 2, unsent: BTreeMap::new(), received: BTreeMap::new() }
     }
 
     pub(super) fn has_unsent(&self) -> bool {

@@ -135,8 +135,8 @@ struct ElectionFactory {
 }
 
 impl ElectionFactory {
-    /// Starts the election for `lease` as a child of `group`. Its terms depend on `group_hold`, if that is
-    /// set.
+    /// Starts the election for `lease` as a child of `group`. If the group replaces a plain lease,
+    /// `group_hold` is this replica's shared term of that lease, and the shard's terms depend on it.
     fn start(&self, lease: &LeaseName, group: ActorCell, group_hold: Option<Term>) -> StartingElection {
         let warm_up = self.observed_warm_up(lease, &group);
         let election = self
@@ -174,7 +174,7 @@ async fn register(
     node: &Node,
     names: &Names,
     share: Share,
-    ttl: Duration,
+    member_ttl: Duration,
     start_period: Option<Duration>,
     balances_by_load: bool,
 ) -> Result<Registration, ShardsError> {
@@ -182,9 +182,9 @@ async fn register(
     let member = AttemptId::random();
     let mut loads = None;
     if balances_by_load {
-        loads = Some(LoadExchange::announce(node, &names.group, member, ttl).await?);
+        loads = Some(LoadExchange::announce(node, &names.group, member, member_ttl).await?);
     }
-    let (presence, roster) = Presence::enter(node, names, member, share, ttl, start_period).await?;
+    let (presence, roster) = Presence::enter(node, names, member, share, member_ttl, start_period).await?;
     Ok(Registration { loads, presence, roster })
 }
 
@@ -250,7 +250,7 @@ impl GroupOptions {
         let records = with_retries(|| store.list(&names.prefix)).await?;
         let is_idle = records.iter().flatten().all(|record| record.claim().is_none());
         let min_ttl = store.capabilities().min_ttl;
-        let ttl = options.ttl.clamp(MIN_MEMBER_TTL, MAX_MEMBER_TTL).max(min_ttl);
+        let member_ttl = options.ttl.clamp(MIN_MEMBER_TTL, MAX_MEMBER_TTL).max(min_ttl);
         let start_period = is_idle.then(|| settle.max(min_ttl));
 
         // Record this start. A replica that keeps crashing begins in quarantine.
@@ -258,7 +258,7 @@ impl GroupOptions {
         let crash_history = with_retries(|| CrashHistory::record(&node, &names.group, process)).await?;
         let mut member_health = MemberHealth::new(
             node.replica().clone(),
-            ttl,
+            member_ttl,
             move_within,
             crash_history.crashes(),
             Instant::now(),
@@ -275,7 +275,8 @@ impl GroupOptions {
         let starts_in_quarantine = is_quarantined || (!is_idle && health.is_unproven());
         let share = Share::new(first_weight, starts_in_quarantine);
         let Registration { loads, presence, roster } =
-            with_retries(|| register(&node, &names, share, ttl, start_period, balances_by_load)).await?;
+            with_retries(|| register(&node, &names, share, member_ttl, start_period, balances_by_load))
+                .await?;
         let mut published_loads = PublishedLoads::default();
         if balances_by_load {
             published_loads = with_retries(|| PublishedLoads::read(store, &names.group)).await?;
@@ -284,9 +285,13 @@ impl GroupOptions {
         // Build the initial view from the roster, the loads and the leases.
         let me = node.replica();
         let now = Instant::now();
-        let step_in_after = ttl / 2;
-        let mut view =
-            View::new(names.group.clone(), me.clone(), Membership::new(ttl, settle, now), step_in_after);
+        let step_in_after = member_ttl / 2;
+        let mut view = View::new(
+            names.group.clone(),
+            me.clone(),
+            Membership::new(member_ttl, settle, now),
+            step_in_after,
+        );
         if balances_by_load {
             view.balance_by_load();
         }
@@ -304,7 +309,7 @@ impl GroupOptions {
                 store,
                 &names.group,
                 presence.id(),
-                ttl,
+                member_ttl,
                 options.ttl,
                 health.clone(),
             ));
@@ -335,12 +340,12 @@ impl GroupOptions {
             setup,
         };
         let start_election =
-            Box::new(move |lease: &LeaseName, supervisor: ActorCell, parent: Option<Term>| {
-                factory.start(lease, supervisor, parent)
+            Box::new(move |lease: &LeaseName, supervisor: ActorCell, group_hold: Option<Term>| {
+                factory.start(lease, supervisor, group_hold)
             });
 
         let claim_delay = ClaimDelay::new(is_idle, is_small);
-        let view_sync = ViewSync::new(&node, &names.group, presence.id(), ttl);
+        let view_sync = ViewSync::new(&node, &names.group, presence.id(), member_ttl);
         let report = watch::Sender::new(Report::default());
         let settings = Settings {
             node,

@@ -29,7 +29,7 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// Describes a group, without asking the store.
+    /// Describes a group, without contacting the store.
     ///
     /// # Errors
     /// If `count` is not 1 to [`MAX_SHARDS`], or the name is invalid or longer than 181 bytes.
@@ -53,8 +53,8 @@ impl Layout {
         self.count
     }
 
-    /// Returns the shard of a key: the first eight bytes of its SHA-256, as a big-endian number, modulo the
-    /// count.
+    /// Returns the shard of an application key, such as a customer id: the first eight bytes of its SHA-256,
+    /// as a big-endian number, modulo the count.
     #[must_use]
     pub fn shard_of(&self, key: impl AsRef<[u8]>) -> u32 {
         (hash(key) % u64::from(self.count)) as u32
@@ -82,7 +82,7 @@ impl Layout {
 /// Returns the first eight bytes of the SHA-256, as a big-endian number.
 pub(super) fn hash(bytes: impl AsRef<[u8]>) -> u64 {
     let digest = Sha256::digest(bytes);
-    u64::from_be_bytes(std::array::from_fn(|at| digest[at]))
+    u64::from_be_bytes(std::array::from_fn(|index| digest[index]))
 }
 
 /// The names that a group uses in the store.

@@ -77,12 +77,12 @@ impl LoadExchange {
 
     /// Publishes and reads loads until the future is dropped.
     ///
-    /// `terms` yields each term that begins on this replica. `members_changed` asks for a read, and `on_read`
+    /// `terms` yields each term that begins on this replica. `read_requested` asks for a read, and `on_read`
     /// gets each result with the time at which its read began.
     pub(super) async fn run(
         mut self,
         mut terms: mpsc::UnboundedReceiver<Term>,
-        members_changed: Arc<Notify>,
+        read_requested: Arc<Notify>,
         on_read: impl Fn(Arc<PublishedLoads>, Instant),
     ) {
         let latest_loads = watch::Sender::new(Arc::new(PublishedLoads::default()));
@@ -102,7 +102,7 @@ impl LoadExchange {
                 // Read again after a ttl or on request, but not before the minimum interval has passed.
                 let _ = tokio::join!(
                     sleep(MIN_READ_INTERVAL),
-                    timeout(self.member_ttl, members_changed.notified())
+                    timeout(self.member_ttl, read_requested.notified())
                 );
             }
         };
@@ -125,7 +125,7 @@ impl LoadExchange {
                     telemetry::roster_request_failed(&roster, &error);
                 }
                 if rounds_since_change < EAGER_ROUNDS {
-                    members_changed.notify_one();
+                    read_requested.notify_one();
                 }
             }
         };
@@ -147,8 +147,8 @@ fn update_running_terms(
     running_terms.retain(|_, term| !term.remaining().is_zero());
 }
 
-/// The roster entries with this replica's loads. They are left to expire when the replica ends, so that the
-/// next holders find them.
+/// The roster entries with this replica's loads and traffic state. They are left to expire when the replica
+/// ends, so that the next holders find them.
 struct Pages {
     roster: LeaseName,
     ttl: Duration,
@@ -210,8 +210,12 @@ impl Pages {
         let replaced = std::mem::take(&mut self.replaced);
         let now = Instant::now();
         if now >= self.refresh_at {
-            let entries: Vec<_> =
-                self.current.iter().chain(&self.traffic_entry).map(|page| (page.clone(), self.ttl)).collect();
+            let entries: Vec<_> = self
+                .current
+                .iter()
+                .chain(&self.traffic_entry)
+                .map(|entry| (entry.clone(), self.ttl))
+                .collect();
             store.announce(&entries).await?;
             self.refresh_at = now + self.ttl / REFRESHES_PER_TTL;
         }

@@ -58,11 +58,11 @@ pub(super) struct LocalShard {
     commands: mpsc::UnboundedSender<Command>,
     _task: AbortOnDrop,
     state: State,
-    /// Until when the election stays although the group has no use for it; see [`KEPT_AFTER_END`].
+    /// The election is kept until this time even if the group no longer needs it; see [`KEPT_AFTER_END`].
     kept_until: Instant,
     /// Whether the election may keep the result of a warm-up in memory while it stands by.
     pub(super) copy: CopyState,
-    /// The mode that the election was last told.
+    /// The standby mode last sent to the election.
     sent_mode: StandbyMode,
     /// The members that the election was last told to hand over to, while this replica leaves.
     pub(super) successors: Option<Vec<ReplicaId>>,
@@ -110,9 +110,9 @@ impl LocalShard {
             self.copy = CopyState::NEW;
             self.send_standby_mode();
         }
-        let has_ended_itself =
+        let has_worker_exited =
             matches!(position, Position::Resting { last: Some(end) } if *end != WorkerOutcome::Killed);
-        if self.state == State::Standby && has_ended_itself {
+        if self.state == State::Standby && has_worker_exited {
             self.kept_until = now + KEPT_AFTER_END;
         }
     }

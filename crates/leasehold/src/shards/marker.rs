@@ -31,7 +31,7 @@ const MAX_OBJECTION_TIME: Duration = Duration::from_secs(4);
 const CHECK_EVERY: Duration = Duration::from_secs(60);
 /// The shortest time between two reads of the marker.
 const MIN_READ_INTERVAL: Duration = Duration::from_millis(50);
-/// The pause before a step is repeated.
+/// The delay before retrying a failed restore, or checking again whether members have restored the marker.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How often a failed read of the marker is retried within a ttl.
 const READ_RETRIES_PER_TTL: u32 = 3;
@@ -50,7 +50,7 @@ fn is_revoked(marker: &LeaseRecord) -> bool {
 }
 
 impl Names {
-    /// Returns the markers of all layouts that the store has for this group.
+    /// Returns this group's markers in the store, except for revoked ones.
     async fn markers(&self, store: &StoreHandle) -> Result<Vec<LeaseName>, ShardsError> {
         let mut markers = Vec::new();
         for record in store.list(&format!("{}/", self.lock.as_str())).await? {
@@ -100,7 +100,8 @@ pub(super) struct Marker {
 }
 
 impl Marker {
-    /// Creates the handle. `ttl` is the ttl of the shards, which a store's time limits follow.
+    /// Creates the handle. `ttl` is the ttl of the shards. The lock and the marker use it too, clamped to
+    /// [`MIN_TTL`], [`MAX_TTL`] and the store's limits.
     pub(super) fn new(node: &Node, names: &Names, ttl: Duration) -> Self {
         let limits = node.store().capabilities();
         let ttl = ttl.clamp(MIN_TTL, MAX_TTL).clamp(limits.min_ttl, limits.max_ttl);

@@ -80,7 +80,7 @@ struct WarmUpFinding {
 pub(super) struct MemberHealth {
     me: ReplicaId,
     ttl: Duration,
-    /// The time that a move for balance gives a warm-up.
+    /// The time that a move for balance gives a warm-up: half of the move's time limit.
     warm_up_within: Duration,
     failures: Failures,
     expiries: Expiries,
@@ -88,7 +88,7 @@ pub(super) struct MemberHealth {
     leaving_peers: LeavingPeers,
     quarantine: Quarantine,
     warm_up_finding: Option<WarmUpFinding>,
-    /// Until when no shard is moved to these members for balance.
+    /// The members to which balancing moves are paused, and when each pause ends.
     avoided_until: HashMap<ReplicaId, Instant>,
 }
 
@@ -269,7 +269,7 @@ impl MemberHealth {
         self.avoided_until.contains_key(member)
     }
 
-    /// Returns whether a verdict depends on how this shard fares elsewhere.
+    /// Returns whether the shard must be watched, to learn whether it also fails on its next holder.
     pub(super) fn follows(&self, shard: &LeaseName) -> bool {
         self.failures.follows(shard)
     }

@@ -78,7 +78,8 @@ impl Membership {
         }
     }
 
-    /// Applies a read of the roster. Returns whether it differs from the known members.
+    /// Applies a read of the roster. Returns whether it differs from the known members. Members that it lacks
+    /// are kept while the roster is unreliable, as after an outage.
     pub(super) fn on_roster(&mut self, roster: &[Candidacy], me: &ReplicaId, now: Instant) -> bool {
         self.is_starting = roster.iter().any(Share::is_starting);
         // Iterate in reverse, so that the first entry wins if a replica has several.
@@ -95,7 +96,7 @@ impl Membership {
 
         self.forget_old_crashes(&entries, now);
 
-        // A restarted member may not last, so balancing waits as after any other change.
+        // A restarted member may soon go down again, so balancing waits as after any other change.
         let restarted_member = entries.iter().find(|&(replica, entry)| {
             matches!(entry.share, Share::Active(_))
                 && self.entries.get(replica).is_some_and(|old| old.process != entry.process)
@@ -181,7 +182,8 @@ impl Membership {
         }
     }
 
-    /// Delays the moves to this member. The members of a group that has just started wait for each other.
+    /// Delays moves to a new member by the settle time. In a group that has just started, a join briefly
+    /// delays all balancing instead.
     pub(super) fn record_join(&mut self, replica: &ReplicaId, now: Instant) {
         if self.is_starting {
             self.record_change(format!("{replica} has joined"), now);

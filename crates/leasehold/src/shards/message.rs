@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 /// A message to the actor of a group. `started_at` is always the time at which a read began.
 pub(super) enum GroupMsg {
-    /// The roster of the members was read.
+    /// The roster, the store's list of the group's members, was read.
     Roster(Vec<Candidacy>),
     /// The watch has reported the lease of a shard.
     WatchEvent(Box<LeaseRecord>),
@@ -43,7 +43,7 @@ pub(super) enum GroupMsg {
     Weight(u16),
     /// Another layout has replaced this replica's in the store. The text describes the mismatch.
     LayoutReplaced(String),
-    /// This replica's hold of the lease that the group replaces has changed.
+    /// The group replaces a plain lease, and this replica's shared hold of that lease has changed state.
     GroupHold(Box<GroupHoldEvent>),
     /// Update the plan, and act on it.
     Reconcile,

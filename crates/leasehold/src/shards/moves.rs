@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 /// How many shards a replica that stays moves at once.
 const MAX_MOVES: usize = 8;
-/// How many shards a replica that leaves moves at once, while it has time.
+/// How many shards a replica that leaves moves at once, unless it falls behind schedule.
 const MAX_MOVES_WHEN_LEAVING: usize = 32;
 /// Roughly how many shards all owners together move to one replica at once. The limit keeps their proposals
 /// from overflowing the receiver's inbox, which holds 256 messages.
@@ -25,7 +25,7 @@ const MAX_ARRIVALS: usize = 32;
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// The number of steps in which a leaving replica begins the moves that exceed its limit.
-const STEPS: u32 = 8;
+const LEAVE_STEPS: u32 = 8;
 
 /// The member that is asked first to take a shard. A leaving replica may have nobody to ask.
 pub(super) type Destination = Option<ReplicaId>;
@@ -79,7 +79,8 @@ impl Moves {
         self.under_way.contains_key(shard)
     }
 
-    /// Returns the moves that begin now. A move that `may_begin` refuses is removed from the queue.
+    /// Marks as many due moves as the limits allow as running, and returns them. A move is dropped from the
+    /// queue if `may_begin` refuses it, or if its shard is backing off and this replica is not leaving.
     pub(super) fn begin(
         &mut self,
         purpose: Purpose,
@@ -135,7 +136,7 @@ impl Moves {
     /// Returns when a leaving replica must call [`begin`](Self::begin) again, even if no move has ended.
     /// Returns `None` if no move is waiting.
     pub(super) fn next_step(&self, plan: &StopPlan, now: Instant) -> Option<Instant> {
-        let step = (plan.begin_until - plan.since) / STEPS;
+        let step = (plan.begin_until - plan.since) / LEAVE_STEPS;
         if self.due.values().all(VecDeque::is_empty) {
             return None;
         }

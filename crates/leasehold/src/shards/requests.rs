@@ -11,19 +11,19 @@ const fn is_transient(kind: &StoreErrorKind) -> bool {
     matches!(kind, StoreErrorKind::Unreachable | StoreErrorKind::TimedOut(_) | StoreErrorKind::Locked(_))
 }
 
-/// Runs `step`, and retries it twice after transient errors of the store, which is busiest just when the
-/// replicas of a large group start.
-pub(super) async fn with_retries<T, E, F>(step: impl Fn() -> F) -> Result<T, ShardsError>
+/// Runs `operation`, and retries it up to twice after a transient store error. Such errors are most likely
+/// when all replicas of a large group start at once.
+pub(super) async fn with_retries<T, E, F>(operation: impl Fn() -> F) -> Result<T, ShardsError>
 where
     F: Future<Output = Result<T, E>>,
     E: Into<ShardsError>,
 {
     for delay in RETRY_DELAYS {
-        match step().await.map_err(Into::into) {
+        match operation().await.map_err(Into::into) {
             Err(ShardsError::Store(error)) if is_transient(error.kind()) => {}
             result => return result,
         }
         tokio::time::sleep(delay).await;
     }
-    step().await.map_err(Into::into)
+    operation().await.map_err(Into::into)
 }

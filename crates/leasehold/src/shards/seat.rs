@@ -35,22 +35,26 @@ use std::{
 };
 use tokio::{sync::watch, time::sleep};
 
-/// The priority of the hold. Members of release 0.1.7 must go first: they campaign with `i32::MAX`, and work
-/// only while one of them holds the lease.
+/// The priority of the hold. Members of release 0.1.7 must take precedence: they campaign with `i32::MAX`,
+/// and work only while one of them holds the lease.
 const PRIORITY: i32 = i32::MAX - 1;
 
 pub(super) struct GroupHoldSettings {
     options: LeaseOptions,
-    /// How long the hold takes to end at most, unless a worker is stuck.
+    /// An upper bound on the time needed to end the hold, unless a worker is stuck.
     release_timeout: Duration,
 }
 
 impl GroupHoldSettings {
     /// Derives the settings from those of the shards. With the same timing, the shards get their whole grace
     /// when renewals of the hold fail.
-    pub(super) fn new(shards: &LeaseOptions, release_timeout: Duration) -> Self {
-        let options =
-            LeaseOptions { priority: PRIORITY, crash_witness: false, max_silence: None, ..shards.clone() };
+    pub(super) fn new(shard_options: &LeaseOptions, release_timeout: Duration) -> Self {
+        let options = LeaseOptions {
+            priority: PRIORITY,
+            crash_witness: false,
+            max_silence: None,
+            ..shard_options.clone()
+        };
         Self { options, release_timeout }
     }
 }

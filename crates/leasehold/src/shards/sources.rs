@@ -3,7 +3,8 @@
 //! Each task reports to the group's actor.
 //!
 //! The *roster* is the list of members in the store. Each member keeps an expiring entry there with its
-//! [`Share`], which says how many shards it takes. Members poll the roster, and notify each other of changes.
+//! [`Share`], which says whether it takes shards, and with what weight. Members poll the roster, and notify
+//! each other of changes.
 
 use super::{MAX_SHARDS, ShardsError, invitation, layout::Names, message::GroupMsg};
 use crate::{
@@ -68,10 +69,10 @@ impl Presence {
         let name = names.members.clone();
         let replica = node.replica().clone();
         let candidacy = Candidacy { name, replica, id, priority: share.priority() };
-        if let Some(marker_ttl) = start_period {
-            let marker =
+        if let Some(start_period) = start_period {
+            let starting_entry =
                 Candidacy { id: AttemptId::random(), priority: Share::STARTING, ..candidacy.clone() };
-            store.announce(&[(marker, marker_ttl)]).await?;
+            store.announce(&[(starting_entry, start_period)]).await?;
         }
         let entry = RosterEntry::announce(node, candidacy.clone(), ttl).await?;
         let roster = store.candidates(&names.members).await?;
@@ -122,8 +123,8 @@ impl Presence {
             () = self.poll_roster(&share, &roster_changed, &group) => {}
         }
 
-        // Wait only briefly, because a shutdown needs its time for the releases. An entry that was not
-        // withdrawn expires.
+        // Wait only briefly, because a shutdown needs the remaining time to release leases. An entry that was
+        // not withdrawn expires.
         let _ = timeout(WITHDRAW_TIMEOUT, self.entry.withdraw()).await;
         group.stop(None);
     }

@@ -22,7 +22,7 @@ use std::{
 
 /// After a move, the receiver's level is at most this fraction of the giver's level before it.
 const MAX_RECEIVER_RATIO: f64 = 0.9;
-/// How far above the fair level a standby may end.
+/// Standbys are equally good if a takeover leaves their level at or below this multiple of the fair level.
 const STANDBY_SLACK: f64 = 1.1;
 /// The cost of the shard with the highest load. Costs are integers, so that their sums do not depend on the
 /// order of addition.
@@ -51,9 +51,9 @@ pub(in crate::shards) fn targets(members: &[Member], shards: &[Shard], costs: &[
     }
     plan.place_orphans();
     let fair_level = plan.fair_level(None);
-    let largest_small = largest_small_cost(members, costs);
+    let large_threshold = largest_small_cost(members, costs);
     let movable = (0..shards.len()).filter(|&index| costs[index] > 0);
-    let (large, small): (Vec<_>, Vec<_>) = movable.partition(|&index| costs[index] as f64 > largest_small);
+    let (large, small): (Vec<_>, Vec<_>) = movable.partition(|&index| costs[index] as f64 > large_threshold);
     // Only members that the large shards alone put above the fair level give one away. Any member may give
     // away small shards.
     plan.balance(&large, plan.costs_by_member(large.iter().copied()), fair_level);
@@ -69,10 +69,11 @@ fn largest_small_cost(members: &[Member], costs: &[u64]) -> f64 {
 }
 
 /// Returns a predicate on two shard indices: whether the first shard can move in place of the second without
-/// a later plan undoing that move.
+/// a later plan undoing that move. Both must be in the same size class, and the first must cost 50% to 100%
+/// of the second.
 pub(in crate::shards) fn can_replace(members: &[Member], costs: &[u64]) -> impl Fn(usize, usize) -> bool {
-    let largest_small = largest_small_cost(members, costs);
-    let is_large = move |index: usize| costs[index] as f64 > largest_small;
+    let large_threshold = largest_small_cost(members, costs);
+    let is_large = move |index: usize| costs[index] as f64 > large_threshold;
     move |substitute, planned| {
         is_large(substitute) == is_large(planned)
             && (costs[planned] / 2..=costs[planned]).contains(&costs[substitute])
@@ -238,7 +239,7 @@ impl Plan<'_> {
             let moves = idlest_by_weight
                 .values()
                 .filter_map(|&to| self.best_move(&held[from], from, to, member_costs));
-            moves.min_by_key(|step| sort_key(step.peak))
+            moves.min_by_key(|candidate| sort_key(candidate.peak))
         })
     }
 
@@ -283,7 +284,7 @@ impl Plan<'_> {
                 .max(self.level(from, member_costs[from] - shard.cost));
             Move { shard, from, to, peak }
         });
-        moves.min_by_key(|step| sort_key(step.peak))
+        moves.min_by_key(|candidate| sort_key(candidate.peak))
     }
 }
 

@@ -175,7 +175,7 @@ impl Group {
     }
 
     /// Returns for how long a move is retried before it counts as failed, if one attempt `took` this long. A
-    /// member that keeps warm continues a slow warm-up, so a later attempt may succeed.
+    /// member with `keep_warm` continues a slow warm-up, so a later attempt may succeed.
     fn retry_budget(&self, took: Duration) -> Duration {
         match &self.settings.warm_up_pool {
             Some(pool) if took >= WarmUpObserver::overdue_after(self.settings.move_within) => {
@@ -193,17 +193,17 @@ impl Group {
     }
 
     /// Creates a request to give up a shard because of `trigger`. It names no successors yet.
-    pub(super) fn departure(&self, trigger: &str, plan: StopPlan) -> Departure {
+    pub(super) fn departure(&self, trigger: &str, stop_plan: StopPlan) -> Departure {
         let reason = format!("this replica gives the shard up: {trigger}");
-        Departure::new(plan, Successors::Undecided, self.settings.node.replica().as_str(), &reason)
+        Departure::new(stop_plan, Successors::Undecided, self.settings.node.replica().as_str(), &reason)
     }
 
     /// Begins to leave the group. A repeated call can only shorten the deadlines.
-    pub(super) fn leave(&mut self, trigger: &str, plan: StopPlan, now: Instant) {
+    pub(super) fn leave(&mut self, trigger: &str, stop_plan: StopPlan, now: Instant) {
         if let Some(crash_history) = self.crash_history.take() {
             crash_history.end();
         }
-        let departure = self.departure(trigger, plan);
+        let departure = self.departure(trigger, stop_plan);
         for shard in self.local_shards.values() {
             shard.leave(departure.clone());
         }
@@ -216,7 +216,7 @@ impl Group {
             expects_new_taker: self.settings.warms_up && self.view.peers().quarantined > 0,
             worst_result: Stopped::Clean,
         });
-        leaving.departure.plan = leaving.departure.plan.min(plan);
+        leaving.departure.plan = leaving.departure.plan.min(stop_plan);
         self.moves.set_due([]);
         self.reconcile(now);
     }
@@ -235,11 +235,11 @@ impl Group {
             return;
         }
 
-        let plan = leaving.departure.plan;
+        let stop_plan = leaving.departure.plan;
         // Wait until the roster shows the departure. That read also shows members that have only just joined.
         let awaits_roster = !leaving.is_announced || leaving.expects_new_taker;
-        if awaits_roster && now < plan.announce_until {
-            return self.reconcile_at(plan.announce_until);
+        if awaits_roster && now < stop_plan.announce_until {
+            return self.reconcile_at(stop_plan.announce_until);
         }
 
         // Keep the successors of running moves current. If no taker is left, also tell the elections that do
@@ -256,12 +256,12 @@ impl Group {
 
         self.moves.set_due(self.destinations());
         self.begin_moves(now);
-        if let Some(at) = self.moves.next_step(&plan, now) {
+        if let Some(at) = self.moves.next_step(&stop_plan, now) {
             self.reconcile_at(at.clamp(now + DEBOUNCE, now + TICK));
         }
     }
 
-    /// Tells the election of a shard which members to ask, if they have changed.
+    /// Tells the election of a shard which members to ask to take over, if that list has changed.
     fn update_successors(&mut self, name: &LeaseName) {
         let (Some(leaving), Some(shard)) = (&self.leaving, self.local_shards.get_mut(name)) else { return };
         let members = self.view.successors(name);

@@ -16,18 +16,18 @@ use std::{
 pub(super) const SAMPLE_EVERY: Duration = Duration::from_secs(5);
 /// The rounds that are ignored at the start of a term. A new worker catches up, so its first reports are too
 /// high.
-const IGNORED_AT_START: usize = 6;
+const STARTUP_ROUNDS: usize = 6;
 /// The number of samples that are needed before a load is published.
 const MIN_SAMPLES: usize = 6;
 /// The span of the average. An inherited load lasts as long if the new worker reports none.
 const WINDOW: usize = 60;
 /// How long the load of a shard that has left stays published, so that its next holder finds it.
-const KEPT_AFTER_END: usize = 6;
+const ROUNDS_KEPT_AFTER_TERM: usize = 6;
 /// A published load is replaced if it is off by this fraction of itself, or of the mean load if that is
 /// larger.
 const TOLERANCE: f64 = 0.2;
 /// A member is quiet while its reports add up to at most this fraction of its published loads.
-const QUIET_BELOW: f64 = 0.25;
+const MAX_QUIET_FRACTION: f64 = 0.25;
 /// A quiet member asks for a reset once a shard has reported more than zero in this many rounds.
 const SAMPLES_BEFORE_RESET: u32 = 180;
 /// A burst of at most this many rounds does not restart the count towards [`SAMPLES_BEFORE_RESET`]. Otherwise
@@ -110,7 +110,7 @@ impl Averages {
                 _ => average.add(sample, published.loads.get(shard).copied(), mean),
             }
         }
-        self.shards.retain(|_, average| average.rounds_since_end <= KEPT_AFTER_END);
+        self.shards.retain(|_, average| average.rounds_since_end <= ROUNDS_KEPT_AFTER_TERM);
 
         if !is_quiet {
             Traffic::Usual
@@ -133,7 +133,7 @@ impl Averages {
                 usual_load += average.published.unwrap_or(0.0).max(mean * IDLE_FRACTION);
             }
         }
-        reported_load <= usual_load * QUIET_BELOW
+        reported_load <= usual_load * MAX_QUIET_FRACTION
     }
 
     pub(super) fn loads(&self) -> impl Iterator<Item = (ShardKey, f64)> {
@@ -144,7 +144,7 @@ impl Averages {
 impl Average {
     /// Returns whether the worker is past its start, and has a load to compare its reports with.
     const fn is_established(&self) -> bool {
-        self.rounds >= IGNORED_AT_START && self.published.is_some()
+        self.rounds >= STARTUP_ROUNDS && self.published.is_some()
     }
 
     /// Replaces the load by the mean of the quiet time.
@@ -152,7 +152,7 @@ impl Average {
         let mut quiet = std::mem::take(&mut self.quiet);
         quiet.add(sample);
         let load = quiet.sum / f64::from(quiet.count);
-        self.rounds = self.rounds.max(IGNORED_AT_START);
+        self.rounds = self.rounds.max(STARTUP_ROUNDS);
         self.samples = vec![load as f32; WINDOW].into();
         self.published = Some(load);
     }
@@ -161,7 +161,7 @@ impl Average {
     /// group.
     fn add(&mut self, sample: Option<f64>, inherited: Option<f32>, mean: f64) {
         self.rounds = self.rounds.saturating_add(1);
-        if self.rounds <= IGNORED_AT_START {
+        if self.rounds <= STARTUP_ROUNDS {
             if let Some(inherited) = inherited {
                 self.samples = vec![inherited; WINDOW].into();
                 self.published = Some(inherited.into());
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_load_ignores_the_start_and_small_changes() {
+    fn ignores_startup_samples_and_small_changes() {
         let average = &mut Average::default();
         assert_eq!(feed(average, 6, Some(1_000.0), None), None);
         assert_eq!(feed(average, 5, Some(10.0), None), None);
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn an_absurd_report_is_forgotten_after_five_minutes() {
+    fn outliers_leave_the_average_after_one_window() {
         let average = &mut Average::default();
         feed(average, 12, Some(1e19), None);
         assert_eq!(feed(average, 60, Some(9.0), None), Some(9.0));

@@ -90,7 +90,8 @@ impl PublishedLoads {
         published
     }
 
-    /// Returns the load of the shard with this lease, to three digits.
+    /// Returns the load of the shard with this lease, to about three significant digits, or `None` if none is
+    /// published.
     #[must_use]
     pub fn load_of(&self, lease: &LeaseName) -> Option<f64> {
         self.loads.get(&ShardKey::of_lease(lease)).copied().map(f64::from)
@@ -106,7 +107,7 @@ impl PublishedLoads {
         self.loads.values().copied().map(f64::from).sum::<f64>() / self.loads.len().max(1) as f64
     }
 
-    /// Returns whether nine tenths of the shards are on members whose traffic is quiet.
+    /// Returns whether at least 90% of the shards with a load are on members whose traffic is quiet.
     pub(super) fn is_quiet(&self) -> bool {
         self.quiet_shards >= (self.loads.len() * 9).div_ceil(10)
     }
@@ -222,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_page_wins_and_what_cannot_be_read_is_skipped() {
+    fn highest_priority_wins_and_malformed_items_are_skipped() {
         let text = |load| format!("1.{}", encode_item(ShardKey(0), load));
         let read = PublishedLoads::decode(vec![
             page(&text(3.0), 2, 2),

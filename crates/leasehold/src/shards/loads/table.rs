@@ -14,8 +14,8 @@ use tokio::time::Instant;
 /// For how many reads a load is kept after it has vanished from the store. After an outage or a loss of data,
 /// the members publish their loads again one by one, so a read may be incomplete.
 const MAX_MISSED_READS: u32 = 6;
-/// How many processes with the setting are remembered after they leave the roster. A process that was cut off
-/// may return before its flag does.
+/// Departed processes that had the setting are remembered until the table has more processes than this. A
+/// process that was cut off may return before its flag does.
 const MAX_REMEMBERED: usize = 1_024;
 
 /// What a group balances.
@@ -101,9 +101,9 @@ impl LoadTable {
             let old_entry = self.loads.insert(shard, KnownLoad { load, missed_reads: 0 });
             has_changed |= old_entry.is_none_or(|old_entry| old_entry.load != load);
         }
-        let count = self.loads.len();
+        let len_before_pruning = self.loads.len();
         self.loads.retain(|_, entry| entry.missed_reads <= MAX_MISSED_READS);
-        has_changed || self.loads.len() < count
+        has_changed || self.loads.len() < len_before_pruning
     }
 
     /// Returns whether the group balances the loads of its shards, or their number.
@@ -118,8 +118,8 @@ impl LoadTable {
         }
     }
 
-    /// Returns whether the loads are unreliable: they have not been read for long, or the members are
-    /// replacing them after a quiet time.
+    /// Returns whether the loads are unreliable: they have not been read recently, or the members are
+    /// replacing them after a long period of low traffic.
     pub(in crate::shards) fn is_stale(&self, now: Instant) -> bool {
         self.is_resetting || self.read_at.is_none_or(|at| now > at + self.stale_after)
     }

@@ -8,10 +8,10 @@ use std::{collections::HashMap, time::Duration};
 use tokio::time::Instant;
 
 /// Expiries on two members within this time suggest an outage.
-const SHARED_WITHIN: Duration = Duration::from_secs(30);
+const OUTAGE_WINDOW: Duration = Duration::from_secs(30);
 /// How long to wait after a loss before judging it. After an outage, the records of the shards arrive in any
 /// order, so the expiries of other members may show up later.
-const JUDGED_AFTER: Duration = Duration::from_secs(1);
+const EVALUATION_DELAY: Duration = Duration::from_secs(1);
 
 /// The recent expiries of terms in the group.
 pub(super) struct Expiries {
@@ -30,7 +30,7 @@ impl Expiries {
         Self { ttl, last_expiry_at: HashMap::new(), lost_at: None, taken_by: None }
     }
 
-    /// Records that a lease of `holder`, which may be any member, has expired.
+    /// Records that a term of `holder`, which may be any member, has expired.
     pub(super) fn on_expiry(&mut self, holder: &ReplicaId, now: Instant) {
         self.last_expiry_at.insert(holder.clone(), now);
     }
@@ -45,8 +45,8 @@ impl Expiries {
 
     /// Returns whether this replica alone has stalled since the last call.
     pub(super) fn take_stall(&mut self, now: Instant) -> bool {
-        self.last_expiry_at.retain(|_, at| now < *at + SHARED_WITHIN);
-        if self.lost_at.is_none_or(|at| now < at + JUDGED_AFTER) {
+        self.last_expiry_at.retain(|_, at| now < *at + OUTAGE_WINDOW);
+        if self.lost_at.is_none_or(|at| now < at + EVALUATION_DELAY) {
             return false;
         }
         self.taken_by.take().is_some_and(|successor| !self.last_expiry_at.contains_key(&successor))

@@ -23,7 +23,7 @@ pub(super) struct Failures {
     comparisons: BTreeMap<LeaseName, Comparison>,
 }
 
-/// Follows how a shard that failed on this replica does on its next holder.
+/// Tracks whether a shard that failed on this replica also fails on its next holder.
 struct Comparison {
     /// How long the shard must run elsewhere to show that this replica is the cause.
     required_run_time: Duration,
@@ -67,18 +67,19 @@ impl Failures {
     }
 
     /// Ends the comparisons whose shards have run for long enough elsewhere, and returns how many of them
-    /// count against this replica. One does not count if the new holder has had a recent failure itself.
+    /// count against this replica. A comparison is discarded if the new holder has had a recent failure
+    /// itself.
     pub(super) fn take_proven(&mut self, now: Instant) -> usize {
         self.last_failure_at.retain(|_, at| now < *at + PROBATION);
-        let mut count = 0;
+        let mut proven_failures = 0;
         self.comparisons.retain(|_, comparison| {
             let Some(holder) = &comparison.holder else { return true };
             let has_worked = now >= comparison.held_since + comparison.required_run_time;
             if has_worked && !self.last_failure_at.contains_key(holder) {
-                count += 1;
+                proven_failures += 1;
             }
             !has_worked
         });
-        count
+        proven_failures
     }
 }

@@ -12,8 +12,9 @@ use tokio::time::Instant;
 
 /// How long a departure counts as under way.
 const MIN_DEPARTURE_TIME: Duration = Duration::from_secs(30);
-/// How long a departure counts at most while warm-ups run on this replica. A member with the weight 0 looks
-/// like one that leaves, but stays, so without a limit it could suspend the quarantine forever.
+/// The longest that a departure counts as under way, while warm-ups run on this replica. A member with the
+/// weight 0 looks like one that leaves, but stays, so without a limit it could suspend the quarantine
+/// forever.
 const MAX_DEPARTURE_TIME: Duration = Duration::from_mins(5);
 
 /// The departures of other members.
@@ -26,10 +27,11 @@ pub(super) struct LeavingPeers {
 }
 
 impl LeavingPeers {
-    /// Applies a read of the member list. A departure begins when another member starts to drain.
-    pub(super) fn on_roster(&mut self, roster: &[Candidacy], me: AttemptId, now: Instant) {
+    /// Applies a read of the roster, the member list in the store. A departure begins when another member
+    /// starts to drain.
+    pub(super) fn on_roster(&mut self, roster: &[Candidacy], own_entry: AttemptId, now: Instant) {
         let draining =
-            roster.iter().filter(|entry| entry.id != me && Share::of(entry) == Some(Share::Draining));
+            roster.iter().filter(|entry| entry.id != own_entry && Share::of(entry) == Some(Share::Draining));
         let draining: Vec<_> = draining.map(|entry| entry.id).collect();
         if draining.iter().any(|member| !self.draining.contains(member)) {
             self.begun_at = Some(now);

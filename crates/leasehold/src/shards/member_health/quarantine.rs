@@ -18,7 +18,7 @@ const MAX_LENGTH: Duration = Duration::from_secs(16 * 60);
 /// After this long without a fault or a quarantine, the earlier ones no longer count.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(10 * 60);
 /// Members that are in quarantine together for this long are assumed to have a common cause.
-const SHARED_FOR: Duration = Duration::from_secs(5);
+const COMMON_CAUSE_AFTER: Duration = Duration::from_secs(5);
 
 /// Evidence that this replica is worse than the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,7 +41,7 @@ enum Cause {
 #[derive(Default)]
 pub(super) struct Quarantine {
     faults: u32,
-    last_fault: Option<Instant>,
+    last_fault_at: Option<Instant>,
     /// What began the last quarantine.
     begun_by: Cause,
     /// The end of the current or last quarantine; `None` if there was none.
@@ -89,8 +89,9 @@ impl Quarantine {
     /// The quarantine ends if all members are in one, because the others may be unfit, and this replica is
     /// then the best choice.
     ///
-    /// Unlike faults, crashes are not compared with other members. If half of the members are in quarantine,
-    /// the cause is probably a release or a shard, so a quarantine for crashes is cut to [`MIN_LENGTH`].
+    /// Unlike faults, crashes are not compared with other members. If at least half of the members are in
+    /// quarantine, the cause is probably a release or a shard, so a quarantine for crashes ends within a
+    /// further [`MIN_LENGTH`].
     pub(super) fn on_peers(&mut self, peers: Peers, now: Instant) {
         let quarantined_with_self = peers.quarantined + 1;
         let is_widespread = matches!(self.begun_by, Cause::Crashes) && quarantined_with_self >= peers.active;
@@ -100,7 +101,7 @@ impl Quarantine {
             return;
         }
         let shared_since = *self.shared_since.get_or_insert(now);
-        if now >= shared_since + SHARED_FOR {
+        if now >= shared_since + COMMON_CAUSE_AFTER {
             let end = if peers.active == 0 { now } else { now + MIN_LENGTH };
             self.until = self.until.min(Some(end));
         }
@@ -108,10 +109,10 @@ impl Quarantine {
 
     /// Counts a fault. If that begins a quarantine, returns its length.
     pub(super) fn add_fault(&mut self, fault: Fault, now: Instant) -> Option<Duration> {
-        if self.last_fault.max(self.until).is_some_and(|last| now > last + FORGOTTEN_AFTER) {
+        if self.last_fault_at.max(self.until).is_some_and(|last| now > last + FORGOTTEN_AFTER) {
             *self = Self::default();
         }
-        self.last_fault = Some(now);
+        self.last_fault_at = Some(now);
         self.faults = self.faults.saturating_add(1);
         if self.faults < FAULT_THRESHOLD || self.is_active(now) {
             return None;

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 /// Failures of this many different shards in a row show that the replica is the cause.
 const STREAK_LENGTH: usize = 3;
-/// How long a failure counts.
+/// How long a failure counts towards a streak.
 const FORGOTTEN_AFTER: Duration = Duration::from_mins(30);
 
 /// The latest outcomes of the warm-ups on this replica.
@@ -37,7 +37,7 @@ pub(super) struct FailureStreak {
     since: Instant,
     /// The error of the warm-up that completed the streak.
     pub(super) error: Arc<str>,
-    /// Whether the last of the warm-ups has only run out of time.
+    /// Whether that warm-up timed out, rather than failing with an error of its own.
     pub(super) is_slow: bool,
 }
 
