@@ -1,4 +1,4 @@
-//! An orderly end when the process gets a signal.
+//! Graceful shutdown on a termination signal.
 //!
 //! On Windows, the signals are Ctrl-C, Ctrl-Break, the closing of the console and, for a service, the
 //! shutdown of the system. After the last two, Windows ends the process within about 5 s, whatever time the
@@ -17,17 +17,17 @@ use std::{io, time::Duration};
 /// the start of the program. The shutdown begins only when the future is polled, so spawn the future if you
 /// await something else first.
 ///
-/// The shutdown refuses new locks. So if request handlers take any, do not run this beside your server.
-/// Stop the server by [`Signals`], wait for its end, and then call [`Node::shutdown`].
+/// A node that is shutting down refuses new locks. If your application's request handlers take locks, wait on
+/// [`Signals`] instead, drain the requests in flight, and then call [`Node::shutdown`].
 ///
 /// Flush telemetry after this, so that the leases are released first.
 ///
 /// # Errors
 /// If the signal handlers cannot be installed. The node then continues to run.
 ///
-/// Also without a signal, if the node has [ended](Node::stopped) by itself, or if an election whose handle
-/// still exists has [failed](crate::Position::Failed). The node is shut down first. The process would
-/// otherwise run on and never lead. To wait for a signal alone, use [`signalled`].
+/// Also fails, without waiting for a signal, if the node has [ended](Node::stopped) by itself, or if an
+/// election whose handle still exists has [failed](crate::Position::Failed). The node is shut down first. The
+/// process would otherwise run on and never lead. To wait for a signal alone, use [`signalled`].
 ///
 /// # Panics
 /// Outside a tokio runtime, or in a runtime without I/O.
@@ -40,12 +40,12 @@ pub fn on_signal(node: &Node, within: Duration) -> impl Future<Output = io::Resu
             () = signals.wait_to_stop(&node) => None,
             failure = node.failure() => failure,
         };
-        if let Some(why) = &failure {
-            node.context().set_shutdown_trigger(why);
+        if let Some(reason) = &failure {
+            node.context().set_shutdown_trigger(reason);
         }
         let stopped = node.shutdown(within).await;
         match failure {
-            Some(why) => Err(io::Error::other(why)),
+            Some(reason) => Err(io::Error::other(reason)),
             None => Ok(stopped),
         }
     }
@@ -97,8 +97,8 @@ impl Signals {
         self.handlers.next_name().await;
     }
 
-    /// Like [`wait`](Self::wait), if you then shut `node` down: the traces of its handoffs will name the
-    /// signal. Cancel safe.
+    /// Waits for the next signal, and records it as the cause of `node`'s shutdown, for the traces of its
+    /// handoffs. The caller must still shut the node down. Cancel safe.
     pub async fn wait_to_stop(&mut self, node: &Node) {
         let name = self.handlers.next_name().await;
         node.context().set_shutdown_trigger(name);

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 /// The timeout of a stop for which the user gave none: when a handle is dropped, or a supervisor stops the
 /// node.
 pub(crate) const DEFAULT_STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest part of a shutdown's time that is reserved for joining and releasing.
+/// The most time that a shutdown reserves for joining workers and releasing their leases.
 const MAX_RELEASE_TIME: Duration = Duration::from_secs(2);
 /// The longest time that a shard group waits for the roster to show that this replica is leaving.
 const MAX_ANNOUNCE_TIME: Duration = Duration::from_secs(1);
@@ -95,15 +95,15 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn millis(plan: StopPlan) -> [u128; 5] {
+    fn deadline_offsets_ms(plan: StopPlan) -> [u128; 5] {
         let times =
             [plan.announce_until, plan.begin_until, plan.search_until, plan.hold_until, plan.work_until];
         times.map(|at| (at - plan.since).as_millis())
     }
 
     #[test]
-    fn a_shutdown_has_the_documented_times() {
-        let plan = |within| millis(StopPlan::of_shutdown(Instant::now(), within));
+    fn shutdown_deadlines_match_documented_fractions() {
+        let plan = |within| deadline_offsets_ms(StopPlan::of_shutdown(Instant::now(), within));
         assert_eq!(plan(20 * SECOND), [1000, 3000, 9000, 16_200, 18_000]);
         assert_eq!(plan(4 * SECOND), [375, 500, 1500, 2700, 3000]);
         assert_eq!(plan(Duration::ZERO), [0; 5]);
@@ -111,13 +111,13 @@ mod tests {
     }
 
     #[test]
-    fn a_second_stop_can_only_bring_each_time_forward() {
+    fn merging_keeps_the_earlier_of_each_deadline() {
         let now = Instant::now();
         let first = StopPlan::new(now, 60 * SECOND);
         assert_eq!(first.min(StopPlan::new(now + SECOND, 60 * SECOND)), first);
         let second = StopPlan::new(now + 2 * SECOND, 6 * SECOND);
-        assert_eq!(millis(first.min(second)), [1000, 3000, 5000, 7400, 8000]);
+        assert_eq!(deadline_offsets_ms(first.min(second)), [1000, 3000, 5000, 7400, 8000]);
         assert_eq!(second.min(first), first.min(second));
-        assert_eq!(millis(first.min(first.without_search())), [0, 0, 0, 54_000, 60_000]);
+        assert_eq!(deadline_offsets_ms(first.min(first.without_search())), [0, 0, 0, 54_000, 60_000]);
     }
 }

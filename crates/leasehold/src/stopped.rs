@@ -3,7 +3,7 @@
 use leasehold_core::sync::lock;
 use std::sync::{Arc, Mutex};
 
-/// How a node or an election ended. A worse end compares as greater.
+/// How a node or an election ended. Outcomes are ordered from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 #[must_use = "it says whether the work was finished and every lease released"]
@@ -15,7 +15,7 @@ pub enum Stopped {
     /// unanswered.
     Interrupted,
     /// The store did not confirm every release in time. Leases that it did not release expire within their
-    /// ttl. After the stop of an election, its node keeps repeating the release until then.
+    /// ttl. If only an election was stopped, its node keeps retrying the release until then.
     Unconfirmed,
     /// Something did not end within the given time. For a node, everything that was still running was killed.
     /// For an election, either the stop is still in progress, or its worker blocks its thread and cannot be
@@ -39,7 +39,7 @@ impl WorstEnd {
         *worst = (*worst).max(Some(stopped));
     }
 
-    /// Returns the worst ending so far, or `Clean` if there was none.
+    /// Returns the worst outcome so far, or `Clean` if there was none.
     pub(crate) fn get(&self) -> Stopped {
         lock(&self.0).unwrap_or(Stopped::Clean)
     }

@@ -1,4 +1,5 @@
-//! Small utilities that the actors of this crate share: timers, callbacks, a channel, and helpers for ractor.
+//! Small utilities that the actors of this crate share: timers, callbacks, a channel, jitter seeds, a warning
+//! for handles that are dropped early, and helpers for ractor.
 
 pub(crate) mod alarm;
 pub(crate) mod early_drop;

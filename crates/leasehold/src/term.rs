@@ -135,7 +135,7 @@ impl Term {
     /// See [`Lease::and`](crate::Lease::and).
     ///
     /// The returned term has that lease's fencing token, predecessor and notes. All terms of a hold share
-    /// their tasks and their end of trust.
+    /// their tasks, and stop being trusted at the same time.
     #[must_use]
     pub fn of(&self, name: impl AsRef<str>) -> Option<Self> {
         let name = LeaseName::new(name.as_ref()).ok()?;
@@ -393,9 +393,9 @@ impl Term {
         self.claim.leave_note(Note::new(self.fence(), bytes)?)
     }
 
-    /// Sets how the work ended, if its return value does not show it. For example, a command ends with an
-    /// exit status. The next term is [told how the work ended](Predecessor::work). You do not need this for
-    /// work that returns an error, panics or is killed.
+    /// Records how the work ended when its return value does not show it, for example when a child process
+    /// exits with a non-zero status. The next term is [told how the work ended](Predecessor::work). You do
+    /// not need this for work that returns an error, panics or is killed.
     pub fn work_ended(&self, how: WorkEnd) {
         self.work.set_end(how);
     }
@@ -565,7 +565,7 @@ impl Term {
     ///
     /// The store's counter is raised with the release, so the next term of any process gets a higher token
     /// than the one that the resource has accepted. This repairs a store that has lost its counter. If that
-    /// token is absurdly high, the resource's mark is damaged, and must be repaired by hand.
+    /// token is absurdly high, the resource's record of it is corrupt, and must be repaired by hand.
     pub fn outranked(&self, stale: leasehold_core::Stale) {
         self.claim.report_outranked(stale);
     }
@@ -577,7 +577,8 @@ impl fmt::Debug for Term {
     }
 }
 
-/// A term presents its fencing token only until it is over. A write may take until the end of trust.
+/// Supplies the fencing token for a write, and the [remaining](Term::remaining) time as its limit. Fails once
+/// the term is over.
 impl Writer for Term {
     fn present(&self) -> Result<(Fence, Option<Duration>), Lost> {
         self.grant().present()

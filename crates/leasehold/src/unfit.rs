@@ -9,10 +9,10 @@ use tokio::sync::watch;
 pub struct Unfit {
     /// The cause and its remedy, as shown to operators.
     pub why: Arc<str>,
-    /// Has no effect: an unfit replica declines to take over from a leader, whatever this says.
+    /// Ignored. An unfit replica declines to take over from a leader regardless of this value.
     pub is_certain: bool,
 }
 
-/// The latest result of one health check; `None` while it passes. The check counts only while its sender
-/// exists.
+/// Receives the latest result of one health check, which is `None` while it passes. Dropping the sender
+/// unregisters the check.
 pub(crate) type Check = watch::Receiver<Option<Unfit>>;

@@ -1,9 +1,9 @@
 //! Workers: the code that runs while a lease is held.
 //!
 //! A worker is a child of the *renewer*, the actor that keeps its lease alive. If the renewer ends for any
-//! reason, ractor kills the worker directly, without a message that could wait in a mailbox (invariant I5). A
-//! worker with linked children is killed by a drop guard of the renewer instead, which first records its
-//! descendants so that they can be awaited.
+//! reason, ractor kills the worker directly, without a message that could wait in a mailbox (I5 in
+//! `docs/invariants.md`). A worker with linked children is killed by a drop guard of the renewer instead,
+//! which first records its descendants so that they can be awaited.
 
 mod before_work;
 mod dependent;
@@ -35,8 +35,8 @@ use crate::term::Notice;
 /// can end the term by stopping itself (`myself.stop(None)`). Then the lease is released. `post_stop` does
 /// not run if the actor is killed, so do not rely on it.
 ///
-/// The actor has started when its `post_start` has returned. A handoff is done only then. An actor that ends
-/// before that passes the note that it inherited on to the next term, unless it has left another.
+/// The actor has started when its `post_start` has returned. Only then is a handoff complete. If the actor
+/// exits earlier without leaving a note, the next term gets the [inherited](crate::Term::inherited) one.
 ///
 /// ```
 /// use leasehold::{Notice, Term, Worker};

@@ -11,9 +11,11 @@ use leasehold_core::{AttemptId, Candidacy, LeaseName, StoreError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The ttl of an entry. It is refreshed every third of this, so a crash counts for at least two thirds.
+/// The ttl of an entry. It is refreshed every third of this, so an entry outlives its crashed process by at
+/// least two thirds of the ttl.
 const TTL: Duration = Duration::from_mins(30);
-/// The number of crashes that are kept, which is enough for the longest quarantine.
+/// How many crashes are remembered. More would not lengthen the *quarantine*, during which a failing member
+/// gets no new shards.
 const MAX_CRASHES: usize = 6;
 /// A process that has run for this long is no longer in a crash loop.
 const STABLE_AFTER: Duration = Duration::from_mins(10);
@@ -27,7 +29,8 @@ pub(super) struct CrashHistory {
 }
 
 impl CrashHistory {
-    /// Records the start of this process, and reads the earlier crashes. A retry must pass the same `id`.
+    /// Records the start of this process, and reads the earlier crashes. Withdraws all but the latest
+    /// [`MAX_CRASHES`] of them. A retry must pass the same `id`.
     pub(super) async fn record(node: &Node, group: &LeaseName, id: AttemptId) -> Result<Self, StoreError> {
         let store = node.store_handle();
         let replica = node.replica().clone();

@@ -2,11 +2,12 @@
 //! or crashes.
 //!
 //! A dead process reports nothing, so the holder of a suspect writes ahead. Before the worker starts, it
-//! stores the *strike* that its death would mean, and from the second strike on a *pause*, which it keeps
-//! refreshing. If it outlives the term, it withdraws both. If it dies, the strike stays, and no member
-//! campaigns until the pause has expired.
+//! stores a *strike*, which blames the shard in advance for the holder's death, and from the second strike on
+//! a *pause*, which it keeps refreshing. If it outlives the term, it withdraws both. If it dies, the strike
+//! stays, and no member campaigns until the pause has expired.
 //!
-//! Strikes and pauses are kept in a *roster*, a list in the store whose entries expire.
+//! Strikes and pauses are kept in a *roster*, a list in the store whose entries expire. In each *round*, a
+//! background task reads the roster and updates this replica's entries.
 //!
 //! | file | its job |
 //! |---|---|
@@ -43,7 +44,7 @@ pub(super) const STORED_WITHIN: Duration = Duration::from_secs(2);
 /// The shortest time between two rounds. The shards of a crashed member are taken over together, so this lets
 /// them share requests.
 const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(50);
-/// The pause after a round that has failed.
+/// The delay before a failed round is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How many entries are withdrawn at once.
 const MAX_CONCURRENT_WITHDRAWALS: usize = 16;
@@ -102,7 +103,8 @@ impl SuspectExchange {
         })
     }
 
-    /// Returns the hook that delays the worker of a suspect until its strike is stored.
+    /// Returns the hook that delays the worker of a suspect until its strike is stored, for at most
+    /// [`STORED_WITHIN`].
     pub(super) fn before_work(self: Arc<Self>) -> BeforeWork {
         BeforeWork::new(move |term| {
             let stored_rx = self.begin_term(term);
@@ -192,8 +194,8 @@ impl SuspectExchange {
         *last_read = suspects.clone();
         terms.retain(|_, term| !term.remaining().is_zero());
         trials.running.retain(|shard, _| terms.contains_key(shard));
-        // An unfit replica stores no pause: it hands over to standbys, which a pause would keep from
-        // campaigning.
+        // An unfit (unhealthy) replica stores no pause: it hands over to standbys, which a pause would keep
+        // from campaigning.
         let may_pause = self.health.is_fit();
         trials.changes(suspects, may_pause, Instant::now())
     }

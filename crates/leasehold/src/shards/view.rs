@@ -8,7 +8,7 @@
 //! In a large group, a replica watches only some of the shards; see `partial`.
 //!
 //! The members come from the *roster*, a list in the store whose entries expire. A member in *quarantine*
-//! keeps failing, and gets no new shards. A *strike* records that a holder of a shard may have died of it;
+//! keeps failing, and gets no new shards. A *strike* records that a shard may have crashed its holder;
 //! see `pauses`.
 
 mod failed_moves;
@@ -71,6 +71,7 @@ pub(super) struct View {
     suspects: Option<KnownSuspects>,
     /// Whether the plan weighs the shards, or counts them.
     is_by_load: bool,
+    /// Whether standbys warm up in advance (the setting `keep_warm`).
     keeps_warm: bool,
     /// When a shard last changed, if one has since the plan was made.
     changed_at: Option<Instant>,
@@ -102,6 +103,7 @@ pub(super) struct Shard {
     owner: Option<ReplicaId>,
     /// Whether the lease is held or reserved.
     is_taken: bool,
+    /// How strongly the planner prefers to leave the shard with its owner.
     stickiness: Stickiness,
     /// The fencing token of the last term that has ended.
     last_ended_fence: Option<Fence>,
@@ -670,9 +672,10 @@ impl View {
         let rounds =
             (known_at - vacant_since.max(reliable_since)).as_millis() / self.step_in_after.as_millis();
         let own_score = score(shard.hash, me.hash);
-        let higher_ranked = self.takers.iter().filter(|(_, other)| score(shard.hash, other.hash) > own_score);
+        let higher_ranked_takers =
+            self.takers.iter().filter(|(_, other)| score(shard.hash, other.hash) > own_score);
         let max_candidates = 1_usize << rounds.min(MAX_STEP_IN_DOUBLINGS);
-        rounds > 0 && higher_ranked.count() < max_candidates
+        rounds > 0 && higher_ranked_takers.count() < max_candidates
     }
 
     /// Returns whether the takers have left this shard vacant, so that a member in quarantine should try it.
@@ -740,7 +743,7 @@ impl View {
         format!("the group is being balanced: {}", causes.join("; "))
     }
 
-    /// Returns whether the plan is up to date.
+    /// Returns whether the targets are up to date. The standbys may still be stale.
     pub(super) const fn is_planned(&self) -> bool {
         self.are_targets_current
     }

@@ -20,8 +20,8 @@ use tokio::{task::JoinSet, time::Instant};
 
 /// How many shards are read at once.
 const MAX_SHARDS_PER_READ: usize = 1_024;
-/// The pause after a read, for each of its shards. All members read after the same changes, so without a
-/// pause they could crowd out the renewals of leases.
+/// The pause after a read is this long times the number of shards read. All members read after the same
+/// changes, so without a pause they could crowd out the renewals of leases.
 const PAUSE_PER_SHARD: Duration = Duration::from_millis(1);
 /// How long after a change the digests should show it.
 const PUBLISHED_WITHIN: Duration = Duration::from_millis(750);
@@ -90,9 +90,9 @@ impl ViewSync {
     }
 
     /// Schedules a read of the digests, which follows each read of the members.
-    pub(super) const fn on_roster(&mut self, has_changed: bool, now: Instant) {
+    pub(super) const fn on_roster(&mut self, members_changed: bool, now: Instant) {
         self.next_digest_read_at = Some(now);
-        self.needs_second_read |= has_changed;
+        self.needs_second_read |= members_changed;
     }
 
     /// Schedules a read of the digests after a shard has changed against the plan. Unwatched shards may have
@@ -143,7 +143,8 @@ impl ViewSync {
         digests.is_some_and(|digests| view.on_digests(digests, now))
     }
 
-    /// Starts a read of the shards that are due. Returns when to call this again, unless a read is in flight.
+    /// Starts a read of the shards that are due. Returns when to call this again, or `None` if a read is in
+    /// flight or none is scheduled.
     pub(super) fn read_shards(
         &mut self,
         view: &mut View,
@@ -170,9 +171,9 @@ impl ViewSync {
     }
 
     /// Records that a read of shards has ended, and sets when the next may begin.
-    pub(super) fn on_read(&mut self, answers: &[(LeaseName, Option<LeaseRecord>)], now: Instant) {
-        let has_failed = answers.iter().all(|(_, record)| record.is_none());
-        let pause = if has_failed { RETRY_DELAY } else { PAUSE_PER_SHARD * answers.len() as u32 };
+    pub(super) fn on_read(&mut self, records: &[(LeaseName, Option<LeaseRecord>)], now: Instant) {
+        let has_failed = records.iter().all(|(_, record)| record.is_none());
+        let pause = if has_failed { RETRY_DELAY } else { PAUSE_PER_SHARD * records.len() as u32 };
         self.shard_read = ShardRead::Idle { not_before: now + pause };
     }
 

@@ -6,6 +6,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 #[cfg(windows)]
 use tokio::signal::windows;
 
+/// Listeners for SIGTERM and SIGINT.
 #[cfg(unix)]
 #[derive(Debug)]
 pub(super) struct Handlers {
@@ -28,7 +29,8 @@ impl Handlers {
     }
 }
 
-/// The logoff event is left out, because a service gets it when any user logs off.
+/// Listeners for console control events. The logoff event is left out, because a service gets it when any
+/// user logs off.
 #[cfg(windows)]
 #[derive(Debug)]
 pub(super) struct Handlers {

@@ -8,7 +8,8 @@ use leasehold_core::{
 use std::time::Duration;
 use tokio::runtime::Handle;
 
-/// Holds at most one deadline.
+/// A timer with at most one deadline. `T` is a point in time on the owner's clock. The alarm cannot read that
+/// clock, so the setters also take the delay until the deadline.
 ///
 /// A default alarm only stores the deadline, and its owner sleeps until [`at`](Self::at), which saves a task.
 /// An alarm made by [`calling`](Self::calling) spawns a timer task.
@@ -38,20 +39,21 @@ impl<T: Copy + Ord> Alarm<T> {
         self.at
     }
 
-    /// Sets the deadline to `at`, which is `wait` from now, unless an earlier deadline is set.
-    pub(crate) fn set_if_earlier(&mut self, at: T, wait: Duration) {
+    /// Sets the deadline to `at`, which is `delay` from now, unless an earlier deadline is set.
+    pub(crate) fn set_if_earlier(&mut self, at: T, delay: Duration) {
         if self.at.is_none_or(|current| at < current) {
-            self.set_on(&Handle::current(), at, wait);
+            self.set_on(&Handle::current(), at, delay);
         }
     }
 
-    /// Replaces the deadline with `at`, which is `wait` from now. The timer runs on `runtime`.
-    pub(crate) fn set_on(&mut self, runtime: &Handle, at: T, wait: Duration) {
-        self.ring_after(runtime, async move { tokio::time::sleep(wait).await });
+    /// Replaces the deadline with `at`, which is `delay` from now. The timer runs on `runtime`.
+    pub(crate) fn set_on(&mut self, runtime: &Handle, at: T, delay: Duration) {
+        self.ring_after(runtime, async move { tokio::time::sleep(delay).await });
         self.at = Some(at);
     }
 
-    /// Clears the deadline, and fires the alarm when `trigger` completes.
+    /// Clears the deadline, and calls the callback when `trigger` completes. If there is no callback,
+    /// `trigger` is dropped without being polled.
     pub(crate) fn ring_after(
         &mut self,
         runtime: &Handle,

@@ -16,6 +16,7 @@ impl EarlyDrop {
     /// Never warns. For a handle that was stopped explicitly, or whose drop stops nothing.
     pub(crate) const ALLOWED: Self = Self(None);
 
+    /// Starts the [`EARLY_DROP_WINDOW`] for a handle that has just been created.
     pub(crate) fn from_now() -> Self {
         Self(Some(Instant::now()))
     }
@@ -23,7 +24,9 @@ impl EarlyDrop {
     /// Logs a warning if the handle was only just created. `kind` names what the drop stops, such as
     /// "election".
     pub(crate) fn warn_if_early(&self, kind: &str, lease: &LeaseName) {
-        if self.0.is_some_and(|since| since.elapsed() < EARLY_DROP_WINDOW) && !std::thread::panicking() {
+        if self.0.is_some_and(|created_at| created_at.elapsed() < EARLY_DROP_WINDOW)
+            && !std::thread::panicking()
+        {
             tracing::warn!(
                 %lease,
                 "the {kind} stops, because its handle was dropped right after its start; if it should go on, \

@@ -21,13 +21,13 @@ pub(crate) struct Sender<T>(Arc<Mutex<State<T>>>);
 #[derive(Debug)]
 struct State<T> {
     messages: VecDeque<T>,
-    receiver: Option<Waker>,
+    waker: Option<Waker>,
     is_closed: bool,
 }
 
 impl<T> Mailbox<T> {
     pub(crate) fn new() -> Self {
-        Self(Arc::new(Mutex::new(State { messages: VecDeque::new(), receiver: None, is_closed: false })))
+        Self(Arc::new(Mutex::new(State { messages: VecDeque::new(), waker: None, is_closed: false })))
     }
 
     pub(crate) fn sender(&self) -> Sender<T> {
@@ -45,7 +45,7 @@ impl<T> Mailbox<T> {
             if let Some(message) = state.messages.pop_front() {
                 return Poll::Ready(message);
             }
-            state.receiver = Some(context.waker().clone());
+            state.waker = Some(context.waker().clone());
             Poll::Pending
         })
     }
@@ -54,7 +54,7 @@ impl<T> Mailbox<T> {
 impl<T> Drop for Mailbox<T> {
     fn drop(&mut self) {
         // Move the messages out, so that they are dropped after the lock is released.
-        let closed = State { messages: VecDeque::new(), receiver: None, is_closed: true };
+        let closed = State { messages: VecDeque::new(), waker: None, is_closed: true };
         let old_state = std::mem::replace(&mut *lock(&self.0), closed);
         drop(old_state);
     }
@@ -70,10 +70,10 @@ impl<T> Sender<T> {
             return;
         }
         state.messages.push_back(message);
-        let receiver = state.receiver.take();
+        let waker = state.waker.take();
         drop(state);
-        if let Some(receiver) = receiver {
-            receiver.wake();
+        if let Some(waker) = waker {
+            waker.wake();
         }
     }
 }
@@ -102,22 +102,22 @@ mod tests {
     fn unread_and_late_messages_are_dropped_at_once_and_outside_of_the_lock() {
         let mailbox = Mailbox::new();
         let sender = mailbox.sender();
-        let (report, reports) = mpsc::channel();
-        sender.send(DropProbe(sender.clone(), report.clone()));
+        let (unlocked_tx, unlocked_rx) = mpsc::channel();
+        sender.send(DropProbe(sender.clone(), unlocked_tx.clone()));
         drop(mailbox);
-        assert_eq!(reports.try_recv(), Ok(true));
-        sender.send(DropProbe(sender.clone(), report));
-        assert_eq!(reports.try_recv(), Ok(true));
+        assert_eq!(unlocked_rx.try_recv(), Ok(true));
+        sender.send(DropProbe(sender.clone(), unlocked_tx));
+        assert_eq!(unlocked_rx.try_recv(), Ok(true));
     }
 
     #[tokio::test]
     async fn messages_of_another_thread_arrive_in_order() {
         let mut mailbox = Mailbox::new();
         let sender = mailbox.sender();
-        let sending = std::thread::spawn(move || (0..10_000).for_each(|number| sender.send(number)));
+        let sender_thread = std::thread::spawn(move || (0..10_000).for_each(|number| sender.send(number)));
         for number in 0..10_000 {
             assert_eq!(mailbox.recv().await, number);
         }
-        sending.join().unwrap();
+        sender_thread.join().unwrap();
     }
 }

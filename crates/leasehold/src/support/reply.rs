@@ -1,9 +1,11 @@
-//! Callbacks by which actors answer each other. An answer arrives as a message, so a handler never waits for
+//! Callbacks through which actors reply to each other, and a drop guard.
+//!
+//! A response arrives as a message, so a handler never waits for
 //! another actor.
 
 use std::{fmt, sync::Arc};
 
-/// Receives the answer to one request, usually by sending it to the requesting actor.
+/// Receives the response to one request, usually by sending it to the requesting actor.
 pub(crate) struct Reply<T>(Box<dyn FnOnce(T) + Send>);
 
 impl<T> Reply<T> {
@@ -11,8 +13,8 @@ impl<T> Reply<T> {
         Self(Box::new(deliver))
     }
 
-    pub(crate) fn send(self, answer: T) {
-        (self.0)(answer);
+    pub(crate) fn send(self, response: T) {
+        (self.0)(response);
     }
 }
 
@@ -30,14 +32,14 @@ impl<T> Callback<T> {
         Self(Arc::new(deliver))
     }
 
-    /// Returns a [`Reply`] that converts its answer with `wrap`, usually an enum variant, and passes it to
+    /// Returns a [`Reply`] that converts its response with `wrap`, usually an enum variant, and passes it to
     /// this callback.
     pub(crate) fn reply<A: 'static>(&self, wrap: fn(A) -> T) -> Reply<A>
     where
         T: 'static,
     {
         let callback = self.clone();
-        Reply::new(move |answer| callback.call(wrap(answer)))
+        Reply::new(move |response| callback.call(wrap(response)))
     }
 
     pub(crate) fn call(&self, value: T) {

@@ -2,9 +2,11 @@
 
 use leasehold_core::AttemptId;
 
-/// Derives a seed from the last eight bytes of an id, because related ids share their first bytes.
+/// Derives a seed from the last eight bytes of `id`. The first bytes are skipped, because related ids share
+/// them.
 pub(crate) fn of(id: AttemptId) -> u64 {
     let bits = u128::from_le_bytes(*id.as_bytes());
+    // In little-endian order, the last eight bytes are the high half.
     (bits >> u64::BITS) as u64
 }
 

@@ -39,12 +39,13 @@ pub(crate) fn outcome_of(event: SupervisionEvent) -> Option<(ActorCell, WorkerOu
     }
 }
 
-/// Returns whether `reason` is one that ractor gives for a killed or cancelled actor.
+/// Returns whether `reason` is one that ractor gives for a killed or cancelled actor. A supervision event
+/// carries the reason only as a string.
 pub(crate) fn is_kill(reason: &str) -> bool {
     matches!(reason, "killed" | "actor_task_cancelled")
 }
 
-/// Waits for the end of an actor. If it did not start, returns why.
+/// Waits for an actor to exit. Returns the error message if it failed to start, and otherwise `None`.
 pub(crate) async fn join_actor(start_task: StartTask) -> Option<Arc<str>> {
     match start_task.await {
         Ok(Ok(actor_task)) => {

@@ -14,9 +14,10 @@ pub(super) struct ChildEnd {
     /// Whether the child was seen with children, whose failure may have stopped it.
     had_children: bool,
     /// Whether the worker had already been asked to stop when the parent received the event.
-    was_stop_requested: bool,
+    stop_requested_at_event: bool,
 }
 
+/// Why the child ended.
 enum Cause {
     Failed(String),
     Killed,
@@ -36,14 +37,18 @@ pub(super) enum ParentEnd {
 impl ChildEnd {
     /// Extracts the end of a child from `event`. Returns `None` for other events, and for a child that
     /// drained or stopped with a reason.
-    pub(super) fn of(event: &SupervisionEvent, had_children: bool, was_stop_requested: bool) -> Option<Self> {
+    pub(super) fn of(
+        event: &SupervisionEvent,
+        had_children: bool,
+        stop_requested_at_event: bool,
+    ) -> Option<Self> {
         let cause = match event {
             SupervisionEvent::ActorFailed(_, error) => Cause::Failed(error.to_string()),
             SupervisionEvent::ActorTerminated(_, _, None) => Cause::Unexplained,
             SupervisionEvent::ActorTerminated(_, _, Some(reason)) if is_kill(reason) => Cause::Killed,
             _ => return None,
         };
-        Some(Self { child: event.actor_cell()?.clone(), cause, had_children, was_stop_requested })
+        Some(Self { child: event.actor_cell()?.clone(), cause, had_children, stop_requested_at_event })
     }
 
     pub(super) const fn is_unexplained(&self) -> bool {
@@ -56,19 +61,20 @@ impl ChildEnd {
         self.is_unexplained() && !self.had_children
     }
 
-    /// Decides the outcome of the parent. `is_stop_requested` is whether the worker had been asked to stop
-    /// when the parent began stopping.
-    pub(super) fn parent_end(self, role: Role, is_stop_requested: bool) -> ParentEnd {
+    /// Decides the outcome of the parent. `stop_requested_at_exit` is whether the worker had been asked to
+    /// stop when the parent began stopping.
+    pub(super) fn parent_end(self, role: Role, stop_requested_at_exit: bool) -> ParentEnd {
         let child = actor_label(&self.child);
         // If the stop was requested after the child's end, it is unclear which of the two stopped the parent.
         // The parent may have recovered from the child's end, and be stopping only because it was asked to.
-        let is_cause_ambiguous = is_stop_requested && !self.was_stop_requested;
+        let is_cause_ambiguous = stop_requested_at_exit && !self.stop_requested_at_event;
         if is_cause_ambiguous && role == Role::Tree {
             return ParentEnd::Unknown;
         }
 
         // A worker that stops with its child, without having been asked to, has not finished its work.
-        let is_unexpected_stop = role != Role::Child && !is_stop_requested && !self.was_stop_requested;
+        let is_unexpected_stop =
+            role != Role::Child && !stop_requested_at_exit && !self.stop_requested_at_event;
         let failure =
             |how| ParentEnd::Failed(format!("it was not asked to stop, but its linked child {child} {how}"));
         match self.cause {

@@ -106,6 +106,7 @@ impl Children {
         self.elected_worker.clone()
     }
 
+    /// Sets the origin of the children's spans. Has no effect once the origin has been set or read.
     pub(crate) fn traced_by(&self, origin: Origin) {
         let _ = self.origin.set(origin);
     }
@@ -114,6 +115,7 @@ impl Children {
         self.origin.get_or_init(Origin::default)
     }
 
+    /// Sets the actor that renews the lease. Only the first call has an effect.
     pub(crate) fn supervised_by(&self, renewer: ActorCell) {
         let _ = self.renewer.set(renewer);
     }
@@ -153,8 +155,8 @@ impl Children {
         }
     }
 
-    /// Runs `call` on the blocking pool, and returns a receiver for its result. Returns `None` once the term
-    /// is over.
+    /// Runs `call` on the blocking pool, and returns a receiver for its result. Returns `None` once blocking
+    /// calls are refused; see [`ChildSet::refuses_blocking_calls`].
     pub(super) fn spawn_blocking<T: Send + 'static>(
         &self,
         call: impl FnOnce() -> T + Send + 'static,
@@ -408,17 +410,17 @@ impl Registry {
     /// the log, because ractor sends no supervision event for it.
     fn on_actor_joined(&self, actor: ActorId, start_error: Option<Arc<str>>) {
         lock(&self.running).actors.remove(&actor);
-        let Some(why) = start_error else { return };
-        let is_handled = self.report_end(actor, WorkerOutcome::NotStarted(why.clone()));
+        let Some(error) = start_error else { return };
+        let is_handled = self.report_end(actor, WorkerOutcome::NotStarted(error.clone()));
         if !is_handled {
-            telemetry::actor_not_started(&why);
+            telemetry::actor_not_started(&error);
         }
     }
 
     /// Reports a failure that ends the term.
-    fn report_failure(&self, why: Arc<str>) {
+    fn report_failure(&self, error: Arc<str>) {
         for callback in lock(&self.on_failure).iter() {
-            callback.call(why.clone());
+            callback.call(error.clone());
         }
     }
 

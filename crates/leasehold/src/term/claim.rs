@@ -24,7 +24,7 @@ pub(crate) struct ClaimState {
     /// The store, or `None` under a session lock. The reference is weak, so that a `Term` that the user keeps
     /// does not keep the connections open.
     pub(crate) store: Option<Weak<dyn Store>>,
-    /// Set if the lease is one of the permits of a semaphore.
+    /// Set if the lease is one of the numbered leases (*places*) of a semaphore.
     pub(crate) place: Option<SemaphorePlace>,
     /// How the previous term ended.
     pub(crate) predecessor: Predecessor,
@@ -40,7 +40,7 @@ pub(crate) struct ClaimState {
     is_passed_on: AtomicBool,
     /// When the renewer last reported that it is alive, in nanoseconds on the node's clock.
     last_check_in: AtomicU64,
-    /// How long the grant or the last successful renewal took.
+    /// How long the last two successful acquire or renew requests took.
     latency: Mutex<Latency>,
     on_outranked: OnceLock<Callback<Stale>>,
 }
@@ -115,9 +115,9 @@ impl ClaimState {
         latency.last.min(latency.previous)
     }
 
-    pub(crate) fn set_latency(&self, took: Duration) {
+    pub(crate) fn set_latency(&self, round_trip: Duration) {
         let mut latency = lock(&self.latency);
-        *latency = Latency { last: took, previous: latency.last };
+        *latency = Latency { last: round_trip, previous: latency.last };
     }
 
     /// Sets the callback for [`Self::report_outranked`]. Only the first call has an effect.

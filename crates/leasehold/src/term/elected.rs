@@ -2,7 +2,8 @@
 //!
 //! A worker may take further leases for single jobs, which are called *holds*. A node that shuts down
 //! normally refuses holds. But an elected worker keeps running until its successor has warmed up (invariant
-//! I31), so its holds use this task-local to stay available for that long.
+//! I31 in `docs/invariants.md`). The node uses this task-local to recognize that worker's holds, and still
+//! allows them during that time.
 
 use ractor::ActorId;
 use std::sync::Arc;
@@ -47,7 +48,7 @@ impl State {
     }
 }
 
-/// How far an elected worker is from its end.
+/// The lifecycle phase of an elected worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WorkerPhase {
     Working,

@@ -1,5 +1,5 @@
-//! The supervision trees below the actors of a term. They end with the term, and are joined before the
-//! release (I6).
+//! The supervision trees below the actors of a term. They end with the term, and are joined before its lease
+//! is released (I6 in `docs/invariants.md`).
 //!
 //! When an actor ends, ractor detaches all its descendants, spares those that are stopping or draining, and
 //! waits for none. To kill and join them, the term must have recorded them earlier. It therefore *walks* a
@@ -148,11 +148,12 @@ impl Forest {
         }
     }
 
-    /// Kills the worker, the other `roots` and their descendants.
-    pub(super) fn kill(&self, mut roots: Vec<ActorCell>, which: Kill) {
+    /// Kills the worker, the other `roots` and the descendants that `scope` selects, and marks the term as
+    /// over.
+    pub(super) fn kill(&self, mut roots: Vec<ActorCell>, scope: Kill) {
         let mut state = lock(&self.state);
         // A later call can widen the kill from `Running` to `All`, but never narrow it.
-        state.kill_scope = state.kill_scope.max(Some(which));
+        state.kill_scope = state.kill_scope.max(Some(scope));
         self.is_over.store(true, Ordering::SeqCst);
         state.walker = None;
         state.budget.set_actor_count(0);
@@ -168,11 +169,11 @@ impl Forest {
 
         // If this cuts a graceful stop short, remember which actors it may have been waiting for, for the
         // log.
-        if which == Kill::All && state.stop.take().is_some() {
+        if scope == Kill::All && state.stop.take().is_some() {
             state.living_leaves = state.trees.values_mut().flat_map(Descendants::living_leaves).collect();
         }
         for tree in state.trees.values_mut() {
-            tree.kill_with_root(which);
+            tree.kill_with_root(scope);
         }
         for root in &roots {
             root.kill();

@@ -16,9 +16,10 @@ use tracing::Span;
 /// An event of a worker actor, sent to the intercepting service.
 #[derive(Debug)]
 pub enum Intercepted {
-    /// The actor has started, and `Inherited`, if there is a note, is in its mailbox.
+    /// The actor has started. If the previous term left a note, [`Notice::Inherited`] has already been sent
+    /// to it.
     Started(ActorCell),
-    /// A `Quiesce` or `Resume`, which the receiver must pass on.
+    /// A `Quiesce` or `Resume`, which the service must forward to the actor.
     Notice(Notice),
 }
 

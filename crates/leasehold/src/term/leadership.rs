@@ -67,7 +67,9 @@ pub(crate) struct Leadership {
     pending_warm_up: Mutex<Option<oneshot::Receiver<WarmUpOutput>>>,
     /// Whether the worker is an actor whose `post_start` has not succeeded yet.
     is_actor_starting: AtomicBool,
+    /// Whether the inherited note is passed on if the worker fails without leaving its own.
     keeps_note_after_failure: AtomicBool,
+    /// Whether some work was cut short, even if the worker itself stopped in time.
     is_interrupted: AtomicBool,
 }
 
@@ -103,7 +105,7 @@ impl Leadership {
         lock(&self.pending_warm_up).is_some()
     }
 
-    /// Waits for a pending warm-up, if any, and stores its result. Dropping the future gives the result up.
+    /// Waits for a pending warm-up, if any, and stores its result. Dropping the future discards the result.
     pub(crate) async fn wait_for_warm_up(&self) {
         let Some(output_rx) = lock(&self.pending_warm_up).take() else { return };
         let output = output_rx.await.ok();
@@ -114,14 +116,14 @@ impl Leadership {
     /// logged.
     pub(super) fn take_warmed<T: 'static>(&self, lease: &LeaseName) -> Option<T> {
         let Some(output) = lock(&self.warm_up_output).take_if(|output| output.value.is::<T>()) else {
-            self.warn_of_other_type(lease, type_name::<T>());
+            self.warn_type_mismatch(lease, type_name::<T>());
             return None;
         };
         Some(*output.value.downcast().ok()?)
     }
 
     /// Logs that the stored result is not of the type named `wanted`. Does nothing if there is no result.
-    fn warn_of_other_type(&self, lease: &LeaseName, wanted: &str) {
+    fn warn_type_mismatch(&self, lease: &LeaseName, wanted: &str) {
         let Some(returned) = lock(&self.warm_up_output).as_ref().map(|output| output.type_name) else {
             return;
         };

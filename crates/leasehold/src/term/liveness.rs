@@ -90,8 +90,8 @@ impl Liveness {
         }
     }
 
-    /// Returns when the worker last yielded its thread or sent a heartbeat, or `now` if it is not being
-    /// polled.
+    /// Returns the later of the start of the current poll and the last heartbeat, or `now` if the worker is
+    /// not being polled.
     pub(crate) fn last_yield(&self, now: Moment) -> Moment {
         self.last_activity(&self.poll_started_at, now)
     }
@@ -101,6 +101,7 @@ impl Liveness {
         self.last_activity(&self.unit_started_at, now)
     }
 
+    /// Returns the later of `busy_since` and the last heartbeat, or `now` if `busy_since` is [`IDLE`].
     fn last_activity(&self, busy_since: &AtomicU64, now: Moment) -> Moment {
         match busy_since.load(Ordering::Relaxed) {
             IDLE => now,

@@ -24,12 +24,13 @@ pub enum Notice {
     },
     /// The note that the previous term left, if there is one. Sent once, before all other notices.
     Inherited {
-        /// The note.
+        /// The bytes that the previous holder stored when it released the lease.
         note: Note,
     },
     /// The last renewal failed. The lease is still held.
     Jeopardy {
-        /// The time until the end of trust. Do not begin work that takes longer.
+        /// How long the lease can still be relied on without a successful renewal. Do not begin work that
+        /// takes longer.
         remaining: Duration,
     },
     #[doc(hidden)]
@@ -37,6 +38,7 @@ pub enum Notice {
     Pulse(Pulse),
 }
 
+/// The payload of the deprecated `Notice::Pulse`. It cannot be constructed.
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct Pulse(pub(crate) std::convert::Infallible);

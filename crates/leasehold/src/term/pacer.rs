@@ -41,10 +41,11 @@ const FEW_OPERATIONS: u32 = 8;
 const MIN_LIMIT: u32 = 2;
 /// A limit is lifted when no slow poll has exhausted it for this long.
 const LIMIT_LIFETIME: Duration = Duration::from_secs(10);
-/// If this many polls happen within [`QUICK_BATCH`], the next batch is not timed, because reading the clock
-/// would slow down very short handlers.
+/// If this many polls happen within [`QUICK_BATCH_TIME`], the next batch is not timed, because reading the
+/// clock would slow down very short handlers.
 const BATCH_SIZE: u8 = 16;
-const QUICK_BATCH: Duration = Duration::from_micros(500);
+/// A batch of polls that takes less than this counts as quick.
+const QUICK_BATCH_TIME: Duration = Duration::from_micros(500);
 
 /// Paces one task. It reads tokio's clock, and so does nothing in simulated time.
 #[derive(Default)]
@@ -61,7 +62,7 @@ struct State {
     polls: u8,
     /// How long the work has run since it was last seen to yield.
     busy_time: Duration,
-    /// Set while the present future has a backlog.
+    /// Set while the current future has a backlog.
     limit: Option<Limit>,
     /// When the last poll that indicated a backlog ended.
     last_long_poll: Option<Instant>,
@@ -90,7 +91,7 @@ pub(crate) fn paced<F: Future + Unpin>(
 }
 
 impl Pacer {
-    /// Polls the task's present future, unless the task has to yield first.
+    /// Polls the task's current future, unless the task has to yield first.
     #[inline]
     pub(super) fn poll<T>(
         &self,
@@ -180,7 +181,7 @@ impl State {
     /// Starts a batch, and returns how many of its polls are not timed: all but the last after a quick batch,
     /// and otherwise none.
     fn start_next_batch(&mut self, now: Instant) -> u8 {
-        let was_quick = self.batch_started_at.is_some_and(|started_at| now - started_at < QUICK_BATCH);
+        let was_quick = self.batch_started_at.is_some_and(|started_at| now - started_at < QUICK_BATCH_TIME);
         self.batch_started_at = Some(now);
         if was_quick {
             // Lift the limit, because the future to which it belongs could complete unnoticed in an untimed

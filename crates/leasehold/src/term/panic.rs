@@ -2,10 +2,11 @@
 
 use std::{any::Any, sync::Arc};
 
-/// Formats a panic as "`whose` panicked: message". The message is known only if the payload is a string.
+/// Formats a panic as "`subject` panicked: message". `subject` names the code that panicked, such as "a task
+/// of the term". The message is known only if the payload is a string.
 #[must_use]
-pub fn panic_text(whose: &str, panic: &(dyn Any + Send)) -> Arc<str> {
-    format!("{whose} panicked: {}", panic_message(panic)).into()
+pub fn panic_text(subject: &str, panic: &(dyn Any + Send)) -> Arc<str> {
+    format!("{subject} panicked: {}", panic_message(panic)).into()
 }
 
 /// Returns the message of a panic, or a placeholder if its payload is not a string.

@@ -44,7 +44,7 @@ struct Request {
 impl Request {
     /// Returns the time that the worker has to stop, or `None` if it is not asked to, and marks the request
     /// as seen. Work that has survived a kill gets no time.
-    fn show_to_worker(&mut self) -> Option<Duration> {
+    fn observe(&mut self) -> Option<Duration> {
         if self.is_killed && self.survives_kill {
             return Some(Duration::ZERO);
         }
@@ -110,7 +110,7 @@ impl Quiesce {
     pub(crate) fn is_asked(&self) -> bool {
         let mut request = lock(&self.request);
         request.confirm_resume();
-        request.show_to_worker().is_some()
+        request.observe().is_some()
     }
 
     /// Returns a future that resolves when the request is next made or withdrawn.
@@ -125,15 +125,15 @@ impl Quiesce {
             let mut notification = pin!(self.next_change());
             // Register before reading the state, so that a request in between is not missed.
             notification.as_mut().enable();
-            if let Some(within) = lock(&self.request).show_to_worker() {
+            if let Some(within) = lock(&self.request).observe() {
                 return within;
             }
             notification.await;
         }
     }
 
-    /// Returns a channel with the instant at which half of the worker's time to stop is over. The value is
-    /// `None` unless the worker, future or actor, is asked to stop.
+    /// Returns a channel with the midpoint of the worker's stop timeout, or `None` while no stop is
+    /// requested. It is set for actors as well as for futures.
     pub(crate) fn halfway(&self) -> &watch::Sender<Option<Instant>> {
         self.halfway.get_or_init(watch::Sender::default)
     }

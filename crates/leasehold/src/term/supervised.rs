@@ -85,7 +85,7 @@ impl<A> Supervised<A> {
     }
 
     /// Returns the outcome of the stopped actor. `cause` is the end of the child that made it stop, if any.
-    fn outcome_after(&self, cause: Option<ChildEnd>, is_asked_to_stop: bool) -> ParentEnd {
+    fn stop_outcome(&self, cause: Option<ChildEnd>, is_asked_to_stop: bool) -> ParentEnd {
         let Some(cause) = cause else { return ParentEnd::Finished };
         // An outcome that the work has reported itself takes precedence over a guess from the child's end.
         if cause.is_unexplained() && self.work.as_ref().is_some_and(|work| work.has_end()) {
@@ -95,8 +95,12 @@ impl<A> Supervised<A> {
     }
 
     /// Polls `hook` through the pacer, and looks for newly linked children after each poll.
-    fn watch_links<F: Future>(&self, mut hook: Pin<&mut F>) -> impl Future<Output = F::Output> + Unpin {
+    fn pace_and_track_children<F: Future>(
+        &self,
+        mut hook: Pin<&mut F>,
+    ) -> impl Future<Output = F::Output> + Unpin {
         poll_fn(move |context| {
+            // The pacer gives an actor priority only for short polls, and not for stopping.
             let is_stopping = || false;
             let poll_result = self.pacer.poll(context, &is_stopping, |context| hook.as_mut().poll(context));
             self.root.on_polled();
@@ -126,9 +130,11 @@ impl<A> Supervised<A> {
     async fn run_hook<F: Future<Output = HookResult>>(&self, hook: impl FnOnce() -> F) -> HookResult {
         let future = pin!(AssertUnwindSafe(async { hook().await }).catch_unwind());
         let hook_guard = self.root.begin_hook();
-        let result =
-            ElectedWorker::scope(self.elected_worker.clone(), self.origin.poll(self.watch_links(future)))
-                .await;
+        let result = ElectedWorker::scope(
+            self.elected_worker.clone(),
+            self.origin.poll(self.pace_and_track_children(future)),
+        )
+        .await;
         hook_guard.finish();
 
         match &result {
@@ -154,7 +160,7 @@ impl<A: Actor> Actor for Supervised<A> {
         let hook_guard = self.root.begin_hook();
         let state = ElectedWorker::scope(
             self.elected_worker.clone(),
-            self.start_origin.poll(self.watch_links(start)),
+            self.start_origin.poll(self.pace_and_track_children(start)),
         )
         .await?;
         hook_guard.finish();
@@ -175,7 +181,7 @@ impl<A: Actor> Actor for Supervised<A> {
         self.root.on_post_stop();
         self.run_hook(move || async move {
             self.actor.post_stop(me.clone(), state).await?;
-            match self.outcome_after(cause, is_asked_to_stop) {
+            match self.stop_outcome(cause, is_asked_to_stop) {
                 ParentEnd::Failed(error) => return Err(error.into()),
                 ParentEnd::Killed => {
                     // Never return, so that the kill takes effect and ractor reports it instead of a normal

@@ -81,11 +81,12 @@ impl WorkState {
         self.has_begun.load(Ordering::Relaxed)
     }
 
-    pub(super) fn set_end(&self, how: WorkEnd) {
-        *lock(&self.end) = Some(how);
+    pub(super) fn set_end(&self, end: WorkEnd) {
+        *lock(&self.end) = Some(end);
     }
 
-    /// Returns the outcome to report for work that returned without an error.
+    /// Returns the recorded [`WorkEnd`], or else the default. Applies only if the work returned without an
+    /// error.
     pub(crate) fn end(&self) -> WorkEnd {
         lock(&self.end).unwrap_or_default()
     }

@@ -1,4 +1,6 @@
 //! A hook that runs after a term has begun, and before the user's code is called.
+//!
+//! This step also waits for an unfinished *warm-up*, the user code that prepares a replica to lead.
 
 use crate::term::{Leadership, Term};
 use leasehold_core::BoxFuture;
@@ -34,7 +36,8 @@ impl BeforeWork {
     }
 }
 
-/// Waits for the warm-up, or for a request to stop. The wait does not count towards `max_silence`.
+/// Waits for the warm-up, or for a request to stop. The wait does not count towards `max_silence`, the limit
+/// after which a worker that makes no progress is considered stuck.
 async fn wait_for_warm_up(term: &Term, leadership: &Leadership) {
     // `halfway` holds a time while the worker is asked to stop, whether it is a future or an actor.
     let mut stop_request = term.work.quiesce.halfway().subscribe();

@@ -6,10 +6,11 @@ use ractor::{ActorCell, SpawnErr};
 use std::sync::Arc;
 use tokio::runtime::Handle;
 
-/// A factory whose workers start, and trust their terms, only while `parent` is trusted.
+/// Wraps a factory so that, once `parent` has lost its lease, no worker starts and [`Term::check`] fails in
+/// those that are running.
 ///
-/// The parent's lease is released only after these workers have ended (I6). The owner of `parent` must stop
-/// them when it ends.
+/// The parent's lease is released only after these workers have ended (I6 in `docs/invariants.md`). The owner
+/// of `parent` must stop them when that term ends.
 pub(crate) struct DependentFactory {
     pub(crate) inner: Arc<dyn WorkerFactory>,
     pub(crate) parent: Term,

@@ -18,8 +18,8 @@ use tokio::runtime::Handle;
 
 /// Starts a worker for each term.
 pub(crate) trait WorkerFactory: Send + Sync + 'static {
-    /// Starts a worker as the renewer's child on `worker_runtime`. Returns before the worker's `pre_start`
-    /// has run, so that a slow start does not delay renewals.
+    /// Starts a worker on `worker_runtime`, usually as the renewer's child; see [`SpawnedWorker::cell`].
+    /// Returns before the worker's `pre_start` has run, so that a slow start does not delay renewals.
     fn spawn_worker(
         &self,
         term: Term,
@@ -67,6 +67,7 @@ pub(crate) struct ActorFactory<W: Worker> {
     local_worker: LocalWorker,
 }
 
+/// The user's closure, which builds the actor and its arguments for a term.
 type MakeWorker<W> = dyn Fn(Term) -> (W, <W as Actor>::Arguments) + Send + Sync;
 
 impl<W: Worker> ActorFactory<W> {

@@ -27,8 +27,8 @@ impl<T> ResultSlot<T> {
         Self { state: Arc::new(Mutex::new(State { may_start: true, result: None })) }
     }
 
-    /// Takes the right to start the work. Returns `true` only for the first caller; if that is not the
-    /// worker, the work never begins.
+    /// Takes the right to start the work. Returns `true` only for the first caller, so calling this before
+    /// the worker does cancels the work.
     pub(crate) fn take_start(&self) -> bool {
         std::mem::take(&mut lock(&self.state).may_start)
     }
@@ -46,7 +46,7 @@ impl<T> Clone for ResultSlot<T> {
 }
 
 /// Turns a closure that can be called once into the work of a [`TaskFactory`](super::TaskFactory) with a
-/// single term.
+/// single term. The closure's result is stored in `slot`.
 pub(crate) fn once<R, F, Fut>(
     work: F,
     slot: &ResultSlot<R::Output>,

@@ -1,9 +1,10 @@
-//! What the work of a lease may return.
+//! Return types for code that runs under a lease.
 
-/// Any error, as the work of a lease may return it.
+/// A type-erased error returned by code that runs under a lease.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// What the work of a lease may return: `()`, or a `Result` with any error, including that of `anyhow`.
+/// The return type of code that runs under a lease: `()`, or a `Result` whose error converts into
+/// [`BoxError`], as `anyhow::Error` does.
 ///
 /// If the compiler cannot infer the type of the error, name it: `Ok::<_, BoxError>(value)`.
 #[diagnostic::on_unimplemented(

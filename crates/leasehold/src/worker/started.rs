@@ -1,4 +1,4 @@
-//! Delivers notices to a worker actor, and makes the actor known once it can take messages.
+//! Delivers notices to a worker actor, and publishes the actor in [`LocalWorker`] once it has started.
 //!
 //! A *notice* is a message from the lease to its worker, such as the request to stop. The user's actor is
 //! created on another task, so notices can arrive before it exists. They are queued, and delivered in order.
@@ -124,7 +124,7 @@ impl Startup {
     /// Passes a notice to the actor, or to the service that intercepts its requests to stop and resume.
     fn deliver(&self, term: &Term, notice: Notice) {
         let Recipient { actor, on_notice } = self.recipient.get().expect("earlier notices wait");
-        let is_inherited = matches!(notice, Notice::Inherited { .. });
+        let is_inherited_note = matches!(notice, Notice::Inherited { .. });
         match notice {
             Notice::Quiesce { .. } => {
                 *lock(&self.stop_request_origin) = Some(term.work.children.origin().or_here());
@@ -141,7 +141,7 @@ impl Startup {
             telemetry::notice_panicked(term.claim.grant.claim());
         }
 
-        if is_inherited {
+        if is_inherited_note {
             self.complete_step(term, actor.clone());
         }
     }

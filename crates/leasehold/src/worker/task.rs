@@ -26,6 +26,7 @@ impl TaskFactory {
         Self { make_work: Arc::new(make_work), before_work: BeforeWork::default() }
     }
 
+    /// Sets the hook that runs in each term before the user's future is created.
     pub(crate) fn preceded_by(self, before_work: BeforeWork) -> Self {
         Self { before_work, ..self }
     }
@@ -65,6 +66,7 @@ impl WorkerFactory for TaskFactory {
 
 /// Returns whether the lease is lost, or the worker is asked to stop.
 fn is_ending(term: &Term) -> bool {
+    // `halfway`, the midpoint of the stop timeout, is set only while a stop is requested.
     term.check().is_err() || term.work.quiesce.halfway().borrow().is_some()
 }
 

@@ -21,7 +21,7 @@ use std::{
 use tokio::{runtime::Handle, task::JoinHandle};
 
 /// The root of a supervision tree, for [`lead_tree`](crate::ElectionBuilder::lead_tree). It can be any actor,
-/// also a `Factory` or the supervisor of another crate.
+/// including ractor's `Factory` or a supervisor from another crate.
 ///
 /// ```
 /// # use leasehold::{BoxError, Node, Tree, ractor::Actor};
@@ -51,12 +51,12 @@ use tokio::{runtime::Handle, task::JoinHandle};
 ///   are not watched.
 /// * The descendants of a hold or a scheduled job have one ttl after its work has succeeded, and those of a
 ///   session lock 10 s. If one is then killed, a warning names it, and a hold's result is `interrupted`. A
-///   slot counts as done before that, so let a job wait for its actors.
+///   scheduled run is recorded as done before that, so a job should wait for its actors.
 ///
 /// # What can outlive the term
 /// The term looks for descendants before it ends them, and once a second; less often if its node has over
-/// 20,000 of them. An actor that it has not seen is left to ractor, and goes on if it stops, drains or
-/// blocks. That can happen in these cases:
+/// 20,000 of them. An actor that it has not seen is left to ractor, and keeps running if it is already
+/// stopping, draining or blocking its thread. That can happen in these cases:
 ///
 /// * It is less than a second old when a supervisor below the root ends without waiting for it, or when you
 ///   `kill` the root yourself.
@@ -85,7 +85,8 @@ impl<A: Actor> Tree<A> {
         Self { root, args, name: None, stop: Box::new(|root| root.stop(None)) }
     }
 
-    /// Registers the root under this name in ractor's registry, for the time of its term. Default: no name.
+    /// Registers the root under this name in ractor's registry, for the duration of its term. Default: no
+    /// name.
     ///
     /// The registry is shared by the whole process, so each shard needs a name of its own. If the name is
     /// taken, the start fails.
@@ -97,8 +98,8 @@ impl<A: Actor> Tree<A> {
     /// Sets how the root is asked to stop, for example by a message or by `drain`. Default:
     /// `root.stop(None)`.
     ///
-    /// `stop` is called at most once, and must not block. A root that has not ended when its time is over is
-    /// killed.
+    /// `stop` is called at most once, and must not block. A root that is still running at the stop deadline
+    /// is killed.
     pub fn stop_with(mut self, stop: impl FnOnce(ActorRef<A::Msg>) + Send + 'static) -> Self {
         self.stop = Box::new(stop);
         self

@@ -19,7 +19,7 @@ use std::{
 };
 
 /// A slow startup step is logged after this time, and again each time its duration has doubled.
-const SLOW_START: Duration = Duration::from_secs(10);
+const SLOW_START_THRESHOLD: Duration = Duration::from_secs(10);
 
 /// Wraps the user's worker actor, and has the same message and state types.
 pub(super) struct WatchedWorker<W> {
@@ -55,10 +55,10 @@ impl<W> WatchedWorker<W> {
     }
 
     /// Runs a startup step in the trace of the takeover. A panic is caught and labelled here, because ractor
-    /// reports panics and errors alike.
+    /// does not distinguish panics from errors.
     async fn run_start_step<T>(
         &self,
-        name: &str,
+        step_name: &str,
         step: impl Future<Output = Result<T, ActorProcessingErr>>,
     ) -> Result<T, ActorProcessingErr> {
         let step = AssertUnwindSafe(Box::pin(step)).catch_unwind();
@@ -67,9 +67,9 @@ impl<W> WatchedWorker<W> {
         let result = tokio::select! {
             biased;
             result = self.term.work.liveness.watch(traced_step) => result,
-            never = self.warn_while_slow(name) => match never {},
+            never = self.warn_while_slow(step_name) => match never {},
         };
-        result.unwrap_or_else(|panic| Err((*panic_text(name, &*panic)).into()))
+        result.unwrap_or_else(|panic| Err((*panic_text(step_name, &*panic)).into()))
     }
 
     /// Logs at growing intervals that `step` is still running. Never returns, and is dropped when the step
@@ -77,7 +77,7 @@ impl<W> WatchedWorker<W> {
     async fn warn_while_slow(&self, step: &str) -> Infallible {
         let mut elapsed = Duration::ZERO;
         loop {
-            let pause = elapsed.max(SLOW_START);
+            let pause = elapsed.max(SLOW_START_THRESHOLD);
             tokio::time::sleep(pause).await;
             elapsed += pause;
             telemetry::start_is_slow(self.term.claim.grant.claim(), step, elapsed);

@@ -1,8 +1,8 @@
 //! The encoding of strikes and pauses in the roster `suspects~HASH`. This is a stored format, and never
 //! changes.
 //!
-//! A *roster* is a list in the store whose entries expire. A *strike* records that the holder of a shard may
-//! have died of it, and a *pause* keeps the shard vacant after repeated strikes.
+//! A *roster* is a list in the store whose entries expire. A *strike* records that a shard may have crashed
+//! its holder, and a *pause* keeps the shard vacant after repeated strikes.
 //!
 //! An entry has a random id. Its `replica` is `1.SHARD.FENCE.MEMBER`: the hash of the shard's lease in 16
 //! hexadecimal digits, the fencing token of a term, and the id of its holder's entry in `GROUP/members`.
@@ -106,7 +106,8 @@ pub struct Pause {
 }
 
 impl Pause {
-    /// Ends the pause. The shard keeps its strikes.
+    /// Ends the pause early. The shard keeps its strikes. `group` must be the group that was passed to
+    /// [`Suspects::read`].
     ///
     /// # Errors
     /// If the store fails.
@@ -132,7 +133,8 @@ impl Suspects {
         suspects
     }
 
-    /// Returns the pause that keeps this shard vacant, if there is one.
+    /// Returns the pause that keeps a shard vacant, if there is one. `record` is the current state of the
+    /// shard's lease.
     #[must_use]
     pub fn pause_of(&self, record: &LeaseRecord) -> Option<Pause> {
         if record.state != LeaseState::Vacant || !is_lost(&record.predecessor) {
@@ -188,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_stored_form_never_changes_and_other_forms_are_skipped() {
+    fn encoding_is_stable_and_unknown_formats_are_ignored() {
         const TEXT: &str = "1.00000000000000ff.17.abababababababababababababababab";
         let name = roster(&LeaseName::new("g").unwrap());
         assert_eq!(name.as_str(), "suspects~cd0aa9856147b6c5");

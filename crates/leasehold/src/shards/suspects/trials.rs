@@ -70,7 +70,7 @@ impl Trial {
 /// The trials of all shards that this replica holds.
 pub(super) struct Trials {
     member: AttemptId,
-    /// How long the lease of a dead holder lasts. A pause comes on top of that.
+    /// How long the lease of a dead holder lasts. This is added to the ttl of a pause entry.
     ttl: Duration,
     pub(super) shard_count: usize,
     /// The running terms, by the hash of their shard.
@@ -134,10 +134,12 @@ impl Trials {
 
     /// Returns the strikes that dead holders have left before this trial, with the highest count first.
     fn earlier_strikes(&self, trial: &Trial, entries: &[Entry]) -> Vec<Entry> {
-        let has_died =
+        let is_from_dead_holder =
             |entry: &Entry| entry.member != self.member && Some(entry.fence) != trial.released_fence;
         let mut strikes = entries.to_vec();
-        strikes.retain(|entry| entry.strikes().is_some() && entry.fence < trial.fence && has_died(entry));
+        strikes.retain(|entry| {
+            entry.strikes().is_some() && entry.fence < trial.fence && is_from_dead_holder(entry)
+        });
         strikes.sort_by_key(|entry| Reverse(entry.strikes()));
         strikes.truncate(KEPT_STRIKES);
         strikes
@@ -157,8 +159,9 @@ mod tests {
     }
 
     impl Roster {
-        /// Lets a new process take the first `shards` shards.
-        fn take(&mut self, shards: u64, after: fn(Ended) -> Predecessor) -> Trials {
+        /// Starts a process that holds the first `shards` shards. `after` sets how their previous terms
+        /// ended.
+        fn start_holder(&mut self, shards: u64, after: fn(Ended) -> Predecessor) -> Trials {
             self.terms += 1;
             let predecessor = after(Ended {
                 fence: Fence::new(self.terms).unwrap(),
@@ -192,12 +195,12 @@ mod tests {
     }
 
     #[test]
-    fn pauses_double_from_the_second_strike_until_a_worker_gets_old() {
+    fn pauses_double_from_second_strike_and_clear_after_stable_run() {
         let mut roster = Roster::default();
-        roster.take(1, Predecessor::HandedOff);
+        roster.start_holder(1, Predecessor::HandedOff);
         assert_eq!(roster.entries, []);
         for max_seconds in [0, 30, 60, 120, 240, 480, 960, 960] {
-            roster.take(1, Predecessor::Expired);
+            roster.start_holder(1, Predecessor::Expired);
             assert!(
                 (max_seconds / 2..=max_seconds).contains(&roster.longest_pause()),
                 "{:?}",
@@ -205,16 +208,16 @@ mod tests {
             );
             assert!(roster.entries.len() <= 4);
         }
-        let last = roster.take(1, Predecessor::Crashed);
+        let last = roster.start_holder(1, Predecessor::Crashed);
         roster.exchange(&last, PROVEN_AFTER);
         assert_eq!(roster.entries, []);
     }
 
     #[test]
-    fn a_holder_that_was_only_cut_off_takes_its_strike_back() {
+    fn surviving_holder_withdraws_its_strike() {
         let mut roster = Roster::default();
-        let mut first = roster.take(1, Predecessor::Expired);
-        let second = roster.take(1, Predecessor::Expired);
+        let mut first = roster.start_holder(1, Predecessor::Expired);
+        let second = roster.start_holder(1, Predecessor::Expired);
         assert!(roster.longest_pause() > 0);
         first.running.clear();
         roster.exchange(&first, Duration::ZERO);
@@ -225,10 +228,10 @@ mod tests {
     #[test]
     fn a_handoff_neither_adds_a_strike_nor_clears_one() {
         let mut roster = Roster::default();
-        roster.take(1, Predecessor::Expired);
-        roster.take(1, Predecessor::Expired);
+        roster.start_holder(1, Predecessor::Expired);
+        roster.start_holder(1, Predecessor::Expired);
         for _ in 0..3 {
-            roster.take(1, Predecessor::HandedOff);
+            roster.start_holder(1, Predecessor::HandedOff);
             assert_eq!(roster.entries.iter().filter_map(Entry::strikes).max(), Some(2));
         }
     }
@@ -237,7 +240,7 @@ mod tests {
     fn strikes_that_most_shards_share_keep_the_pauses_short() {
         let mut roster = Roster::default();
         for _ in 0..10 {
-            roster.take(3, Predecessor::Expired);
+            roster.start_holder(3, Predecessor::Expired);
         }
         assert!((15..=60).contains(&roster.longest_pause()));
     }

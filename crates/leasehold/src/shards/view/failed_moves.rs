@@ -44,8 +44,9 @@ fn substitute(shards: &mut [&mut Shard], me: &ReplicaId, can_replace: impl Fn(us
     staying.sort_by_key(|&index| shards[index].move_penalty());
 
     for planned in leaving {
-        let move_penalty = shards[planned].move_penalty();
-        let mut candidates = staying.iter().take_while(|&&index| shards[index].move_penalty() < move_penalty);
+        let planned_penalty = shards[planned].move_penalty();
+        let mut candidates =
+            staying.iter().take_while(|&&index| shards[index].move_penalty() < planned_penalty);
         if let Some(position) = candidates.position(|&index| can_replace(index, planned)) {
             // Swap the targets, so that the planned shard stays and its replacement moves.
             let replacement = staying.remove(position);
@@ -61,11 +62,11 @@ impl View {
     pub(in crate::shards) fn on_move_failed(
         &mut self,
         name: &LeaseName,
-        took: Duration,
+        attempt_duration: Duration,
         retry_budget: Duration,
     ) {
         let Some(shard) = self.shards.get_mut(name) else { return };
-        shard.tried_for += took;
+        shard.tried_for += attempt_duration;
         if shard.tried_for >= retry_budget {
             shard.tried_for = Duration::ZERO;
             shard.failed_moves += 1;
@@ -83,8 +84,8 @@ impl View {
         self.successors(name).into_iter().cycle().nth(shard.failed_moves as usize)
     }
 
-    /// Returns whether the receiver's own plan may not give it this shard. In all other cases, the members
-    /// compute the same plan.
+    /// Returns whether the receiver must be invited to campaign, because its own plan may assign the shard
+    /// elsewhere. Plans can differ when balancing by load, or after a move has failed or been substituted.
     pub(in crate::shards) fn needs_invitation(&self, name: &LeaseName) -> bool {
         self.is_by_load
             || self.shards.get(name).is_some_and(|shard| shard.is_substitute || shard.failed_moves > 0)

@@ -3,8 +3,8 @@
 //! The *plan* gives each shard a *target*, the member that should lead it. Planning needs the owner of every
 //! shard, but notifying each replica of each move is too costly in a large group. So the view is *partial*:
 //!
-//! * A replica watches the shards that it leads, should lead or stands by for, and one of each other member,
-//!   which shows a crash.
+//! * A replica watches the shards that it leads, should lead or stands by for, and one shard of every
+//!   other member, in order to notice when that member crashes.
 //! * Each member publishes a *digest*, a checksum of the shards that it holds. A digest that matches the plan
 //!   proves that the member's moves are done. Only one that matches neither the view nor the plan makes this
 //!   replica read that member's shards.
@@ -30,8 +30,8 @@ use tokio::time::Instant;
 /// With at most this many members, a replica watches all shards, because it leads or stands by for half of
 /// them anyway.
 const FEW_MEMBERS: usize = 4;
-/// How soon a shard that is not watched is read again after it has lost its holder. The pause doubles.
-const FIRST_POLL: Duration = Duration::from_millis(20);
+/// How soon a shard that is not watched is read again after it has lost its holder. The interval doubles.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The assignment of shards from which digests are computed.
 #[derive(Clone, Copy)]
@@ -56,6 +56,7 @@ impl Shard {
     fn planned_stickiness(&self, members: &BTreeMap<ReplicaId, Share>) -> Stickiness {
         match self.holder() {
             Some(holder) if self.target.as_ref() == Some(holder) => self.stickiness,
+            // A living holder will release the shard, whereas the term of a dead one is lost.
             Some(holder) if members.contains_key(holder) => Stickiness::Released,
             Some(_) => Stickiness::Full,
             None => self.stickiness,
@@ -70,9 +71,12 @@ impl Shard {
         }
         // Only vacant shards are polled. Pausing for as long as the vacancy has lasted doubles the interval.
         let vacant_for = self.known_at - self.vacant_since?;
-        let pause =
-            if self.was_led { vacant_for.max(FIRST_POLL).min(step_in_after / 2) } else { step_in_after };
-        Some(self.known_at + pause)
+        let interval = if self.was_led {
+            vacant_for.max(MIN_POLL_INTERVAL).min(step_in_after / 2)
+        } else {
+            step_in_after
+        };
+        Some(self.known_at + interval)
     }
 }
 

@@ -16,14 +16,14 @@ use leasehold_core::LeaseName;
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 use tokio::time::Instant;
 
-/// The last successful read of the roster of suspects.
+/// A snapshot of the stored strikes and pauses, with the times of the latest reads.
 pub(super) struct KnownSuspects {
     suspects: Arc<Suspects>,
     /// When the last successful read began.
     read_at: Instant,
     /// When the last read began, even if it has failed. Campaigns wait only for an attempt, so that failing
     /// reads cannot keep a shard vacant.
-    tried_at: Instant,
+    attempted_at: Instant,
 }
 
 impl KnownSuspects {
@@ -38,7 +38,8 @@ impl KnownSuspects {
 
     /// Returns the stored pause of a shard. While reads fail, the pause is assumed to end after its length.
     fn pause(&self, shard: &Shard, now: Instant) -> Option<Entry> {
-        let may_still_apply = |length| self.tried_at == self.read_at || now < self.read_at + length;
+        // The two times are equal if the latest read succeeded.
+        let may_still_apply = |length| self.attempted_at == self.read_at || now < self.read_at + length;
         self.latest_entries(shard).find(|entry| entry.pause().is_some_and(may_still_apply))
     }
 
@@ -46,7 +47,7 @@ impl KnownSuspects {
     fn read_due(&self, shard: &Shard) -> Option<Instant> {
         // A new holder needs time to store its entries.
         let at = if shard.is_taken { shard.changed_at + STORED_WITHIN } else { shard.changed_at };
-        let needs_read = self.tried_at < at && (shard.follows_loss || self.has_entries(shard));
+        let needs_read = self.attempted_at < at && (shard.follows_loss || self.has_entries(shard));
         if needs_read { Some(at) } else { None }
     }
 
@@ -60,7 +61,7 @@ impl KnownSuspects {
     }
 }
 
-/// The numbers of shards that a member would lose in a crash.
+/// The numbers of shards that a member would lose in a crash. Ordered by `suspects` first.
 #[derive(Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct HeldCounts {
     /// The shards that one more crash would pause.
@@ -73,9 +74,9 @@ impl View {
     /// pauses in this view.
     pub(in crate::shards) fn on_suspects(&mut self, read: Option<Arc<Suspects>>, started_at: Instant) {
         if let Some(suspects) = read {
-            self.suspects = Some(KnownSuspects { suspects, read_at: started_at, tried_at: started_at });
+            self.suspects = Some(KnownSuspects { suspects, read_at: started_at, attempted_at: started_at });
         } else if let Some(snapshot) = &mut self.suspects {
-            snapshot.tried_at = started_at;
+            snapshot.attempted_at = started_at;
         }
     }
 

@@ -3,7 +3,7 @@
 //!
 //! The *standby* of a shard is the member that takes it over after a crash, and normally keeps a copy. But a
 //! warm-up may itself crash the process. So warm-ups are suspended for a shard whose standbys keep dying, or
-//! which has a *strike*: a stored record that its holder may have died of it.
+//! which has a *strike*: a stored record that the shard may have crashed its holder.
 
 use super::{Shard, View};
 use crate::{election::StandbyMode, presence::Share};
@@ -17,13 +17,13 @@ const COPIES_PER_SHARD: usize = 2;
 const EARLY_LOSS_WITHIN: Duration = Duration::from_mins(2);
 /// After this many early losses of standbys in a row, the shard is the likely cause.
 const MAX_EARLY_LOSSES: u32 = 2;
-/// How long the standbys stay cold for a shard that seems to kill them.
-const COLD_FOR: Duration = Duration::from_mins(16);
+/// How long warm-ups are suspended for a shard that seems to crash its standbys.
+const WARM_UP_SUSPENSION: Duration = Duration::from_mins(16);
 
 /// The standbys that a shard has lost. They had no term, and so have left no strike in the store.
 #[derive(Default)]
 pub(super) struct StandbyLosses {
-    /// The present standby, and since when this replica knows of it.
+    /// The current standby, and when this replica first saw it in that role.
     standby: Option<(ReplicaId, Instant)>,
     /// How many standbys in a row were lost within [`EARLY_LOSS_WITHIN`].
     early_losses: u32,
@@ -68,7 +68,7 @@ impl View {
 
         let losses = &shard.standby_losses;
         let kills_standbys = losses.early_losses >= MAX_EARLY_LOSSES
-            && losses.last_loss_at.is_some_and(|at| now < at + COLD_FOR);
+            && losses.last_loss_at.is_some_and(|at| now < at + WARM_UP_SUSPENSION);
         let may_have_strike = self.suspects.as_ref().is_some_and(|snapshot| snapshot.may_have_strike(shard));
         // This process cannot know which shards its crashed predecessors were loading, so it loads none.
         let is_crash_looping = self.suspects.is_some() && crashes >= MAX_EARLY_LOSSES as usize;
@@ -79,7 +79,8 @@ impl View {
         }
     }
 
-    /// Returns whether a copy of this shard comes on top of this replica's share.
+    /// Returns whether a copy of this shard is extra, that is, the plan does not assign the shard to this
+    /// replica.
     pub(in crate::shards) fn is_extra_copy(&self, shard: &Shard) -> bool {
         shard.target.as_ref() != Some(&self.me)
     }

@@ -1,15 +1,18 @@
 //! A supervisor for actors that a worker starts in its term.
 //!
-//! Such actors are normally linked to the actor that renews the lease. This supervisor takes the others:
-//! those of `Term::spawn_child`, whose end is reported to a callback, and those of work that runs in its
-//! caller's task, where there is no renewing actor. It is started on first use.
+//! Such actors are normally linked to the actor that renews the lease. This supervisor, which is started on
+//! first use, is the parent in two cases:
+//!
+//! * The actor was started by `Term::spawn_child`, so its failure must not end the term.
+//! * The work runs in its caller's task, so there is no renewing actor.
 
 use super::Registry;
 use crate::support::supervision::outcome_of;
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::sync::Weak;
 
-/// Reports the end of a child to the worker.
+/// Passes the outcome of each child to its `on_end` callback, if it has one. Unlike ractor's default
+/// supervisor, it keeps running when a child exits.
 pub(super) struct Supervisor {
     pub(super) registry: Weak<Registry>,
 }

@@ -9,8 +9,8 @@ use std::{
     time::Duration,
 };
 
-/// What each actor adds to the interval. The walks then take about 1% of a core for each of the two
-/// [`Counts`].
+/// How much each actor lengthens the interval between walks. The walks then take about 1% of a core for each
+/// of the two [`Counts`].
 const INTERVAL_PER_ACTOR: Duration = Duration::from_micros(50);
 
 /// Counts the actors that a node walks. Clones share the count.
@@ -41,7 +41,7 @@ impl BudgetShare {
     }
 
     /// Returns the node's counter to which this term currently contributes.
-    fn node_total(&self) -> &AtomicUsize {
+    fn shared_counter(&self) -> &AtomicUsize {
         if self.is_stopping { &self.budget.counts.stopping } else { &self.budget.counts.running }
     }
 
@@ -55,14 +55,14 @@ impl BudgetShare {
 
     /// Replaces this term's contribution to the node's counter.
     pub(super) fn set_actor_count(&mut self, actors: usize) {
-        self.node_total().fetch_add(actors, Relaxed);
-        self.node_total().fetch_sub(self.actors, Relaxed);
+        self.shared_counter().fetch_add(actors, Relaxed);
+        self.shared_counter().fetch_sub(self.actors, Relaxed);
         self.actors = actors;
     }
 
     /// Returns the shortest interval between two walks that the budget allows this term.
     pub(super) fn interval(&self) -> Duration {
-        INTERVAL_PER_ACTOR * u32::try_from(self.node_total().load(Relaxed)).unwrap_or(u32::MAX)
+        INTERVAL_PER_ACTOR * u32::try_from(self.shared_counter().load(Relaxed)).unwrap_or(u32::MAX)
     }
 }
 

@@ -44,6 +44,7 @@ impl Descendant {
         Self { actor, parent, is_killed: false, stopping_since: None }
     }
 
+    /// Sets `stopping_since` when the actor is first seen stopping or draining.
     fn record_status(&mut self) {
         if is_stopping(&self.actor) {
             self.stopping_since.get_or_insert_with(Instant::now);
@@ -154,8 +155,8 @@ impl Descendants {
         self.supervisors.remove(&child.get_id())
     }
 
-    fn record_below(&mut self, top: &ActorCell) {
-        for descendant in walk(top) {
+    fn record_below(&mut self, ancestor: &ActorCell) {
+        for descendant in walk(ancestor) {
             self.insert(descendant);
         }
     }
@@ -207,12 +208,13 @@ impl Descendants {
     }
 
     /// Kills one descendant, and those that are still linked below it.
-    pub(super) fn kill_subtree(&mut self, top: &ActorCell) {
-        if self.by_id.contains_key(&top.get_id()) {
-            self.kill_each([top.clone()].into(), Kill::All);
+    pub(super) fn kill_subtree(&mut self, ancestor: &ActorCell) {
+        if self.by_id.contains_key(&ancestor.get_id()) {
+            self.kill_each([ancestor.clone()].into(), Kill::All);
         }
     }
 
+    /// Kills the recorded descendants that `kill_scope` selects. Call [`Self::unlink_all`] first.
     fn kill_unlinked(&mut self) {
         self.kill_each(self.actors().into(), self.kill_scope.unwrap_or(Kill::All));
     }
@@ -249,10 +251,10 @@ impl Descendants {
         }
     }
 
-    /// Records and unlinks the descendants of `top`, and returns them.
-    fn unlink_below(&mut self, top: &ActorCell) -> Vec<ActorCell> {
+    /// Records and unlinks the descendants of `ancestor`, and returns them.
+    fn unlink_below(&mut self, ancestor: &ActorCell) -> Vec<ActorCell> {
         let mut unlinked_actors = Vec::new();
-        for descendant in walk(top) {
+        for descendant in walk(ancestor) {
             descendant.actor.unlink(descendant.parent.clone());
             unlinked_actors.push(descendant.actor.clone());
             self.insert(descendant);
@@ -285,16 +287,16 @@ fn is_stopping(actor: &ActorCell) -> bool {
     matches!(actor.get_status(), ActorStatus::Draining | ActorStatus::Stopping)
 }
 
-/// Returns the linked descendants of `top`, breadth first.
-fn walk(top: &ActorCell) -> Vec<Descendant> {
+/// Returns the linked descendants of `ancestor`, breadth first.
+fn walk(ancestor: &ActorCell) -> Vec<Descendant> {
     let mut descendants = Vec::new();
     // ractor allows cycles of links, so visit each actor only once.
     let mut visited_ids = HashSet::new();
-    let mut parent = top.clone();
+    let mut parent = ancestor.clone();
     // `descendants` is also the queue of the search, and `index` is the next entry to expand.
     for index in 0.. {
         for actor in parent.get_children() {
-            if actor != *top && visited_ids.insert(actor.get_id()) {
+            if actor != *ancestor && visited_ids.insert(actor.get_id()) {
                 descendants.push(Descendant::new(actor, parent.clone()));
             }
         }

@@ -111,13 +111,14 @@ impl Root {
         self.forest.ensure_walker(&mut state);
     }
 
+    /// Records a new child and its descendants, if the actor's tree is already tracked.
     pub(crate) fn on_child_started(&self, child: &ActorCell) {
         if self.has_tree() {
             lock(&self.forest.state).tree_of(self.actor()).record_child(child);
         }
     }
 
-    /// Returns whether the child was seen with children of its own.
+    /// Handles the exit of a child, and returns whether it had been seen with children of its own.
     pub(crate) fn on_child_ended(&self, child: &ActorCell) -> bool {
         self.has_tree() && lock(&self.forest.state).tree_of(self.actor()).forget_supervisor(child)
     }
@@ -131,7 +132,8 @@ impl Root {
         lock(&self.forest.state).is_stopping
     }
 
-    /// Records the tree as the actor begins to stop, and kills the descendants whose time to stop is over.
+    /// Records the tree as the actor begins to stop, and kills the descendants whose stop deadline has
+    /// passed.
     pub(crate) fn on_post_stop(&self) {
         if self.is_worker() {
             // `set_stopping` walks all known trees, so this only has to look for a first child.

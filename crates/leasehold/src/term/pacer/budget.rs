@@ -79,10 +79,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_limit_charges_what_was_used_or_else_ends_the_poll() {
+    async fn limit_charges_used_units_and_exhausts_budget_when_reached() {
         yield_now().await;
         assert_eq!(limit(8, || spend(3)), 3);
         assert_eq!(remaining(), FULL - 3);
+        // The tighter outer limit applies. It withholds a multiple of 8, so the remainder is available too.
         assert_eq!(limit(8, || limit(20, || spend(FULL))), 8 + (FULL - 3) % 8);
         assert_eq!(remaining(), 0);
     }

@@ -1,8 +1,8 @@
 //! Pauses all paced tasks of a thread after long polls, so that renewals get time to run.
 //!
 //! Many shards can start on a backlog at once, and their first polls are not limited yet. Without pauses,
-//! these polls could add up to a ttl. Yielding is not enough, because each step of a renewal would queue
-//! behind them again.
+//! these polls could delay a renewal for so long that its lease expires. Yielding is not enough, because each
+//! step of a renewal would queue behind them again.
 //!
 //! Tasks resume in stages. *Urgent* tasks, which are stopping or have short polls, go first. The others
 //! follow after [`HEAD_START`], plus a *penalty* that is larger the more recently they had a long poll.
@@ -25,21 +25,21 @@ const PENALTY_HALVED_AFTER: Duration = Duration::from_secs(4);
 
 thread_local! {
     /// The total duration of the long polls since the last pause.
-    static BUSY: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    static BUSY_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     /// When urgent tasks may run again.
     static PAUSED_UNTIL: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
 /// Records a long poll, and starts a pause if the total has reached [`PAUSE_AFTER`].
-pub(super) fn on_long_poll(now: Instant, took: Duration) {
-    let busy = BUSY.take() + took;
+pub(super) fn on_long_poll(now: Instant, poll_time: Duration) {
+    let busy = BUSY_TIME.take() + poll_time;
     if busy >= PAUSE_AFTER {
         // The pause grows with the polls: a renewal can afford to wait for only a few very long ones, so its
         // round trips must fit into one pause.
         let pause = MIN_PAUSE + (busy - PAUSE_AFTER) / EXCESS_DIVISOR;
         PAUSED_UNTIL.set(Some(now + pause.min(MAX_PAUSE)));
     } else {
-        BUSY.set(busy);
+        BUSY_TIME.set(busy);
     }
 }
 
@@ -49,20 +49,20 @@ pub(super) fn resume_at(
     last_long_poll: Option<Instant>,
     is_urgent: impl FnOnce() -> bool,
 ) -> Option<Instant> {
-    let until = PAUSED_UNTIL.get()?;
-    let is_over_for_all = now >= until + HEAD_START + MAX_PENALTY;
+    let paused_until = PAUSED_UNTIL.get()?;
+    let is_over_for_all = now >= paused_until + HEAD_START + MAX_PENALTY;
     // A pause that ends too far ahead was set under the clock of a runtime that this thread served before.
-    let is_from_other_clock = now + MAX_PAUSE < until;
+    let is_from_other_clock = now + MAX_PAUSE < paused_until;
     if is_over_for_all || is_from_other_clock {
         PAUSED_UNTIL.set(None);
         return None;
     }
 
-    let mut end = until;
+    let mut end = paused_until;
     if !is_urgent() {
         end += HEAD_START;
         if let Some(polled_at) = last_long_poll {
-            end += penalty(until - polled_at);
+            end += penalty(paused_until - polled_at);
         }
     }
     if now < end { Some(end) } else { None }
