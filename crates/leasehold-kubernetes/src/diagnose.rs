@@ -15,7 +15,7 @@ use std::{cmp::Reverse, sync::Arc};
 use tokio::time::timeout;
 
 /// The verbs that the store needs.
-const VERBS: [&str; 6] = ["get", "list", "watch", "create", "update", "delete"];
+const REQUIRED_VERBS: [&str; 6] = ["get", "list", "watch", "create", "update", "delete"];
 /// The oldest release that was tested.
 const MIN_VERSION: (u32, u32) = (1, 20);
 
@@ -62,6 +62,7 @@ pub(crate) async fn check_namespace(link: &Arc<Link>) -> Result<(), DriverError>
         // A missing namespace gives 404. These statuses (bad request, forbidden, conflict, invalid) refuse
         // only the object or the user.
         Err(Error::Api(status)) if matches!(status.code, 400 | 403 | 409 | 422) => Ok(()),
+        // A dry run stores nothing, so its outcome is never unknown.
         Err(error) => Err(failure(&error).with_unknown(false)),
     }
 }
@@ -75,6 +76,7 @@ pub(crate) fn warn_of_missing_rights(link: Arc<Link>, address: String) {
     });
 }
 
+/// Returns a finding that lists the RBAC verbs that the user lacks, or `None` if all are granted.
 async fn missing_rights(link: &Arc<Link>) -> Result<Option<Finding>, DriverError> {
     let missing = missing_verbs(link).await?;
     if missing.is_empty() {
@@ -84,7 +86,7 @@ async fn missing_rights(link: &Arc<Link>) -> Result<Option<Finding>, DriverError
         "This user may not {} leases in namespace {}, so some requests are refused. Give the user a Role with the verbs {}.",
         missing.join(", "),
         link.client_config().default_namespace,
-        VERBS.join(", "),
+        REQUIRED_VERBS.join(", "),
     );
     Ok(Some(Finding { severity: Severity::Danger, code: "missing-rights", text }))
 }
@@ -94,7 +96,7 @@ async fn missing_verbs(link: &Arc<Link>) -> Result<Vec<&'static str>, DriverErro
     let reviews: Api<SelfSubjectAccessReview> =
         Api::all(link.client().await.map_err(|error| failure(&error))?);
     let namespace = &link.client_config().default_namespace;
-    let checks = VERBS.map(async |verb| {
+    let checks = REQUIRED_VERBS.map(async |verb| {
         let attributes = ResourceAttributes {
             group: Some("coordination.k8s.io".into()),
             resource: Some("leases".into()),
@@ -113,7 +115,8 @@ async fn missing_verbs(link: &Arc<Link>) -> Result<Vec<&'static str>, DriverErro
     Ok(try_join_all(checks).await?.into_iter().flatten().collect())
 }
 
-/// Whether a version is below [`MIN_VERSION`]. Some clusters report a minor version such as `27+`.
+/// Whether a version is below [`MIN_VERSION`]. Some clusters report a minor version such as `27+`. A version
+/// that cannot be parsed is assumed to be recent.
 fn is_old(major: &str, minor: &str) -> bool {
     let parse_number = |text: &str| text.trim_end_matches(|c: char| !c.is_ascii_digit()).parse::<u32>().ok();
     match (parse_number(major), parse_number(minor)) {
@@ -127,7 +130,7 @@ mod tests {
     use super::is_old;
 
     #[test]
-    fn a_server_tells_its_version() {
+    fn detects_versions_below_the_minimum() {
         assert!(is_old("1", "19") && is_old("1", "19+"));
         assert!(!is_old("1", "20") && !is_old("1", "33+") && !is_old("2", "0") && !is_old("", ""));
     }

@@ -1,7 +1,7 @@
 //! Implements [`Documents`] on Kubernetes, with one `Lease` object for each entry.
 //!
 //! A change is one request that replaces the object. The server refuses it if the object has changed since it
-//! was read. All objects are `Lease`s, so one permission is enough.
+//! was read. All objects are `Lease`s, so one RBAC rule covers them all.
 
 use crate::{
     changes::KubernetesChanges,
@@ -35,7 +35,7 @@ use std::{
 /// other programs.
 const MAX_NOTE_BYTES: usize = 184 * 1024;
 
-/// The shortest ttl. A busy API server needs some hundred milliseconds for a renewal, and other clients
+/// The shortest ttl. A busy API server needs a few hundred milliseconds for a renewal, and other clients
 /// support only whole seconds.
 const MIN_TTL: Duration = Duration::from_secs(1);
 
@@ -193,9 +193,9 @@ impl Documents for KubernetesDocuments {
         // A revision is the JSON of the object as it was read.
         let metadata = serde_json::from_str::<Lease>(&document.revision).unwrap_or_default().metadata;
         let preconditions = Preconditions { resource_version: metadata.resource_version, uid: metadata.uid };
-        let delete = DeleteParams::default().preconditions(preconditions);
+        let params = DeleteParams::default().preconditions(preconditions);
         let name = names::name(key);
-        match self.link.change(|leases| async move { leases.delete(&name, &delete).await }).await {
+        match self.link.change(|leases| async move { leases.delete(&name, &params).await }).await {
             Ok(_) => Ok(true),
             Err(Error::Api(status)) if matches!(status.code, NOT_FOUND | CONFLICT) => Ok(false),
             Err(error) => Err(error::failure(&error)),
@@ -230,6 +230,7 @@ fn server_url(url: &http::Uri) -> Option<String> {
     Some(format!("{scheme}://{host}"))
 }
 
+/// Returns the error for content that exceeds the size limit of annotations by `excess` bytes.
 fn too_large_error(content: &Content, excess: usize) -> StoreErrorKind {
     let what = match &content.attachment {
         Some(note) => format!("the note of {} bytes for the next holder", note.len()),

@@ -16,12 +16,12 @@ struct TimedOut(Duration);
 #[error("{0}")]
 pub(crate) struct NoCredentials(pub(crate) String);
 
-/// Returns the error for an answer that did not come within `limit`.
+/// Returns the error for a response that did not arrive within `limit`.
 pub(crate) fn timed_out(limit: Duration) -> Error {
     Error::Service(Box::new(TimedOut(limit)))
 }
 
-/// Converts an error of the client, or a refusal by the server.
+/// Converts a kube error to a [`DriverError`], which records whether the request may have taken effect.
 pub(crate) fn failure(error: &Error) -> DriverError {
     match error {
         Error::Api(status) => status_error(status),
@@ -71,7 +71,7 @@ fn transport_error(error: &Error) -> DriverError {
     DriverError::unknown(kind).with_unknown(is_unknown).because(format!("{prefix}{}", unreachable(message)))
 }
 
-/// Converts an error that the server, or a gateway in front of it, has answered.
+/// Converts an error response from the API server, or from a gateway in front of it.
 fn status_error(status: &Status) -> DriverError {
     let message = &status.message;
     let refused = DriverError::refused;
@@ -110,7 +110,7 @@ fn status_error(status: &Status) -> DriverError {
 }
 
 #[test]
-fn a_gateway_that_gives_up_leaves_the_outcome_unknown() {
+fn gateway_errors_have_unknown_outcome() {
     for (code, is_unknown) in [(408, true), (499, true), (502, true), (504, true), (422, false), (429, false)]
     {
         assert_eq!(status_error(&Status { code, ..Status::default() }).is_unknown(), is_unknown, "{code}");

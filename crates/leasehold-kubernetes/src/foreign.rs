@@ -1,9 +1,9 @@
 //! Reads a lease that another client has written: the leader election of client-go, or a person with
 //! `kubectl`.
 //!
-//! Such a client changes the `spec`, and leaves our annotations as they are. It has no fencing tokens, so
-//! each of its terms (a period with one holder) gets one here: higher than that of the term before, and lower
-//! than that of the term after.
+//! Such a client changes the `spec`, and leaves leasehold's annotations untouched. It has no fencing tokens,
+//! so each of its terms (a period with one holder) gets one here: higher than that of the term before, and
+//! lower than that of the term after.
 
 use k8s_openapi::api::coordination::v1::{Lease as Object, LeaseSpec};
 use leasehold_core::{
@@ -28,31 +28,31 @@ pub(crate) struct LeaseholdWrite {
 pub(crate) fn read(
     name: &LeaseName,
     spec: &LeaseSpec,
-    our_write: Option<&LeaseholdWrite>,
+    leasehold_write: Option<&LeaseholdWrite>,
     written: Option<u64>,
 ) -> Result<Content, String> {
-    let last_lease = match our_write {
+    let last_lease = match leasehold_write {
         Some(write) => Lease::from_text(&write.content.value)?,
         None => Lease::default(),
     };
-    // The other client has ended our term, if there was one.
+    // The other client has ended leasehold's term, if there was one.
     let mut lease = last_lease.settled(Liveness::Expired);
 
     let transitions = spec.lease_transitions.unwrap_or(0);
-    let foreign_terms = count_foreign_terms(transitions, our_write);
+    let foreign_terms = count_foreign_terms(transitions, leasehold_write);
     let holder = spec.holder_identity.as_deref().unwrap_or_default();
     let acquired_at_micros = spec.acquire_time.as_ref().map_or(0, |time| time.0.as_microsecond());
 
     // Replay the latest foreign term as an acquisition. Its fencing token will be above `floor`, which skips
     // one token for each foreign term before it.
     if !holder.is_empty() || foreign_terms > 0 {
-        let last_token = lease.fence.map_or(0, Fence::get) + foreign_terms.saturating_sub(1);
+        let floor = lease.fence.map_or(0, Fence::get) + foreign_terms.saturating_sub(1);
         let request = AcquireRequest {
             name: name.clone(),
             replica: to_replica_id(holder),
             attempt: derive_attempt_id(transitions, acquired_at_micros),
             ttl: Duration::ZERO,
-            floor: Fence::new(last_token).ok(),
+            floor: Fence::new(floor).ok(),
             crash_witness: false,
             trace: TraceContext::NONE,
         };
@@ -68,23 +68,23 @@ pub(crate) fn read(
     }
 
     let duration_secs = u64::try_from(spec.lease_duration_seconds.unwrap_or(0)).unwrap_or(0);
-    let version = our_write.map_or("", |our_write| &*our_write.content.version);
+    let version = leasehold_write.map_or("", |write| &*write.content.version);
     Ok(Content {
         value: lease.to_text(),
-        // The version stays the same as long as this client holds the lease.
+        // The version stays the same as long as the other client holds the lease.
         version: format!("{version}/{transitions}/{acquired_at_micros}/{holder}").into(),
         ttl: (!holder.is_empty()).then(|| Duration::from_secs(duration_secs)),
         writes: 0,
         written,
         place: 0,
-        attachment: our_write.and_then(|our_write| our_write.content.attachment.clone()),
+        attachment: leasehold_write.and_then(|write| write.content.attachment.clone()),
     })
 }
 
 /// Returns how many terms other clients have begun since leasehold's last write, given the current
 /// `leaseTransitions`.
-fn count_foreign_terms(transitions: i32, our_write: Option<&LeaseholdWrite>) -> u64 {
-    let terms = match our_write {
+fn count_foreign_terms(transitions: i32, leasehold_write: Option<&LeaseholdWrite>) -> u64 {
+    let terms = match leasehold_write {
         Some(write) => transitions.saturating_sub(write.spec.lease_transitions.unwrap_or(0)),
         // Another client created the lease, and its first term did not count as a transition.
         None => transitions.saturating_add(1),

@@ -11,7 +11,7 @@
 //! [`docs/semantics/kubernetes.md`](https://docs.rs/crate/leasehold-kubernetes/latest/source/docs/semantics/kubernetes.md)
 //! describes the parameters, the permissions that the store needs, and what it guarantees.
 //!
-//! # Map
+//! # Modules
 //! ```text
 //! documents           KubernetesDocuments: one Lease object for each entry
 //! names, object       the name and the format of an object
@@ -45,8 +45,8 @@ pub use documents::KubernetesDocuments;
 pub type KubernetesStore =
     leasehold_core::DriverStore<leasehold_core::driver::ObservedDriver<KubernetesDocuments>>;
 
-/// Opens a store for `leasehold::connect`. This wrapper makes the driver compile in this crate instead of
-/// that one.
+/// Opens a store for `leasehold::connect`. This non-generic wrapper ensures that the driver is monomorphized
+/// here rather than in the `leasehold` crate.
 #[doc(hidden)]
 #[inline(never)]
 pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {

@@ -21,7 +21,7 @@ use std::{
     time::Duration,
 };
 
-/// The lifetime of credentials that name none, such as those in files.
+/// The lifetime of credentials without an expiry time, such as those in files.
 const DEFAULT_CREDENTIAL_LIFETIME: Duration = Duration::from_mins(10);
 /// The delay that API Priority and Fairness asks for. It sends that only in a header, which kube drops.
 const THROTTLED_RETRY_SECS: u32 = 1;
@@ -49,7 +49,7 @@ struct Login {
 }
 
 /// A response of the server, which may have an error status. Transport errors are never wrapped in this.
-struct Answer<T> {
+struct ApiResponse<T> {
     result: kube::Result<T>,
 }
 
@@ -60,7 +60,7 @@ enum Hedging {
     Forbidden,
 }
 
-impl<T> Reply for Answer<T> {
+impl<T> Reply for ApiResponse<T> {
     fn status(&self) -> u16 {
         if let Err(Error::Api(status)) = &self.result { status.code } else { StatusCode::OK.as_u16() }
     }
@@ -99,13 +99,13 @@ impl Link {
         self.clock.time()
     }
 
-    /// Returns the generation of the connections. It rises after a silent connection, and with new
-    /// credentials.
+    /// Returns the generation of the connections. It increases whenever an HTTP client is built, as when a
+    /// connection stops responding or the credentials change.
     pub(crate) fn generation(&self) -> u64 {
         self.generation.load(Ordering::Relaxed)
     }
 
-    /// Sends a read. If its answer is late, sends it over another connection too.
+    /// Sends a read. If its response is late, sends it over another connection too.
     pub(crate) async fn read<T: Send, F: Future<Output = kube::Result<T>> + Send>(
         &self,
         request: impl Fn(Api<Lease>) -> F + Send + Sync,
@@ -121,6 +121,7 @@ impl Link {
         self.send(Hedging::Forbidden, |leases| request.clone()(leases)).await
     }
 
+    /// Sends a request. After a 401 response, reloads the credentials and retries once.
     async fn send<T: Send, F: Future<Output = kube::Result<T>> + Send>(
         &self,
         hedging: Hedging,
@@ -130,12 +131,12 @@ impl Link {
         let is_repeatable = hedging == Hedging::Allowed;
         let mut is_retry = false;
         let attempt = |client: Arc<Client>| {
-            let answer =
+            let pending =
                 request(Api::namespaced(Client::clone(&client), &self.client_config.default_namespace));
             // Boxed, because the client's futures are large.
             Box::pin(async move {
-                match answer.await {
-                    result @ (Ok(_) | Err(Error::Api(_))) => Ok(Answer { result }),
+                match pending.await {
+                    result @ (Ok(_) | Err(Error::Api(_))) => Ok(ApiResponse { result }),
                     Err(error) => Err(error),
                 }
             })
@@ -143,21 +144,22 @@ impl Link {
 
         loop {
             let login = self.login().await?;
-            // A renewal gives up a connection early, because the holder's next attempt would share the silent
-            // connection. Other requests wait longer, because handshakes add to the load of a busy server.
+            // A renewal abandons an unresponsive connection early, because the holder's next attempt would
+            // otherwise reuse it. Other requests wait longer, because handshakes add to the load of a busy
+            // server.
             let hedge_delay = if is_renewal() { limits.renewal_patience() } else { limits.patience() };
-            let answer =
+            let pending =
                 login.pool.send(limits, hedge_delay, is_repeatable, || self.connect(&login), &attempt);
-            let answer = answer.await.unwrap_or_else(|| Err(error::timed_out(limits.request())))?;
-            if answer.status() != StatusCode::UNAUTHORIZED.as_u16() {
+            let response = pending.await.unwrap_or_else(|| Err(error::timed_out(limits.request())))?;
+            if response.status() != StatusCode::UNAUTHORIZED.as_u16() {
                 self.login.accepted();
-                return answer.result;
+                return response.result;
             }
 
             // The credentials were rejected. Discard them, and retry once with new ones.
             self.login.refused(|current| std::ptr::eq(current, &*login));
             if is_retry {
-                return answer.result;
+                return response.result;
             }
             is_retry = true;
         }

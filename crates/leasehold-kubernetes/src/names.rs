@@ -1,8 +1,8 @@
 //! Maps entries to the names of `Lease` objects.
 //!
 //! A lease whose name is valid in Kubernetes keeps it: `kubectl get lease feed` shows the lease `feed`. All
-//! other objects are named `leasehold.COLLECTION.…`, with a hash of the full name. A lease with such a name
-//! is also stored under a hash.
+//! other objects are named `leasehold.COLLECTION.…`, with a hash of the full name. A lease whose own name
+//! starts with `leasehold.` is hashed too, so that it cannot collide with a generated name.
 
 use leasehold_core::driver::{Collection, Key};
 use sha2::{Digest, Sha256};
@@ -78,18 +78,19 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn a_lease_with_a_name_of_kubernetes_keeps_it() {
+    fn valid_lease_names_are_kept() {
         for name in ["feed", "feed.eu-1", "0", &"a".repeat(200)] {
             assert_eq!(super::name(&Key::new(Collection::Lease, name, "")), name);
         }
     }
 
     #[test]
-    fn every_entry_has_a_name_of_its_own_that_kubernetes_takes() {
-        let strange = ["Feed", "feed/", "-a", "a-", "a..b", ".", "é", "🦀", "a b", "leasehold.lease.a", "%"];
+    fn object_names_are_valid_and_unique() {
+        let edge_cases =
+            ["Feed", "feed/", "-a", "a-", "a..b", ".", "é", "🦀", "a b", "leasehold.lease.a", "%"];
         let long = "Ä".repeat(100);
         let mut names = BTreeSet::new();
-        for group in strange.into_iter().chain(["a", "b", &long]) {
+        for group in edge_cases.into_iter().chain(["a", "b", &long]) {
             for (collection, item) in [
                 (Collection::Lease, ""),
                 (Collection::FenceMark, "b"),

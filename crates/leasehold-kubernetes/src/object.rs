@@ -1,4 +1,4 @@
-//! Converts an entry to an object, and back.
+//! Converts a store entry to a Kubernetes `Lease` object, and back.
 //!
 //! The object's `spec` is for other clients. leasehold uses the annotations, which include a copy of the
 //! spec. If the copy differs from the spec, another client has changed the lease.
@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 pub(crate) const COLLECTION_LABEL: &str = "leasehold/collection";
 /// The label with a hash of the entry's group, for label selectors.
 pub(crate) const GROUP_LABEL: &str = "leasehold/group";
-/// The annotation with the text of the entry, readable for people.
+/// The annotation with the entry's value, as human-readable text.
 const VALUE: &str = "leasehold/value";
 /// The annotation with the rest of the document, such as its version and ttl.
 const STATE: &str = "leasehold/state";
@@ -35,7 +35,7 @@ const ANNOTATIONS: [&str; 5] = [VALUE, STATE, SPEC, NAME, ITEM];
 const MAX_ANNOTATION_BYTES: usize = 256 * 1024;
 
 /// Creates the object for a document. Labels and annotations of other programs are kept, as is everything
-/// else in `revision`.
+/// else in `revision`, the JSON of the existing object (see [`read`]).
 ///
 /// # Errors
 /// The number of bytes by which the annotations exceed the limit.
@@ -56,7 +56,7 @@ pub(crate) fn build(key: &Key, content: &Content, revision: Option<&Revision>) -
         annotations.insert(ITEM.into(), key.item.to_string());
     }
     if key.collection == Collection::Lease {
-        let spec = spec::of(content, object.spec.as_ref());
+        let spec = spec::build(content, object.spec.as_ref());
         annotations.insert(SPEC.into(), serde_json::to_string(&spec).unwrap_or_default());
         object.spec = Some(spec);
     }

@@ -6,7 +6,7 @@
 use base64::{Engine, prelude::BASE64_STANDARD};
 use k8s_openapi::jiff::Timestamp;
 use kube::config::{AuthInfo, ExecConfig, ExecInteractiveMode};
-use leasehold_core::driver::link::LOGIN;
+use leasehold_core::driver::link::LOGIN as LOGIN_TIMEOUT;
 use serde::Deserialize;
 use serde_json::json;
 use std::{
@@ -36,7 +36,8 @@ struct Status {
     expiration_timestamp: Option<String>,
 }
 
-/// Replaces the user's plugin by the credentials that it prints.
+/// Runs the `exec` plugin of a kubeconfig user, and replaces it with the credentials that it prints. If the
+/// user already has a token or password, the plugin is removed without being run.
 ///
 /// Returns their lifetime, which is `Duration::MAX` if they do not expire. Returns `None` if the lifetime is
 /// unknown, because no plugin was run or the expiry is in the past.
@@ -78,7 +79,11 @@ fn build_command(program: &str, exec: &ExecConfig, is_first_login: bool) -> Comm
     let may_interact = exec.interactive_mode != Some(ExecInteractiveMode::Never);
     // Only the first login may prompt. Later, the application uses the terminal.
     let is_interactive = may_interact && is_first_login && io::stdin().is_terminal();
-    let mut info = json!({ "apiVersion": exec.api_version, "kind": "ExecCredential", "spec": { "interactive": is_interactive } });
+    let mut info = json!({
+        "apiVersion": exec.api_version,
+        "kind": "ExecCredential",
+        "spec": { "interactive": is_interactive },
+    });
     if exec.provide_cluster_info {
         info["spec"]["cluster"] = json!(exec.cluster);
     }
@@ -104,9 +109,9 @@ async fn run_in_thread(mut command: Command) -> Result<Vec<u8>, String> {
         let output = run(&mut command, || output_tx.is_closed());
         output_tx.send(output).ok();
     });
-    match timeout(LOGIN, output_rx).await {
+    match timeout(LOGIN_TIMEOUT, output_rx).await {
         Ok(Ok(output)) => output,
-        _ => Err(format!("did not end within {LOGIN:?}")),
+        _ => Err(format!("did not end within {LOGIN_TIMEOUT:?}")),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Builds the spec of a lease, for other clients: `kubectl get lease`, and the leader election of client-go.
 //!
-//! These clients respect a holder until the lease was not renewed for its duration. So does leasehold.
+//! Like leasehold, these clients consider a lease held until it has gone unrenewed for its full duration.
 
 use k8s_openapi::{
     api::coordination::v1::LeaseSpec, apimachinery::pkg::apis::meta::v1::MicroTime, jiff::Timestamp,
@@ -16,8 +16,8 @@ const RENEW_TIME_RESOLUTION: Duration = Duration::from_secs(1);
 /// The duration of a lease without a holder. client-go writes the same when it releases a lease.
 const RELEASED_DURATION_SECS: u128 = 1;
 
-/// Builds the spec of a lease, with the fields that client-go sets. `before` is the previous spec.
-pub(crate) fn of(content: &Content, before: Option<&LeaseSpec>) -> LeaseSpec {
+/// Builds the spec of a lease, with the fields that client-go sets. `previous` is the spec being replaced.
+pub(crate) fn build(content: &Content, previous: Option<&LeaseSpec>) -> LeaseSpec {
     // Parsing cannot fail, because leasehold has just produced this text.
     let lease = Lease::from_text(&content.value).unwrap_or_default();
     let (holder, since) = match &lease.owner {
@@ -31,12 +31,12 @@ pub(crate) fn of(content: &Content, before: Option<&LeaseSpec>) -> LeaseSpec {
         _ => RELEASED_DURATION_SECS,
     };
 
-    let is_new_holder =
-        !holder.is_empty() && before.is_some_and(|before| before.holder_identity.as_deref() != Some(holder));
-    let transitions = before.and_then(|before| before.lease_transitions).unwrap_or(0);
+    let is_new_holder = !holder.is_empty()
+        && previous.is_some_and(|previous| previous.holder_identity.as_deref() != Some(holder));
+    let transitions = previous.and_then(|previous| previous.lease_transitions).unwrap_or(0);
 
     let last_renew_time =
-        if is_new_holder { None } else { before.and_then(|before| before.renew_time.as_ref()) };
+        if is_new_holder { None } else { previous.and_then(|previous| previous.renew_time.as_ref()) };
     let mut earliest = earliest_renew_time(last_renew_time, content.ttl);
 
     // The holders of a shared lease write far more often than a single holder, and would push `renewTime`
@@ -62,15 +62,15 @@ pub(crate) fn of(content: &Content, before: Option<&LeaseSpec>) -> LeaseSpec {
     }
 }
 
-/// Returns the lowest `renewTime` for the next write, in milliseconds since 1970: one step after `before`.
+/// Returns the lowest `renewTime` for the next write, in milliseconds since 1970: one step after `previous`.
 ///
 /// client-go notices a renewal only if `renewTime` changes. The clock alone does not ensure that, because it
 /// can go back when another API server answers. The step is small enough that renewals at the usual rate,
 /// three per ttl, do not run ahead of the clock.
-fn earliest_renew_time(before: Option<&MicroTime>, ttl: Option<Duration>) -> Option<u64> {
+fn earliest_renew_time(previous: Option<&MicroTime>, ttl: Option<Duration>) -> Option<u64> {
     let step = (ttl? / 3).min(RENEW_TIME_RESOLUTION).as_millis();
-    let before = u64::try_from(before?.0.as_millisecond()).ok()?;
-    before.checked_add(step.try_into().ok()?)
+    let previous = u64::try_from(previous?.0.as_millisecond()).ok()?;
+    previous.checked_add(step.try_into().ok()?)
 }
 
 /// Converts milliseconds since 1970 to a `MicroTime`.
@@ -86,7 +86,7 @@ mod tests {
 
     /// The clock can go back when another server answers, or when it is set.
     #[test]
-    fn client_go_sees_each_renewal_also_if_the_clock_goes_back_or_stands_still() {
+    fn renew_time_advances_when_clock_stalls_or_steps_back() {
         let held = LeaseSpec {
             holder_identity: Some("a".into()),
             lease_duration_seconds: Some(10),
@@ -94,31 +94,31 @@ mod tests {
         };
         let content = foreign::read(&LeaseName::new("feed").unwrap(), &held, None, None).unwrap();
         let at = |seconds: u64| Content { written: Some(seconds * 1_000), ..content.clone() };
-        let mut before = of(&at(1_000), None);
-        let mut seen = Vec::new();
+        let mut previous = build(&at(1_000), None);
+        let mut renew_times = Vec::new();
         for clock in [1_003, 1_003, 990, 993, 996, 1_020] {
-            before = of(&at(clock), Some(&before));
+            previous = build(&at(clock), Some(&previous));
             // The server's records have whole seconds.
-            seen.push(before.renew_time.as_ref().unwrap().0.as_second());
+            renew_times.push(previous.renew_time.as_ref().unwrap().0.as_second());
         }
-        assert_eq!(seen, [1_003, 1_004, 1_005, 1_006, 1_007, 1_020]);
+        assert_eq!(renew_times, [1_003, 1_004, 1_005, 1_006, 1_007, 1_020]);
     }
 
     #[test]
-    fn busy_sharers_change_the_time_with_each_write_and_keep_it_near_the_clock() {
-        let mut before = LeaseSpec {
+    fn shared_renew_time_changes_on_each_write_with_bounded_drift() {
+        let mut previous = LeaseSpec {
             holder_identity: Some("(shared)".into()),
             lease_duration_seconds: Some(10),
             ..LeaseSpec::default()
         };
-        let content = foreign::read(&LeaseName::new("repo").unwrap(), &before, None, None).unwrap();
+        let content = foreign::read(&LeaseName::new("repo").unwrap(), &previous, None, None).unwrap();
         let second =
             |spec: &LeaseSpec| spec.renew_time.as_ref().map(|time| time.0.as_second().unsigned_abs());
         for now in (1_000_000..1_010_000).step_by(30) {
-            let spec = of(&Content { written: Some(now), ..content.clone() }, Some(&before));
-            assert_ne!(second(&spec), second(&before));
+            let spec = build(&Content { written: Some(now), ..content.clone() }, Some(&previous));
+            assert_ne!(second(&spec), second(&previous));
             assert!(second(&spec) <= Some(now / 1_000 + 10), "{spec:?} at {now}");
-            before = spec;
+            previous = spec;
         }
     }
 }

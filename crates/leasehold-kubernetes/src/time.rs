@@ -1,4 +1,4 @@
-//! Learns the API server's time from the `Date` header of each answer.
+//! Learns the API server's time from the `Date` header of each response.
 
 use futures_util::future::BoxFuture;
 use http::{Response, header::DATE};
@@ -9,7 +9,7 @@ use tower::util::MapFutureLayer;
 
 type ResponseFuture<B> = BoxFuture<'static, Result<Response<B>, Box<dyn Error + Send + Sync>>>;
 
-/// Returns a layer around the client that reads the time from each answer.
+/// Returns a layer around the client that reads the time from each response.
 pub(crate) fn clock_layer<B: 'static>(
     clock: Arc<ServerClock>,
 ) -> MapFutureLayer<impl Fn(ResponseFuture<B>) -> ResponseFuture<B> + Clone> {
@@ -29,8 +29,8 @@ pub(crate) fn clock_layer<B: 'static>(
 }
 
 /// Parses the `Date` header into the time since 1970.
-fn server_time<T>(answer: &Response<T>) -> Option<Duration> {
-    let date = answer.headers().get(DATE)?.to_str().ok()?;
+fn server_time<T>(response: &Response<T>) -> Option<Duration> {
+    let date = response.headers().get(DATE)?.to_str().ok()?;
     let time = DateTimeParser::new().parse_timestamp(date).ok()?;
     Some(Duration::from_secs(time.as_second().try_into().ok()?))
 }
@@ -40,9 +40,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_date_of_an_answer_is_a_time() {
-        let answer = Response::builder().header(DATE, "Sun, 06 Nov 1994 08:49:37 GMT").body(()).unwrap();
-        assert_eq!(server_time(&answer), Some(Duration::from_secs(784_111_777)));
+    fn parses_date_header() {
+        let response = Response::builder().header(DATE, "Sun, 06 Nov 1994 08:49:37 GMT").body(()).unwrap();
+        assert_eq!(server_time(&response), Some(Duration::from_secs(784_111_777)));
         assert_eq!(server_time(&Response::new(())), None);
     }
 }

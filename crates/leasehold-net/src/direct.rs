@@ -15,7 +15,7 @@ use tower_service::Service;
 
 pub(crate) type ConnectResult = Result<TokioIo<TcpStream>, Box<dyn Error + Send + Sync>>;
 
-/// How long one IP address is tried before the next one is tried too.
+/// The delay before the next IP address is tried in parallel, as in Happy Eyeballs.
 const HEAD_START: Duration = Duration::from_millis(300);
 
 /// A connector that resolves host names itself, because the wrapped [`HttpConnector`] would do so in tokio's
@@ -44,8 +44,8 @@ impl Direct {
     }
 }
 
-/// Moves the first address of the other IP version to the second place, and keeps the order of the rest. If
-/// one IP version is unreachable, a connection is then delayed by only one [`HEAD_START`].
+/// Moves the first address of the other address family to the second place, and keeps the order of the rest.
+/// If one address family is unreachable, a connection is then delayed by only one [`HEAD_START`].
 fn move_other_family_second(addresses: &mut [SocketAddr]) {
     let Some(first) = addresses.first() else { return };
     if let Some(index) = addresses.iter().position(|address| address.is_ipv4() != first.is_ipv4()) {

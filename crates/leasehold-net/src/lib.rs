@@ -1,8 +1,10 @@
 //! TLS and proxies for the drivers of leasehold.
 //!
-//! # Map
-//! * `tls`: the settings of a client; `verifier`: its checks of the server.
-//! * `proxy`: TCP through the proxy that the environment names (feature `http`); `direct`: TCP without one.
+//! # Modules
+//! * `tls`: TLS client settings.
+//! * `verifier`: server certificate verification.
+//! * `proxy`: TCP through the proxy configured in the environment (feature `http`).
+//! * `direct`: TCP without a proxy (feature `http`).
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

@@ -36,10 +36,14 @@ use tower_service::Service;
 pub type Connector = HttpsConnector<Proxied>;
 
 /// How long the proxy is tried before a direct connection is tried too. A proxy that cannot reach a server
-/// may take minutes to report that.
+/// may take minutes to report that. This is also the timeout of the direct attempt after the proxy has
+/// failed.
 const HEAD_START: Duration = Duration::from_millis(750);
 
 /// Creates a connector from the current certificate files and proxy environment variables.
+///
+/// `tcp` supplies the socket options; `TCP_NODELAY` is always set. If `tls` is `None`, HTTPS connections use
+/// the default [`TlsClient`].
 ///
 /// # Errors
 /// The errors of [`TlsClient::config`].
@@ -71,11 +75,11 @@ fn proxies_from_env() -> Matcher {
     Matcher::builder().http(http).https(from_env("HTTPS_PROXY")).no(from_env("NO_PROXY")).build()
 }
 
-/// Opens a tunnel by `CONNECT` as `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` say, but not to a loopback or
-/// link-local address.
+/// A TCP connector that opens `CONNECT` tunnels according to `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
+/// Loopback and link-local addresses are never proxied.
 ///
-/// If the proxy fails, connects directly and logs a warning. Versions up to 0.1.1 used no proxy, so servers
-/// that only a direct connection reaches may be missing from `NO_PROXY`.
+/// If the proxy fails or is slow, connects directly and logs a warning. Versions up to 0.1.1 used no proxy,
+/// so servers that only a direct connection reaches may be missing from `NO_PROXY`.
 #[derive(Debug, Clone)]
 pub struct Proxied {
     tcp: Direct,

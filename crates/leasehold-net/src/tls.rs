@@ -1,6 +1,6 @@
-//! The settings of a TLS client, and their conversion to a configuration of rustls.
+//! The settings of a TLS client, and their conversion to a rustls configuration.
 
-use crate::verifier::{Verifier, key_of};
+use crate::verifier::{Verifier, parse_public_key};
 use leasehold_core::{
     Finding, StoreErrorKind,
     driver::address::{Parameters, Secret, Tls, refuse},
@@ -38,7 +38,7 @@ pub struct TlsClient {
     pub verify: Verify,
     /// The name in the server's certificate, if it is not that of the host.
     pub server_name: Option<ServerName<'static>>,
-    /// The protocol to ask for by ALPN.
+    /// The protocol to request via ALPN.
     pub protocol: Option<&'static str>,
 }
 
@@ -48,7 +48,7 @@ impl TlsClient {
     ///
     /// # Errors
     /// [`StoreErrorKind::Config`] as for [`Parameters::tls`], for an invalid value, and for
-    /// `skip_verify=true` beside `ca`.
+    /// `skip_verify=true` combined with `ca`.
     pub fn read(
         parameters: &mut Parameters,
         is_encrypted: bool,
@@ -84,7 +84,7 @@ impl TlsClient {
         (self.verify == Verify::Nothing).then(|| Finding::unverified_server(setting))
     }
 
-    /// Builds a configuration of rustls from the current contents of the files.
+    /// Builds a rustls configuration from the current contents of the files.
     ///
     /// # Errors
     /// [`StoreErrorKind::Config`] if a certificate or the key cannot be used. The error omits their contents.
@@ -134,7 +134,7 @@ impl TlsClient {
     }
 }
 
-/// Returns the process's provider of cryptography, which is *ring* unless one is installed. Call this before
+/// Returns the process-wide crypto provider, first installing *ring* if there is none. Call this before
 /// a client sets up TLS by itself, because rustls panics if the build has two providers, and none is
 /// installed.
 #[doc(hidden)]
@@ -147,8 +147,8 @@ pub fn ensure_provider() -> &'static Arc<CryptoProvider> {
     CryptoProvider::get_default().expect("one is installed")
 }
 
-/// Loads the client's certificate and key, and checks that they match. The check is made here, because that
-/// of rustls cannot read certificates of X.509 version 1, which servers accept.
+/// Loads the client's certificate and key, and checks that they match. The check is made here, because rustls
+/// cannot parse X.509 v1 certificates, which servers accept.
 fn load_identity(
     certificate: &Secret,
     key: &Secret,
@@ -162,7 +162,7 @@ fn load_identity(
         refuse("the client's key must be RSA of 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519")
     })?;
     if let Some(public_key) = signing_key.public_key()
-        && let Some(certificate_key) = key_of(&chain[0])
+        && let Some(certificate_key) = parse_public_key(&chain[0])
         && public_key != certificate_key
     {
         return refuse("the client certificate and its key do not match");
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn an_authority_that_would_not_be_asked_is_refused() {
+    fn rejects_ca_combined_with_skip_verify() {
         let problem = read("ca=/x&skip_verify=true").unwrap_err().to_string();
         assert!(
             problem.contains("skip_verify turns off") && problem.contains("ca has no effect"),

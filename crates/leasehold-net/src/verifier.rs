@@ -30,8 +30,8 @@ pub(crate) struct Verifier {
     pub(crate) verify: Verify,
 }
 
-/// Returns the system's authorities. They are loaded at the first handshake, because loading is slow, and a
-/// host that uses only plain HTTP may have none.
+/// Returns the system's root certificates. They are loaded at the first handshake, because loading is slow,
+/// and a host that uses only plain HTTP may have none.
 fn system_roots() -> Result<&'static RootCertStore, Error> {
     static ROOTS: OnceLock<RootCertStore> = OnceLock::new();
     if let Some(roots) = ROOTS.get() {
@@ -47,7 +47,7 @@ fn system_roots() -> Result<&'static RootCertStore, Error> {
 }
 
 /// Returns the public key in a certificate of any version.
-pub(crate) fn key_of(certificate: &CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'static>> {
+pub(crate) fn parse_public_key(certificate: &CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'static>> {
     let parsed = Certificate::from_der(certificate).ok()?;
     let key = parsed.tbs_certificate.subject_public_key_info.to_der().ok()?;
     Some(key.into())
@@ -121,7 +121,7 @@ impl ServerCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let raw_key = if self.verify == Verify::Nothing { key_of(cert) } else { None };
+        let raw_key = if self.verify == Verify::Nothing { parse_public_key(cert) } else { None };
         match raw_key {
             Some(key) => crypto::verify_tls13_signature_with_raw_key(message, &key, dss, &self.algorithms),
             None => crypto::verify_tls13_signature(message, cert, dss, &self.algorithms),

@@ -1,4 +1,4 @@
-//! Gauges for the waiting messages and tasks of entities. Each reports its last count for a limited time.
+//! Gauges for the waiting messages and tasks of entities. Each reports its last sample for a limited time.
 //!
 //! An entity is a virtual actor whose messages and tasks are queued in a database. They are counted for each
 //! group of shards.
@@ -17,9 +17,9 @@ use std::{
     time::Duration,
 };
 
-/// How long a count is reported. Metric queries take the maximum over all replicas, so the stale count of a
+/// How long a sample is reported. Metric queries take the maximum over all replicas, so the stale sample of a
 /// replica that has lost its database must expire, or it would hide the current ones.
-const COUNT_LIFETIME: Duration = Duration::from_mins(5);
+const SAMPLE_LIFETIME: Duration = Duration::from_mins(5);
 
 /// The definition of a gauge.
 pub(crate) struct Gauge {
@@ -28,26 +28,26 @@ pub(crate) struct Gauge {
     description: &'static str,
 }
 
-/// The last count of one group.
+/// The last sample of one group.
 #[derive(Debug)]
-struct Count<const N: usize> {
+struct Sample<const N: usize> {
     expires_at: Moment,
     label: KeyValue,
     /// One value for each gauge, in the order of their registration.
     values: [f64; N],
 }
 
-/// Gauges that are counted together, for each group.
+/// The latest sample of `N` related gauges, for each shard group.
 #[derive(Debug)]
 pub(crate) struct Backlogs<const N: usize> {
     clock: Arc<dyn Clock>,
-    counts: Mutex<HashMap<LeaseName, Count<N>>>,
+    samples: Mutex<HashMap<LeaseName, Sample<N>>>,
 }
 
 impl<const N: usize> Backlogs<N> {
-    /// Registers `gauges` with `meter`, and returns the counts that they report.
+    /// Registers `gauges` with `meter`, and returns the samples that they report.
     pub(crate) fn register(meter: &Meter, clock: Arc<dyn Clock>, gauges: [Gauge; N]) -> Arc<Self> {
-        let backlogs = Arc::new(Self { clock, counts: Mutex::default() });
+        let backlogs = Arc::new(Self { clock, samples: Mutex::default() });
         for (index, Gauge { name, unit, description }) in gauges.into_iter().enumerate() {
             let backlogs = backlogs.clone();
             meter
@@ -63,17 +63,17 @@ impl<const N: usize> Backlogs<N> {
     /// Reports the unexpired values of the gauge that was registered at `index`.
     fn observe(&self, index: usize, gauge: &dyn AsyncInstrument<f64>) {
         let now = self.clock.now();
-        for count in lock(&self.counts).values() {
-            if count.expires_at > now {
-                gauge.observe(count.values[index], std::slice::from_ref(&count.label));
+        for sample in lock(&self.samples).values() {
+            if sample.expires_at > now {
+                gauge.observe(sample.values[index], std::slice::from_ref(&sample.label));
             }
         }
     }
 
-    /// Replaces the count of a group. `values` are in the order in which the gauges were registered.
+    /// Replaces the sample of a group. `values` are in the order in which the gauges were registered.
     pub(crate) fn set(&self, group: &LeaseName, label: KeyValue, values: [f64; N]) {
-        let expires_at = self.clock.now().after(COUNT_LIFETIME);
-        lock(&self.counts).insert(group.clone(), Count { expires_at, label, values });
+        let expires_at = self.clock.now().after(SAMPLE_LIFETIME);
+        lock(&self.samples).insert(group.clone(), Sample { expires_at, label, values });
     }
 }
 
@@ -110,6 +110,7 @@ pub(crate) const TASKS: [Gauge; 4] = [
     },
 ];
 
+/// The gauge for work addressed to entity kinds that this replica does not serve.
 pub(crate) const UNSERVED: [Gauge; 1] = [Gauge {
     name: "leasehold.entity.unserved.age",
     unit: "s",

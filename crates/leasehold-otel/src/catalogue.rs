@@ -82,6 +82,7 @@ pub(crate) struct Catalogue {
 }
 
 impl Catalogue {
+    /// Registers all instruments. `positions` holds the per-lease state that the lease gauges report.
     pub(crate) fn new(meter: &Meter, positions: &Arc<Positions>, clock: Arc<dyn Clock>) -> Self {
         let groups = observe_groups(meter);
         let listeners = observe_certificates(meter);
@@ -269,9 +270,9 @@ fn observe_leases(meter: &Meter, positions: &Arc<Positions>, groups: &Groups) {
                 gauge.observe(position.remaining.as_secs_f64(), &position.labels);
             }
             // A group of shards reports the shard whose trust ends first.
-            let minimums = observed.least_trust(|lease| groups.group_of(lease));
+            let least_trust_by_member = observed.least_trust(|lease| groups.group_of(lease));
             for (member, group) in groups.gauges().iter() {
-                let remaining = minimums.get(member).copied().unwrap_or_default();
+                let remaining = least_trust_by_member.get(member).copied().unwrap_or_default();
                 gauge.observe(remaining.as_secs_f64(), &group.labels);
             }
         })
@@ -418,12 +419,12 @@ fn observe_certificates(meter: &Meter) -> Listeners {
         });
         builder.build();
     };
-    register("leasehold.certificate.remaining", "s", "Until a listener's certificate expires.", |state| {
-        Some(state.expires_in?.as_secs())
+    register("leasehold.certificate.remaining", "s", "Until a listener's certificate expires.", |listener| {
+        Some(listener.expires_in?.as_secs())
     });
-    register("leasehold.certificate.expiring", "", "1 if it has expired, or expires soon.", |state| {
-        let has_certificate = state.expires_in.is_some();
-        if has_certificate { Some(state.is_expiring.into()) } else { None }
+    register("leasehold.certificate.expiring", "", "1 if it has expired, or expires soon.", |listener| {
+        let has_certificate = listener.expires_in.is_some();
+        if has_certificate { Some(listener.is_expiring.into()) } else { None }
     });
     listeners
 }
@@ -439,13 +440,13 @@ fn observe_faults(meter: &Meter, positions: &Arc<Positions>, groups: &Groups, li
             let observe = |[first, second]: [KeyValue; 2], cause: &'static str, is_unfit: bool| {
                 gauge.observe(is_unfit.into(), &[first, second, KeyValue::new("cause", cause)]);
             };
-            for state in groups.gauges().values() {
-                observe(state.labels.clone(), "database", state.lacks_database);
-                observe(state.labels.clone(), "warm-up", state.fails_warm_ups);
+            for group in groups.gauges().values() {
+                observe(group.labels.clone(), "database", group.lacks_database);
+                observe(group.labels.clone(), "warm-up", group.fails_warm_ups);
             }
-            for state in listeners.lock().values() {
+            for listener in listeners.lock().values() {
                 for cause in ["certificate", "address"] {
-                    observe(state.labels.clone(), cause, state.unfit_cause == Some(cause));
+                    observe(listener.labels.clone(), cause, listener.unfit_cause == Some(cause));
                 }
             }
         })

@@ -202,7 +202,7 @@ impl Environment {
         exporters.is_empty() || exporters.contains(&"otlp")
     }
 
-    /// Returns the selected exporters of metrics. The default is OTLP alone.
+    /// Returns the selected metric exporters. The default is OTLP alone.
     pub(crate) fn metric_exporters(&self, warnings: &mut Warnings) -> Result<MetricExporters, SetupError> {
         let exporters = self.enum_list("OTEL_METRICS_EXPORTER", &["otlp", "prometheus", "none"], warnings);
         let otlp = exporters.is_empty() || exporters.contains(&"otlp");
@@ -365,7 +365,8 @@ impl Environment {
         Ok(text)
     }
 
-    /// Returns the time limit of one export. The variable is in milliseconds, and zero means no limit.
+    /// Returns the time limit of one export. The variable is in milliseconds, and zero means no limit. An
+    /// invalid value falls back to the default.
     fn timeout(&self, signal: Signal) -> Duration {
         let Some((_, text)) = self.first_set(variables!(signal, "TIMEOUT")) else { return DEFAULT_TIMEOUT };
         match text.parse::<u64>() {
@@ -409,7 +410,7 @@ fn parse_pairs(list: &str) -> impl Iterator<Item = (&str, &str)> {
     list.split(',').filter_map(|pair| pair.split_once('=')).map(|(key, value)| (key.trim(), value.trim()))
 }
 
-/// Decodes a text, or returns it unchanged if its encoding is invalid.
+/// Percent-decodes `text`, or returns it unchanged if its encoding is invalid.
 pub(crate) fn percent_decode(text: &str) -> String {
     decode(text).unwrap_or_else(|_| text.to_owned())
 }

@@ -1,4 +1,4 @@
-//! The errors of telemetry. No message contains an endpoint or a header, because both may contain a secret.
+//! Telemetry errors. No message contains an endpoint or a header, because both may contain a secret.
 
 use std::{io, net::SocketAddr, time::Duration};
 
@@ -56,11 +56,11 @@ pub struct InstallError;
 
 leasehold::store::debug_as_message!(InstallError);
 
-/// The last telemetry did not reach its collector. Leases are not affected.
+/// Buffered telemetry could not be flushed to the collector. Leases are not affected.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Undelivered {
-    /// The collector did not answer in time.
+    /// The telemetry was not delivered in time: the flush timed out.
     #[error("the collector did not accept the last {signal} within {within:?}")]
     InTime {
         /// `traces` or `metrics`.
@@ -68,7 +68,7 @@ pub enum Undelivered {
         /// The timeout.
         within: Duration,
     },
-    /// The collector could not be reached, or refused.
+    /// The collector could not be reached, or rejected the export.
     #[error("the last {signal} were not delivered: {reason}")]
     Failed {
         /// `traces` or `metrics`.

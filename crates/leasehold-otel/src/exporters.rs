@@ -27,11 +27,11 @@ use tokio::runtime::Handle;
 macro_rules! exporter {
     ($builder:expr, $signal:expr, $route:expr, $runtime:expr) => {{
         let Route { protocol, endpoint, headers, timeout, tls } = $route;
-        let mut client = TlsClient::default();
-        client.files = tls.clone().unwrap_or_default();
+        let mut tls_client = TlsClient::default();
+        tls_client.files = tls.clone().unwrap_or_default();
         // Only HTTP uses this TLS configuration. It is built for gRPC too, in order to reject an invalid
         // certificate with a helpful error.
-        let config = client.config().map_err(|reason| exporter_error($signal, &reason))?;
+        let tls_config = tls_client.config().map_err(|reason| exporter_error($signal, &reason))?;
 
         let result = match protocol {
             Protocol::Grpc => {
@@ -51,10 +51,10 @@ macro_rules! exporter {
                 .with_endpoint(endpoint)
                 .with_timeout(*timeout)
                 .with_headers(headers.clone())
-                .with_http_client(http::client($signal, config, *timeout, $runtime))
+                .with_http_client(http::client($signal, tls_config, *timeout, $runtime))
                 .build(),
         };
-        result.map_err(|error| build_error($signal, &error))
+        result.map_err(|error| redact_build_error($signal, &error))
     }};
 }
 
@@ -92,7 +92,7 @@ fn grpc_tls_config(tls: &Tls) -> ClientTlsConfig {
 
 /// Converts the error of a builder. The exporter's messages quote the endpoint, which may contain a secret,
 /// so only the kind of error is reported.
-fn build_error(signal: Signal, error: &ExporterBuildError) -> SetupError {
+fn redact_build_error(signal: Signal, error: &ExporterBuildError) -> SetupError {
     let reason = match error {
         ExporterBuildError::InvalidConfiguration(_) => {
             "its endpoint, headers or compression setting is invalid"

@@ -28,8 +28,8 @@ pub(crate) struct Pipeline<P> {
     pub(crate) delivery: Option<Delivery>,
 }
 
-/// The runtime for the exporters and the Prometheus endpoint. It has one thread, because both mostly wait. It
-/// can be dropped in any context, and then does not wait.
+/// The runtime for the exporters and the Prometheus endpoint. It has one thread, because both mostly wait.
+/// Dropping it never blocks, so it can be dropped in an async context.
 #[derive(Debug)]
 pub(crate) struct ExportRuntime {
     /// Always `Some` until `drop` takes it.
@@ -58,8 +58,8 @@ impl Drop for ExportRuntime {
 }
 
 impl Flush {
-    /// Shuts the providers down, blocking for at most `within`. A shutdown that hangs is left running on its
-    /// thread.
+    /// Shuts the providers down and then flushes the log, blocking for at most `within` in total. A shutdown
+    /// that hangs is left running on its thread.
     pub(crate) fn perform(self, within: Duration) -> Result<(), Undelivered> {
         let deadline = BootClock.now().after(within);
         let (result_tx, result_rx) = mpsc::channel();
@@ -75,7 +75,7 @@ impl Flush {
             spawn_shutdown(result_tx, delivery, move || provider.shutdown_with_timeout(within));
         }
 
-        let mut outcome = Ok(());
+        let mut overall_result = Ok(());
         while !pending.is_empty() {
             let Ok((delivery, result)) = result_rx.recv_timeout(deadline.since(BootClock.now())) else {
                 break;
@@ -91,7 +91,7 @@ impl Flush {
 
             pending.retain(|signal| *signal != delivery.signal());
             if let Some(reason) = failure {
-                outcome = Err(Undelivered::Failed { signal: delivery.signal().name(), reason });
+                overall_result = Err(Undelivered::Failed { signal: delivery.signal().name(), reason });
             }
         }
 
@@ -102,7 +102,7 @@ impl Flush {
 
         match pending.first() {
             Some(signal) => Err(Undelivered::InTime { signal: signal.name(), within }),
-            None => outcome,
+            None => overall_result,
         }
     }
 }

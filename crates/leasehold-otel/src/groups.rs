@@ -10,7 +10,7 @@ use std::{
 };
 
 /// The maximum number of paused shards per group that get a time series.
-pub(crate) const MAX_PAUSED: usize = 16;
+pub(crate) const MAX_PAUSED_SERIES: usize = 16;
 
 /// The gauges of one group on one replica.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub(crate) struct GroupGauges {
     pub(crate) fails_warm_ups: bool,
     /// `None` unless the replica balances by load.
     pub(crate) load: Option<f64>,
-    /// The indexes or names of the first paused shards.
+    /// The indexes or names of the paused shards, at most [`MAX_PAUSED_SERIES`].
     pub(crate) paused: Vec<String>,
 }
 

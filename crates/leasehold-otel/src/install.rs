@@ -18,18 +18,18 @@ impl Telemetry {
     /// # Ok(()) }
     /// ```
     ///
-    /// # A blocked log
+    /// # If standard error blocks
     ///
     /// A line is written before the call that logs it returns, unless that takes over 100 ms. Lines are then
     /// queued until the log has caught up. Beyond 4 MiB, the oldest are dropped, and the log says how many.
-    /// The end of this `Telemetry` waits for the queue, within its time limit.
+    /// Shutting down this `Telemetry` waits for the queue to drain, up to the shutdown timeout.
     ///
     /// # Errors
     /// [`InstallError`] if there is a subscriber already. It stays in use.
     pub fn install(&self) -> Result<(), InstallError> {
         let filter = EnvFilter::builder().with_default_directive(LevelFilter::INFO.into()).from_env_lossy();
-        // ractor's spans last as long as their actors, and would keep the span open in which a node was
-        // started.
+        // ractor's spans last as long as their actors, and would keep their parent, the span in which the
+        // node was started, from closing.
         #[allow(clippy::expect_used, reason = "the directive is a valid constant")]
         let filter = filter.add_directive("ractor=off".parse().expect("a directive"));
         let mut log_layer = tracing_subscriber::fmt::layer().with_writer(|| Stderr);

@@ -50,10 +50,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_beyond_the_cap_share_one_label() {
+    fn names_beyond_the_limit_share_one_label() {
         let labels = Labels::new("lease", 2);
-        let of = |name| labels.dedicated_or_other(name).value.to_string();
-        assert_eq!(["a", "b", "c", "a", "d"].map(of), ["a", "b", "other", "a", "other"]);
+        let label_value = |name| labels.dedicated_or_other(name).value.to_string();
+        assert_eq!(["a", "b", "c", "a", "d"].map(label_value), ["a", "b", "other", "a", "other"]);
         assert_eq!(labels.dedicated("c"), None);
         assert_eq!(Labels::new("lease", 0).dedicated_or_other("a").value.as_str(), "other");
     }

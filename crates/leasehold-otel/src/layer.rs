@@ -18,7 +18,7 @@ use tracing_subscriber::{
 };
 
 /// Targets that are never exported. ractor's spans live as long as an actor, and exporting the exporter's own
-/// spans would never end.
+/// spans would create a feedback loop.
 const EXCLUDED_TARGETS: [&str; 8] =
     ["ractor", "opentelemetry", "h2", "hyper", "hyper_util", "rustls", "tonic", "tower"];
 
@@ -62,6 +62,7 @@ where
     }
 }
 
+/// Counts each event that passes the filter of [`refusals`] as one refused write.
 struct RefusalCounter {
     meter: Arc<Meter>,
 }

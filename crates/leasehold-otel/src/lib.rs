@@ -29,18 +29,19 @@
 //!
 //! # Collectors cannot affect leases
 //! Spans and metrics are passed to this crate's threads through bounded queues, which drop what does not fit.
-//! A collector that is dead, refuses, or does not answer only loses data, and delays the end by at most the
-//! time that was given to [`shutdown`](Telemetry::shutdown).
+//! A collector that is down, rejects data or hangs only causes telemetry to be lost, and delays exit by at
+//! most the timeout passed to [`shutdown`](Telemetry::shutdown).
 //!
-//! # Map
+//! # Modules
 //! * [`Setup`]: what is exported, and where to. [`Telemetry`]: the guard that keeps telemetry running, and
 //!   flushes it.
 //! * `catalogue`: all metrics. `meter`: updates them from events and measurements; `shared_holds`: counts
-//!   sharers; `positions`: which replicas lead, computed at collection. `labels`: limits the number of names.
+//!   shared holds; `positions`: which replicas lead, computed at collection. `labels`: limits label
+//! cardinality.
 //! * `install`: a subscriber with both layers and a log (feature `install`, on by default). `stderr`: the
 //!   writer of that log.
 //! * `propagator`: traces across processes. `layer`: spans for the exporter, refusals for a counter.
-//! * `sampler`, `processor`: the parts for a provider of traces, ours or yours.
+//! * `sampler`, `processor`: components for a tracer provider, whether built in or external.
 //! * `page`: the HTTP endpoint for Prometheus. `exporters`: OTLP over gRPC and HTTP. `flush`: the final
 //!   flush.
 //! * [`opentelemetry`], [`opentelemetry_sdk`]: re-exported, so that your own spans and metrics use the same

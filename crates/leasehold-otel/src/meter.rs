@@ -6,7 +6,7 @@
 
 use crate::{
     catalogue::{Catalogue, Listener, ReloadFailed},
-    groups::{GroupGauges, MAX_PAUSED},
+    groups::{GroupGauges, MAX_PAUSED_SERIES},
     labels::Labels,
     positions::Positions,
     schedules::ScheduleGauges,
@@ -75,10 +75,10 @@ impl Meter {
             }
             Happening::Renewed { remaining } => self.record_position(event, *remaining),
             Happening::Lost { cause } => {
-                self.on_term_ended(event);
+                self.record_term_end(event);
                 catalogue.losses.add(1, &[lease, KeyValue::new("cause", cause.as_str())]);
             }
-            Happening::Released { .. } => self.on_term_ended(event),
+            Happening::Released { .. } => self.record_term_end(event),
             Happening::Handoff { step, elapsed, gap, .. } => {
                 if let Some(gap) = gap {
                     catalogue.handoff_gap.record(gap.as_secs_f64(), std::slice::from_ref(&lease));
@@ -174,13 +174,13 @@ impl Meter {
         let catalogue = &self.catalogue;
         match measurement {
             Measurement::CallEnded { lease, outcome, error, took, .. } => {
-                let lease = self.label(lease);
+                let lease_label = self.label(lease);
                 let outcome = KeyValue::new("outcome", *outcome);
                 if let Some(error) = *error {
-                    let labels = [lease, outcome, KeyValue::new("error.type", error)];
+                    let labels = [lease_label, outcome, KeyValue::new("error.type", error)];
                     catalogue.call_duration.record(took.as_secs_f64(), &labels);
                 } else {
-                    catalogue.call_duration.record(took.as_secs_f64(), &[lease, outcome]);
+                    catalogue.call_duration.record(took.as_secs_f64(), &[lease_label, outcome]);
                 }
             }
             Measurement::CallsWaiting { lease, change, .. } => {
@@ -210,7 +210,7 @@ impl Meter {
         }
     }
 
-    /// Records the measurements of the work of entities (virtual actors).
+    /// Records measurements of entities (virtual actors).
     fn update_entity_metrics(&self, measurement: &Measurement<'_>) {
         let catalogue = &self.catalogue;
         match measurement {
@@ -262,7 +262,7 @@ impl Meter {
         }
     }
 
-    /// Records the measurements of the queued work of entities.
+    /// Records how much work is queued for entities.
     fn update_backlog_metrics(&self, measurement: &Measurement<'_>) {
         let catalogue = &self.catalogue;
         match *measurement {
@@ -307,7 +307,7 @@ impl Meter {
                 let Some(label) = self.lease_labels.dedicated(group.as_str()) else { return };
                 let labels = [label, KeyValue::new("replica", replica.to_string())];
                 let keys = paused.iter().filter_map(|lease| lease.as_str().strip_prefix(prefix));
-                let paused = keys.take(MAX_PAUSED).map(str::to_owned).collect();
+                let paused = keys.take(MAX_PAUSED_SERIES).map(str::to_owned).collect();
                 catalogue.groups.set(
                     group,
                     replica,
@@ -377,7 +377,7 @@ impl Meter {
 
     /// Records that a replica no longer leads. Unlike `record_position`, this does not add the replica as a
     /// candidate, because it may already have left the election.
-    fn on_term_ended(&self, event: &Event) {
+    fn record_term_end(&self, event: &Event) {
         if let Some(fence) = event.fence
             && !event.is_shared
         {

@@ -28,6 +28,7 @@ pub(crate) struct Page {
     /// The leases that this process leads or campaigns for.
     pub(crate) positions: Arc<Positions>,
     pub(crate) reload_failed: ReloadFailed,
+    /// The application's readiness check, which `/readyz` calls.
     pub(crate) ready: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
@@ -81,8 +82,9 @@ impl Page {
         }
     }
 
-    /// Answers `/healthz` with the leases for which this process cannot campaign. It fails only if a restart
-    /// may help and costs no lease: otherwise an outage of the store would restart every replica.
+    /// Answers `/healthz` with the leases for which this process cannot campaign. The probe fails only if a
+    /// restart may help and this process holds no lease. Otherwise, an outage of the store would restart
+    /// every replica.
     fn health(&self) -> (StatusCode, String) {
         let mut text = String::new();
         let mut restart_may_help = false;
@@ -105,9 +107,9 @@ impl Page {
         (StatusCode::OK, if text.is_empty() { "ok\n".to_owned() } else { text })
     }
 
-    /// Answers `/leader` with whether this process leads this lease, or any lease: for load balancers that
-    /// route requests to the leader. The answer is based on the clock, so a process that was paused for too
-    /// long says no when it resumes.
+    /// Answers `/leader` with whether this process leads the lease `name`, or any lease if `name` is `None`.
+    /// This is for load balancers that route requests to the leader. The answer is based on the clock, so a
+    /// process that was paused for too long returns 503 when it resumes.
     fn leadership(&self, name: Option<&str>) -> (StatusCode, String) {
         let mut text = String::new();
         for (lease, fence) in self.positions.held_leases(name) {

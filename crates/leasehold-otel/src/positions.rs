@@ -1,7 +1,8 @@
 //! Which replicas lead and until when: recorded from events, and compared with the clock when it is read.
 //!
 //! A leader *trusts* its lease until shortly before it would expire at the store. A *term* is one unbroken
-//! period of leadership, identified by its fencing token (`fence`).
+//! period of leadership, identified by its fencing token (`fence`). A *position* is a snapshot of whether one
+//! replica leads one lease.
 
 use leasehold::{
     LeaseName, ReplicaId,
@@ -77,8 +78,8 @@ impl Positions {
         Self { clock, state: Mutex::default() }
     }
 
-    /// Records a candidate. A replica that already leads, and campaigns for the same lease again, still
-    /// leads.
+    /// Records a candidate, and clears its obstacle. A replica that already leads, and campaigns for the same
+    /// lease again, still leads.
     pub(crate) fn join(&self, (lease, replica): (&LeaseName, &ReplicaId), label: KeyValue) {
         let mut state = lock(&self.state);
         state.obstacles.remove(&(lease.clone(), replica.clone()));
@@ -259,32 +260,32 @@ mod tests {
     use leasehold::store::ManualClock;
 
     #[test]
-    fn a_lease_that_is_held_now_and_then_is_not_one_without_a_leader_in_between() {
+    fn leave_removes_candidate_only_after_its_term_ends() {
         let positions = Positions::new(Arc::new(ManualClock::starting_at(Moment::from_nanos(1))));
         let (lease, replica) = ("nightly".try_into().unwrap(), "r".try_into().unwrap());
-        let who = (&lease, &replica);
-        positions.join(who, KeyValue::new("lease", "nightly"));
-        positions.set_term(who, 1, Duration::from_secs(9));
-        positions.leave(who);
+        let key = (&lease, &replica);
+        positions.join(key, KeyValue::new("lease", "nightly"));
+        positions.set_term(key, 1, Duration::from_secs(9));
+        positions.leave(key);
         assert_eq!(positions.snapshot().len(), 1, "another work of this process holds it");
-        positions.set_term(who, 1, Duration::ZERO);
-        positions.leave(who);
+        positions.set_term(key, 1, Duration::ZERO);
+        positions.leave(key);
         assert!(positions.snapshot().is_empty());
-        positions.set_term(who, 1, Duration::ZERO);
+        positions.set_term(key, 1, Duration::ZERO);
         assert!(positions.snapshot().is_empty(), "a release that was confirmed late");
     }
 
     #[test]
-    fn neither_a_late_release_nor_another_campaign_ends_the_present_term() {
+    fn current_term_survives_stale_release_and_rejoin() {
         let positions = Positions::new(Arc::new(ManualClock::starting_at(Moment::from_nanos(1))));
         let (lease, replica) = ("l".try_into().unwrap(), "r".try_into().unwrap());
-        let (who, label) = ((&lease, &replica), KeyValue::new("lease", "l"));
-        positions.join(who, label.clone());
-        positions.set_term(who, 2, Duration::from_secs(9));
-        positions.set_term(who, 1, Duration::ZERO);
-        positions.join(who, label);
+        let (key, label) = ((&lease, &replica), KeyValue::new("lease", "l"));
+        positions.join(key, label.clone());
+        positions.set_term(key, 2, Duration::from_secs(9));
+        positions.set_term(key, 1, Duration::ZERO);
+        positions.join(key, label);
         assert_eq!(positions.snapshot()[0].remaining, Duration::from_secs(9));
-        positions.set_term(who, 2, Duration::ZERO);
+        positions.set_term(key, 2, Duration::ZERO);
         assert_eq!(positions.snapshot()[0].remaining, Duration::ZERO);
     }
 }

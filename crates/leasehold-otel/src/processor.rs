@@ -16,13 +16,13 @@ use opentelemetry_sdk::{
 };
 use std::{borrow::Cow, time::Duration};
 
-/// Wraps the span processor that exports, in a provider of your own.
+/// Wraps the exporting span processor when you build your own tracer provider.
 ///
 /// * It links the traces that begin in a worker to the start of its term, its period of leadership.
 /// * It truncates each string in leasehold's span events to 1,024 bytes. Your own events are unchanged.
 /// * With [`KeepLeaderChanges`](crate::KeepLeaderChanges), it exports a change of leader as the root of its
-///   trace if its parent was not sampled. It drops the acquire requests that only that sampler has kept, and
-///   that did not win the lease.
+///   trace if its parent was not sampled. It drops the spans of unsuccessful acquire requests, unless they
+///   or their parent would have been sampled anyway.
 #[derive(Debug)]
 pub struct Processor<P> {
     inner: P,

@@ -35,11 +35,11 @@ fn parse_context(trace: &TraceContext) -> Option<SpanContext> {
 /// Returns the trace context of a span context; empty if that is invalid.
 #[must_use]
 pub fn trace_of(context: &SpanContext) -> TraceContext {
-    let trace = context.trace_id();
-    let span = context.span_id();
+    let trace_id = context.trace_id();
+    let span_id = context.span_id();
     let sampled = u8::from(context.trace_flags().is_sampled());
     // An invalid context consists of zeros, which `parse` rejects.
-    TraceContext::parse(&format!("00-{trace}-{span}-{sampled:02x}"))
+    TraceContext::parse(&format!("00-{trace_id}-{span_id}-{sampled:02x}"))
         .with_tracestate(&context.trace_state().header())
 }
 
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_context_survives_both_ways_and_only_its_sampling_does_of_its_flags() {
+    fn round_trip_keeps_ids_and_only_the_sampled_flag() {
         let text = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
         let context = context_of(&TraceContext::parse(text));
         assert!(context.is_remote() && context.is_sampled());

@@ -13,7 +13,7 @@ use opentelemetry_sdk::trace::{
 };
 use std::sync::{Arc, Mutex};
 
-/// The attribute that marks a span with which a replica's part in a change of leader can begin.
+/// The attribute that marks a span as the possible start of a leader change on this replica.
 #[doc(hidden)]
 pub const LEADER_CHANGE: &str = "leader_change";
 /// The entry of `tracestate` that passes the decision to all descendants, in any process.
@@ -34,7 +34,7 @@ pub(crate) const FORCED_ROOT: &str = "leasehold.forced_root";
 /// further ones as if they were roots. So a loop that begins in a worker's start is not kept for the whole
 /// term.
 ///
-/// Give it to every replica, together with a [`Processor`](crate::Processor).
+/// Install it on every replica, together with a [`Processor`](crate::Processor).
 /// [`Processor::new`](crate::Processor::new) has an example.
 #[derive(Debug, Clone)]
 pub struct KeepLeaderChanges {
@@ -58,7 +58,7 @@ pub(crate) fn is_leader_change(state: &TraceState) -> bool {
 
 /// Whether a span is one of leasehold's steps in a change of leader. Their number is bounded, so they do not
 /// count against the budget.
-fn is_step(name: &str) -> bool {
+fn is_leader_change_step(name: &str) -> bool {
     name.starts_with("handoff.")
         || matches!(name, "lease.release" | "lease.takeover" | "term.start" | "term.end")
 }
@@ -91,7 +91,7 @@ impl ShouldSample for KeepLeaderChanges {
                 Some(state) if is_leader_change(state) => state,
                 _ => return delegate(parent, trace),
             };
-            if !is_step(name) && !lock(&self.budgets).try_spend(trace) {
+            if !is_leader_change_step(name) && !lock(&self.budgets).try_spend(trace) {
                 // The budget is spent. Ratio samplers decide by trace ID, so pass a random ID: the real one
                 // would keep either all further spans or none.
                 let as_root = delegate(None, RandomIdGenerator::default().new_trace_id());

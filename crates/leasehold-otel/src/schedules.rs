@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-/// The gauges of one schedule on one replica. Times are seconds since 1970.
+/// The gauges of one schedule on one replica. Times are Unix timestamps in seconds.
 #[derive(Debug)]
 pub(crate) struct ScheduleGauges {
     /// The labels `lease`, which names the schedule, and `replica`.
@@ -17,7 +17,7 @@ pub(crate) struct ScheduleGauges {
     /// The earliest scheduled time whose run has no outcome yet.
     pub(crate) oldest_undecided: Option<i64>,
     pub(crate) is_paused: bool,
-    /// Whether the store's record has another definition of the schedule, or is ahead of this replica's
+    /// Whether the store's record has a different definition of the schedule, or is ahead of this replica's
     /// clock.
     pub(crate) is_mismatched: bool,
 }

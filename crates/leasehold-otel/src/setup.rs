@@ -144,8 +144,8 @@ impl Setup {
 
     /// Serves metrics to Prometheus at this address, at `/metrics`. There are also `/healthz`, `/readyz`, and
     /// `/leader` and `/leader/LEASE`, which answer 200 only while this process leads. With port 0, the system
-    /// chooses a free port; [`Telemetry::metrics_address`] returns it. With `OTEL_SDK_DISABLED=true`, only
-    /// `/metrics` is empty.
+    /// chooses a free port; [`Telemetry::metrics_address`] returns it. With `OTEL_SDK_DISABLED=true`,
+    /// `/metrics` is empty, but the probes still work.
     pub const fn prometheus(mut self, address: SocketAddr) -> Self {
         self.prometheus = Some(address);
         self
@@ -187,8 +187,7 @@ impl Setup {
         self
     }
 
-    /// Selects the traces to keep. Default: `OTEL_TRACES_SAMPLER`, or else all; for remote traces, the
-    /// decision of their origin applies.
+    /// Selects the traces to keep. Default: `OTEL_TRACES_SAMPLER`, or else `parentbased_always_on`.
     pub fn sampler(mut self, sampler: impl ShouldSample + 'static) -> Self {
         self.sampler = Some(Box::new(sampler));
         self
@@ -201,7 +200,7 @@ impl Setup {
         self
     }
 
-    /// Leaves the export of spans to the layer of tracing-opentelemetry 0.34 in your own subscriber. Nodes
+    /// Leaves the export of spans to the tracing-opentelemetry 0.34 layer in your own subscriber. Nodes
     /// then only join their traces across processes, and the collector, the level and the sampler of this
     /// setup do not apply to spans.
     ///
@@ -212,8 +211,9 @@ impl Setup {
         self
     }
 
-    /// Records all metrics with your provider, and exports none itself. [`prometheus`](Self::prometheus) then
-    /// serves the probes, and an empty `/metrics`. Shut the provider down after the node.
+    /// Records all metrics with `provider`, and disables the built-in metric exporters.
+    /// [`prometheus`](Self::prometheus) then serves the probes, and an empty `/metrics`. Shut the provider
+    /// down after the node.
     pub fn external_metrics(mut self, provider: &(impl MeterProvider + ?Sized)) -> Self {
         self.external_meter = Some(provider.meter(SCOPE));
         self

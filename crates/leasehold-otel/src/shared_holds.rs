@@ -21,7 +21,8 @@ struct Count {
 }
 
 impl SharedHolds {
-    /// Adjusts the count of a lease by `change`, which is negative when holds end.
+    /// Adjusts the count of a lease by `change`, which is negative when holds end. `label` is used only if
+    /// the lease has no entry yet.
     pub(crate) fn add(&self, lease: &LeaseName, label: Option<KeyValue>, change: i64) {
         let mut counts = lock(&self.0);
         let count = counts.entry(lease.clone()).or_insert(Count { label, holds: 0 });
@@ -31,6 +32,7 @@ impl SharedHolds {
         }
     }
 
+    /// Whether this process currently holds `lease` in shared mode.
     pub(crate) fn contains(&self, lease: &LeaseName) -> bool {
         lock(&self.0).contains_key(lease)
     }

@@ -73,9 +73,10 @@ pub(crate) struct Stderr;
 impl Write for Stderr {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         static HAS_THREAD: OnceLock<bool> = OnceLock::new();
-        let start = || thread::Builder::new().name("leasehold-log".to_owned()).spawn(write_lines).is_ok();
+        let spawn_writer =
+            || thread::Builder::new().name("leasehold-log".to_owned()).spawn(write_lines).is_ok();
         // The first line starts the writer thread. If that fails, all lines are written directly.
-        if !HAS_THREAD.get_or_init(start) {
+        if !HAS_THREAD.get_or_init(spawn_writer) {
             return io::stderr().write(line);
         }
 
@@ -101,11 +102,11 @@ pub(crate) fn flush(within: Duration) {
 
 /// Waits for the lines queued so far, and marks the log as blocked if that times out.
 fn wait_until_written(queue: MutexGuard<'_, Queue>, within: Duration) {
-    let last_line = queue.total_queued;
+    let target_count = queue.total_queued;
     let wait_result =
-        LINE_WRITTEN.wait_timeout_while(queue, within, |queue| queue.total_finished < last_line);
+        LINE_WRITTEN.wait_timeout_while(queue, within, |queue| queue.total_finished < target_count);
     let (mut queue, _) = wait_result.unwrap_or_else(PoisonError::into_inner);
-    queue.is_blocked |= queue.total_finished < last_line;
+    queue.is_blocked |= queue.total_finished < target_count;
 }
 
 /// The main loop of the writer thread.

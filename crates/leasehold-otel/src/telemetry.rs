@@ -1,4 +1,4 @@
-//! [`Telemetry`], the guard that starts the exporters and flushes them when it ends.
+//! [`Telemetry`], the guard that starts the exporters and flushes them on shutdown.
 
 use crate::{
     Setup,
@@ -41,7 +41,7 @@ use tokio::{
 use tracing::{Subscriber, level_filters::LevelFilter};
 use tracing_subscriber::{Layer, registry::LookupSpan};
 
-/// The time limit of a flush without an explicit one.
+/// The timeout of the flush in [`Telemetry::run`] and on drop.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 type ReadyCheck = Box<dyn Fn() -> bool + Send + Sync>;
@@ -54,9 +54,9 @@ enum StopCause<T> {
     Signal,
 }
 
-/// Exports traces and metrics until it ends, and then flushes them.
+/// Exports traces and metrics in the background, and flushes them on shutdown.
 ///
-/// End it with [`shutdown`](Self::shutdown) after the node's shutdown: leases first, telemetry second.
+/// Call [`shutdown`](Self::shutdown) after the node's shutdown: leases first, telemetry second.
 /// [`run`](Self::run) does both. If it is dropped instead, for example by a panic, the drop flushes, and
 /// blocks for at most 2 s.
 ///
@@ -184,7 +184,8 @@ impl Telemetry {
     ) -> Result<(), SetupError> {
         let exporter = exporters::spans(&self.route(setup, Signal::Traces)?, runtime)?;
         let delivery = Delivery::new(Signal::Traces);
-        let batches = BatchSpanProcessor::builder(TrackedExporter { exporter, delivery: delivery.clone() });
+        let batch_processor =
+            BatchSpanProcessor::builder(TrackedExporter { exporter, delivery: delivery.clone() });
 
         let environment = Environment::of_process();
         let mut sampler =
@@ -195,7 +196,7 @@ impl Telemetry {
 
         let provider = SdkTracerProvider::builder()
             .with_resource(resource)
-            .with_span_processor(Processor::new(batches.build()))
+            .with_span_processor(Processor::new(batch_processor.build()))
             .with_sampler(sampler)
             .build();
         self.tracer = Some(provider.tracer(SCOPE));
@@ -312,11 +313,11 @@ impl Telemetry {
 
     /// Returns a layer for your own `tracing` subscriber. It exports all spans, including yours, and counts
     /// refused writes that no node sees. With [`Setup::external_traces`], it only counts. Use that if your
-    /// subscriber has a layer of OpenTelemetry already, because two such layers panic at the first span.
+    /// subscriber has an OpenTelemetry layer already, because two such layers panic at the first span.
     ///
     /// ractor keeps a span open for the life of each actor. These spans are not exported, but in another
-    /// layer they also keep the span open in which a node was started. Give that layer the filter
-    /// `ractor=off`.
+    /// layer they also keep their parent, the span in which the node was started, from closing. Give that
+    /// layer the filter `ractor=off`.
     pub fn layer<S>(&self) -> Box<dyn Layer<S> + Send + Sync>
     where
         S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
@@ -373,7 +374,8 @@ impl Telemetry {
 
     /// Runs `work` until it ends or panics, or until the process receives SIGTERM or SIGINT. Then [shuts the
     /// node down](Node::shutdown) within the given time, so that its leases are released, and then flushes,
-    /// for at most 2 s more. Returns `None` if a signal came first. A panic continues after all of that.
+    /// for at most 2 s more. Returns `None` if a signal came first. If `work` panicked, the panic is resumed
+    /// after the flush.
     ///
     /// `/readyz` returns 503 once the signal arrives. If `work` awaits [`stopping`](Self::stopping), it also
     /// gets `within` to finish, and its requests can still take locks. Otherwise `work` is dropped with its
@@ -437,9 +439,9 @@ impl Telemetry {
         }
     }
 
-    /// Sends the remaining telemetry, and ends. This takes at most `within`, whatever the collector does, and
-    /// does not block the runtime. Call it after the node's shutdown, because later spans and metrics are not
-    /// exported.
+    /// Flushes the remaining telemetry and stops the exporters. This takes at most `within`, whatever the
+    /// collector does, and does not block the runtime. Call it after the node's shutdown, because later spans
+    /// and metrics are not exported.
     ///
     /// # Errors
     /// [`Undelivered`] if the collector did not accept everything. It is worth a log message, but not more.
@@ -452,7 +454,7 @@ impl Telemetry {
         result_rx.await.unwrap_or(Ok(()))
     }
 
-    /// Flushes and ends as [`shutdown`](Self::shutdown) does, but blocks the thread. Use it in synchronous
+    /// Like [`shutdown`](Self::shutdown), but blocks the thread. Use it in synchronous
     /// code.
     ///
     /// # Errors

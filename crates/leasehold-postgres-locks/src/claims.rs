@@ -64,8 +64,9 @@ pub struct Renewed<K> {
 }
 
 impl<K: RowKey> ClaimTable<K> {
-    /// Claims up to `at_most` rows that are ready, and whose claim is free or has expired, for `ttl` of the
-    /// server's clock.
+    /// Claims up to `at_most` rows that are ready, and whose claim is free or has expired, for `ttl` as
+    /// measured by the database's clock. `by` identifies the worker, and is stored in the `claimed_by`
+    /// column.
     ///
     /// Skips rows that other workers are claiming at this moment, and does not wait for them. If the
     /// connection is lost or the future is dropped, rows may stay claimed without a worker until their ttl
@@ -129,7 +130,7 @@ impl<K: RowKey> ClaimTable<K> {
     {
         let sent_at = BootClock.now();
         let millis = checked_ttl_millis(ttl)?;
-        let (keys, fences) = columns(&claims);
+        let (keys, fences) = keys_and_fences(&claims);
         let params: [(&(dyn ToSql + Sync), Type); 3] =
             [(&keys, K::ARRAY), (&fences, Type::INT8_ARRAY), (&millis, Type::FLOAT8)];
         let mut renewed_flags = vec![false; claims.len()];
@@ -143,16 +144,16 @@ impl<K: RowKey> ClaimTable<K> {
             }
         }
 
-        let mut answer = Renewed { kept: Vec::new(), lost: Vec::new() };
+        let mut renewed = Renewed { kept: Vec::new(), lost: Vec::new() };
         for (mut claim, is_renewed) in claims.into_iter().zip(renewed_flags) {
             if is_renewed {
                 claim.trusted_until = claim.trusted_until.max(trust_deadline(sent_at, ttl));
-                answer.kept.push(claim);
+                renewed.kept.push(claim);
             } else {
-                answer.lost.push(claim);
+                renewed.lost.push(claim);
             }
         }
-        Ok(answer)
+        Ok(renewed)
     }
 
     /// Ends a claim because its work is done, in the transaction that writes the result.
@@ -204,18 +205,18 @@ impl<K: RowKey> ClaimTable<K> {
     where
         C: GenericClient + Sync,
     {
-        let (keys, fences) = columns(claims);
+        let (keys, fences) = keys_and_fences(claims);
         let params: [(&(dyn ToSql + Sync), Type); 2] = [(&keys, K::ARRAY), (&fences, Type::INT8_ARRAY)];
         Ok(client.execute_typed(self.give_back_sql(), &params).await?)
     }
 }
 
 /// Splits claims into the two arrays that the statements take: keys and tokens.
-fn columns<K: RowKey>(claims: &[RowClaim<K>]) -> (Vec<K>, Vec<i64>) {
+fn keys_and_fences<K: RowKey>(claims: &[RowClaim<K>]) -> (Vec<K>, Vec<i64>) {
     claims.iter().map(|claim| (claim.key.clone(), i64::from(claim.fence))).unzip()
 }
 
-/// Returns until when a claim can be trusted. A tenth of the ttl is reserved for clocks of different rates.
+/// Returns until when a claim can be trusted. A tenth of the ttl is reserved for clock drift.
 fn trust_deadline(sent_at: Moment, ttl: Duration) -> Moment {
     sent_at.after(ttl - ttl / 10)
 }

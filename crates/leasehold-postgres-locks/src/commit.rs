@@ -1,4 +1,4 @@
-//! Commits a transaction, and tells a certain rollback from an unknown outcome.
+//! Commits a transaction, and distinguishes a definite rollback from an unknown outcome.
 
 use tokio_postgres::{
     Error, Transaction,
@@ -15,15 +15,16 @@ pub enum CommitError {
          savepoint before the statement"
     )]
     Aborted,
-    /// The server refused: a deferred constraint, a serialization failure. Everything was rolled back.
-    #[error("the commit was refused ({said}); everything was rolled back", said = crate::said(.0))]
+    /// The server rejected the commit, for example because of a deferred constraint or a serialization
+    /// failure. Everything was rolled back.
+    #[error("the commit was refused ({cause}); everything was rolled back", cause = crate::said(.0))]
     Refused(Error),
     /// The connection was lost during the commit, or a pooler failed. The transaction was committed, may
     /// still be, or was rolled back.
-    #[error("the connection was lost during the commit ({said}); it is unknown whether the transaction was committed", said = crate::said(.0))]
+    #[error("the connection was lost during the commit ({cause}); it is unknown whether the transaction was committed", cause = crate::said(.0))]
     Unknown(Error),
-    /// The work itself sent `COMMIT` or `ROLLBACK`, with or without `AND CHAIN`. Its later statements ran
-    /// outside of the transaction.
+    /// The caller's own code sent `COMMIT` or `ROLLBACK`, with or without `AND CHAIN`. Its later statements
+    /// ran outside of the transaction.
     #[error(
         "the work ended the transaction itself, so it is unknown what was written; return an error to roll back"
     )]

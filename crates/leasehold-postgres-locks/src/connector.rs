@@ -1,4 +1,4 @@
-//! The settings of a connection, without a dependency on the crate that reads addresses.
+//! Abstracts over connection settings, so that this crate need not depend on `leasehold-postgres`.
 
 use leasehold_core::StoreErrorKind;
 use std::ops::Deref;
@@ -7,7 +7,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 /// A source of connection settings for a session lock. `leasehold_postgres::Config` implements it.
 pub trait Connector {
-    /// Returns the settings for one new connection.
+    /// Returns the configuration and the TLS connector for one new connection.
     ///
     /// # Errors
     /// If they cannot be used, for example because a certificate is unreadable.

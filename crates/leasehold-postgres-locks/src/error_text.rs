@@ -1,9 +1,11 @@
-//! The text of a PostgreSQL error in one line.
+//! Formats PostgreSQL errors for use in messages.
 
 use leasehold_core::error::chain;
 
-/// Returns the message of the server, or else of the connection. The client's own text for a server's error
-/// is only `db error`.
+/// Formats an error as what the server said: its message and SQLSTATE. Any other error is formatted as its
+/// chain of causes.
+///
+/// Prefer this to `Display`, which prints only `db error` for a server error.
 #[must_use]
 pub fn said(error: &tokio_postgres::Error) -> String {
     if let Some(db) = error.as_db_error() {

@@ -86,14 +86,15 @@ impl TransactionLock {
         Self { shared: true, ..Self::exclusive(key) }
     }
 
-    /// Waits at most this long, by the server's clock: 1 ms to [`MAX_WAIT`]; other values are clamped.
+    /// Sets how long the server waits for the lock. `wait` is clamped to between 1 ms and [`MAX_WAIT`].
     /// Default: [`DEFAULT_WAIT`].
     pub fn within(mut self, wait: Duration) -> Self {
         self.wait = Some(wait.clamp(Duration::from_millis(1), MAX_WAIT));
         self
     }
 
-    /// Asks once, without waiting. Waiting transactions are served in order, and this does not overtake them.
+    /// Tries to acquire the lock once, without waiting. Waiting transactions are served in order, and this
+    /// does not overtake them.
     pub const fn try_once(mut self) -> Self {
         self.wait = None;
         self
@@ -151,7 +152,7 @@ impl TransactionLock {
         if let Err(error) = lock_result {
             // The rollback is awaited, so that the client is ready again when the caller gets the error.
             let _ = tx.rollback().await;
-            return Err(error.into_any());
+            return Err(error.widen());
         }
 
         let work_result = work(&tx).await;

@@ -53,7 +53,7 @@ impl Identifier {
 }
 
 impl TableName {
-    /// Checks a name, which may contain one dot.
+    /// Parses a name of the form `table` or `schema.table`.
     ///
     /// # Errors
     /// [`IdentifierError`] says what each part may contain.
@@ -84,7 +84,7 @@ impl fmt::Display for TableName {
     }
 }
 
-macro_rules! from_text {
+macro_rules! impl_try_from_str {
     ($($name:ident),*) => {$(
         impl TryFrom<&str> for $name {
             type Error = IdentifierError;
@@ -94,14 +94,14 @@ macro_rules! from_text {
         }
     )*};
 }
-from_text!(Identifier, TableName);
+impl_try_from_str!(Identifier, TableName);
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn only_plain_names_get_into_a_statement() {
+    fn quotes_valid_names_and_rejects_invalid_ones() {
         assert_eq!(Identifier::new("Jobs_2").unwrap().to_string(), "\"Jobs_2\"");
         assert_eq!(TableName::new("billing.jobs").unwrap().to_string(), "\"billing\".\"jobs\"");
         let long = "a".repeat(64);

@@ -15,7 +15,7 @@ const DOMAIN: &[u8] = b"leasehold advisory key 1\0";
 /// # From names
 /// A name becomes the first eight bytes, big-endian, of the SHA-256 of `leasehold advisory key 1`, a zero
 /// byte, and the name in UTF-8. Two names with the same key would exclude each other, which costs time but is
-/// safe. The probability that any two of 1,000 names collide is one in 37 million million; of a million
+/// safe. The probability that any two of 1,000 names collide is one in 37 trillion; of a million
 /// names, one in 37 million.
 ///
 /// A collision with a small number that a program has chosen itself (1, 2, 42) is just as unlikely.
@@ -37,8 +37,8 @@ pub struct Key {
 /// The number of the lock in PostgreSQL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Number {
-    One(i64),
-    Two(i32, i32),
+    Single(i64),
+    Pair(i32, i32),
 }
 
 /// The columns that identify an advisory lock in the view `pg_locks`.
@@ -59,7 +59,7 @@ impl Key {
         let hash = Sha256::new().chain_update(DOMAIN).chain_update(name).finalize();
         let mut hash_prefix = [0; 8];
         hash_prefix.copy_from_slice(&hash[..8]);
-        Self { number: Number::One(i64::from_be_bytes(hash_prefix)), name: Some(name.into()) }
+        Self { number: Number::Single(i64::from_be_bytes(hash_prefix)), name: Some(name.into()) }
     }
 
     /// Returns the name that the key was made from, if there is one.
@@ -72,8 +72,8 @@ impl Key {
     #[must_use]
     pub fn number(&self) -> String {
         match self.number {
-            Number::One(key) => format!("advisory key {key}"),
-            Number::Two(one, two) => format!("advisory key ({one}, {two})"),
+            Number::Single(key) => format!("advisory key {key}"),
+            Number::Pair(first, second) => format!("advisory key ({first}, {second})"),
         }
     }
 
@@ -81,20 +81,20 @@ impl Key {
     /// statement.
     pub(crate) fn args(&self) -> String {
         match self.number {
-            Number::One(key) => format!("({key})::bigint"),
-            Number::Two(one, two) => format!("({one})::integer, ({two})::integer"),
+            Number::Single(key) => format!("({key})::bigint"),
+            Number::Pair(first, second) => format!("({first})::integer, ({second})::integer"),
         }
     }
 
     /// Returns the lock's columns in `pg_locks`.
     pub(crate) const fn in_pg_locks(&self) -> LockTag {
         match self.number {
-            Number::One(key) => {
+            Number::Single(key) => {
                 let bits = key.cast_unsigned();
                 LockTag { classid: (bits >> 32) as u32, objid: bits as u32, objsubid: 1 }
             }
-            Number::Two(one, two) => {
-                LockTag { classid: one.cast_unsigned(), objid: two.cast_unsigned(), objsubid: 2 }
+            Number::Pair(first, second) => {
+                LockTag { classid: first.cast_unsigned(), objid: second.cast_unsigned(), objsubid: 2 }
             }
         }
     }
@@ -147,13 +147,13 @@ impl From<&Self> for Key {
 
 impl From<i64> for Key {
     fn from(key: i64) -> Self {
-        Self { number: Number::One(key), name: None }
+        Self { number: Number::Single(key), name: None }
     }
 }
 
 impl From<(i32, i32)> for Key {
-    fn from((one, two): (i32, i32)) -> Self {
-        Self { number: Number::Two(one, two), name: None }
+    fn from((first, second): (i32, i32)) -> Self {
+        Self { number: Number::Pair(first, second), name: None }
     }
 }
 
@@ -177,14 +177,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_key_is_does_not_change_between_versions() {
+    fn key_derivation_is_stable() {
         // Two versions of a program must derive the same key, or they would not exclude each other. The value
         // is from `printf 'leasehold advisory key 1\0a' | sha256sum`.
         assert_eq!(Key::named("a"), Key::from(0x2f4c_e660_e015_273d));
     }
 
     #[test]
-    fn a_key_is_found_again_among_the_locks_of_the_server() {
+    fn maps_keys_to_pg_locks_columns() {
         assert_eq!(Key::from(-1).in_pg_locks(), LockTag { classid: u32::MAX, objid: u32::MAX, objsubid: 1 });
         assert_eq!(Key::from(1 << 32).in_pg_locks(), LockTag { classid: 1, objid: 0, objsubid: 1 });
         assert_eq!(Key::from((-1, 7)).in_pg_locks(), LockTag { classid: u32::MAX, objid: 7, objsubid: 2 });

@@ -6,21 +6,21 @@
 //! [`docs/choosing.md`](https://docs.rs/crate/leasehold-postgres-locks/latest/source/docs/choosing.md)
 //! compares them.
 //!
-//! # Map
+//! # Modules
 //! ```text
 //! exclusive          a lock for one transaction
 //! session            a lock for one session, on its own connection
 //! claims             rows that a worker claims for a limited time
 //! commit, work       a commit that reports its outcome; a transaction that the user's work must not end
-//! connector, pooler  how a session reaches the server, and whether it is its own
+//! connector, pooler  connection settings; detection of poolers that share sessions
 //! key, identifier    keys of locks; names of tables and columns
 //! ```
 //!
-//! # What an error says
+//! # Errors and unknown outcomes
 //!
-//! `Ok` means committed. Every error of a transaction has the method `is_unknown()`. If it is false, nothing
-//! was written. The exception is work that sends `COMMIT` itself and then loses its connection: that commit
-//! cannot be noticed.
+//! The *work* is the closure that you run under a lock. `Ok` means committed. Every error of a transaction
+//! has the method `is_unknown()`. If it is false, nothing was written. The exception is work that sends
+//! `COMMIT` itself and then loses its connection: that commit cannot be noticed.
 //!
 //! | what happened | `is_unknown()` |
 //! |---|---|

@@ -6,7 +6,7 @@ use tokio_postgres::{Client, Error, error::SqlState};
 
 /// How many times the sessions are compared. One comparison is enough on an idle pooler, but other clients
 /// may interfere.
-const CHECKS: usize = 3;
+const CHECKS_PER_ATTEMPT: usize = 3;
 
 /// How many attempts must time out before a pooler is assumed. A pooler without a free session keeps us
 /// waiting every time, while one late answer may be due to a busy server or a paused process.
@@ -14,7 +14,7 @@ const ATTEMPTS: usize = 2;
 
 /// The result of comparing the sessions of two connections.
 enum Verdict {
-    /// Our connection has kept its session to itself.
+    /// The connection under test has a session of its own.
     Dedicated,
     /// A pooler shares sessions between connections.
     Pooled,
@@ -23,15 +23,16 @@ enum Verdict {
 }
 
 /// Returns whether every statement of `ours` reaches the session that answered its first one, as session
-/// locks need it.
+/// locks require.
 ///
 /// A pooler in transaction mode reassigns a session as soon as its transaction ends. So `other` begins a
-/// transaction just after a statement of ours. Either it gets our session, or it occupies another one while
+/// transaction just after a statement on `ours`. Either it gets our session, or it occupies another one while
 /// our next statement needs one. The backend process ids reveal both cases. If each connection has its own
 /// session, the two never affect each other.
 ///
-/// `first` is the process that answered the first statement of `ours`: see [`backend`]. `within` limits each
-/// wait for a session.
+/// `ours` is the connection under test, and `other` is a second connection to the same address. `first` is
+/// the id of the backend process that answered the first statement of `ours`: see [`backend`]. `within`
+/// limits each wait for a session. If every attempt times out, a pooler is assumed and the result is `false`.
 ///
 /// # Errors
 /// The server's error, or the end of a connection.
@@ -53,13 +54,13 @@ pub async fn is_one_session(
 
 /// One attempt of [`is_one_session`].
 async fn compare_sessions(
-    ours: &Client,
-    first: i32,
+    client: &Client,
+    first_pid: i32,
     other: &Client,
     within: Duration,
 ) -> Result<Verdict, Error> {
-    for _ in 0..CHECKS {
-        if backend(ours).await? != first {
+    for _ in 0..CHECKS_PER_ATTEMPT {
+        if backend(client).await? != first_pid {
             return Ok(Verdict::Pooled);
         }
 
@@ -68,13 +69,13 @@ async fn compare_sessions(
         let probe = timeout(within, async {
             other.batch_execute("BEGIN").await?;
             let other_pid = backend(other).await?;
-            Ok::<_, Error>((other_pid, timeout(within / 2, backend(ours)).await))
+            Ok::<_, Error>((other_pid, timeout(within / 2, backend(client)).await))
         });
-        let answer = probe.await;
+        let probe_result = probe.await;
         let rollback = timeout(within, other.batch_execute("ROLLBACK")).await;
 
-        let (other_pid, our_answer) = match answer {
-            Ok(Ok(answers)) => answers,
+        let (other_pid, client_result) = match probe_result {
+            Ok(Ok(results)) => results,
             // In statement mode, PgBouncer refuses transactions.
             Ok(Err(error)) if error.code() == Some(&SqlState::PROTOCOL_VIOLATION) => {
                 return Ok(Verdict::Pooled);
@@ -82,12 +83,12 @@ async fn compare_sessions(
             Ok(Err(error)) => return Err(error),
             Err(_) => return Ok(Verdict::TimedOut),
         };
-        match our_answer {
+        match client_result {
             Ok(Err(error)) => return Err(error),
             // `other` got our session, which is conclusive even if our statement has timed out.
-            _ if other_pid == first => return Ok(Verdict::Pooled),
+            _ if other_pid == first_pid => return Ok(Verdict::Pooled),
             // Our statement went to another session.
-            Ok(Ok(our_pid)) if our_pid != first => return Ok(Verdict::Pooled),
+            Ok(Ok(client_pid)) if client_pid != first_pid => return Ok(Verdict::Pooled),
             Ok(Ok(_)) => {}
             Err(_) => return Ok(Verdict::TimedOut),
         }

@@ -30,14 +30,14 @@ use tokio_postgres::types::Type;
 /// the connection is closed.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The query for which session answers, and whether that session holds the lock.
-const PROOF: &str = "SELECT pg_backend_pid(), EXISTS (
+/// Selects the backend process id of the current session, and whether that session holds the lock.
+const PROOF_SQL: &str = "SELECT pg_backend_pid(), EXISTS (
   SELECT FROM pg_locks
   WHERE locktype = 'advisory' AND granted AND mode = 'ExclusiveLock' AND pid = pg_backend_pid()
     AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
     AND classid = $1 AND objid = $2 AND objsubid = $3)";
 
-/// The row that [`PROOF`] returns.
+/// The row that [`PROOF_SQL`] returns.
 #[derive(Default)]
 struct Proof {
     /// The id of the server process that answered.
@@ -142,8 +142,9 @@ impl SessionLock {
         if BootClock.now() < self.trusted_until() { Ok(()) } else { Err(self.silence_error()) }
     }
 
-    /// Asks the server whether this session still holds the lock, for as long as the lock can be trusted. On
-    /// success, trust is extended, counted from when the request was sent.
+    /// Asks the server whether this session still holds the lock. The request times out at
+    /// [`trusted_until`](Self::trusted_until). On success, extends that deadline, counting from when the
+    /// request was sent, and returns it.
     ///
     /// # Errors
     /// [`SessionLost`]. The lock must not be used any more: drop it.
@@ -164,13 +165,13 @@ impl SessionLock {
         }
     }
 
-    /// Runs [`PROOF`]. An answer without a row gives the default, which matches no session.
+    /// Runs [`PROOF_SQL`]. An answer without a row gives the default, which matches no session.
     async fn query_proof(&self) -> Result<Proof, tokio_postgres::Error> {
         let LockTag { classid, objid, objsubid } = self.key.in_pg_locks();
         let rows = self
             .session
             .client
-            .query_typed(PROOF, &[(&classid, Type::OID), (&objid, Type::OID), (&objsubid, Type::INT2)])
+            .query_typed(PROOF_SQL, &[(&classid, Type::OID), (&objid, Type::OID), (&objsubid, Type::INT2)])
             .await?;
         let Some(row) = rows.first() else { return Ok(Proof::default()) };
         Ok(Proof { backend: row.try_get(0)?, is_held: row.try_get(1)? })
@@ -228,7 +229,7 @@ impl SessionLock {
 }
 
 /// Returns until when the lock can be trusted. The server waits for `silence` after the last packet from this
-/// host, which it received after `sent_at`. A tenth is reserved for clocks of different rates.
+/// host, which it received after `sent_at`. A tenth is reserved for clock drift.
 fn trust_deadline(sent_at: Moment, silence: Duration) -> Moment {
     sent_at.after(silence - silence / 10)
 }

@@ -10,12 +10,12 @@ use std::{
     time::Duration,
 };
 
-/// The gauges of one listener.
+/// The last reported health of one listener.
 #[derive(Debug)]
 pub(crate) struct Listener {
     /// The labels `replica` and `listener`.
     pub(crate) labels: [KeyValue; 2],
-    /// Why others cannot call this listener: `certificate` or `address`. `None` if it is healthy.
+    /// Why other replicas cannot call this listener: `certificate` or `address`. `None` if it is healthy.
     pub(crate) unfit_cause: Option<&'static str>,
     /// The time until the certificate expires, if there is one.
     pub(crate) expires_in: Option<Duration>,

@@ -1,4 +1,5 @@
-//! Tracks whether exports succeed. The SDK would log every failed batch; this logs only changes.
+//! Tracks whether exports succeed. The SDK would log every failed batch; this module logs only the first
+//! failure and the recovery.
 
 use crate::environment::Signal;
 use leasehold::store::sync::lock;
@@ -13,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-/// The result of the last export of a signal.
+/// The result of the last export of a signal. Clones share the same state.
 #[derive(Debug, Clone)]
 pub(crate) struct Delivery {
     signal: Signal,

@@ -1,5 +1,5 @@
-//! An HTTP client whose connections run on this crate's runtime, because the SDK calls it from threads
-//! without one.
+//! An HTTP client whose connections run on this crate's runtime, because the SDK calls it from threads that
+//! have no tokio runtime.
 
 use crate::environment::Signal;
 use async_trait::async_trait;
@@ -26,8 +26,8 @@ struct SpawningClient {
     rejection_warning: Once,
 }
 
-/// Creates a client for `http://` and `https://`. The certificate authorities of this host are read only when
-/// they are needed.
+/// Creates a client for `http://` and `https://`. It runs requests on `runtime`, and warns once if the
+/// collector rejects part of an export of `signal`.
 pub(super) fn client(
     signal: Signal,
     tls: ClientConfig,

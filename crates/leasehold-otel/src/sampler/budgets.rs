@@ -5,8 +5,8 @@ use std::collections::HashMap;
 
 /// The budget of a trace, which each step of a change refills.
 const MAX_SPANS_PER_STEP: u32 = 256;
-/// The number of traces in a generation. A trace is forgotten only after this many others have had a span
-/// since its last one.
+/// The number of traces in a generation. A trace is evicted only after at least this many other traces have
+/// started a span since its last one.
 const MAX_TRACES_PER_GENERATION: usize = 8192;
 
 /// The number of spans that each trace has spent.
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_busy_trace_stays_spent_while_others_are_forgotten() {
+    fn eviction_does_not_reset_the_budget_of_an_active_trace() {
         let mut budgets = Budgets::default();
         let mut kept = 0;
         for other in 2..5 * MAX_TRACES_PER_GENERATION as u128 {

@@ -4,7 +4,8 @@ use crate::{commit::is_refusal, error_text::said};
 use leasehold_core::Stale;
 use std::time::Duration;
 
-/// A row was not claimed, renewed, finished or given back.
+/// An error from claiming, renewing, finishing or giving back rows. The call may still have taken effect; see
+/// [`is_unknown`](Self::is_unknown).
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ClaimError {
@@ -32,14 +33,14 @@ pub enum ClaimError {
     #[error("a ttl of {0:?} is out of range: 1 ms to {max:?}", max = super::MAX_CLAIM_TTL)]
     Ttl(Duration),
     /// The server refused, or cannot be reached. [`is_unknown`](Self::is_unknown) tells which.
-    #[error("claiming rows failed: {said}; {outcome}", said = said(.0), outcome = outcome(.0))]
+    #[error("claiming rows failed: {cause}; {outcome}", cause = said(.0), outcome = outcome(.0))]
     Postgres(tokio_postgres::Error),
 }
 
 leasehold_core::debug_as_message!(ClaimError);
 
 impl ClaimError {
-    /// Returns whether the call may have changed rows. If not, it certainly has not.
+    /// Returns whether the call may have changed rows. `false` guarantees that nothing was changed.
     #[must_use]
     pub fn is_unknown(&self) -> bool {
         match self {

@@ -2,7 +2,8 @@
 
 use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
 
-/// A type of row keys. Implement it for other types that `tokio_postgres` supports, such as UUIDs.
+/// A type that can be the key of a claimable row. Implement it for other types that `tokio_postgres`
+/// supports, such as UUIDs.
 pub trait RowKey: ToSql + FromSqlOwned + Clone + Send + Sync {
     /// The PostgreSQL type of the key.
     const TYPE: Type;
@@ -10,15 +11,15 @@ pub trait RowKey: ToSql + FromSqlOwned + Clone + Send + Sync {
     const ARRAY: Type;
 }
 
-macro_rules! keys {
-    ($($key:ty: $one:ident, $many:ident;)*) => {$(
+macro_rules! impl_row_key {
+    ($($key:ty: $scalar:ident, $array:ident;)*) => {$(
         impl RowKey for $key {
-            const TYPE: Type = Type::$one;
-            const ARRAY: Type = Type::$many;
+            const TYPE: Type = Type::$scalar;
+            const ARRAY: Type = Type::$array;
         }
     )*};
 }
-keys! {
+impl_row_key! {
     i32: INT4, INT4_ARRAY;
     i64: INT8, INT8_ARRAY;
     String: TEXT, TEXT_ARRAY;

@@ -32,7 +32,7 @@ pub struct ClaimTable<K> {
     /// The `SET` list for a finished row, or `None` to delete it.
     done: Option<&'static str>,
     statements: Statements,
-    keys: PhantomData<fn() -> K>,
+    key_type: PhantomData<fn() -> K>,
 }
 
 /// The SQL for a table, which is rebuilt whenever a setting changes.
@@ -59,7 +59,7 @@ impl<K: RowKey> ClaimTable<K> {
             order: None,
             done: None,
             statements: Statements::default(),
-            keys: PhantomData,
+            key_type: PhantomData,
         };
         defaults.rebuild_statements()
     }
@@ -71,15 +71,16 @@ impl<K: RowKey> ClaimTable<K> {
         self.rebuild_statements()
     }
 
-    /// Sets the order in which rows are claimed, as after `ORDER BY`. An index that begins with these columns
-    /// keeps claims cheap.
+    /// Sets the order in which rows are claimed, given as the body of an `ORDER BY` clause. An index that
+    /// begins with these columns keeps claims cheap.
     #[must_use]
     pub fn order(mut self, by: &'static str) -> Self {
         self.order = Some(by);
         self.rebuild_statements()
     }
 
-    /// Sets the changes to a finished row, as after `SET`. The row must not be ready afterwards.
+    /// Updates finished rows instead of deleting them. `assignments` is the body of the `SET` clause. The row
+    /// must not be ready afterwards.
     #[must_use]
     pub fn done(mut self, assignments: &'static str) -> Self {
         self.done = Some(assignments);
@@ -177,7 +178,7 @@ impl<K> Clone for ClaimTable<K> {
             table: self.table.clone(),
             key: self.key.clone(),
             statements: self.statements.clone(),
-            keys: PhantomData,
+            key_type: PhantomData,
             ..*self
         }
     }

@@ -7,7 +7,7 @@ use std::{convert::Infallible, time::Duration};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LockError<E> {
-    /// Another session held the lock all the time. The work was not started.
+    /// Another session held the lock for the entire wait. The work was not started.
     #[error("{key} is locked by another session{}; the work was not started: try again later, or wait longer", describe_wait(*waited))]
     Busy {
         /// The lock.
@@ -24,14 +24,14 @@ pub enum LockError<E> {
          the work, or use a savepoint before the statement"
     )]
     Aborted,
-    /// The server refused to commit: a deferred constraint, a serialization failure. Everything was rolled
-    /// back.
-    #[error("the work finished, but its commit was refused ({said}); everything was rolled back", said = said(.0))]
+    /// The server refused to commit, for example because of a deferred constraint or a serialization failure.
+    /// Everything was rolled back.
+    #[error("the work finished, but its commit was refused ({cause}); everything was rolled back", cause = said(.0))]
     NotCommitted(tokio_postgres::Error),
     /// The connection was lost during the commit. It is unknown whether the work was committed: check before
     /// you repeat it.
-    #[error("the connection was lost during the commit ({said}); it is unknown whether the work was committed: check \
-             before you repeat it", said = said(.0))]
+    #[error("the connection was lost during the commit ({cause}); it is unknown whether the work was committed: check \
+             before you repeat it", cause = said(.0))]
     Unknown(tokio_postgres::Error),
     /// The transaction reads from a snapshot that is older than the lock. Nothing was locked.
     #[error(
@@ -45,7 +45,7 @@ pub enum LockError<E> {
         level: String,
     },
     /// The server or the connection failed before the work was started. Nothing was written.
-    #[error("the lock could not be taken ({said}); the work was not started", said = said(.0))]
+    #[error("the lock could not be taken ({cause}); the work was not started", cause = said(.0))]
     Postgres(tokio_postgres::Error),
     /// The work itself sent `COMMIT` or `ROLLBACK`. Its later statements ran outside of the transaction.
     #[error("{}", CommitError::Ended)]
@@ -53,7 +53,7 @@ pub enum LockError<E> {
 }
 
 impl<E> LockError<E> {
-    /// Returns whether the work may have written something. If not, it certainly has not.
+    /// Returns whether the work may have written something. `false` means that nothing was written.
     ///
     /// The exception is work that sends `COMMIT` itself and then loses its connection: that commit cannot be
     /// noticed.
@@ -69,7 +69,7 @@ fn describe_wait(waited: Duration) -> String {
 
 impl LockError<Infallible> {
     /// Converts an error from before the work was started to the error type of that work.
-    pub(super) fn into_any<E>(self) -> LockError<E> {
+    pub(super) fn widen<E>(self) -> LockError<E> {
         match self {
             Self::Work(never) => match never {},
             Self::Busy { key, waited } => LockError::Busy { key, waited },

@@ -18,7 +18,8 @@ type CancelFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 pub struct Interrupt(Arc<dyn Fn(CancelToken) -> CancelFuture + Send + Sync>);
 
 impl Interrupt {
-    /// Uses the same `tls` that the client was connected with, such as [`tokio_postgres::NoTls`].
+    /// Creates an `Interrupt` that sends cancel requests using `tls`. Pass the client's own TLS connector,
+    /// such as [`tokio_postgres::NoTls`].
     #[must_use]
     pub fn by<M>(tls: M) -> Self
     where
@@ -43,7 +44,7 @@ impl fmt::Debug for Interrupt {
     }
 }
 
-/// Sends the cancel request when it is dropped, unless the work is done.
+/// Sends the cancel request when it is dropped, unless it was disarmed or the thread is panicking.
 pub(super) struct InterruptGuard {
     /// `None` if the guard is disarmed, or if no [`Interrupt`] is configured.
     request: Option<(Interrupt, CancelToken)>,

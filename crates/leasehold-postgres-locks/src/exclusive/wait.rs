@@ -38,7 +38,7 @@ impl TransactionLock {
         Some((sql, wait))
     }
 
-    /// Returns the call of the lock function, without its prefix `pg_` or `pg_try_`.
+    /// Returns the SQL call to the lock function, without the `pg_` or `pg_try_` prefix.
     fn lock_call(&self) -> String {
         format!("advisory_xact_lock{}({})", if self.shared { "_shared" } else { "" }, self.key.args())
     }
@@ -68,7 +68,7 @@ fn is_granted(message: &SimpleQueryMessage) -> bool {
     matches!(message, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"))
 }
 
-/// Returns the first column of the first row.
+/// Returns the first column of the first row, or `None` if there are no rows.
 pub(super) fn first_value<T: FromSqlOwned>(rows: &[Row]) -> Result<Option<T>, Error> {
     rows.first().map(|row| row.try_get(0)).transpose()
 }
