@@ -1,12 +1,12 @@
-//! Tracks whether everything that a network serves can work, for the readiness probe.
+//! Tracks persistent failures of a network's services, for the readiness probe.
 
 use std::sync::{
     Arc, OnceLock,
     atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
 };
 
-/// Counts the failures that last until an operator acts. A [`Replica`](crate::Replica) is not ready while
-/// there is one.
+/// Counts the failures that last until an operator acts. A [`Replica`](crate::Replica) is not ready while the
+/// count is above zero.
 #[derive(Debug, Clone, Default)]
 pub struct Readiness(Arc<AtomicUsize>);
 

@@ -29,20 +29,20 @@ use tokio::{sync::oneshot, time::timeout};
 
 pub use environment::variable;
 
-/// The default time to stop. It is within the 30 s that Kubernetes gives a pod by default.
+/// The default shutdown timeout. It is within the 30 s that Kubernetes gives a pod by default.
 const STOP_WITHIN: Duration = Duration::from_secs(20);
 /// How long telemetry may take to flush, after everything else has stopped.
 #[cfg(feature = "telemetry")]
 const TELEMETRY_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the server may finish open requests before the handoff begins. On the last replica, those
-/// requests would find no leader afterwards.
+/// How long the application's server may finish open requests before the handoff begins. On the last replica,
+/// those requests would find no leader afterwards.
 const HANDOFF_DELAY: Duration = Duration::from_secs(1);
 
 /// One process of a service. A replica starts a node and a network, owns the elections that it serves, and
 /// shuts everything down gracefully. Clones are cheap, and refer to the same replica.
 ///
-/// Start it with [`from_env`](Self::from_env), serve your actors, and end `main` with [`run`](Self::run). For entities, use the
-/// type of the same name in `leasehold-entity`.
+/// Start it with [`from_env`](Self::from_env), serve your actors, and end `main` with [`run`](Self::run). For
+/// entities, use the type of the same name in `leasehold-entity`.
 ///
 /// The constructors and `run` return [`BoxError`]s. In a function that returns `anyhow::Result`, convert them
 /// with `.map_err(anyhow::Error::from_boxed)?`.
@@ -130,8 +130,8 @@ impl Replica {
     }
 
     /// Like [`from_env`](Self::from_env), but `install` sets the `tracing` subscriber, before anything is logged. Add
-    /// [`telemetry.layer()`](leasehold_otel::Telemetry::layer) to it, which exports your spans and ours. Give your other layers the
-    /// filter `ractor=off`. This needs the feature `telemetry`.
+    /// [`telemetry.layer()`](leasehold_otel::Telemetry::layer) to it, which exports both your spans and
+    /// leasehold's. Give your other layers the filter `ractor=off`. This needs the feature `telemetry`.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), leasehold::BoxError> {
@@ -275,8 +275,8 @@ impl Replica {
     /// Serves an actor whenever this replica wins `election`, and returns a proxy that calls the current
     /// leader.
     ///
-    /// Unlike with [`Network::serve_actor`], the replica keeps the election's handle. See
-    /// [`Replica`](Replica#examples) for an example.
+    /// `make` creates the actor and its arguments for each term. Unlike with [`Network::serve_actor`], the
+    /// replica keeps the election's handle. See [`Replica`](Replica#examples) for an example.
     ///
     /// # Errors
     /// Like [`Network::serve_actor`].
@@ -297,7 +297,8 @@ impl Replica {
 
     /// Serves an actor for each shard that this replica leads, and returns the proxies of all shards.
     ///
-    /// Unlike with [`Network::serve_actor_shards`], the replica keeps the group's handle. See
+    /// `make` receives the shard number, and creates the actor and its arguments for each term. Unlike with
+    /// [`Network::serve_actor_shards`], the replica keeps the group's handle. See
     /// [`Sharded`](Sharded#examples) for an example.
     ///
     /// # Errors
@@ -316,7 +317,8 @@ impl Replica {
         Ok(proxies)
     }
 
-    /// Keeps an election or a group until the last clone of this replica is dropped.
+    /// Keeps `handle`, typically that of an election or a shard group, alive until the last clone of this
+    /// replica is dropped.
     pub fn keep(&self, handle: impl Any + Send) {
         lock(&self.owned).served.push(Box::new(handle));
     }
@@ -324,8 +326,9 @@ impl Replica {
     /// Runs your server until SIGTERM or SIGINT, or until the server ends or panics, and then shuts down
     /// gracefully.
     ///
-    /// Bind the server's listener first, because `/readyz` answers 200 from this call on. If you have no
-    /// server, pass `|stopping| stopping`.
+    /// `server` is called once, with a future that resolves when shutdown begins. Bind the server's listener
+    /// first, because `/readyz` answers 200 from this call on. If you have no server, pass `|stopping|
+    /// stopping`.
     ///
     /// # Examples
     /// ```

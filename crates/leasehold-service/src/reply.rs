@@ -39,7 +39,7 @@ use tokio::{
 ///
 /// The call counts as [admitted](crate::NetworkBuilder::max_admitted_calls) while this exists, but for at
 /// most a second after it was [abandoned](Self::is_abandoned). You can pass it to a task or another actor:
-/// the stop of the actor waits for it, for the time to [drain](crate::NetworkBuilder::drain).
+/// a graceful stop waits for it, up to the [drain timeout](crate::NetworkBuilder::drain).
 ///
 /// See the [crate's example](crate#examples) for an actor that replies.
 pub struct Reply<T> {
@@ -83,8 +83,8 @@ impl<T> Reply<T> {
         self.deadline().is_none()
     }
 
-    /// Returns whether the request is a call whose caller has gone, or whose time is up. Long work can stop
-    /// then.
+    /// Returns whether the request is a call whose caller has gone, or whose deadline has passed.
+    /// Long-running work can check this to stop early.
     #[must_use]
     pub fn is_abandoned(&self) -> bool {
         self.deadline().is_some_and(|deadline| self.is_closed() || Instant::now() >= deadline)
@@ -118,7 +118,7 @@ impl<T> Reply<T> {
     ///
     /// A long poll does not count as admitted, so it cannot keep out the call that would answer it. It counts
     /// against [`max_buffered_bytes`](crate::NetworkBuilder::max_buffered_bytes) until it is abandoned. If
-    /// the polls of this actor have a third of that, the call is refused as
+    /// this actor's long polls already use a third of that budget, the call is refused as
     /// [`Overloaded`](Reason::Overloaded), and this reply is closed.
     #[must_use = "dropping a reply ends the call"]
     pub fn long_poll(mut self) -> Self {
@@ -157,7 +157,7 @@ pub(crate) struct TermState {
     /// The limits for each entity key.
     pub(crate) keys: Arc<KeyShares>,
     /// The share of the term's memory budget that long polls are charged to.
-    polls: Arc<Budget>,
+    long_poll_budget: Arc<Budget>,
     /// Whether admission has closed.
     pub(crate) is_closed: AtomicBool,
     /// Whether a stop has given up waiting for the admitted calls.
@@ -172,7 +172,7 @@ impl TermState {
             grant,
             max_bytes: limits.message_bytes,
             keys: KeyShares::new(limits.admitted_calls),
-            polls: requests.share(),
+            long_poll_budget: requests.share(),
             is_closed: false.into(),
             is_overdue: false.into(),
             has_cut_calls: false.into(),
@@ -273,7 +273,7 @@ impl Port {
         let bytes = charge.bytes;
         // Release the old charge first, so that the request does not count twice.
         drop(charge);
-        permits.request = Some(self.call.term.polls.reserve(bytes)?);
+        permits.request = Some(self.call.term.long_poll_budget.reserve(bytes)?);
         Ok(())
     }
 

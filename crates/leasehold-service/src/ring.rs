@@ -135,16 +135,16 @@ impl<T> Ring<T> {
         cursors.iter().map(|next| &**next).filter(|next| next.load(Relaxed) < first_kept).collect()
     }
 
-    /// Returns whether the `new` items can be added without a loss for any cursor.
+    /// Returns whether the `new` items can be added without evicting an item that a cursor still needs.
     pub(crate) fn has_room(&self, new: Amount) -> bool {
         self.lagging_cursors(&lock(&self.cursors), new).is_empty()
     }
 
-    /// Runs `push` when there [is room](Self::has_room), or after `limit`. The cursors that are still behind
-    /// then are ignored until they move.
-    pub(crate) async fn with_room<R>(&self, new: Amount, limit: Duration, push: impl FnOnce() -> R) -> R {
-        let mut timer = pin!(sleep(limit));
-        let mut has_timed_out = limit.is_zero();
+    /// Runs `push` when there [is room](Self::has_room), or after `max_wait`. Cursors that still lag at that
+    /// point are ignored until they move.
+    pub(crate) async fn with_room<R>(&self, new: Amount, max_wait: Duration, push: impl FnOnce() -> R) -> R {
+        let mut timer = pin!(sleep(max_wait));
+        let mut has_timed_out = max_wait.is_zero();
         loop {
             let cursor_moved = self.cursor_moved.notified();
             {
@@ -197,7 +197,7 @@ impl<T> Ring<T> {
         self.state.receiver_count() > 0
     }
 
-    /// Refuses further items, and wakes all waiting readers and writers. The present items stay readable.
+    /// Refuses further items, and wakes all waiting readers and writers. Buffered items stay readable.
     pub(crate) fn close(&self) {
         self.state.send_modify(|state| state.is_closed = true);
         self.cursor_moved.notify_waiters();

@@ -124,17 +124,22 @@ struct EventReader {
 /// The other end of a connection.
 pub(crate) struct Caller {
     peer: Option<Peer>,
-    /// Whether a request for this process has come over the connection.
+    /// Whether the connection has already been counted as evidence that this process is reachable.
     is_used: AtomicBool,
     /// The connection's share of the budget for unwritten replies. `None` for a caller in this process.
     replies: Option<Arc<Budget>>,
     /// Each lease's share of `replies`.
-    by_lease: Mutex<HashMap<LeaseName, Arc<Budget>>>,
+    lease_shares: Mutex<HashMap<LeaseName, Arc<Budget>>>,
 }
 
 impl Caller {
     fn new(certificate: Option<Vec<u8>>, replies: Option<Arc<Budget>>) -> Self {
-        Self { peer: certificate.map(Peer::new), is_used: false.into(), replies, by_lease: Mutex::default() }
+        Self {
+            peer: certificate.map(Peer::new),
+            is_used: false.into(),
+            replies,
+            lease_shares: Mutex::default(),
+        }
     }
 
     /// Creates the caller for a proxy in this process, with the identity that it would show to another
@@ -146,15 +151,15 @@ impl Caller {
     /// Returns the share of `lease` in the connection's budget for replies, or `None` for a local caller.
     fn replies(&self, lease: &LeaseName) -> Option<Arc<Budget>> {
         let connection_budget = self.replies.as_ref()?;
-        let mut by_lease = lock(&self.by_lease);
-        if let Some(share) = by_lease.get(lease) {
+        let mut lease_shares = lock(&self.lease_shares);
+        if let Some(share) = lease_shares.get(lease) {
             return Some(share.clone());
         }
-        if by_lease.len() == by_lease.capacity() {
+        if lease_shares.len() == lease_shares.capacity() {
             // Partitions come and go, so unused shares are dropped before the map grows.
-            by_lease.retain(|_, share| Arc::strong_count(share) > 1);
+            lease_shares.retain(|_, share| Arc::strong_count(share) > 1);
         }
-        Some(by_lease.entry(lease.clone()).or_insert_with(|| connection_budget.share()).clone())
+        Some(lease_shares.entry(lease.clone()).or_insert_with(|| connection_budget.share()).clone())
     }
 }
 
@@ -254,10 +259,12 @@ impl Server {
     /// Their number is unknown, so this waits out [`SUBSCRIBER_GRACE_PERIOD`]. It leaves half of the time
     /// until `deadline` for sending the last events.
     pub(crate) async fn wait_for_subscribers(&self, deadline: Instant) {
-        let youngest =
+        let since_latest_handoff =
             lock(&self.terms).values().flatten().filter_map(|term| term.time_since_handoff()).min();
-        if let Some(left) = youngest.and_then(|age| SUBSCRIBER_GRACE_PERIOD.checked_sub(age)) {
-            sleep(left.min((deadline - Instant::now()) / 2)).await;
+        if let Some(grace_left) =
+            since_latest_handoff.and_then(|age| SUBSCRIBER_GRACE_PERIOD.checked_sub(age))
+        {
+            sleep(grace_left.min((deadline - Instant::now()) / 2)).await;
         }
     }
 
@@ -275,7 +282,8 @@ impl Server {
         let _ = self.closing.subscribe().wait_for(|closing| *closing).await;
     }
 
-    /// Waits for the rest of a request, and subtracts that time from the caller's timeout.
+    /// Waits for the rest of a request, and subtracts that time from the caller's timeout. Fails if the
+    /// server closes, or after 90% of the timeout.
     async fn receive(
         &self,
         request: impl Future<Output = Result<Bytes, Reason>>,
@@ -322,7 +330,7 @@ impl Server {
     /// Passes a hint to the callbacks of the group that it is addressed to.
     pub(crate) fn hint(&self, to: &Recipient, hint: &Hint) -> Result<(), Reason> {
         self.check_process(to)?;
-        // The functions are collected first, so that they run without the lock.
+        // The callbacks are collected first, so that they run without the lock.
         let hint_callbacks: Vec<_> = lock(&self.hint_callbacks)
             .iter()
             .filter(|(group, _)| *group == to.lease)

@@ -4,7 +4,7 @@
 //! entities. A *roster* is a list in the store whose entries expire.
 //!
 //! While the former group has replicas, they refuse calls with an error that names the successor. Once they
-//! are gone, callers read the name from the roster `GROUP/successor`. Both are only advice: the database
+//! are gone, callers read the name from the roster `GROUP/successor`. Both are only advisory: the database
 //! decides which group can commit. Other releases parse the error text and the roster entries, so neither
 //! format may change.
 //!
@@ -26,7 +26,7 @@ use std::time::Duration;
 const ENTRY_TTL: Duration = Duration::from_secs(15);
 
 /// Returns the refusal that sends the callers of the group `former` to `successor`. Callers parse only its
-/// beginning, so a remark may follow.
+/// beginning, and `remark` is appended verbatim.
 #[must_use]
 pub fn refusal(successor: &Layout, former: &LeaseName, remark: &str) -> Reason {
     let name = successor.name().as_str();
@@ -47,7 +47,8 @@ fn roster_name(group: &LeaseName, name: &str) -> LeaseName {
     LeaseName::from_stored(format!("{}/{name}", group.as_str())).expect("the name of a group leaves room")
 }
 
-/// Names the successor of the group `former`, until the entry is dropped.
+/// Announces in the store that `successor` has replaced the group `former`, until the returned entry is
+/// dropped.
 pub async fn announce(node: &Node, former: &Layout, successor: &Layout) -> Result<RosterEntry, NetworkError> {
     announce_group(node, roster_name(former.name(), "successor"), successor).await
 }
@@ -99,7 +100,7 @@ pub enum Fitness {
     Draining,
     /// The members lead only because no other can.
     Unfit,
-    /// A member takes its share.
+    /// At least one member is active, and takes its share of the shards.
     Fit,
 }
 
@@ -126,7 +127,7 @@ pub fn ring(network: &Network, node: &Node) -> Result<Ring, NetworkError> {
     Ok(network.serving(node)?.server.witnesses.ring())
 }
 
-/// Returns what is known of whether others can call this replica.
+/// Returns the health state that tracks whether other replicas can reach this one.
 pub fn health(network: &Network, node: &Node) -> Result<Health, NetworkError> {
     Ok(network.serving(node)?.health)
 }
@@ -138,10 +139,10 @@ pub async fn has_members(store: &StoreHandle, group: &Layout) -> Result<bool, St
 
 #[test]
 fn the_refusal_keeps_the_text_of_earlier_releases() {
-    let released = "the group `b`, with 16 shards, has replaced `a` for the entities of the kind `k`";
+    let stable_text = "the group `b`, with 16 shards, has replaced `a` for the entities of the kind `k`";
     let successor = Layout::new("b", 16).unwrap();
     let reason = refusal(&successor, &LeaseName::new("a").unwrap(), " for the entities of the kind `k`");
-    assert_eq!(reason, Reason::Layout(released.into()));
+    assert_eq!(reason, Reason::Layout(stable_text.into()));
     assert_eq!(named_by(&reason), Some(successor));
 
     let other = Reason::Layout("group a has 2 shards, but this caller expects 4 shards".into());

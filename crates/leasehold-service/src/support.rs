@@ -1,4 +1,4 @@
-//! Small helpers of the server and the proxy.
+//! Helpers shared by the server and the proxy.
 
 use crate::CallError;
 use std::time::Duration;
@@ -11,10 +11,10 @@ pub(crate) const TARGET: &str = "leasehold::service";
 /// The `error.type` of a call that its caller has dropped.
 pub(crate) const CANCELLED: &str = "cancelled";
 
-/// The interval at which the warning of a lasting fault is repeated, so that the end of the log shows the
-/// fault.
+/// How often the warning about a persistent fault is repeated, so that it stays visible in recent logs.
 pub(crate) const REMIND_EVERY: Duration = Duration::from_secs(60);
 
+/// Marks `span` as failed with `error`.
 pub(crate) fn record_error(span: &tracing::Span, error: &CallError) {
     leasehold::extension::record_error(span, error.reason().kind(), error);
 }

@@ -74,7 +74,7 @@ impl Listener {
 }
 
 /// Whether other replicas would accept this replica's certificate now.
-#[cfg_attr(not(feature = "tls"), allow(dead_code, reason = "never made"))]
+#[cfg_attr(not(feature = "tls"), allow(dead_code, reason = "only constructed with TLS"))]
 pub(crate) struct CertificateStatus {
     /// Why callers refuse the certificate, if they do.
     pub(crate) refusal: Option<String>,
@@ -100,8 +100,8 @@ fn split_host_port(address: &str, default_port: u16) -> Option<(String, u16)> {
 }
 
 impl Transport {
-    /// Uses TCP without encryption, between the processes of one host. It refuses to bind or dial any but a
-    /// loopback address. Every user of the host can call.
+    /// Uses TCP without encryption, between the processes of one host. It refuses to bind or dial a
+    /// non-loopback address. Every user of the host can call.
     #[must_use]
     pub const fn loopback() -> Self {
         Self(Kind::Loopback)
@@ -117,8 +117,8 @@ impl Transport {
     }
 
     /// Returns a transport without sockets, which reaches the nodes of this process that have the same
-    /// transport. For tests, also under tokio's paused clock. `listen` and `advertise` are not needed, and
-    /// are ignored.
+    /// transport. It is meant for tests, and works with tokio's paused clock. `listen` and `advertise` are
+    /// not needed, and are ignored.
     #[must_use]
     pub const fn in_process() -> Self {
         Self(Kind::InProcess)
@@ -200,7 +200,7 @@ impl Transport {
         }
     }
 
-    /// Returns the certificate that this replica shows to others, as DER.
+    /// Returns the certificate that this replica presents to peers, as DER.
     pub(crate) fn own_certificate(&self) -> Option<Vec<u8>> {
         #[cfg(feature = "tls")]
         if let Kind::Tls(tls) = &self.0 {

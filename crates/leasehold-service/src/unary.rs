@@ -37,7 +37,8 @@ pub(crate) fn request(take: impl FnOnce() -> Option<Bytes> + Send + Unpin + 'sta
     tonic::body::Body::new(Unary { message, needs_trailers: false })
 }
 
-/// Builds the body of a response. The charge lasts until the message is written.
+/// Builds the body of a response. `charge`, the reply's memory reservation, is held until the message is
+/// written.
 pub(crate) fn response(json: &[u8], charge: Option<Charge>) -> tonic::body::Body {
     let bytes = Bytes::from_owner(Charged { bytes: encode_message(json), _charges: charge });
     tonic::body::Body::new(Unary { message: Some(move || Some(bytes)), needs_trailers: true })
@@ -60,7 +61,7 @@ pub(crate) fn ok_trailers() -> Frame<Bytes> {
     Frame::trailers(HeaderMap::from_iter([(Status::GRPC_STATUS, HeaderValue::from_static("0"))]))
 }
 
-/// Begins a message of `size` bytes.
+/// Returns a buffer that holds the gRPC prefix for a message of `size` bytes, with capacity for the message.
 pub(crate) fn prefix(size: usize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(PREFIX + size);
     bytes.put_u8(UNCOMPRESSED);
@@ -107,8 +108,8 @@ pub(crate) struct ReadBody {
     pub(crate) broke_off: bool,
 }
 
-/// Reads a body to its end, because dropping it earlier would reset the stream. Fails if nothing arrives for
-/// `idle_timeout`.
+/// Reads a body to its end, because dropping it earlier would reset the stream. Stops early, without a
+/// message, if the message exceeds `limit` bytes. Fails if nothing arrives for `idle_timeout`.
 pub(crate) async fn read(
     mut body: Incoming,
     limit: usize,

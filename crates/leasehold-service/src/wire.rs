@@ -52,22 +52,22 @@ pub(crate) const REACHABILITY_CHECK: &str = "leasehold/knock";
 /// The lease name in a reachability check that a process sends to itself.
 pub(crate) const OWN_REACHABILITY_CHECK: &str = "leasehold/own-knock";
 
-/// Metadata: the [`Recipient`].
+/// Header: the [`Recipient`].
 pub(crate) const RECIPIENT: &str = "leasehold-recipient-bin";
-/// Metadata: the size of the message, so that it can be refused unread.
+/// Header: the size of the message, so that it can be refused unread.
 pub(crate) const SIZE: &str = "leasehold-size";
-/// Metadata of a stream: a random id of its caller's [outbox](outbox::Outbox). A caller that sends it also
+/// Header of a stream: a random id of its caller's [outbox](outbox::Outbox). A caller that sends it also
 /// sends receipts. The connection cannot identify the caller, because a proxy may mix the streams of several
 /// callers.
 pub(crate) const OUTBOX: &str = "leasehold-outbox-bin";
-/// Metadata of a paced subscription: the first sequence number. Only for a term that [paces
+/// Header of a paced subscription: the first sequence number. Only for a term that [paces
 /// events](TermInfo::paces_events).
 pub(crate) const FROM: &str = "leasehold-from";
-/// Metadata: see [`Envelope::wait`].
+/// Header: see [`Envelope::wait`].
 pub(crate) const WAIT: &str = "leasehold-wait-ms";
 pub(crate) const TRACE: &str = "traceparent";
 pub(crate) const TRACE_STATE: &str = "tracestate";
-/// Metadata: the caller's own [`Metadata`].
+/// Header: the caller's own [`Metadata`].
 pub(crate) const METADATA: &str = "leasehold-metadata-bin";
 
 /// The largest [`Metadata`], as JSON. With the other headers, it fits the 8 KiB that gRPC proxies commonly
@@ -82,12 +82,12 @@ pub(crate) const LARGEST_BATCH: usize = LARGEST_MESSAGE + 2 * BATCH_BYTES;
 pub(crate) const HINT_BYTES: usize = 16 << 10;
 /// How many streams one connection may have.
 pub(crate) const STREAMS: u32 = 8192;
-/// The bytes of one stream that may be under way, in each direction.
+/// The bytes of one stream that may be in flight, in each direction.
 pub(crate) const STREAM_WINDOW: u32 = 256 << 10;
 /// A silent peer is pinged after this time, and has as long again to send anything.
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
-/// The process and the term that a request is for. Any other refuses it.
+/// The process and the term that a request is for. Any other process or term refuses the request.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Recipient {
     pub(crate) process: AttemptId,
@@ -132,9 +132,9 @@ impl Envelope {
         wait * 4 / 3
     }
 
-    /// Subtracts the time since `began` from the caller's timeout.
-    pub(crate) fn subtract_elapsed(&mut self, began: Instant) {
-        self.set_timeout(self.timeout().saturating_sub(began.elapsed()));
+    /// Subtracts the time since `started_at` from the caller's timeout.
+    pub(crate) fn subtract_elapsed(&mut self, started_at: Instant) {
+        self.set_timeout(self.timeout().saturating_sub(started_at.elapsed()));
     }
 
     /// Returns how long the caller waits.
@@ -210,7 +210,7 @@ pub(crate) struct TermInfo {
     pub(crate) waited_ms: u64,
 }
 
-/// Keys that have work. They may be secrets, so there is no `Debug`.
+/// A wake-up for entities: the keys that have stored work. They may be secrets, so there is no `Debug`.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Hint {
     pub(crate) keys: BTreeSet<Arc<str>>,
@@ -328,7 +328,7 @@ pub(crate) fn encode<T: Serialize>(value: &T, limit: usize) -> Result<Bytes, Rea
 
 /// Decodes JSON. The error omits the offending value, which may be a secret.
 pub fn decode<T: DeserializeOwned>(json: &[u8]) -> Result<T, Reason> {
-    // One check of the whole text is faster than one of each string.
+    // Validating the whole input as UTF-8 once is faster than letting serde_json validate each string.
     let value = str::from_utf8(json).map_or_else(|_| serde_json::from_slice(json), serde_json::from_str);
     value.map_err(|error| malformed(std::any::type_name::<T>(), &error))
 }
@@ -336,12 +336,12 @@ pub fn decode<T: DeserializeOwned>(json: &[u8]) -> Result<T, Reason> {
 fn malformed(expected_type: &str, error: &serde_json::Error) -> Reason {
     // Most messages of serde quote a value, which may be a secret. Keep only the parts that quote none.
     let text = error.to_string();
-    let hint = match text.rsplit_once(", expected ") {
+    let detail = match text.rsplit_once(", expected ") {
         Some((_, expected)) => format!("expected {expected:.300}"),
         None if text.starts_with("missing field") || !error.is_data() => text,
         None => format!("an invalid value at column {}", error.column()),
     };
-    Reason::Malformed(format!("not a `{expected_type}`: {hint}"))
+    Reason::Malformed(format!("not a `{expected_type}`: {detail}"))
 }
 
 /// Passes the messages of a stream on as they are.

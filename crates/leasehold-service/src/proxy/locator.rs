@@ -18,9 +18,9 @@ const SEARCH_PAUSE: Duration = Duration::from_secs(1);
 
 /// Tracks the redirects of one call or subscription.
 pub(super) struct KeyLocator<'a> {
-    /// The hub in the group that the caller has named.
+    /// The hub in the group that the proxy was created for.
     origin: &'a Hub,
-    /// `None` if the call is not for an entity.
+    /// The entity's key, or `None` if the call is not addressed to an entity.
     key: Option<&'a str>,
     /// The key's hub in the group that has replaced the original one, if there is such a group.
     successor: Option<Arc<Hub>>,
@@ -49,7 +49,7 @@ impl<'a> KeyLocator<'a> {
     }
 
     /// Follows the redirect in `refusal`, and returns whether to try again at the new [`hub`](Self::hub).
-    /// Returns `false` if the refusal is no redirect, or if the pause would reach `deadline`.
+    /// Returns `false` if the refusal is not a redirect, or if the pause would reach `deadline`.
     pub(super) async fn follow(&mut self, refusal: &Reason, deadline: Instant) -> bool {
         let Some(follower) = &self.origin.follower else { return false };
         if !follower.follow(&self.hub().target.leases.label, refusal) {
@@ -66,7 +66,8 @@ impl<'a> KeyLocator<'a> {
         true
     }
 
-    /// Connects to the leader, and returns the position at which a new subscriber starts.
+    /// Connects to the leader, and returns the position at which a new subscriber starts. Follows redirects,
+    /// and gives up after `timeout`.
     pub(super) async fn join(mut self, timeout: Duration) -> Result<Start, Reason> {
         let deadline = Instant::now() + timeout;
         loop {

@@ -15,6 +15,7 @@ use std::{
 /// gets it, it was not sent and never will be.
 #[derive(Clone)]
 pub(super) struct Payload {
+    /// The length of the message in bytes.
     pub(super) size: usize,
     message: Arc<Mutex<Option<Bytes>>>,
 }
@@ -29,15 +30,15 @@ impl Payload {
         lock(&self.message).take()
     }
 
-    /// Returns a part of the message to send, or `None` if the message was already taken.
+    /// Returns the bytes in `range` for sending, or `None` if the message was already taken.
     ///
     /// Only the last part takes the message. A leader does not run an incomplete request, so until then the
     /// call can still be abandoned as not delivered.
-    pub(super) fn part(&self, part: Range<usize>) -> Option<Bytes> {
-        let is_last = part.end == self.size;
+    pub(super) fn part(&self, range: Range<usize>) -> Option<Bytes> {
+        let is_last = range.end == self.size;
         let message = if is_last { self.take()? } else { lock(&self.message).clone()? };
-        let is_whole = part.len() == self.size;
-        Some(if is_whole { message } else { message.slice(part) })
+        let is_whole = range.len() == self.size;
+        Some(if is_whole { message } else { message.slice(range) })
     }
 
     /// Gives up on the request, and returns the error that says whether it may have been sent.

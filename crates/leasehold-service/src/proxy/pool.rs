@@ -1,7 +1,7 @@
 //! The HTTP/2 connections to one process.
 //!
-//! There is usually one. But beyond its limit of streams, a connection holds back all requests, also those to
-//! other actors. So streams are counted here, and another connection is opened when all are full.
+//! There is usually one. A connection that reaches its stream limit blocks every new request, including those
+//! to other actors. The pool therefore counts streams, and opens another connection when all are full.
 
 use super::stream::Stream;
 use crate::{
@@ -44,7 +44,7 @@ const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 /// connection if that exceeds half of its window. This many streams stay below that, even if their windows
 /// are full of the smallest batches, of 18 bytes.
 const MAX_SUBSCRIPTIONS: usize = 256;
-/// The limit of streams until the peer has sent its own. It is Envoy's limit, and enough for the first probes
+/// The stream limit until the peer has sent its own. It is Envoy's limit, and enough for the first probes
 /// of a large group of shards.
 const INITIAL_MAX_STREAMS: usize = 1024;
 /// The timeout for opening an extra connection.
@@ -56,9 +56,9 @@ pub(super) struct Pool {
     transport: Transport,
     url: String,
     /// The first connection. The pool counts as broken when this one is.
-    first: Arc<Channel>,
+    first: Arc<Connection>,
     /// The extra connections, which are opened when all others are full.
-    extra: Mutex<Vec<Arc<Channel>>>,
+    extra: Mutex<Vec<Arc<Connection>>>,
     /// Held while an extra connection is opened, so that concurrent callers do not each open one.
     opening: tokio::sync::Mutex<()>,
     /// The send queue, which decides the order of the requests on all connections.
@@ -68,12 +68,13 @@ pub(super) struct Pool {
     /// Limits the bytes of hints in flight. These wake-ups for entities are unary requests, which bypass the
     /// outbox.
     pub(super) hint_permits: Semaphore,
+    /// The stream that takes new calls, once one has been opened.
     pub(super) calls: Mutex<Option<CurrentStream>>,
     /// The runtime of the connections. A caller's runtime may shut down while they are still in use.
     pub(super) runtime: Handle,
 }
 
-/// The stream that takes new calls.
+/// A stream of calls, with its HTTP/2 stream permit.
 pub(super) struct CurrentStream {
     pub(super) stream: Arc<Stream>,
     /// Weak, so that the permit is released when the stream's reader task ends.
@@ -83,10 +84,10 @@ pub(super) struct CurrentStream {
 type Driver = http2::Connection<TokioIo<IdleTimeoutIo>, Body, TokioExecutor>;
 
 /// One HTTP/2 connection, with the count of its open streams.
-struct Channel {
+struct Connection {
     sender: SendRequest<Body>,
     /// The future that drives the connection, until it has ended. It is shared because only it knows the
-    /// peer's limit of streams.
+    /// peer's stream limit.
     driver: Arc<Mutex<Option<Driver>>>,
     max_streams: AtomicUsize,
     streams: AtomicUsize,
@@ -105,14 +106,14 @@ pub(super) enum StreamKind {
 
 /// A permit for one HTTP/2 stream of a connection.
 pub(super) struct StreamPermit {
-    channel: Arc<Channel>,
+    connection: Arc<Connection>,
     kind: StreamKind,
 }
 
 impl Pool {
     pub(super) async fn dial(transport: &Transport, url: &str) -> Result<Self, Reason> {
         Ok(Self {
-            first: Channel::dial(transport, url).await?,
+            first: Connection::dial(transport, url).await?,
             origin: url.parse().map_err(|error| unreachable_error(url, error))?,
             transport: transport.clone(),
             url: url.into(),
@@ -144,48 +145,49 @@ impl Pool {
     fn try_permit(&self, kind: StreamKind) -> Option<StreamPermit> {
         let mut extra = lock(&self.extra);
         let is_lightly_loaded = self.first.streams.load(Relaxed) <= self.first.max_streams.load(Relaxed) / 2;
-        let permit = [&self.first].into_iter().chain(&*extra).find_map(|channel| channel.permit(kind));
-        extra.retain(|channel| {
-            if channel.sender.is_closed() {
+        let permit = [&self.first].into_iter().chain(&*extra).find_map(|connection| connection.permit(kind));
+        extra.retain(|connection| {
+            if connection.sender.is_closed() {
                 return false;
             }
             // Under load, an idle connection is kept, because it may soon be needed again.
-            !is_lightly_loaded || channel.streams.load(Relaxed) > 0
+            !is_lightly_loaded || connection.streams.load(Relaxed) > 0
         });
         permit
     }
 
-    /// Reserves a stream on a new connection, unless one has become free while this waited for its turn.
+    /// Reserves a stream on a new connection, unless a stream became available while waiting for the
+    /// `opening` lock.
     async fn open(&self, kind: StreamKind) -> Result<StreamPermit, Reason> {
         let _one_at_a_time = self.opening.lock().await;
         if let Some(permit) = self.try_permit(kind) {
             return Ok(permit);
         }
-        let channel = Channel::dial(&self.transport, &self.url).await?;
+        let connection = Connection::dial(&self.transport, &self.url).await?;
         // Check that the listener has kept the connection. If a call were the first to find it closed, the
         // outcome of that call would be unknown.
-        drop(channel.send_empty(&self.url, wire::PROBE).await?);
+        drop(connection.send_empty(&self.url, wire::PROBE).await?);
         let permit =
-            channel.permit(kind).ok_or_else(|| unreachable_error(&self.url, "it allows no streams"))?;
-        lock(&self.extra).push(channel);
+            connection.permit(kind).ok_or_else(|| unreachable_error(&self.url, "it allows no streams"))?;
+        lock(&self.extra).push(connection);
         Ok(permit)
     }
 
     /// Opens the connection's heartbeat stream, once. Without it, a leader of release 0.1.5 is silent while a
     /// large request arrives, and a ping would wait behind that request.
     pub(super) fn listen_to_heartbeat(&self, call_permit: &StreamPermit) {
-        let channel = &call_permit.channel;
-        let had_heartbeat = channel.has_heartbeat.swap(true, Relaxed);
+        let connection = &call_permit.connection;
+        let had_heartbeat = connection.has_heartbeat.swap(true, Relaxed);
         if had_heartbeat {
             return;
         }
-        let Some(permit) = channel.permit(StreamKind::Request) else { return };
+        let Some(permit) = connection.permit(StreamKind::Request) else { return };
         let url = self.url.clone();
         self.runtime.spawn(async move {
-            let Ok(mut beats) = permit.channel.send_empty(&url, wire::HEARTBEAT).await else { return };
+            let Ok(mut beats) = permit.connection.send_empty(&url, wire::HEARTBEAT).await else { return };
             // Discard the heartbeats, since only their arrival matters. Stop when this task is the last owner
             // of the connection, so that it can close.
-            while Arc::strong_count(&permit.channel) > 1
+            while Arc::strong_count(&permit.connection) > 1
                 && let Some(Ok(_)) = poll_fn(|cx| Pin::new(&mut beats).poll_frame(cx)).await
             {}
         });
@@ -200,7 +202,7 @@ impl Drop for Pool {
     }
 }
 
-impl Channel {
+impl Connection {
     async fn dial(transport: &Transport, url: &str) -> Result<Arc<Self>, Reason> {
         let mut stream = IdleTimeoutIo::new(transport.dial(url).await?);
         let keep_alives = stream.keep_alives();
@@ -212,7 +214,7 @@ impl Channel {
         let driver = Arc::new(Mutex::new(Some(driver)));
         spawn_driver(driver.clone());
 
-        let channel = Arc::new(Self {
+        let connection = Arc::new(Self {
             sender,
             driver,
             max_streams,
@@ -220,21 +222,23 @@ impl Channel {
             subscriptions: AtomicUsize::new(0),
             has_heartbeat: AtomicBool::new(false),
         });
-        tokio::spawn(Self::keep_alive(Arc::downgrade(&channel), url.into(), keep_alives));
-        Ok(channel)
+        tokio::spawn(Self::keep_alive(Arc::downgrade(&connection), url.into(), keep_alives));
+        Ok(connection)
     }
 
     /// Sends empty requests, so that the leader does not time the connection out while its replies or events
     /// cross a slow link.
-    async fn keep_alive(channel: Weak<Self>, url: String, mut keep_alives: mpsc::Receiver<()>) {
+    async fn keep_alive(connection: Weak<Self>, url: String, mut keep_alives: mpsc::Receiver<()>) {
         while keep_alives.recv().await.is_some() {
-            let Some(permit) = channel.upgrade().and_then(|channel| channel.permit(StreamKind::Request))
+            let Some(permit) =
+                connection.upgrade().and_then(|connection| connection.permit(StreamKind::Request))
             else {
                 continue;
             };
             let url = url.clone();
-            // The answer waits behind those replies and events, and must not delay the next request.
-            tokio::spawn(async move { drop(permit.channel.send_empty(&url, wire::PROBE).await) });
+            // The response queues behind those replies and events. Await it in a separate task, so that it
+            // does not delay the next keep-alive.
+            tokio::spawn(async move { drop(permit.connection.send_empty(&url, wire::PROBE).await) });
         }
     }
 
@@ -242,8 +246,8 @@ impl Channel {
     async fn send_empty(&self, url: &str, method: &str) -> Result<Incoming, Reason> {
         let request = Request::post(format!("{url}{method}")).header(CONTENT_TYPE, "application/grpc");
         let request = request.body(Body::empty()).map_err(|error| unreachable_error(url, error))?;
-        let answer = self.sender.clone().send_request(request).await;
-        Ok(answer.map_err(|error| unreachable_error(url, error))?.into_body())
+        let response = self.sender.clone().send_request(request).await;
+        Ok(response.map_err(|error| unreachable_error(url, error))?.into_body())
     }
 
     /// Reserves a stream, or returns `None` if this connection is full.
@@ -267,25 +271,25 @@ impl Channel {
         if kind == StreamKind::Subscription {
             self.subscriptions.fetch_add(1, Relaxed);
         }
-        Some(StreamPermit { channel: self.clone(), kind })
+        Some(StreamPermit { connection: self.clone(), kind })
     }
 }
 
 impl StreamPermit {
     pub(super) fn is_open(&self) -> bool {
-        !self.channel.sender.is_closed()
+        !self.connection.sender.is_closed()
     }
 
     pub(super) fn sender(&self) -> SendRequest<Body> {
-        self.channel.sender.clone()
+        self.connection.sender.clone()
     }
 }
 
 impl Drop for StreamPermit {
     fn drop(&mut self) {
-        self.channel.streams.fetch_sub(1, Relaxed);
+        self.connection.streams.fetch_sub(1, Relaxed);
         if self.kind == StreamKind::Subscription {
-            self.channel.subscriptions.fetch_sub(1, Relaxed);
+            self.connection.subscriptions.fetch_sub(1, Relaxed);
         }
     }
 }
@@ -308,7 +312,7 @@ fn http2_builder() -> http2::Builder<TokioExecutor> {
 }
 
 /// Spawns the task that polls a connection, and drops it when it has ended. The lock is held only during each
-/// poll, so that the limit of streams can be read in between.
+/// poll, so that the stream limit can be read in between.
 fn spawn_driver(shared_driver: Arc<Mutex<Option<Driver>>>) {
     tokio::spawn(poll_fn(move |cx| {
         let mut driver = lock(&shared_driver);

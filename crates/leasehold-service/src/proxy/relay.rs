@@ -210,14 +210,15 @@ impl Reader {
     }
 
     /// Waits for a route to the current term, or to the next one if the current term was read to its end.
+    /// Refusals in the meantime are reported to subscribers as gaps.
     async fn next_route(&self) -> Arc<Route> {
         let Self { target, progress, .. } = self;
         let mut last_refusal = None;
         loop {
             match target.route(|route| !(progress.is_complete && progress.is_same_term(route))).await {
                 Ok(route) if route.fence() > progress.fence || progress.is_same_term(&route) => return route,
-                // The token has gone back. Ask the store, because the watch may only be late, and this leader
-                // a former one.
+                // A different term without a higher token. Check with the store, because a lagging watch may
+                // be reporting a former leader.
                 Ok(route) => {
                     if self.is_confirmed_by_store(&route).await {
                         tracing::warn!(target: TARGET, lease = %target.name, "the fence tokens have gone back, as after a restore of the store");
@@ -235,14 +236,15 @@ impl Reader {
         }
     }
 
-    /// Returns whether the store names the term of `route` as the current one. An error counts as no.
+    /// Returns whether the store names the term of `route` as the current one. Returns `false` if the store
+    /// cannot be read.
     async fn is_confirmed_by_store(&self, route: &Route) -> bool {
         let record = self.target.leases.client.store.inspect(&self.target.name).await;
         let matches_route = |claim: &Claim| claim.fence == route.fence() && claim.replica == route.replica;
         record.is_ok_and(|record| record.claim().is_some_and(matches_route))
     }
 
-    /// Reports a refused subscription as a gap. A redirect to another group is no fault, and is not logged.
+    /// Reports a refused subscription as a gap. A redirect to another group is expected, so it is not logged.
     fn report_refusal(&self, reason: &Reason) {
         if successor::named_by(reason).is_some() {
             self.push_gap(Gap::LeaderLost);
@@ -252,8 +254,8 @@ impl Reader {
         }
     }
 
-    /// Waits for a term that was released before it was reached. Its process may be gone by the time that the
-    /// next term opens.
+    /// Waits for a route to a term that was released before the relay connected to it. Such a term is read
+    /// right away, because its process may exit before the next term opens.
     async fn route_to_skipped(&self) -> Arc<Route> {
         let mut view = self.target.view.clone();
         loop {
@@ -272,11 +274,11 @@ impl Reader {
     /// Returns `route`, and the unread terms before it that can still be reached, the newest first. The watch
     /// of the store may skip short terms, so this follows the predecessor that each term names.
     async fn unread_terms(&self, mut route: Arc<Route>) -> Vec<Arc<Route>> {
-        let lost = self.target.view.borrow().lost;
+        let lost_fence = self.target.view.borrow().lost;
         let mut terms = vec![route.clone()];
         while let Some((replica, fence)) = route.info.predecessor.clone()
             && (self.progress.lowest_unread_fence()..route.fence().get()).contains(&fence.get())
-            && Some(fence) != lost
+            && Some(fence) != lost_fence
             && let Ok(earlier) = self.target.route_to_ended(&Leader { replica, fence }).await
         {
             terms.push(earlier.clone());
@@ -285,7 +287,8 @@ impl Reader {
         terms
     }
 
-    /// Reads a term for as long as that is possible, and says why it stopped.
+    /// Buffers a term's events until its stream ends or fails. Returns the reason for discarding the route,
+    /// which is `NotReady` after a complete term, because the next term has yet to be found.
     async fn read(&mut self, route: &Route) -> Reason {
         if !self.progress.is_same_term(route) {
             let is_direct_successor =
@@ -332,13 +335,13 @@ impl Reader {
         let fence = route.fence();
         let ring = &self.items;
         let mut parts: Vec<BatchPart> = from_fn(|| batch.split(ITEM_BYTES)).collect();
-        let mut events = Amount::default();
+        let mut total = Amount::default();
         for part in &parts {
-            events.count += part.count;
-            events.bytes += part.json_bytes();
+            total.count += part.count;
+            total.bytes += part.json_bytes();
         }
 
-        let has_room = ring.has_room(events);
+        let has_room = ring.has_room(total);
         if !has_room
             && max_wait.is_zero()
             && let Ok(info) = route.link.probe(ProbeMode::Immediate).await
@@ -358,8 +361,8 @@ impl Reader {
             (Ok((fence, part.batch)), size)
         });
         if has_room || max_wait.is_zero() {
-            ring.with_room(events, Duration::ZERO, || ring.push(items)).await;
-            self.progress.next += events.count as u64;
+            ring.with_room(total, Duration::ZERO, || ring.push(items)).await;
+            self.progress.next += total.count as u64;
         } else {
             for (item, size) in items {
                 ring.with_room(Amount::one(size), *max_wait, || ring.push([(item, size)])).await;

@@ -68,17 +68,17 @@ struct Group {
     follower: Option<Arc<dyn Follow>>,
 }
 
-/// Follows a kind of entities from group to group.
+/// Tracks which group currently serves one kind of entity.
 struct Follower {
     client: Arc<Client>,
-    /// The group that the caller has named.
+    /// The group that the proxies were created for.
     origin: Layout,
     settings: Settings,
     /// Whether calls go to `last_successor`. This is outside the mutex, so that calls take no lock in the
     /// usual case that the entities have not moved.
     has_moved: AtomicBool,
-    /// The last successor. It stays after a return to the origin, because two groups can name each other for
-    /// a while.
+    /// The last successor. It is kept after a redirect back to the origin, because two groups can redirect to
+    /// each other for a while.
     last_successor: Mutex<Option<Group>>,
 }
 
@@ -89,7 +89,8 @@ impl<P: Protocol> Sharded<P> {
         Self { group: Arc::new(group), protocol: PhantomData }
     }
 
-    /// Creates proxies whose keyed calls and subscriptions follow their kind to other groups.
+    /// Creates proxies whose keyed calls and subscriptions follow redirects when the entities move to another
+    /// group.
     pub(crate) fn of_entities(client: &Arc<Client>, layout: Layout, limits: Limits) -> Self {
         let settings = Self::settings(client, limits);
         let follower = Arc::new(Follower {
@@ -114,7 +115,7 @@ impl<P: Protocol> Sharded<P> {
         self.shard(self.group.layout.shard_of(key))
     }
 
-    /// Returns the proxies of all shards, from shard 0 on.
+    /// Returns the proxies of all shards, in shard order.
     pub fn shards(&self) -> impl ExactSizeIterator<Item = Proxy<P>> {
         (0..self.group.layout.count()).map(|shard| self.shard(shard))
     }

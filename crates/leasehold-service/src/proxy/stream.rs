@@ -41,7 +41,7 @@ struct State {
     /// The control items that wait to be sent.
     control_items: Vec<ControlItem>,
     /// Wakes the task that polls the request body.
-    writer: Option<Waker>,
+    writer_waker: Option<Waker>,
     /// Whether the writer has already yielded once to collect more calls for the next message.
     has_yielded: bool,
     /// Whether the stream takes no more calls, and ends after the last answer.
@@ -73,7 +73,8 @@ struct PendingCall {
 /// What the reader task tells a waiting caller.
 enum Progress {
     Answered(Result<Bytes, CallError>),
-    /// The leader keeps the rest of the reply until it is asked for it.
+    /// The leader keeps the rest of the reply until the caller requests it. Further progress arrives on this
+    /// receiver.
     Paused(oneshot::Receiver<Self>),
 }
 
@@ -101,7 +102,7 @@ impl StreamCall {
                 }
                 Progress::Paused(rest) => {
                     self.progress = rest;
-                    self.stream.change(|state| {
+                    self.stream.update_and_wake(|state| {
                         if let Some(number) = self.number {
                             state.control_items.push(ControlItem { tag: tag::MORE, number });
                         }
@@ -115,7 +116,7 @@ impl StreamCall {
 impl Drop for StreamCall {
     fn drop(&mut self) {
         let Some(number) = self.number else { return };
-        self.stream.change(|state| {
+        self.stream.update_and_wake(|state| {
             let was_pending = state.calls.remove(&number).is_some();
             let was_offered = number < state.first_unoffered;
             if !was_pending || !was_offered {
@@ -138,7 +139,7 @@ impl Stream {
     pub(super) fn call(self: &Arc<Self>, head: Head, payload: &Payload) -> Result<StreamCall, Head> {
         let (progress_tx, progress) = oneshot::channel();
         let deadline = Instant::now() + Envelope::timeout_for(head.wait);
-        self.change(|state| {
+        self.update_and_wake(|state| {
             if state.is_retired {
                 return Err(head);
             }
@@ -154,34 +155,34 @@ impl Stream {
 
     /// Stops taking new calls. The stream ends when the pending ones are answered.
     pub(super) fn retire(&self) {
-        self.change(|state| state.is_retired = true);
+        self.update_and_wake(|state| state.is_retired = true);
     }
 
-    /// Ends the calls that are left. Those that were sent may have been delivered.
+    /// Fails all pending calls. Those that were sent may have been delivered.
     pub(super) fn break_off(&self, reason: &Reason) {
-        self.end(|payload| payload.abandon(reason.clone()));
+        self.fail_pending(|payload| payload.abandon(reason.clone()));
     }
 
-    /// Retires the stream, and fails each pending call with the result of `error`.
-    fn end(&self, error: impl Fn(&Payload) -> CallError) {
-        let calls = self.change(|state| {
+    /// Retires the stream, and fails each pending call with the result of `make_error`.
+    fn fail_pending(&self, make_error: impl Fn(&Payload) -> CallError) {
+        let calls = self.update_and_wake(|state| {
             state.is_retired = true;
             self.lane.close();
             take(&mut state.calls)
         });
         for PendingCall { payload, progress_tx, .. } in calls.into_values() {
-            let _ = progress_tx.send(Progress::Answered(Err(error(&payload))));
+            let _ = progress_tx.send(Progress::Answered(Err(make_error(&payload))));
         }
     }
 
     /// Changes the state, and wakes the writer.
-    fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+    fn update_and_wake<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = lock(&self.state);
         let result = change(&mut state);
-        let writer = state.writer.take();
+        let waker = state.writer_waker.take();
         drop(state);
-        if let Some(writer) = writer {
-            writer.wake();
+        if let Some(waker) = waker {
+            waker.wake();
         }
         result
     }
@@ -226,13 +227,13 @@ impl Stream {
                 Poll::Ready(None)
             }
             None => {
-                state.writer = Some(cx.waker().clone());
+                state.writer_waker = Some(cx.waker().clone());
                 Poll::Pending
             }
         }
     }
 
-    /// Passes the answers on until the stream ends. It never waits for a caller.
+    /// Dispatches answers to their callers until the stream ends. It never waits for a caller.
     pub(super) async fn read(&self, body: Incoming) -> Result<(), tonic::Status> {
         let mut messages = stream::messages(body);
         let mut notifications = Vec::new();
@@ -261,7 +262,7 @@ impl Stream {
             if has_ended || is_done {
                 // A leader sends `END` only after it has answered every call that it accepted, so the rest
                 // were not delivered.
-                self.end(|_| NotDelivered(Reason::NotReady));
+                self.fail_pending(|_| NotDelivered(Reason::NotReady));
             }
         }
         Ok(())

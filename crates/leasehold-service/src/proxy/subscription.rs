@@ -1,7 +1,7 @@
 //! [`Subscription`]: reads events from a proxy's shared buffer, and decodes them for one subscriber.
 //!
 //! A subscription to an entity reads the events of its whole shard, and keeps those that begin with the
-//! entity's key. Among them can be *marks*: internal texts that only `leasehold-entity` reads.
+//! entity's key. The stream can also contain *marks*: control messages that only `leasehold-entity` reads.
 
 use super::{
     locator,
@@ -31,14 +31,14 @@ use std::{
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// How many events [`Subscription::forward`] puts into a mailbox. Without a limit, a slow actor would use up
-/// the memory.
+/// How many events [`Subscription::forward`] puts into a mailbox. Without a limit, a slow actor would exhaust
+/// memory.
 const MAX_CREDITS: usize = 256;
 /// How much a subscriber takes from the shared buffer at once.
 const READ_BYTES: usize = 16 << 10;
 
 /// A published event. Its `(fence, sequence)` is higher than that of all events before it, unless the store
-/// has lost its counter, or entities have moved to another group. There is a [`Gap`] then.
+/// has lost its counter, or entities have moved to another group. In both cases, a [`Gap`] precedes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Event<T> {
@@ -97,7 +97,7 @@ impl<T> Subscription<T> {
 /// Where the search for an entity starts.
 #[derive(Clone)]
 struct EntityOrigin {
-    /// The entity's hub in the group that the subscriber has named.
+    /// The entity's hub in the group that the proxy was created for.
     hub: Arc<Hub>,
     key: Arc<str>,
 }
@@ -147,14 +147,16 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
     /// Waits for the next event. Cancel safe.
     ///
     /// # Errors
-    /// A [`Gap`] where events may be missing. You can go on receiving.
+    /// A [`Gap`] where events may be missing. The subscription remains usable.
     pub async fn recv(&mut self) -> Result<Event<T>, Gap> {
         std::future::poll_fn(|cx| self.poll_recv(cx)).await
     }
 
-    /// Sends all events and gaps to an actor, until it ends. Put the [`Credit`] into the message: then at
-    /// most 256 events are in the mailbox, and an actor that is too slow gets a gap instead of using up the
-    /// memory.
+    /// Sends all events and gaps to an actor, from a background task that runs until the actor stops.
+    ///
+    /// `message` converts each of them into the actor's message type. Store the [`Credit`] in that message,
+    /// so that at most 256 events are in the mailbox, and an actor that is too slow gets a gap instead of
+    /// exhausting memory.
     pub fn forward<M: Message>(
         mut self,
         actor: ActorRef<M>,

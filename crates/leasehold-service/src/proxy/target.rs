@@ -35,14 +35,14 @@ const ANSWER_WAIT_AFTER_LOSS: Duration = Duration::from_millis(250);
 /// How long answers are awaited after the orderly end of a term. They were sent, and only a slow process or
 /// network delays them.
 const ANSWER_WAIT_AFTER_RELEASE: Duration = Duration::from_secs(20);
-/// A route that fails later than this is replaced without a pause.
+/// A route that has lasted this long is replaced without backoff when it fails.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
 /// Shortens the pause after a route has failed early, because its leader was reachable a moment ago.
 const RECONNECT_BACKOFF_DIVISOR: u32 = 10;
 /// A search that fails for this long is logged. A failover is shorter, with the default ttl.
 const WARN_AFTER: Duration = Duration::from_secs(30);
 /// How often the store is asked whether the entities have moved, while their leader is silent.
-const ASK_FOR_SUCCESSOR_EVERY: Duration = Duration::from_secs(1);
+const SUCCESSOR_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the proxies of one service, or of one group of shards, have in common.
 #[derive(Clone)]
@@ -217,14 +217,14 @@ impl Resolver {
             tokio::select! {
                 biased;
                 _ = view.wait_for(|view| view.leader != leader) => {}
-                () = self.keep_route(&leases, &name, leader.as_ref()) => {}
+                () = self.maintain_route(&leases, &name, leader.as_ref()) => {}
             }
         }
     }
 
     /// Finds a route to `leader` while callers wait, and replaces the route when it fails. Runs until it is
     /// dropped.
-    async fn keep_route(&self, leases: &Leases, lease: &LeaseName, leader: Option<&Leader>) {
+    async fn maintain_route(&self, leases: &Leases, lease: &LeaseName, leader: Option<&Leader>) {
         let wait_reason = if leader.is_some() { Reason::NotReady } else { Reason::NoLeader };
         self.state.send_replace(State::Searching(wait_reason));
         let mut backoff = search_backoff();
@@ -245,7 +245,7 @@ impl Resolver {
                     tokio::select! {
                         biased;
                         () = route_failed => {}
-                        () = self.drop_route_when_replaced(leases) => {}
+                        () = self.drop_route_when_moved(leases) => {}
                     }
                     is_retry = false;
                     failing_since = None;
@@ -277,7 +277,7 @@ impl Resolver {
 
     /// Checks after each timeout of a keyed call whether the entities have moved to another group. If so,
     /// discards the route and returns.
-    async fn drop_route_when_replaced(&self, leases: &Leases) {
+    async fn drop_route_when_moved(&self, leases: &Leases) {
         loop {
             self.call_timed_out.notified().await;
             if let Err(redirect @ Reason::Layout(_)) = Box::pin(leases.check_successor()).await {
@@ -287,11 +287,12 @@ impl Resolver {
         }
     }
 
-    /// Redirects callers if the store says that their entities have moved to another group. This runs beside
-    /// a search for the leader, and never ends that search, because the store's entry may be outdated.
+    /// Redirects callers if the store says that their entities have moved to another group. This runs
+    /// concurrently with a search for the leader, and never ends that search, because the store's entry may
+    /// be outdated.
     async fn redirect_callers(&self, leases: &Leases) -> Infallible {
         loop {
-            sleep(ASK_FOR_SUCCESSOR_EVERY).await;
+            sleep(SUCCESSOR_POLL_INTERVAL).await;
             if let Err(redirect @ Reason::Layout(_)) = leases.check_successor().await {
                 self.state.send_replace(State::Refused(redirect));
             } else if matches!(*self.state.borrow(), State::Refused(_)) {
@@ -323,7 +324,7 @@ impl Resolver {
         if let Err(reason) = &refresh_result {
             self.state.send_replace(State::Searching(reason.clone()));
         }
-        // Go on despite an error of the store, because a known leader may still answer.
+        // Continue despite a store error, because a known leader may still answer.
         let result = tokio::select! {
             biased;
             result = Box::pin(leases.client.find(search)) => result,

@@ -6,16 +6,18 @@ use std::{env, net::SocketAddr, time::Duration};
 
 const DEFAULT_STORE: &str = "sqlite:leases.db";
 const DEFAULT_LISTEN: &str = "127.0.0.1:0";
-const TLS_FILES: &str = "LEASEHOLD_TLS_CA, LEASEHOLD_TLS_CERT and LEASEHOLD_TLS_KEY";
+const TLS_PATH_VARIABLES: &str = "LEASEHOLD_TLS_CA, LEASEHOLD_TLS_CERT and LEASEHOLD_TLS_KEY";
 
 /// The settings of a replica, with defaults for the variables that are not set.
 pub(super) struct Environment {
+    /// The address of the lease store.
     pub(super) store: String,
     /// Whether leases are renewed on a dedicated thread.
     pub(super) has_renewal_thread: bool,
     pub(super) replica: Option<ReplicaId>,
     pub(super) listen: String,
     pub(super) advertise: Option<String>,
+    /// The shutdown timeout.
     pub(super) stop_within: Duration,
     pub(super) transport: Transport,
 }
@@ -66,7 +68,7 @@ fn read_tls_settings() -> Result<Option<TlsSettings>, String> {
     match (ca, cert, key) {
         (None, None, None) if name.is_none() => Ok(None),
         (Some(ca), Some(cert), Some(key)) => Ok(Some(TlsSettings { ca, cert, key, name })),
-        _ => Err(format!("mutual TLS needs all of {TLS_FILES}")),
+        _ => Err(format!("mutual TLS needs all of {TLS_PATH_VARIABLES}")),
     }
 }
 
@@ -112,10 +114,16 @@ impl Environment {
                 Transport::mutual_tls(ca, cert, key, name.as_deref().unwrap_or(service))?
             }
             #[cfg(not(feature = "tls"))]
-            Some(_) => return Err(format!("build {service} with the feature `tls` for {TLS_FILES}").into()),
+            Some(_) => {
+                return Err(format!("build {service} with the feature `tls` for {TLS_PATH_VARIABLES}").into());
+            }
             None if is_plaintext => Transport::insecure_plaintext(),
             None if external_address.is_none() => Transport::loopback(),
-            None => return Err(format!("LEASEHOLD_LISTEN is not a loopback address: set {TLS_FILES}").into()),
+            None => {
+                return Err(
+                    format!("LEASEHOLD_LISTEN is not a loopback address: set {TLS_PATH_VARIABLES}").into()
+                );
+            }
         };
 
         let store = store.unwrap_or_else(|| {

@@ -25,7 +25,7 @@ impl Startup {
 
 #[cfg(feature = "telemetry")]
 impl Startup {
-    /// Starts telemetry, and installs our subscriber unless the process has one.
+    /// Starts telemetry, and installs the default `tracing` subscriber unless the process already has one.
     pub(super) fn new(service: &str) -> Result<Self, BoxError> {
         Self::with_subscriber(service, |telemetry| {
             if telemetry.install().is_err() && telemetry.tracer().is_some() {
@@ -36,7 +36,7 @@ impl Startup {
         })
     }
 
-    /// Uses telemetry that the service has started.
+    /// Uses telemetry that the application has started, and adds the replica's readiness check to it.
     pub(super) fn with_telemetry(telemetry: Telemetry) -> Self {
         let probe = Arc::<Probe>::default();
         let shared_probe = probe.clone();

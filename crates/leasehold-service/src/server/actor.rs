@@ -1,4 +1,4 @@
-//! Makes and inspects the messages of a served actor, so that the rest of the server needs none of its types.
+//! Type erasure for a served actor's messages, so that the rest of the server need not be generic.
 
 use crate::{
     Reason, Reply, Service, ServiceMessage,
@@ -32,7 +32,7 @@ pub(crate) struct Adapter {
     pub(super) send: fn(&ActorCell, ActorMessage),
     /// Sends a lifecycle notice to the actor. Returns `false` if the actor has no message for that notice.
     pub(super) notify: fn(&ActorCell, Notice) -> bool,
-    /// Returns a number that is equal for messages of the same variant.
+    /// Returns a hash of the message's enum discriminant.
     pub(super) variant: fn(&dyn Any) -> u64,
     /// Returns whether the message belongs to a call that was cancelled or refused while in the mailbox, and
     /// so must be skipped. Always `false` if the message cannot be inspected.
@@ -57,7 +57,7 @@ impl<M: ServiceMessage> Notices<M> for ServiceNotices {
 }
 
 impl Adapter {
-    /// Returns the adapter for a [`Service`], which gets its [`Reply`] beside the request.
+    /// Returns the adapter for a [`Service`], which gets its [`Reply`] separately from the request.
     pub(crate) fn of_service<S: Service>() -> Self {
         let decode = |json: &[u8], port| {
             let (request, _) = reply::decode_request(json, None)?;

@@ -1,5 +1,5 @@
-//! Admission of calls to one term. Calls are admitted while the term's actor works, and the actor may finish
-//! them before it stops.
+//! Admission of calls to one term. Calls are admitted while the term's actor is running, and the actor may
+//! finish them before it stops.
 //!
 //! ```text
 //! starting ── started ──► open ── Quiesce ──► closed: waits for the admitted calls, then passes `Quiesce` on
@@ -10,8 +10,8 @@
 //! After a `Quiesce`, the term stays open for a limited time while it has [`Hold`](super::Hold) guards.
 //!
 //! A *term* is one period of leadership. `Quiesce` asks its actor to finish, as before a handoff, and
-//! `Resume` calls that off. Requests wait for the actor in the [`Line`]. A *cast* is a request without a
-//! reply.
+//! `Resume` cancels that request. Requests wait for the actor in the [`Line`]. A *cast* is a request without
+//! a reply.
 
 use super::{
     Caller, ServiceSettings,
@@ -56,7 +56,8 @@ pub(crate) struct Admission {
     pub(super) event_wait_ms: AtomicU64,
     /// How many turns (runs of an entity's handler) have events that wait for their commit.
     pub(super) unsettled_turns: AtomicUsize,
-    /// What callers and subscribers are told, once another group serves the term's entities.
+    /// The redirect that callers and subscribers receive once the term's entities have moved to another
+    /// group.
     pub(super) retirement: OnceLock<Reason>,
     /// Whether the term is between a `Quiesce` and a `Resume`. Each `Hold` guard owns a receiver.
     pub(super) is_draining: watch::Sender<bool>,
@@ -75,6 +76,8 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
+    /// Creates the state for `term`, and spawns the task that opens and closes admission. That task notifies
+    /// `opened` each time admission opens.
     pub(super) fn begin(term: &Term, settings: &Arc<ServiceSettings>, opened: Arc<Notify>) -> Arc<Self> {
         let requests = settings.requests.share();
         let state = TermState::new(term.grant().clone(), &settings.limits, &requests);
@@ -315,7 +318,8 @@ impl Admission {
         })
     }
 
-    /// Counts a request that did not get into the line.
+    /// Records in the metrics that a request was refused before it was queued, and returns the caller's
+    /// error.
     fn record_refusal(&self, reason: Reason) -> CallError {
         self.line.settings.instruments.call_admission(self.line.label(), Some(reason.kind()), Duration::ZERO);
         NotDelivered(reason)
@@ -337,8 +341,8 @@ impl Drop for AbandonOnDrop<'_> {
     }
 }
 
-/// Enters the span of a call once more when the call ends. Without a propagator, an exporter takes the last
-/// exit from a span as its end.
+/// On drop, marks the span of an unfinished call as cancelled, and enters the span one last time. Without a
+/// propagator, an exporter takes the last exit from a span as its end.
 struct SpanGuard {
     span: CallSpan,
     has_ended: bool,
@@ -398,17 +402,17 @@ impl AdmissionTask {
 
     /// Waits for the `Hold` guards, closes admission, and waits for the answers to the admitted calls.
     ///
-    /// `within` is the time to stop. Each wait takes at most half of what is left of it, and the rest is
+    /// `within` is the stop timeout. Each wait takes at most half of what is left of it, and the rest is
     /// returned for the actor's own stop.
     async fn close_and_drain(&self, mut within: Duration) -> Duration {
         let Admission { line, is_draining, .. } = &*self.admission;
         let ServiceSettings { adapter, limits, .. } = &*line.settings;
         let requested_at = Instant::now();
-        let drain = limits.drain.unwrap_or(adapter.default_drain);
+        let drain_timeout = limits.drain.unwrap_or(adapter.default_drain);
         is_draining.send_replace(true);
         let has_holds = !is_draining.is_closed();
         if has_holds && !line.term.is_closed.load(Relaxed) {
-            let _ = timeout(drain.min(within / 2), is_draining.closed()).await;
+            let _ = timeout(drain_timeout.min(within / 2), is_draining.closed()).await;
             within = within.saturating_sub(requested_at.elapsed());
         }
 
@@ -420,7 +424,7 @@ impl AdmissionTask {
         // Queueing `Quiesce` behind the calls would not be enough, because the actor may have passed their
         // replies to tasks or children.
         let closed_at = Instant::now();
-        let is_overdue = timeout(drain.min(within / 2), line.wait_until_drained()).await.is_err();
+        let is_overdue = timeout(drain_timeout.min(within / 2), line.wait_until_drained()).await.is_err();
         line.term.is_overdue.store(is_overdue, Relaxed);
         within.saturating_sub(closed_at.elapsed())
     }

@@ -16,9 +16,9 @@ const SAMPLES: usize = 5;
 /// refused is never measured again.
 const VALID_FOR: Duration = Duration::from_secs(10);
 
-/// The two longest times of a period.
+/// The longest and second longest answer times of a period.
 #[derive(Debug, Clone, Copy, Default)]
-struct Longest {
+struct TopTwo {
     first: Duration,
     second: Duration,
 }
@@ -39,16 +39,17 @@ pub struct Estimate {
     /// The times until the handler has returned, which may be after its answer.
     busy_times: [Duration; SAMPLES],
     /// The longest times until an answer in the current period, which lasts half of `VALID_FOR`.
-    longest: Longest,
+    longest: TopTwo,
     /// The longest times until an answer in the previous period.
-    previous_longest: Longest,
+    previous_longest: TopTwo,
     period_start: Option<Instant>,
     overload: Option<Overload>,
 }
 
 impl Estimate {
-    /// Records a request that ended at `now`. `waited` is its time in the queue, `took` the time from its
-    /// start to its answer, and `busy` the time until its handler returned.
+    /// Records a request that ended at `now`. `timeout` is the caller's timeout, `waited` the request's time
+    /// in the queue, `took` the time from its start to its answer, and `busy` the time until its handler
+    /// returned.
     pub fn add(&mut self, timeout: Duration, waited: Duration, took: Duration, busy: Duration, now: Instant) {
         for (samples, latest) in [(&mut self.answer_times, took), (&mut self.busy_times, busy)] {
             samples.rotate_left(1);
@@ -68,15 +69,16 @@ impl Estimate {
     fn update_longest(&mut self, took: Duration, now: Instant) {
         let age = self.period_start.map_or(VALID_FOR, |start| now - start);
         if age >= VALID_FOR / 2 {
-            self.previous_longest = if age < VALID_FOR { self.longest } else { Longest::default() };
-            self.longest = Longest::default();
+            self.previous_longest = if age < VALID_FOR { self.longest } else { TopTwo::default() };
+            self.longest = TopTwo::default();
             self.period_start = Some(now);
         }
-        let Longest { first, second } = self.longest;
-        self.longest = Longest { first: first.max(took), second: second.max(first.min(took)) };
+        let TopTwo { first, second } = self.longest;
+        self.longest = TopTwo { first: first.max(took), second: second.max(first.min(took)) };
     }
 
-    /// Records a call that was refused, or answered too late, because of the calls before it.
+    /// Records a call that was refused, or answered too late, because of the calls before it. This starts an
+    /// overload for calls with up to twice its `timeout`, unless one already covers this call.
     pub fn on_late(&mut self, timeout: Duration, now: Instant) {
         if !self.is_overloaded(timeout, now) {
             self.overload = Some(Overload { started_at: now, timeout });
@@ -103,9 +105,9 @@ impl Estimate {
         // One kind may have both quick and slow requests, so under overload a call reserves the time of a
         // slow one. That is pointless if a slow one exceeds the timeout anyway. The margin is capped, so that
         // quick requests keep some time to wait.
-        let slow = self.second_longest();
-        let needs_margin = slow < timeout && self.is_valid(now) && self.is_overloaded(timeout, now);
-        let margin = if needs_margin { slow.min(timeout * 3 / 4) } else { Duration::ZERO };
+        let slow_time = self.second_longest();
+        let needs_margin = slow_time < timeout && self.is_valid(now) && self.is_overloaded(timeout, now);
+        let margin = if needs_margin { slow_time.min(timeout * 3 / 4) } else { Duration::ZERO };
         margin.max(self.expected_time(self.answer_times, timeout, now))
     }
 

@@ -23,11 +23,12 @@ use tonic::Streaming;
 struct Sender {
     /// This stream's handle to the send queue that all streams to the subscriber's process share.
     lane: Lane,
-    requests: Streaming<Bytes>,
+    /// The request body, which carries the subscriber's acknowledgements.
+    feedback: Streaming<Bytes>,
     batches: Fuse<BoxStream<'static, Bytes>>,
     /// What is left to send of the latest batch.
     unsent: Bytes,
-    /// The bytes of all batches that were begun so far.
+    /// The total size of the batches that have been sent in whole or in part.
     started_bytes: u64,
     /// The bytes of the batches that the subscriber has taken.
     taken_bytes: u64,
@@ -35,10 +36,10 @@ struct Sender {
 
 /// Returns the body of the response. `batches` are encoded as gRPC messages.
 pub(super) fn serve(batches: BoxStream<'static, Bytes>, lane: Lane, requests: Incoming) -> tonic::body::Body {
-    let requests = stream::messages(requests);
+    let feedback = stream::messages(requests);
     let mut sender = Sender {
         lane,
-        requests,
+        feedback,
         batches: batches.fuse(),
         unsent: Bytes::new(),
         started_bytes: 0,
@@ -50,7 +51,7 @@ pub(super) fn serve(batches: BoxStream<'static, Bytes>, lane: Lane, requests: In
 impl Sender {
     /// Reads the subscriber's feedback, and polls for the next message to it. `None` ends the response.
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
-        while let Poll::Ready(message) = self.requests.poll_next_unpin(cx) {
+        while let Poll::Ready(message) = self.feedback.poll_next_unpin(cx) {
             let Some(Ok(message)) = message else {
                 // The subscriber has gone, or has all batches.
                 self.lane.close();
@@ -75,7 +76,7 @@ impl Sender {
         }
     }
 
-    /// Records the subscriber's progress, and passes the items of congestion control to the lane.
+    /// Records the subscriber's progress, and passes congestion control items to the lane.
     fn on_message(&mut self, mut message: Bytes) {
         while let Some(Item { tag, number, body }) = stream::next_item(&mut message) {
             match tag {

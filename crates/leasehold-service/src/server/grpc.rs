@@ -19,11 +19,11 @@ use std::{
 use tokio::time::sleep;
 use tonic::{Status, body::Body, metadata::MetadataMap};
 
-/// The largest request that is not for the actor, without the keys of a hint.
+/// The size limit of a control request (a probe, a subscription or a hint), excluding a hint's keys.
 const MAX_CONTROL_BYTES: usize = 1024;
-/// How long a request keeps its reserved memory while no more of it arrives. A limit on its whole time would
-/// refuse uploads on a slow link.
-const MAX_READ_PAUSE: Duration = Duration::from_secs(30);
+/// The idle timeout for reading a request body, which frees the memory of a stalled request. A total timeout
+/// would reject uploads on a slow link.
+const READ_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Handles one HTTP/2 request. Errors are returned as a gRPC status.
 pub(super) async fn answer(
@@ -77,7 +77,7 @@ fn text_header<'a>(headers: &'a MetadataMap, key: &'static str) -> Option<&'a st
 }
 
 fn number_header(headers: &MetadataMap, key: &'static str) -> Result<u32, CallError> {
-    text_header(headers, key).and_then(|text| text.parse().ok()).ok_or_else(|| missing_header(key))
+    text_header(headers, key).and_then(|text| text.parse().ok()).ok_or_else(|| invalid_header(key))
 }
 
 /// Returns the bytes of a binary header, which are empty if it is not valid base64.
@@ -85,7 +85,7 @@ fn binary_header(headers: &MetadataMap, key: &'static str) -> Option<Bytes> {
     headers.get_bin(key).map(|value| value.to_bytes().unwrap_or_default())
 }
 
-fn missing_header(key: &str) -> CallError {
+fn invalid_header(key: &str) -> CallError {
     NotDelivered(Reason::Malformed(format!("the request has no valid `{key}`")))
 }
 
@@ -108,7 +108,7 @@ async fn dispatch(
     let (head, body) = request.into_parts();
     let method = head.uri.path();
     let headers = MetadataMap::from_headers(head.headers);
-    let to = parse_recipient(&headers).ok_or_else(|| missing_header(wire::RECIPIENT))?;
+    let to = parse_recipient(&headers).ok_or_else(|| invalid_header(wire::RECIPIENT))?;
 
     record_reachability(server, caller, &to);
 
@@ -123,7 +123,7 @@ async fn dispatch(
     if method == wire::SUBSCRIBE
         && let Some(from) = text_header(&headers, wire::FROM)
     {
-        let from = from.parse().map_err(|_| missing_header(wire::FROM))?;
+        let from = from.parse().map_err(|_| invalid_header(wire::FROM))?;
         let batches = server.subscribe(&to, from).map_err(NotDelivered)?;
         return Ok(response(events::serve(batches, open_lane(), body)));
     }
@@ -175,7 +175,7 @@ async fn handle_control(
 /// Reads the single message of a request, which may have up to `limit` bytes.
 async fn read(body: Incoming, limit: usize) -> Result<Bytes, Reason> {
     let ReadBody { message, broke_off } =
-        unary::read(body, limit, MAX_READ_PAUSE).await.map_err(|_| Reason::Timeout)?;
+        unary::read(body, limit, READ_IDLE_TIMEOUT).await.map_err(|_| Reason::Timeout)?;
     match message {
         Some(message) if !broke_off => Ok(message),
         _ => Err(Reason::Malformed(format!(

@@ -92,9 +92,9 @@ struct State {
     /// enum variant. If the actor has sent that message to itself, the entry is removed too early. It is
     /// never removed too late, so a call that is still listed here has not run.
     mailbox: VecDeque<Entry>,
-    /// How many withdrawn calls are in the actor's mailbox.
+    /// How many calls in the actor's mailbox were *withdrawn*: cancelled or refused, and so to be skipped.
     withdrawn: usize,
-    /// Whether the actor handles a message, which may be its own.
+    /// Whether the actor is handling a message, including one that did not come through the line.
     is_busy: bool,
     running: Option<RunningCall>,
     /// The recent durations of each method, by its index.
@@ -146,6 +146,7 @@ impl State {
         let lead_time = (give_up_after / 4).max(entry.cost * 3 / 2);
         let from = entry.arrived_at + give_up_after.saturating_sub(lead_time);
         let until = entry.arrived_at + give_up_after * 5 / 4;
+        // Yield only if that uses less than half of the time that the call is allowed to wait.
         let has_time = until - entry.arrived_at < entry.latest_start - until;
         let are_others_waiting = !self.admitted.is_empty() || !self.waiting.is_empty();
         let is_likely_to_leave = !entry.is_cast() && (from..until).contains(&now);
@@ -159,8 +160,8 @@ impl State {
     }
 }
 
-/// The span of a request at the leader. It ends with the last clone of this, whatever the handler has started
-/// in it.
+/// The span of a request at the leader. It ends when the last clone is dropped, even if work that the handler
+/// started in it is still running.
 #[derive(Clone)]
 pub(super) struct CallSpan(Option<Arc<OwnedSpan>>);
 
@@ -262,7 +263,7 @@ pub(super) struct QueuedCall<'a> {
 }
 
 impl QueuedCall<'_> {
-    /// Returns `Ok` if the request was delivered.
+    /// Waits for the verdict, which is `Ok` if the request was delivered.
     pub(super) async fn verdict(&mut self) -> Result<(), Reason> {
         let verdict = (&mut self.verdict).await.unwrap_or(Err(Reason::NotReady));
         self.id = None;
@@ -315,11 +316,11 @@ impl Line {
     }
 
     pub(super) fn is_open(&self) -> bool {
-        self.actor(&lock(&self.state)).is_some()
+        self.live_actor(&lock(&self.state)).is_some()
     }
 
     /// Returns the actor, if it may be given calls.
-    fn actor<'a>(&self, state: &'a State) -> Option<&'a ActorCell> {
+    fn live_actor<'a>(&self, state: &'a State) -> Option<&'a ActorCell> {
         let actor = state.actor.as_ref()?;
         let is_working = actor.get_status() < ActorStatus::Stopping;
         if is_working && self.term.grant.check().is_ok() { Some(actor) } else { None }
@@ -341,7 +342,7 @@ impl Line {
             Box::pin(sleep(PARKED_RETRY_INTERVAL)).await;
         }
         let state = lock(&self.state);
-        self.actor(&state).ok_or(Reason::NotReady)?;
+        self.live_actor(&state).ok_or(Reason::NotReady)?;
         lock(&call.permits).drain = self.drain.clone().try_acquire_owned().ok();
         Ok(KeyedWait::new(self.metrics.clone(), arrived_at))
     }
@@ -358,7 +359,7 @@ impl Line {
         let now = Instant::now();
         let variant = (self.settings.adapter.variant)(&*message);
         let state = &mut *lock(&self.state);
-        self.actor(state).ok_or(Reason::NotReady)?;
+        self.live_actor(state).ok_or(Reason::NotReady)?;
         if !envelope.is_cast && state.mailbox_withdrawal[method] == MailboxWithdrawal::Untested {
             state.mailbox_withdrawal[method] = self.test_withdrawal(&call, &message);
         }
@@ -477,7 +478,7 @@ impl Line {
         if state.waiting.is_empty() && state.admitted.is_empty() {
             return;
         }
-        if self.actor(state).is_none() {
+        if self.live_actor(state).is_none() {
             self.refuse_all(state);
             return;
         }
@@ -492,7 +493,7 @@ impl Line {
             let mut entry = next.remove();
             entry.earliest_start = state.yields_until(&entry, now).unwrap_or(entry.arrived_at);
             if entry.is_late(now) || state.lacks_time(&entry, now) {
-                self.refuse(state, entry, Rejection::Refused(Reason::Overloaded), now);
+                self.reject(state, entry, Rejection::Refused(Reason::Overloaded), now);
             } else if entry.must_park(now) {
                 // A parked call must not hold up other calls.
                 lock(&entry.call.permits).leave_line();
@@ -500,7 +501,7 @@ impl Line {
                 state.parked.insert(entry.id, entry);
                 self.call_parked.notify_one();
             } else {
-                self.send(state, entry);
+                self.send_to_mailbox(state, entry);
             }
         }
     }
@@ -512,7 +513,7 @@ impl Line {
         {
             if next.get().is_late(now) {
                 let late = next.remove();
-                self.refuse(state, late, Rejection::Refused(Reason::Overloaded), now);
+                self.reject(state, late, Rejection::Refused(Reason::Overloaded), now);
                 continue;
             }
 
@@ -541,7 +542,7 @@ impl Line {
 
     /// Puts a request into the mailbox. This runs under the lock, so that nothing enters the mailbox after
     /// admission has closed.
-    fn send(&self, state: &mut State, mut entry: Entry) {
+    fn send_to_mailbox(&self, state: &mut State, mut entry: Entry) {
         if let Some(message) = entry.message.take()
             && let Some(actor) = &state.actor
         {
@@ -553,7 +554,7 @@ impl Line {
 
     /// Sends the verdict to the caller and to the metrics, unless the request already has one.
     fn send_verdict(&self, entry: &mut Entry, verdict: Result<(), Rejection>, now: Instant) {
-        let Some(caller) = entry.verdict.take() else { return };
+        let Some(verdict_tx) = entry.verdict.take() else { return };
         let instruments = &self.settings.instruments;
         if let Some(wait_span) = entry.wait_span.take() {
             // The exporter takes the last exit from a span as its end.
@@ -566,7 +567,7 @@ impl Line {
             Err(Rejection::Cancelled) => Some(crate::CANCELLED),
         };
         instruments.call_admission(self.label(), refusal, now - entry.arrived_at);
-        let _ = caller.send(match verdict {
+        let _ = verdict_tx.send(match verdict {
             Ok(()) => Ok(now),
             Err(Rejection::Refused(reason)) => Err(reason),
             Err(Rejection::Cancelled) => Err(Reason::Timeout),
@@ -574,7 +575,7 @@ impl Line {
     }
 
     /// Rejects an entry that was removed from its queue, and updates the backlog and the estimate.
-    fn refuse(&self, state: &mut State, mut entry: Entry, rejection: Rejection, now: Instant) {
+    fn reject(&self, state: &mut State, mut entry: Entry, rejection: Rejection, now: Instant) {
         state.backlog -= entry.cost;
         let estimate = &mut state.estimates[entry.method];
         // A call that arrived under overload was held to stricter limits. Its refusal does not count as a new
@@ -592,10 +593,10 @@ impl Line {
         let now = Instant::now();
         let queues = [take(&mut state.admitted), take(&mut state.waiting), take(&mut state.parked)];
         for entry in queues.into_iter().flat_map(BTreeMap::into_values) {
-            if entry.verdict.is_none() && self.actor(state).is_some() {
-                self.send(state, entry);
+            if entry.verdict.is_none() && self.live_actor(state).is_some() {
+                self.send_to_mailbox(state, entry);
             } else {
-                self.refuse(state, entry, Rejection::Refused(Reason::NotReady), now);
+                self.reject(state, entry, Rejection::Refused(Reason::NotReady), now);
             }
         }
     }
@@ -609,7 +610,7 @@ impl Line {
         if let Some(queue) = queue
             && let Some(entry) = queue.remove(&id)
         {
-            self.refuse(state, entry, rejection, now);
+            self.reject(state, entry, rejection, now);
             self.advance(state, now);
         } else if let Some(entry) =
             state.mailbox.iter_mut().find(|entry| entry.id == id && entry.verdict.is_some())
@@ -623,8 +624,8 @@ impl Line {
         }
     }
 
-    /// Frees the permits of a call whose caller has gone, or whose time is up. A stop still waits for its
-    /// work.
+    /// Frees the permits of a call whose caller has gone, or whose time is up. If the call is admitted, this
+    /// happens after [`ABANDON_GRACE_PERIOD`]. A stop still waits for its work.
     pub(super) fn abandon(&self, call: &Weak<Call>) {
         let Some(live_call) = call.upgrade() else { return };
         let mut permits = lock(&live_call.permits);
@@ -669,7 +670,7 @@ impl Line {
         state.is_over = true;
         self.refuse_all(state);
         while let Some(entry) = state.mailbox.pop_front() {
-            self.refuse(state, entry, Rejection::Refused(Reason::NotReady), now);
+            self.reject(state, entry, Rejection::Refused(Reason::NotReady), now);
         }
     }
 
@@ -691,8 +692,8 @@ impl Line {
         }
     }
 
-    /// Waits until the actor has returned from all requests, also those without a reply. Admission must be
-    /// closed.
+    /// Waits until the actor has returned from all requests, including those without a reply. Admission must
+    /// be closed.
     pub(super) async fn wait_until_handled(&self) {
         self.wait_for_empty_mailbox().await;
         while lock(&self.state).running.is_some() {

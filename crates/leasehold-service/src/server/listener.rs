@@ -1,8 +1,8 @@
 //! Accepts connections, and closes them gracefully.
 //!
 //! A connection beyond `max_connections` is a *spare* one. It may only ask whether this process answers,
-//! because a full listener would otherwise count as unreachable, and its replica would hand over. Any other
-//! request closes it.
+//! because a full listener would otherwise count as unreachable, and its replica would give up its leases.
+//! Any other request closes it.
 
 use super::{Caller, Server, grpc};
 use crate::{
@@ -23,8 +23,8 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-/// The time for the TLS handshake, and again for the first request. A spare connection is closed after that
-/// time.
+/// The timeout for the TLS handshake, and separately for the first request. A spare connection is closed
+/// after that time.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time to flush the last replies and events at shutdown. Only a peer that does not read uses all of it.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,10 +33,10 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECTION_WINDOW: u32 = STREAMS * 4 * 256 * 2;
 /// How many spare connections there may be at a time. Few are enough, because most end with their first
 /// request.
-const MAX_SPARE: usize = 64;
+const MAX_SPARE_CONNECTIONS: usize = 64;
 const FULL_MESSAGE: &str = "`max_connections` is reached";
-/// The pause after an error of `accept`. The process is probably out of file descriptors, so a try at once
-/// would fail too.
+/// The pause after an error of `accept`. The process is probably out of file descriptors, so an immediate
+/// retry would fail too.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The interval between two warnings of refused connections. Unauthenticated clients must not be able to fill
 /// the log.
@@ -63,7 +63,7 @@ pub(crate) async fn run(mut socket: Listener, transport: Transport, server: Arc<
             accepted = socket.accept() => match accepted {
                 Ok((stream, peer)) => {
                     let is_spare = connections.len() >= server.max_connections;
-                    if is_spare && spare_connections.len() >= MAX_SPARE {
+                    if is_spare && spare_connections.len() >= MAX_SPARE_CONNECTIONS {
                         format!("{peer}: {FULL_MESSAGE}")
                     } else {
                         let connection = serve(stream, transport.clone(), server.clone(), is_spare);

@@ -81,11 +81,11 @@ impl<P: Protocol> Publisher<P> {
         self.push(self.encode(event)?)
     }
 
-    /// Like [`publish`](Self::publish), but waits for at most `limit` while the event would push one out of
-    /// the [buffer](crate::NetworkBuilder::event_buffer_bytes) that a connected subscriber still needs. Then
-    /// it publishes all the same, and that subscriber gets a [`Gap`](crate::Gap). That subscriber is not
-    /// waited for again until it has read further. If you drop the future, the event is not published. A
-    /// worker that is asked to stop waits only during the first half of its time to stop.
+    /// Like [`publish`](Self::publish), but waits for at most `limit` if the
+    /// [buffer](crate::NetworkBuilder::event_buffer_bytes) would evict an event that a connected subscriber
+    /// still needs. After that it publishes anyway, and that subscriber gets a [`Gap`](crate::Gap). That
+    /// subscriber is not waited for again until it has read further. If you drop the future, the event is not
+    /// published. A worker that is asked to stop waits only during the first half of its stop timeout.
     ///
     /// This backpressure extends to [`Subscription::recv`](crate::Subscription::recv), unless the subscriber
     /// is of release 0.1.4. Events travel in batches, so a subscriber that is behind must read 16 KiB within
@@ -137,7 +137,7 @@ pub struct Outlet {
     admission: Arc<Admission>,
 }
 
-/// Keeps a term open for calls after it was asked to stop, for at most its time to drain.
+/// Keeps a term open for calls after it was asked to stop, for at most the drain timeout.
 #[derive(Debug)]
 pub struct Hold {
     /// Never read. A stop waits until all receivers of this channel are dropped.
@@ -166,7 +166,7 @@ impl Outlet {
         *self.admission.is_draining.borrow()
     }
 
-    /// Delays a planned stop, unless one has begun.
+    /// Returns a guard that delays a graceful stop, or `None` if the stop has already begun.
     #[must_use]
     pub fn hold(&self) -> Option<Hold> {
         // Subscribe before the check, so that a stop which begins in between sees this hold.
@@ -188,19 +188,22 @@ impl Outlet {
         }
     }
 
-    /// Publishes a text among the events of a key. Subscribers get it only if they [ask for
-    /// it](crate::extension::recv_with_marks).
+    /// Publishes a *mark*, an internal control message, among the events of `key`. Subscribers get it only if
+    /// they [ask for it](crate::extension::recv_with_marks).
     pub fn mark(&self, key: &str, text: &str) {
+        // The NUL after the key distinguishes a mark from an ordinary event.
         self.publish(&format!("{key}\0"), &serde_json::to_vec(text).unwrap_or_default().into());
     }
 
-    /// Returns whether a subscriber has read all events, and waits for more.
+    /// Returns whether a subscriber is waiting for the next event. Subscribers that are still catching up do
+    /// not count.
     #[must_use]
     pub fn has_subscribers(&self) -> bool {
         self.admission.events.is_awaited()
     }
 
-    /// Announces events. If the term ends before they are [settled](Self::settle), subscribers get a gap.
+    /// Announces that a turn has events to publish once it commits. If the term ends before they are
+    /// [settled](Self::settle), subscribers get a gap.
     pub fn promise(&self) {
         self.admission.unsettled_turns.fetch_add(1, Relaxed);
     }

@@ -57,8 +57,8 @@ struct Answers {
     should_send_end: bool,
     /// Whether the reader task has ended, so that the response must end too.
     is_reader_done: bool,
-    writer: Option<Waker>,
-    reader: Option<Waker>,
+    writer_waker: Option<Waker>,
+    reader_waker: Option<Waker>,
 }
 
 struct NewAnswer {
@@ -74,7 +74,7 @@ struct NewAnswer {
 struct QueuedAnswers {
     /// The answers, by the numbers of their calls.
     answers: BTreeMap<u64, QueuedAnswer>,
-    /// The charges of the replies that end in the present message.
+    /// The memory reservations of the replies whose last part is in the message being built.
     charges: Vec<Charge>,
 }
 
@@ -137,8 +137,8 @@ pub(super) fn serve(
         queued: QueuedAnswers::default(),
         should_send_end: false,
         is_reader_done: false,
-        writer: None,
-        reader: None,
+        writer_waker: None,
+        reader_waker: None,
     }));
     let reader = Reader {
         server,
@@ -183,7 +183,7 @@ impl Reader {
                     match tag {
                         tag::SIZE => announced_size = body.try_get_u32().ok().map(|size| size as usize),
                         tag::CALL | tag::CAST if !is_closing => {
-                            match self.admit(tag == tag::CAST, body, size) {
+                            match self.reserve(tag == tag::CAST, body, size) {
                                 Ok(reservation) => {
                                     let call = self.start(&server, &caller, number, reservation, size, now);
                                     calls.push(call);
@@ -221,7 +221,7 @@ impl Reader {
 
     /// Moves the answers to the writer. With `should_send_end`, the writer sends `END` after them.
     fn pass_to_writer(&self, finished_calls: &mut Vec<FinishedCall>, should_send_end: bool) {
-        self.change(|answers| {
+        self.update_and_wake(|answers| {
             for call in finished_calls.drain(..) {
                 answers.push(call);
             }
@@ -229,8 +229,8 @@ impl Reader {
         });
     }
 
-    /// Returns the future of a call, which yields its number and how it has ended. `size` is given if parts
-    /// are still to come.
+    /// Returns the future of a call, which yields its number and its outcome. `size` is the total size of a
+    /// request that arrives in parts.
     fn start<'a>(
         &mut self,
         server: &'a Server,
@@ -259,7 +259,7 @@ impl Reader {
 
     /// Finds the term of a request, and reserves memory for it. `size` is given if `body` has only the first
     /// part of the request.
-    fn admit(
+    fn reserve(
         &mut self,
         is_cast: bool,
         body: Bytes,
@@ -332,7 +332,7 @@ impl Reader {
         if let Some(call) = self.running.remove(&number) {
             call.abort();
         } else {
-            self.change(|answers| {
+            self.update_and_wake(|answers| {
                 answers.lane.remove(number);
                 answers.queued.answers.remove(&number);
                 answers.unoffered.retain(|answer| answer.number != number);
@@ -341,10 +341,10 @@ impl Reader {
     }
 
     /// Changes the answers, and wakes the writer.
-    fn change<T>(&self, change: impl FnOnce(&mut Answers) -> T) {
+    fn update_and_wake<T>(&self, change: impl FnOnce(&mut Answers) -> T) {
         let mut answers = lock(&self.answers);
         change(&mut answers);
-        let writer = answers.writer.take();
+        let writer = answers.writer_waker.take();
         drop(answers);
         if let Some(writer) = writer {
             writer.wake();
@@ -354,7 +354,7 @@ impl Reader {
 
 impl Drop for Reader {
     fn drop(&mut self) {
-        self.change(|answers| {
+        self.update_and_wake(|answers| {
             answers.lane.close();
             answers.unoffered = Vec::new();
             answers.queued = QueuedAnswers::default();
@@ -372,10 +372,10 @@ impl Answers {
     /// Returns whether more calls may be read. If not, the task is woken after the next write.
     fn has_room(&mut self, cx: &Context<'_>) -> bool {
         if self.is_full() {
-            self.reader = Some(cx.waker().clone());
+            self.reader_waker = Some(cx.waker().clone());
             return false;
         }
-        self.reader = None;
+        self.reader_waker = None;
         true
     }
 
@@ -415,7 +415,7 @@ impl Answers {
             self.should_send_end = false;
             message.push(tag::END, 0, &[]);
         }
-        if let Some(reader) = self.reader.take() {
+        if let Some(reader) = self.reader_waker.take() {
             reader.wake();
         }
 
@@ -423,7 +423,7 @@ impl Answers {
             Some(bytes) => Poll::Ready(Some(Bytes::from_owner(Charged { bytes, _charges: charges }))),
             None if self.is_reader_done => Poll::Ready(None),
             None => {
-                self.writer = Some(cx.waker().clone());
+                self.writer_waker = Some(cx.waker().clone());
                 Poll::Pending
             }
         }

@@ -19,7 +19,7 @@ const KEY_TYPE_ADVICE: &str = "use keys of the type ECDSA P-256 or P-384, Ed2551
 
 /// When a certificate expires.
 pub(super) struct Expiry {
-    /// The time that is left, unless it has expired.
+    /// The time until expiry, or `None` if the certificate has already expired.
     pub(super) left: Option<Duration>,
     /// Whether the certificate is still valid, but close enough to its expiry to warn about it.
     pub(super) is_soon: bool,
@@ -38,10 +38,10 @@ pub(super) fn expiries(chain: &[CertificateDer<'_>]) -> impl Iterator<Item = Exp
     })
 }
 
-/// Returns the error, with its remedy if it is a common one.
+/// Formats `error`, and appends a suggested fix for common errors.
 pub(super) fn explain(error: &Error) -> String {
     let remedy = match error {
-        // The text of rustls includes the current time. It is replaced, because the health check logs a
+        // rustls's message includes the current time. It is replaced, because the health check logs a
         // warning whenever the text changes.
         Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) => {
             return format!("the certificate expired at {}; renew it", format_date(*not_after));

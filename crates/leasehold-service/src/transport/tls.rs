@@ -1,4 +1,4 @@
-//! Mutual TLS from files that can be replaced.
+//! Mutual TLS, with certificates that are reloaded from disk.
 
 use super::{
     CertificateStatus, Io, Kind, Transport,
@@ -28,8 +28,9 @@ use tokio_rustls::{
 };
 
 impl Transport {
-    /// Uses TLS 1.3, in which both sides show a certificate of an authority in the file `ca`. Whoever has
-    /// such a certificate can call every service. The certificates of listeners must be valid for
+    /// Uses TLS 1.3, in which both sides present a certificate issued by an authority in the file `ca`.
+    /// Anyone with such a certificate can call every service. `cert` and `key` are the paths of this
+    /// replica's certificate chain and private key. The certificates of listeners must be valid for
     /// `server_name`, whatever their addresses are.
     ///
     /// The files are PEM. They are read again for each new connection, so they can be replaced. While they
@@ -47,7 +48,7 @@ impl Transport {
     /// and then remove the old authority. There are no revocation lists.
     ///
     /// # Errors
-    /// [`NetworkError`] if a file cannot be read, if the key is not that of the certificate, or for an
+    /// [`NetworkError`] if a file cannot be read, if the key does not match the certificate, or for an
     /// invalid name.
     pub fn mutual_tls(
         ca: impl Into<PathBuf>,
@@ -91,7 +92,8 @@ pub(super) struct Tls {
     files: Files,
     name: ServerName<'static>,
     last_good: Mutex<Arc<Credentials>>,
-    /// Why the files could not be used at the last try, so that this is logged once.
+    /// Why the files could not be used at the last reload. It is kept so that the same error is not logged
+    /// repeatedly.
     last_error: Mutex<Option<String>>,
 }
 
@@ -158,6 +160,7 @@ impl Tls {
         Some(file_error(&self.files.cert, format!("callers that trust {ca} would refuse it: {why}")))
     }
 
+    /// Reloads the files, and verifies this replica's certificate for both server and client use.
     pub(super) async fn check(&self) -> CertificateStatus {
         let credentials = self.reload().await;
         CertificateStatus {

@@ -1,4 +1,4 @@
-//! Ends a connection on which nothing arrives.
+//! An idle timeout that closes a connection when the peer goes silent.
 //!
 //! A timeout on HTTP/2 pings would also end healthy connections, because on a slow link the ping or its
 //! answer waits behind data. So any received byte counts as a sign of life here, and each end must send
@@ -28,7 +28,8 @@ const TICK: Duration = Duration::from_secs(2);
 /// A connection ends after this many ticks of silence. A ping is sent after half of them.
 const MAX_SILENT_TICKS: u64 = 2 * KEEP_ALIVE.as_secs() / TICK.as_secs();
 /// A caller that only reads sends an empty request after this many ticks. This must be less than
-/// [`KEEP_ALIVE`]: a leader of release 0.1.5 would then ping, and close the connection if the answer is slow.
+/// [`KEEP_ALIVE`]: a leader of release 0.1.5 would otherwise send a ping, and close the connection if the
+/// answer is slow.
 const KEEP_ALIVE_TICKS: u64 = 3;
 
 /// A connection whose reads and writes fail once the peer has been silent for too long.
@@ -81,8 +82,8 @@ impl IdleTimeoutIo {
         }
     }
 
-    /// Counts a write that is no longer blocked as a sign of life, because h2 may not read while it cannot
-    /// write.
+    /// Applies the idle timeout to a blocked write. Counts a write that is no longer blocked as a sign of
+    /// life, because h2 may not read while it cannot write.
     fn on_write<T>(&mut self, cx: &mut Context<'_>, result: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         let was_blocked = replace(&mut self.is_write_blocked, result.is_pending());
         if result.is_pending() {

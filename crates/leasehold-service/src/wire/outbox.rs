@@ -3,8 +3,9 @@
 //! Requests and replies go in parts, one after the other, as the [window](super::window) allows. Once more
 //! than a window is waiting, the queue is *crowded* until it is empty again. The oldest and the smallest
 //! transfers then share the link evenly, so neither size starves the other. A transfer that has waited half
-//! of its spare time is *late*, and goes last. Otherwise all would begin at their last moment, and none
-//! arrive. A late request that cannot arrive in time any more is refused.
+//! of its slack (its timeout minus its send time) is *late*, and goes last. Otherwise every transfer would
+//! start just before its deadline, and none would arrive in time. A late request that cannot arrive in time
+//! any more is refused.
 //!
 //! Events have no deadline, so they have a queue of their own, in which the subscriptions take turns. The two
 //! queues share the link evenly.
@@ -27,7 +28,7 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// The approximate bytes of an item, apart from its request or reply.
+/// The approximate framing overhead of a request or reply, in bytes.
 const ITEM_OVERHEAD: usize = 128;
 
 /// The send queue and the window that all streams to one process share.
@@ -158,9 +159,9 @@ impl Outbox {
 }
 
 impl Lane {
-    /// Takes a call's transfer out. Returns whether it was waiting, with no part sent.
+    /// Removes a call's transfer. Returns `true` if it was queued and none of it had been sent.
     pub(crate) fn remove(&self, call: u64) -> bool {
-        self.change(|state| {
+        self.update_and_wake(|state| {
             let removed = state.take(TransferId { lane: self.id, call });
             removed.is_some_and(|transfer| transfer.rest.start == 0)
         })
@@ -169,7 +170,7 @@ impl Lane {
     /// Queues the rest of a paused reply, which its caller has asked for.
     pub(crate) fn resume(&self, call: u64) {
         let id = TransferId { lane: self.id, call };
-        self.change(|state| {
+        self.update_and_wake(|state| {
             if let Some(transfer) = state.paused.remove(&id) {
                 state.put(id, transfer);
             }
@@ -188,7 +189,7 @@ impl Lane {
     pub(crate) fn on_receipt(&self, number: u64, mut body: &[u8]) {
         let arrived_at = Duration::from_micros(body.try_get_u64().unwrap_or(0));
         let now = Instant::now();
-        self.change(|state| {
+        self.update_and_wake(|state| {
             if let Some(window) = &mut state.window {
                 window.on_receipt(self.id, number, arrived_at, now);
             }
@@ -197,7 +198,7 @@ impl Lane {
 
     /// Frees the part of the window that waits for this lane's receipts.
     pub(crate) fn forget_marks(&self) {
-        self.change(|state| {
+        self.update_and_wake(|state| {
             if let Some(window) = &mut state.window {
                 window.forget(self.id);
             }
@@ -206,7 +207,7 @@ impl Lane {
 
     /// Drops the lane's remaining transfers, so that they hold up no other lane.
     pub(crate) fn close(&self) {
-        self.change(|state| {
+        self.update_and_wake(|state| {
             state.remove_subscription(self.id);
             state.lanes.remove(&self.id);
             let first = TransferId { lane: self.id, call: 0 };
@@ -244,7 +245,7 @@ impl Lane {
     }
 
     /// Changes the state, and wakes the lane whose turn it is then.
-    fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+    fn update_and_wake<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let state = &mut *lock(&self.outbox.state);
         let result = change(state);
         if let Some(next) = state.next_lane() {
@@ -262,8 +263,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Takes a new request or reply. Returns whether it is to be written at once, and whole. Otherwise it is
-    /// queued.
+    /// Offers a new transfer. Returns `true` if it bypasses the queue, in which case the caller must write
+    /// all of it to the message now. Otherwise it is queued.
     pub(crate) fn offer(&mut self, call: u64, bytes: usize, deadline: Instant) -> bool {
         if bytes <= PART_BYTES && self.message.len() < self.bypass_limit {
             return true;
@@ -389,7 +390,7 @@ impl State {
     }
 
     /// Returns the transfer whose turn it is.
-    fn next(&self) -> Option<TransferId> {
+    fn next_transfer(&self) -> Option<TransferId> {
         let smallest = match &self.by_size {
             Some(by_size) if self.lead_of_smallest <= 0 => by_size.first(),
             _ => None,
@@ -412,7 +413,7 @@ impl State {
 
     /// Returns the lane that may send now.
     fn next_lane(&self) -> Option<u64> {
-        let call_lane = self.next().map(|id| id.lane);
+        let call_lane = self.next_transfer().map(|id| id.lane);
         let event_lane = self.subscriptions.front().copied();
         // If both calls and events wait, the side that has sent fewer bytes goes first.
         let lane = if self.lead_of_events < 0 { event_lane.or(call_lane) } else { call_lane.or(event_lane) }?;
@@ -454,7 +455,7 @@ impl State {
         while message.len() < limit {
             // This is read first, because taking the last transfer ends the crowding.
             let is_crowded = self.by_size.is_some();
-            let Some(id) = self.next() else { break };
+            let Some(id) = self.next_transfer() else { break };
             if id.lane != lane {
                 break;
             }
