@@ -1,4 +1,5 @@
-//! The names of version 0.0.1, on top of `leasehold-fence`. `docs/upgrading.md` lists their replacements.
+//! The deprecated API of version 0.0.1, implemented on top of `leasehold-fence`. `docs/upgrading.md` lists
+//! their replacements.
 
 #![allow(deprecated, reason = "these are the deprecated names")]
 
@@ -12,7 +13,7 @@ use leasehold_fence::redis as fence;
 use redis::aio::ConnectionLike;
 use std::{ops::Deref, time::Duration};
 
-const PLACEHOLDER: &str = "unnamed";
+const PLACEHOLDER_NAME: &str = "unnamed";
 
 #[deprecated = "`Config::parse` checks the prefix"]
 pub const MAX_PREFIX_BYTES: usize = address::MAX_PREFIX;
@@ -30,7 +31,8 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
         let key = mark.into();
         // The old API takes only a key. The names of the resource and the lease appear only in error
         // messages, so a placeholder stands in for the lease, and for a key that is not a valid name.
-        let names = Mark::new(&key, PLACEHOLDER).or_else(|_| Mark::new(PLACEHOLDER, PLACEHOLDER));
+        let names =
+            Mark::new(&key, PLACEHOLDER_NAME).or_else(|_| Mark::new(PLACEHOLDER_NAME, PLACEHOLDER_NAME));
         Self(fence::Fenced::new(connection, names.expect("a valid name")).with_key(key))
     }
 }

@@ -16,7 +16,7 @@ pub struct Config {
     pub(crate) target: Target,
     pub(crate) login: Login,
     pub(crate) tls: Option<Tls>,
-    /// Whether the server's certificate is not checked.
+    /// Whether to skip verification of the server's certificate.
     pub(crate) skips_verify: bool,
     pub(crate) database: i64,
     /// The prefix of all keys and channels.
@@ -36,7 +36,7 @@ pub(crate) enum Target {
     Socket(Arc<str>),
     /// The primary that the sentinels name.
     Sentinel { sentinels: Vec<Host>, master: String, login: Login },
-    /// A Cluster, of which these are some servers.
+    /// A Redis Cluster, by its seed nodes.
     Cluster(Vec<Host>),
 }
 
@@ -67,7 +67,7 @@ impl Config {
         "unix",
     ];
 
-    /// Reads an address; see [the crate](crate#addresses).
+    /// Parses an address; see [the crate](crate#addresses).
     ///
     /// ```
     /// use leasehold_redis::Config;
@@ -78,7 +78,7 @@ impl Config {
     ///
     /// # Errors
     /// [`StoreErrorKind::Config`] for an unknown scheme or parameter, a value out of its range, or a file or
-    /// variable that cannot be read. No error shows a password.
+    /// variable that cannot be read. Errors never contain a password.
     pub fn parse(address: &str) -> Result<Self, StoreErrorKind> {
         address::parse(address)
     }

@@ -6,7 +6,7 @@ use leasehold_core::{AttemptId, Durability, Finding, Severity, StoreErrorKind, V
 use redis::{FromRedisValue, Value};
 use std::{collections::HashMap, time::Duration};
 
-/// How long after the answer to `PUBLISH` its message may arrive.
+/// How long to wait for the test message after `PUBLISH` has returned.
 const ECHO_TIMEOUT: Duration = Duration::from_secs(3);
 /// An idle timeout below this is reported, because connections may be closed between two renewals.
 const MIN_IDLE_TIMEOUT_SECS: f64 = 60.0;
@@ -27,7 +27,7 @@ pub(crate) async fn findings(client: &Client, store: &str) -> Result<Vec<Finding
     // If the only server does not answer, the diagnosis fails. In a Cluster, such a server becomes a finding
     // instead, so that it does not hide the others.
     if let [Server { info: Err(error), address: None, .. }] = &servers[..]
-        && !is_denied(error)
+        && !is_denied_or_unsupported(error)
     {
         return Err(error.clone());
     }
@@ -56,7 +56,7 @@ async fn check_pubsub(client: &Client) -> Option<Finding> {
     let numsub_test = async { client.execute(redis::cmd("PUBSUB").arg("NUMSUB").arg(&channel)).await };
 
     let (severity, code, text) = match echo_test.await {
-        Err(error) if is_denied(&error) => (
+        Err(error) if is_denied_or_unsupported(&error) => (
             Severity::Warning,
             "no-channels",
             format!(
@@ -66,7 +66,7 @@ async fn check_pubsub(client: &Client) -> Option<Finding> {
             ),
         ),
         Err(error) => (Severity::Info, "blind", format!("Subscriptions were not checked: {}.", error.kind())),
-        Ok(_) if numsub_test.await.is_err_and(|error| is_denied(&error)) => (
+        Ok(_) if numsub_test.await.is_err_and(|error| is_denied_or_unsupported(&error)) => (
             Severity::Info,
             "no-crash-witness",
             "This user may not run PUBSUB NUMSUB, so the crash witness does not work. Give it +pubsub|numsub.".to_owned(),
@@ -140,7 +140,7 @@ impl Server {
         for (command, answer) in [("INFO", &self.info), ("CONFIG GET", &self.settings)] {
             match answer {
                 Ok(_) => {}
-                Err(error) if is_denied(error) => findings.push(not_allowed_finding(command)),
+                Err(error) if is_denied_or_unsupported(error) => findings.push(not_allowed_finding(command)),
                 Err(error) => {
                     findings.push(unreachable_finding(error, store));
                     return findings;
@@ -168,31 +168,33 @@ impl Server {
 }
 
 /// The answers of one server to `INFO` and `CONFIG GET`.
-struct Facts<'a> {
+struct ServerProperties<'a> {
     info: &'a Settings,
     settings: &'a Settings,
 }
 
-impl Facts<'_> {
-    /// Looks a name up in both answers, because the user may have the right to only one of the commands.
+impl ServerProperties<'_> {
+    /// Looks a name up in both answers, because the user may have permission for only one of the commands.
     fn get(&self, name: &str) -> Option<&str> {
         self.settings.get(name).or_else(|| self.info.get(name)).map(String::as_str)
     }
 }
 
 fn check_settings(info: &Settings, settings: &Settings) -> Vec<Finding> {
-    let facts = Facts { info, settings };
+    let properties = ServerProperties { info, settings };
     let mut findings = Vec::new();
-    check_eviction(&facts, &mut findings);
-    check_persistence(&facts, &mut findings);
-    check_idle_timeout(&facts, &mut findings);
-    check_replication(&facts, &mut findings);
+    check_eviction(&properties, &mut findings);
+    check_persistence(&properties, &mut findings);
+    check_idle_timeout(&properties, &mut findings);
+    check_replication(&properties, &mut findings);
     findings
 }
 
-fn check_eviction(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
-    let policy =
-        facts.get("maxmemory_policy").or_else(|| facts.get("maxmemory-policy")).unwrap_or("noeviction");
+fn check_eviction(properties: &ServerProperties<'_>, findings: &mut Vec<Finding>) {
+    let policy = properties
+        .get("maxmemory_policy")
+        .or_else(|| properties.get("maxmemory-policy"))
+        .unwrap_or("noeviction");
     if policy.starts_with("volatile-") {
         let text = format!(
             "maxmemory-policy is {policy}. Leases, marks and gates have no expiry in Redis, and are not evicted. At its memory \
@@ -200,7 +202,7 @@ fn check_eviction(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
         );
         findings.push(Finding { severity: Severity::Info, code: "eviction", text });
     } else if policy != "noeviction" {
-        let has_memory_limit = facts.get("maxmemory").is_some_and(|limit| limit != "0");
+        let has_memory_limit = properties.get("maxmemory").is_some_and(|limit| limit != "0");
         let severity = if has_memory_limit { Severity::Danger } else { Severity::Warning };
         let mut text = format!(
             "maxmemory-policy is {policy}. At its memory limit, the server may evict leases and fence counters, and \
@@ -214,14 +216,14 @@ fn check_eviction(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
     }
 }
 
-fn check_persistence(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
+fn check_persistence(properties: &ServerProperties<'_>, findings: &mut Vec<Finding>) {
     // This is `None` if the user may not read the setting, which is reported separately.
-    let is_append_only = facts
+    let is_append_only = properties
         .get("appendonly")
         .map(|on| on == "yes")
-        .or_else(|| facts.get("aof_enabled").map(|on| on == "1"));
+        .or_else(|| properties.get("aof_enabled").map(|on| on == "1"));
     if is_append_only == Some(false) {
-        let text = if facts.get("save").is_none_or(|save| !save.is_empty()) {
+        let text = if properties.get("save").is_none_or(|save| !save.is_empty()) {
             "The server saves only snapshots. A restart loses all leases acquired since the last one, and other \
              replicas can then acquire them while they are still held. Set appendonly to yes."
         } else {
@@ -230,14 +232,14 @@ fn check_persistence(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
         };
         findings.push(Finding { severity: Severity::Warning, code: "no-persistence", text: text.to_owned() });
     } else if let Some(text) =
-        unsynced_writes(facts.get("appendfsync"), facts.get("no-appendfsync-on-rewrite"))
+        unsynced_writes(properties.get("appendfsync"), properties.get("no-appendfsync-on-rewrite"))
     {
         findings.push(Finding { severity: Severity::Info, code: "last-second", text: text.to_owned() });
     }
 }
 
-fn check_idle_timeout(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
-    if let Some(timeout) = facts.get("timeout").and_then(|timeout| timeout.parse::<f64>().ok())
+fn check_idle_timeout(properties: &ServerProperties<'_>, findings: &mut Vec<Finding>) {
+    if let Some(timeout) = properties.get("timeout").and_then(|timeout| timeout.parse::<f64>().ok())
         && timeout > 0.0
         && timeout < MIN_IDLE_TIMEOUT_SECS
     {
@@ -249,14 +251,15 @@ fn check_idle_timeout(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
     }
 }
 
-fn check_replication(facts: &Facts<'_>, findings: &mut Vec<Finding>) {
-    if facts.get("role") == Some("slave") {
+fn check_replication(properties: &ServerProperties<'_>, findings: &mut Vec<Finding>) {
+    if properties.get("role") == Some("slave") {
         let text = "This server is a replica, which accepts no writes. Use the address of the primary, or of its sentinels.";
         findings.push(Finding { severity: Severity::Danger, code: "replica", text: text.to_owned() });
     }
 
-    let replicas = facts.get("connected_slaves").and_then(|count| count.parse::<u32>().ok()).unwrap_or(0);
-    if replicas > 0 && facts.get("min-replicas-to-write").is_none_or(|minimum| minimum == "0") {
+    let replicas =
+        properties.get("connected_slaves").and_then(|count| count.parse::<u32>().ok()).unwrap_or(0);
+    if replicas > 0 && properties.get("min-replicas-to-write").is_none_or(|minimum| minimum == "0") {
         let text = "Replication is asynchronous. A replica that takes over may lack the latest leases and fence \
                     tokens, and a primary that is cut off from its sentinels goes on renewing leases. Fenced resources stay \
                     safe. To lose fewer, set min-replicas-to-write on the server and \
@@ -301,7 +304,7 @@ fn unreachable_finding(error: &DriverError, store: &str) -> Finding {
 }
 
 /// Whether the server refused a command or does not know it. Managed servers often have no `CONFIG`.
-const fn is_denied(error: &DriverError) -> bool {
+const fn is_denied_or_unsupported(error: &DriverError) -> bool {
     !error.is_unknown() && matches!(error.kind(), StoreErrorKind::Denied | StoreErrorKind::Other)
 }
 
@@ -321,22 +324,25 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_may_forget_or_evict_is_told_and_a_careful_one_is_not() {
-        let careful = [
+    fn reports_only_risky_settings() {
+        let safe_settings = [
             ("maxmemory-policy", "noeviction"),
             ("appendonly", "yes"),
             ("appendfsync", "always"),
             ("timeout", "0"),
         ];
-        assert_eq!(codes("role:master\r\nconnected_slaves:0", &careful), [""; 0]);
-        let careless = [
+        assert_eq!(codes("role:master\r\nconnected_slaves:0", &safe_settings), [""; 0]);
+        let risky_settings = [
             ("maxmemory-policy", "allkeys-lru"),
             ("maxmemory", "100"),
             ("appendonly", "no"),
             ("save", ""),
             ("timeout", "5"),
         ];
-        assert_eq!(codes("role:slave", &careless), ["eviction", "no-persistence", "idle-timeout", "replica"]);
+        assert_eq!(
+            codes("role:slave", &risky_settings),
+            ["eviction", "no-persistence", "idle-timeout", "replica"]
+        );
         assert_eq!(
             codes("maxmemory_policy:volatile-ttl\r\naof_enabled:1\r\nconnected_slaves:1", &[]),
             ["eviction", "failover-may-lose"]

@@ -1,7 +1,8 @@
 //! The driver: carries out each request of [`Driver`] as a script on the server.
 //!
-//! Leases and fence marks are permanent: each is a string. Entries that expire are fields of a hash for their
-//! group, which is deleted with the last of them.
+//! Leases and fence marks (the highest token that a resource has accepted) are *permanent* entries: each is a
+//! Redis string whose expiry is part of its value, so the key outlives it. Entries that expire are fields of
+//! a hash for their group, which is deleted with the last of them.
 //!
 //! The keys may be *sharded* over several servers, by a Cluster or by a proxy. A script then reaches only the
 //! keys of one lease, so the client *probes* for shards before it combines the entries of several leases.
@@ -86,12 +87,12 @@ impl ChangeKind {
     }
 }
 
-/// The time of an answer.
+/// The server's timestamp in an answer, paired with the local time of the request.
 #[derive(Clone, Copy)]
 struct ServerTime {
     /// The server's clock, in ms.
     time: u64,
-    /// Our clock when the request was sent.
+    /// The local time when the request was sent.
     sent_at: Moment,
 }
 
@@ -126,8 +127,8 @@ impl RedisDriver {
         Ok((server_time, rest))
     }
 
-    /// Reads an entry in the format of the scripts: its text, inside a list if the server does not see its
-    /// session.
+    /// Parses an entry from a script's reply, which wraps it in an array if its writer's session is gone. If
+    /// that is this driver's session, reports the loss to it. Expired hash fields yield `None`.
     fn parse_entry(&self, key: &Key, value: Value, server_time: ServerTime) -> ReadResult {
         let name = || self.client.names().key(key);
         let (text, is_orphaned) = match value {
@@ -173,7 +174,7 @@ impl RedisDriver {
         keys.any(|key| key.group != first.group || self.client.is_one_server())
     }
 
-    async fn probe_for(&self, keys: &[Key]) -> Result<(), DriverError> {
+    async fn probe_shards_if_needed(&self, keys: &[Key]) -> Result<(), DriverError> {
         if self.needs_probe(keys) { Box::pin(self.client.probe_shards(None)).await } else { Ok(()) }
     }
 
@@ -296,7 +297,7 @@ impl RedisDriver {
 
     /// Checks with one command that none of these hashes exists, which is common: most leases of a large
     /// store have no candidates. Returns `false` if the command cannot be used.
-    async fn are_missing(&self, groups: &[Key]) -> bool {
+    async fn are_all_hashes_absent(&self, groups: &[Key]) -> bool {
         if groups.len() <= 1 || !self.client.is_one_server() {
             return false;
         }
@@ -305,7 +306,7 @@ impl RedisDriver {
     }
 
     async fn list_hashes(&self, groups: &[Key]) -> Result<Listed, DriverError> {
-        self.probe_for(groups).await?;
+        self.probe_shards_if_needed(groups).await?;
         loop {
             let chunk_size = self.entries_per_request();
             let chunks = join_all(groups.chunks(chunk_size).map(|groups| self.read_fields(groups))).await;
@@ -386,7 +387,7 @@ impl RedisDriver {
         // slots, which it refuses.
         self.query::<()>(redis::cmd("SUNION").arg([set, ":0"].concat()).arg([set, ":1"].concat())).await?;
         let mut names = match self.scan_each(redis::cmd("SSCAN").arg(set), "*").await {
-            // One answer with all names keeps the server busy for longer, but needs no further right.
+            // One answer with all names keeps the server busy for longer, but needs no `SSCAN` permission.
             Err(error) if *error.kind() == StoreErrorKind::Denied => {
                 self.query(redis::cmd("SUNION").arg(set)).await?
             }
@@ -497,7 +498,7 @@ impl Driver for RedisDriver {
     }
 
     async fn get(&self, keys: &[Key]) -> Vec<Found> {
-        if let Err(error) = self.probe_for(keys).await {
+        if let Err(error) = self.probe_shards_if_needed(keys).await {
             return vec![Err(error); keys.len()];
         }
         let had_slots = self.client.has_slots();
@@ -517,7 +518,7 @@ impl Driver for RedisDriver {
     }
 
     async fn used_until(&self, keys: &[Key]) -> Result<Vec<Option<u64>>, DriverError> {
-        self.probe_for(keys).await?;
+        self.probe_shards_if_needed(keys).await?;
         let results =
             join_all(keys.chunks(self.entries_per_request()).map(|keys| self.get_strings(keys))).await;
         results.into_iter().flatten().map(|result| Ok(result?.map(|stored| stored.expires_at_ms))).collect()
@@ -583,8 +584,8 @@ impl Driver for RedisDriver {
         groups: &[&str],
     ) -> Result<Option<Listed>, DriverError> {
         let keys: Vec<_> = groups.iter().map(|group| Key::new(collection, group, "")).collect();
-        self.probe_for(&keys).await?;
-        if self.are_missing(&keys).await {
+        self.probe_shards_if_needed(&keys).await?;
+        if self.are_all_hashes_absent(&keys).await {
             Ok(Some(Vec::new()))
         } else {
             self.list_hashes(&keys).await.map(Some)

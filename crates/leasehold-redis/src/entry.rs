@@ -15,13 +15,13 @@ const EXPIRY_DIGITS: usize = 13;
 /// Three ids, the expiry, and the three spaces between them.
 const HEADER_LEN: usize = 3 * ID_LEN + EXPIRY_DIGITS + 3;
 
-/// An entry, and the other parts of its first line.
+/// An entry, and the remaining fields of its header.
 #[derive(Debug, Clone)]
 pub(crate) struct StoredEntry {
     pub(crate) entry: Entry,
     /// The entry's previous version. For a field of a hash: when it was created.
     pub(crate) origin: String,
-    /// The expiry in ms of the server's time; 0 for none.
+    /// The expiry in ms on the server's clock. An entry without a ttl has 0, and so reads as expired.
     pub(crate) expires_at_ms: u64,
 }
 
@@ -30,10 +30,10 @@ impl StoredEntry {
     pub(crate) fn read(text: &[u8], now: u64) -> Option<Self> {
         let text = from_utf8(text).ok()?;
 
-        let line = text.get(..HEADER_LEN)?;
+        let header = text.get(..HEADER_LEN)?;
         let value = text.get(HEADER_LEN..)?.strip_prefix('\n')?;
 
-        let mut words = line.split(' ');
+        let mut words = header.split(' ');
         let version = words.next()?;
         let expiry = words.next()?;
         let origin = words.next()?;
@@ -65,16 +65,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_is_read_as_it_was_written_and_nothing_else_is_one() {
+    fn round_trips_and_rejects_malformed_entries() {
         let text = encode("0123456789abcdef", 1_500, NONE, "{}\n");
         let StoredEntry { entry, origin, .. } = StoredEntry::read(text.as_bytes(), 1_000).unwrap();
         assert_eq!((&*entry.version, &*entry.value, &*origin), ("0123456789abcdef", "{}\n", NONE));
         assert_eq!((entry.liveness, entry.session), (Liveness::Live(Duration::from_millis(499)), None));
         assert_eq!(StoredEntry::read(text.as_bytes(), 1_500).unwrap().entry.liveness, Liveness::Expired);
-        for foreign in
+        for malformed in
             ["", "me", &text[1..], &text[..64], &text.replace(' ', "-"), &text.replace("0000", "x 00")]
         {
-            assert!(StoredEntry::read(foreign.as_bytes(), 0).is_none(), "{foreign:?}");
+            assert!(StoredEntry::read(malformed.as_bytes(), 0).is_none(), "{malformed:?}");
         }
         assert!(StoredEntry::read(&[0xff; 99], 0).is_none());
     }

@@ -1,4 +1,4 @@
-//! Converts errors of the client and servers: what is wrong, and whether a change may have been made.
+//! Converts Redis errors to [`DriverError`]s, and decides whether the failed request may have taken effect.
 
 use leasehold_core::{
     StoreErrorKind,
@@ -7,9 +7,9 @@ use leasehold_core::{
 use redis::{ErrorKind, RedisError};
 use std::time::Duration;
 
-/// Converts the error of a request that changes nothing, or that is one plain command. If a server reported
-/// it, the request was refused as a whole. For all other errors, it is unknown whether the server carried it
-/// out.
+/// Converts the error of a request that changes nothing, or that is one plain command. An error reply or a
+/// refused connection means that the request had no effect. After any other error, or if a proxy lost the
+/// reply, the outcome is unknown.
 pub(crate) fn failure(error: &RedisError) -> DriverError {
     let is_refused_by_server = error.code().is_some() && !is_lost_by_proxy(error);
     let is_refused = is_refused_by_server || error.is_connection_refusal();
@@ -59,8 +59,8 @@ fn server_message(error: &RedisError) -> String {
     format!("{} {}", error.code().unwrap_or_default(), error.detail().unwrap_or_default()).trim().to_owned()
 }
 
-/// Converts the error of a request for `key`. Unlike [`failure`], it names the key if that has the wrong
-/// type, which the server does not.
+/// Converts the error of a request for `key`. Unlike [`failure`], it adds the key to a `WRONGTYPE` error,
+/// because the server's message omits it.
 pub(crate) fn failure_at(error: &RedisError, key: &str) -> DriverError {
     match effective_code(error) {
         Some("WRONGTYPE") => DriverError::corrupt(key, "it has another type of value"),
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn each_refusal_says_whether_to_try_again() {
+    fn maps_error_replies_to_retry_advice() {
         for (retry, replies) in [
             (
                 Retry::Soon,

@@ -17,7 +17,7 @@
 //! ```text
 //! driver, script  RedisDriver: each request is one of scripts/*.lua
 //! names, entry    the keys and channels, and the format of an entry
-//! session         the crash witness: a subscription that ends with this process
+//! session         crash detection: a subscription that ends with this process
 //! subscription    notifications, by publish and subscribe
 //! client          finds the primaries, and sends requests to them
 //! diagnose        settings that endanger leases
@@ -48,11 +48,11 @@ pub use subscription::RedisSubscription;
 /// Leases on a Redis or Valkey server, behind Sentinels, or in a Cluster.
 ///
 /// `RedisStore::open(address)` waits until the server answers; see [the addresses](crate#addresses). Dropping
-/// the last handle does not release claims: they expire after their ttl.
+/// the last handle does not release held leases: they expire after their ttl.
 pub type RedisStore = leasehold_core::DriverStore<RedisDriver>;
 
-/// Opens a store for `leasehold::connect`. This wrapper makes the driver compile in this crate instead of
-/// that one.
+/// Opens a store for `leasehold::connect`. This wrapper is not generic, so the store is monomorphized here
+/// rather than in `leasehold`.
 #[doc(hidden)]
 #[inline(never)]
 pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {

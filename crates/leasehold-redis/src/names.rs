@@ -65,12 +65,15 @@ impl Names {
 
     /// Returns the keys of the index of a collection, if it has one.
     pub(crate) fn index(&self, collection: Collection) -> Option<IndexKeys> {
-        let word = match collection {
+        let index_name = match collection {
             Collection::Lease => "leases",
             Collection::Schedule => "schedules",
             _ => return None,
         };
-        Some(IndexKeys { set: [&*self.prefix, word].concat(), hash: [&*self.prefix, word, ":more"].concat() })
+        Some(IndexKeys {
+            set: [&*self.prefix, index_name].concat(),
+            hash: [&*self.prefix, index_name, ":more"].concat(),
+        })
     }
 
     /// Returns the key of the layout version.
@@ -202,14 +205,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slots_are_those_of_the_cluster_specification() {
+    fn slots_match_cluster_specification() {
         assert_eq!(slot(b"123456789"), 0x31C3);
         assert_eq!(slot(b"foo{bar}{zap}"), slot(b"bar"));
         assert_ne!(slot(b"foo{}{bar}"), slot(b"bar"));
     }
 
     #[test]
-    fn names_with_braces_share_no_key_and_come_back() {
+    fn escaped_names_are_unique_and_round_trip() {
         let names = Names::new("app[1]:".into(), 3);
         let mut seen = std::collections::HashSet::new();
         for name in ["a", "{a}", "a}", "{", "}:lease", "%7B", "{a", "a}:lease{b", "ä ö*?", "%"] {
@@ -228,8 +231,8 @@ mod tests {
             assert_eq!(percent_decode_str(tag).decode_utf8().unwrap(), name);
         }
         assert_eq!(names.key_pattern(Collection::Lease), "app\\[1\\]:{*}:lease");
-        for strange in ["app[1]:{a}:note", "app[1]:{%61}:lease", "other:{a}:lease", "app[1]:leases"] {
-            assert_eq!(names.parse_key(strange), None, "{strange}");
+        for unrecognized in ["app[1]:{a}:note", "app[1]:{%61}:lease", "other:{a}:lease", "app[1]:leases"] {
+            assert_eq!(names.parse_key(unrecognized), None, "{unrecognized}");
         }
     }
 }

@@ -51,8 +51,8 @@ static BATCH: LazyLock<Script> = LazyLock::new(|| {
 /// A script that reads its second key. The first key only selects the server to which a proxy routes it.
 pub(crate) const READ_SECOND_KEY: &str = "return redis.call('GET', KEYS[2])";
 
-/// The most keys and arguments of a call in a batch. A larger call gains little there, and would delay the
-/// others.
+/// The maximum number of *words* (keys plus arguments) of a call in a batch. A larger call gains little
+/// there, and would delay the others.
 const MAX_BATCHED_WORDS: usize = 16;
 /// The largest total size of those keys and arguments.
 const MAX_BATCHED_BYTES: usize = 4_096;
@@ -64,10 +64,10 @@ impl Script {
         Self { text, hash: redis::Script::new(text).get_hash().to_owned(), batch_index }
     }
 
-    /// Starts a call of the script, to which the caller adds the arguments. All keys have the same hash tag;
-    /// a Cluster finds the server by the first one.
+    /// Starts a call of the script, to which the caller adds the arguments. In a Cluster, all keys must have
+    /// the same hash tag, and the call is routed by the first one.
     pub(crate) fn call(&'static self, keys: &[impl ToRedisArgs]) -> Request {
-        // Enough space for a call about one lease.
+        // Preallocate enough arguments and bytes for a typical call on one lease.
         let mut cmd = Cmd::with_capacity(12, 768);
         cmd.arg("EVALSHA").arg(&self.hash).arg(keys.len());
         for key in keys {
@@ -77,7 +77,7 @@ impl Script {
     }
 }
 
-/// A command that may be repeated.
+/// A script call or plain command, which the client may send more than once.
 #[derive(Debug, Clone)]
 pub(crate) struct Request {
     pub(crate) cmd: Cmd,

@@ -1,7 +1,7 @@
 //! The session of this process, which is its crash witness: a subscription that the server can see, and that
 //! the operating system closes when the process ends.
 //!
-//! An entry that ends with a session contains its name, and the scripts use `PUBSUB NUMSUB` to check whether
+//! An ephemeral entry stores the id of its session, and the scripts use `PUBSUB NUMSUB` to check whether
 //! its channel has a subscriber. The limits of this method:
 //!
 //! * **A channel without subscriber means a lost connection, not a dead process.** A restart of the server, a
@@ -50,7 +50,7 @@ pub(crate) struct Session {
     client: Client,
     id: SessionId,
     /// When the last attempt to connect to all servers ended; `None` while a new attempt is needed.
-    connected_at: Arc<watch::Sender<Option<Moment>>>,
+    attempted_at: Arc<watch::Sender<Option<Moment>>>,
     /// The task that keeps the session connected, once an entry needs it.
     task: Mutex<Option<AbortHandle>>,
 }
@@ -58,7 +58,7 @@ pub(crate) struct Session {
 impl Session {
     pub(crate) fn new(client: Client) -> Self {
         let id = AttemptId::random().to_hex()[..ID_LEN].into();
-        Self { client, id, connected_at: Arc::default(), task: Mutex::default() }
+        Self { client, id, attempted_at: Arc::default(), task: Mutex::default() }
     }
 
     /// Returns the session's id: 64 random bits, unique to this process and store.
@@ -66,38 +66,39 @@ impl Session {
         &self.id
     }
 
-    /// Makes sure that the session is connected. The scripts check whether the server in question sees it,
-    /// and refuse the request if not.
+    /// Starts the session if necessary, waits for a connection attempt to finish, and returns the session id.
+    /// The attempt may have failed: each script checks whether its server sees the session, and refuse the
+    /// request if not.
     pub(crate) async fn open(&self) -> Result<&str, DriverError> {
         {
             let mut task = lock(&self.task);
             if task.as_ref().is_none_or(AbortHandle::is_finished) {
-                self.connected_at.send_replace(None);
+                self.attempted_at.send_replace(None);
                 let channel = self.client.names().session_channel(&self.id);
                 *task = Some(self.client.spawn(keep_subscribed(
                     self.client.clone(),
                     channel,
-                    self.connected_at.clone(),
+                    self.attempted_at.clone(),
                 )));
             }
         }
 
-        let mut connected_at_rx = self.connected_at.subscribe();
-        let is_connected = connected_at_rx.wait_for(Option::is_some).await.is_ok();
-        if is_connected { Ok(&self.id) } else { Err(StoreErrorKind::Closed.into()) }
+        let mut attempted_at_rx = self.attempted_at.subscribe();
+        let has_attempted = attempted_at_rx.wait_for(Option::is_some).await.is_ok();
+        if has_attempted { Ok(&self.id) } else { Err(StoreErrorKind::Closed.into()) }
     }
 
     /// Handles an answer in which a server did not see the session. Reconnects, unless that has happened
     /// since `sent_at`.
     pub(crate) fn on_reported_missing(&self, sent_at: Moment) {
-        self.connected_at
-            .send_if_modified(|connected_at| connected_at.take_if(|since| *since <= sent_at).is_some());
+        self.attempted_at
+            .send_if_modified(|attempted_at| attempted_at.take_if(|since| *since <= sent_at).is_some());
     }
 }
 
 /// Stays subscribed to `channel` at every primary, and reconnects after a loss.
-async fn keep_subscribed(client: Client, channel: String, connected_at: Arc<watch::Sender<Option<Moment>>>) {
-    let mut connected_at_rx = connected_at.subscribe();
+async fn keep_subscribed(client: Client, channel: String, attempted_at: Arc<watch::Sender<Option<Moment>>>) {
+    let mut attempted_at_rx = attempted_at.subscribe();
     let mut connections = Connections::default();
     let mut retry = Retry::new();
     schedule_reconnect(&mut retry);
@@ -120,10 +121,10 @@ async fn keep_subscribed(client: Client, channel: String, connected_at: Arc<watc
                         retry.failed();
                     }
                 }
-                connected_at.send_replace(Some(BootClock.now()));
+                attempted_at.send_replace(Some(BootClock.now()));
             }
             () = connections.wait_for_loss() => schedule_reconnect(&mut retry),
-            () = async { drop(connected_at_rx.wait_for(Option::is_none).await) }, if !must_replace_all => {
+            () = async { drop(attempted_at_rx.wait_for(Option::is_none).await) }, if !must_replace_all => {
                 must_replace_all = true;
                 schedule_reconnect(&mut retry);
             }
@@ -217,9 +218,9 @@ impl Connections {
         let response_timeout = client.config().limits.response();
         let pings = self.by_node.iter_mut().map(async |(node, Subscriber { connection, sentinel_host })| {
             let answer = timeout(response_timeout, connection.ping::<Value>()).await;
-            let is_primary =
+            let is_healthy =
                 matches!(answer, Ok(Ok(_))) && !client.is_replaced(sentinel_host.as_deref()).await;
-            if is_primary { None } else { Some(node.clone()) }
+            if is_healthy { None } else { Some(node.clone()) }
         });
         let lost_nodes: Vec<_> = join_all(pings).await.into_iter().flatten().collect();
         for node in &lost_nodes {

@@ -31,7 +31,7 @@ const MAX_CHANNELS_PER_REQUEST: usize = 1_000;
 /// A subscription to the changes of a [`RedisDriver`](crate::RedisDriver).
 pub struct RedisSubscription {
     client: Client,
-    /// The server, if sentinels have named it.
+    /// The primary's address, if it was discovered through Sentinel.
     server: Option<Arc<Host>>,
     sink: PubSubSink,
     stream: PubSubStream,
@@ -121,8 +121,8 @@ impl RedisSubscription {
         false
     }
 
-    /// Parses a published entry, which for a message is preceded by a line with its item. If that fails, the
-    /// event only names the key, and the listener reads the entry itself.
+    /// Parses a published entry, which in [`Collection::Message`] is preceded by a line with its key's
+    /// `item`. If parsing fails, the event only names the key, and the listener reads the entry itself.
     fn parse_event(&self, key: Key, payload: &[u8]) -> Event {
         let (item, text) = match payload.iter().position(|byte| *byte == b'\n') {
             Some(end) if key.collection == Collection::Message => (&payload[..end], &payload[end + 1..]),
@@ -241,9 +241,9 @@ fn sessions_of(topics: &[Topic]) -> Vec<SessionId> {
 
 async fn with_timeout(
     limit: Duration,
-    work: impl Future<Output = Result<(), RedisError>>,
+    request: impl Future<Output = Result<(), RedisError>>,
 ) -> Result<(), DriverError> {
-    match timeout(limit, work).await {
+    match timeout(limit, request).await {
         Ok(result) => result.map_err(|error| failure(&error)),
         Err(_) => Err(response_timeout_error(limit).with_unknown(true)),
     }

@@ -1,4 +1,4 @@
-//! A memory budget that is divided into shares, none of which can use it up.
+//! A memory budget that is divided into shares, so that no single consumer can exhaust it.
 //!
 //! A share may hold as much as its parent has left. So a single share gets half, `n` stuck shares get
 //! `1 / (n + 1)` each, and the rest stays free for others. Network switches share their buffers this way
@@ -98,7 +98,7 @@ impl Drop for Charge {
 ///
 /// The rule is that of [`Budget`]: a key may hold as much as is left, and always a small minimum. But there
 /// can be any number of keys, so that minimum has to come out of the budget too. A key above the minimum must
-/// leave half of the budget free, and any other key that already has a call a quarter.
+/// leave half of the budget free, and any other key that already has a call must leave a quarter free.
 pub(crate) struct KeyShares {
     max_calls: usize,
     usage: Mutex<KeyUsage>,
@@ -107,7 +107,7 @@ pub(crate) struct KeyShares {
 /// The unfinished calls of a shard. Only keys with at least one call have an entry.
 #[derive(Default)]
 struct KeyUsage {
-    all_calls: usize,
+    total_calls: usize,
     by_key: HashMap<Arc<str>, Usage>,
 }
 
@@ -132,14 +132,14 @@ impl KeyShares {
 
     /// Admits a call if its key may have one more. `charge` is the call's charge on the shard's budget.
     pub(crate) fn enter(self: &Arc<Self>, key: &Arc<str>, charge: &Charge) -> Result<KeyPermit, Reason> {
-        let KeyUsage { all_calls, by_key } = &mut *lock(&self.usage);
+        let KeyUsage { total_calls, by_key } = &mut *lock(&self.usage);
         let key_usage = by_key.entry(key.clone()).or_default();
         let budget = &charge.budget;
         let calls = key_usage.calls + 1;
         let bytes = key_usage.bytes + charge.bytes;
 
         let guaranteed_calls = (GUARANTEED_BYTES / MIN_REQUEST_CHARGE).min(self.max_calls / 2);
-        let is_within_call_limit = calls <= guaranteed_calls || calls + *all_calls <= self.max_calls;
+        let is_within_call_limit = calls <= guaranteed_calls || calls + *total_calls <= self.max_calls;
         let required_free_bytes =
             if bytes <= GUARANTEED_BYTES { budget.limit / 4 } else { budget.limit / 2 + key_usage.bytes };
         // The first call of a key is always admitted, so that busy keys cannot starve an idle one.
@@ -150,15 +150,15 @@ impl KeyShares {
         }
 
         *key_usage = Usage { calls, bytes };
-        *all_calls += 1;
+        *total_calls += 1;
         Ok(KeyPermit { shares: self.clone(), key: key.clone(), bytes: charge.bytes })
     }
 }
 
 impl Drop for KeyPermit {
     fn drop(&mut self) {
-        let KeyUsage { all_calls, by_key } = &mut *lock(&self.shares.usage);
-        *all_calls -= 1;
+        let KeyUsage { total_calls, by_key } = &mut *lock(&self.shares.usage);
+        *total_calls -= 1;
         match by_key.get_mut(&self.key) {
             Some(key_usage) if key_usage.calls > 1 => {
                 *key_usage = Usage { calls: key_usage.calls - 1, bytes: key_usage.bytes - self.bytes }

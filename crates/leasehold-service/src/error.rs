@@ -62,7 +62,8 @@ pub enum CallError {
 leasehold::store::debug_as_message!(CallError);
 
 impl CallError {
-    /// Creates the error for a call that is known to have had no effect.
+    /// Creates the error for a call that is known to have had no effect. A failed turn was delivered but
+    /// rolled back, so it becomes [`Self::Failed`].
     pub(crate) const fn without_effect(reason: Reason) -> Self {
         if matches!(reason, Reason::Turn(_)) { Self::Failed(reason) } else { Self::NotDelivered(reason) }
     }
@@ -123,7 +124,7 @@ pub enum Reason {
         /// The limit, in bytes.
         limit: usize,
     },
-    /// A message cannot be written as JSON, or does not fit the receiver's type.
+    /// A message cannot be serialized as JSON, or deserialized as the receiver's type.
     #[error("a malformed message: {0}")]
     Malformed(String),
     /// The leader does not [accept](crate::Protocol::accepts) the caller's version.
@@ -154,7 +155,8 @@ pub enum Reason {
         /// The name of the leader's protocol.
         leader: String,
     },
-    /// The turn of an entity returned an error, panicked, or exceeded a limit; or its state cannot be read or stored.
+    /// An entity's turn (one run of its handler) returned an error, panicked, or exceeded a limit; or its
+    /// state cannot be read or stored.
     #[error("the turn failed: {0}")]
     Turn(String),
     /// The replica that owns the entity could not use its database in time.
@@ -221,7 +223,8 @@ pub enum Gap {
     /// restored, or if the entities have moved to another group.
     #[error("events may be missing, because a leader was lost")]
     LeaderLost,
-    /// An event does not fit the subscriber's type, or a new leader refuses the subscriber. A warning has the details.
+    /// An event cannot be deserialized as the subscriber's type, or a new leader refuses the subscriber. A
+    /// warning has the details.
     #[error("events cannot be read; the log says why")]
     Unreadable,
 }

@@ -51,8 +51,7 @@ impl Hints {
     }
 }
 
-/// Returns a transport like [`Transport::insecure_plaintext`], over other sockets than those of the operating
-/// system.
+/// Returns a transport like [`Transport::insecure_plaintext`], but over the given simulated sockets.
 pub fn transport(sockets: Arc<dyn Sockets>) -> Transport {
     Transport::simulated(sockets)
 }
@@ -104,7 +103,7 @@ pub async fn recv_with_marks<T: DeserializeOwned + Send + 'static>(
     std::future::poll_fn(|cx| subscription.poll_with_marks(cx)).await
 }
 
-/// Returns the name of the variant that `json` has, if the protocol is an enum.
+/// Returns the name of the variant encoded in `json`, if the request type is an enum.
 #[must_use]
 pub fn variant<P: Protocol>(json: &[u8]) -> Option<&'static str> {
     Descriptor::of::<P>().method(json).name
@@ -122,17 +121,17 @@ pub fn check(network: &Network, node: &Node) -> Result<(), NetworkError> {
     network.limits.validate().map(drop)
 }
 
-/// Joins a group of shards, and serves keyed calls with the handler that `make` creates for each term. While
-/// `unfit` has a value, this replica leads a shard only if no other replica can.
+/// Joins a group of shards, and serves keyed calls with the handler that `make_handler` creates for each
+/// term. While `unfit` has a value, this replica leads a shard only if no other replica can.
 pub async fn serve<P: Protocol>(
     network: &Network,
     shards: ShardsBuilder,
     unfit: watch::Receiver<Option<Unfit>>,
-    make: impl Fn(u32, Term, Outlet) -> Arc<dyn KeyedHandler> + Send + Sync + 'static,
+    make_handler: impl Fn(u32, Term, Outlet) -> Arc<dyn KeyedHandler> + Send + Sync + 'static,
 ) -> Result<Shards, NetworkError> {
     let make_worker = move |shard, term, events| {
         let outlet = Outlet::new::<P>(events);
-        let handler = make(shard, term, outlet.clone());
+        let handler = make_handler(shard, term, outlet.clone());
         outlet.deliver_to(&handler);
         (HandlerActor(handler), ())
     };

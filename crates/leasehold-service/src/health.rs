@@ -32,14 +32,14 @@ use tokio::{
 };
 
 /// The interval between two checks of the certificate.
-const CHECK_EVERY: Duration = Duration::from_secs(3);
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// The time to connect and to get an answer, which takes three round trips with TLS.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How soon after its expiry a certificate is checked.
-const AFTER_EXPIRY: Duration = Duration::from_millis(250);
+const POST_EXPIRY_DELAY: Duration = Duration::from_millis(250);
 const UNFIT_WARNING: &str = "this replica cannot be called; it leads only if no other can";
 /// The interval between two warnings of a certificate that expires soon.
-const WARN_EVERY: Duration = Duration::from_secs(3600);
+const EXPIRY_WARNING_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// A check of another replica, which fails with the reason why that replica cannot be called.
 type PeerProbe = BoxFuture<'static, Result<(), Arc<str>>>;
@@ -124,7 +124,7 @@ impl Monitor {
             });
             match left {
                 None => warned_at = None,
-                Some(_) if warned_at.is_some_and(|at| at.elapsed() < WARN_EVERY) => {}
+                Some(_) if warned_at.is_some_and(|at| at.elapsed() < EXPIRY_WARNING_INTERVAL) => {}
                 Some(left) => {
                     warned_at = Some(Instant::now());
                     tracing::warn!(target: TARGET, ?left, "the certificate expires soon; replace its files with renewed ones");
@@ -132,7 +132,7 @@ impl Monitor {
             }
             // Check again right after the expiry. Replicas often share a certificate, and one that noticed
             // late would look fit to the others.
-            sleep(left.map_or(CHECK_EVERY, |left| CHECK_EVERY.min(left + AFTER_EXPIRY))).await;
+            sleep(left.map_or(CHECK_INTERVAL, |left| CHECK_INTERVAL.min(left + POST_EXPIRY_DELAY))).await;
         }
     }
 
@@ -236,7 +236,8 @@ async fn probe_replica(
     select_ok(checks).await.map(drop).map_err(Arc::from)
 }
 
-/// Checks on a new connection that `process` answers at `url`.
+/// Checks on a new connection that `process` answers at `url`. Also returns `Ok` if the check is inconclusive
+/// because this replica's own certificate is unusable.
 async fn check_listener(
     transport: &Transport,
     url: &str,
@@ -253,7 +254,7 @@ async fn check_listener(
     if can_call { Err(describe_failure(&reason)) } else { Ok(()) }
 }
 
-/// Describes a failed probe. The `Display` of a `Reason` does not fit, because it speaks of the leader.
+/// Describes a failed probe. The `Display` of a `Reason` does not fit, because it refers to the leader.
 fn describe_failure(reason: &Reason) -> String {
     let cause = match reason {
         Reason::Unreachable(cause) | Reason::Untrusted(cause) => cause.clone(),

@@ -35,10 +35,10 @@ const HEADER_OVERHEAD: usize = 64;
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Header {
     /// The key of the entity.
-    #[serde(deserialize_with = "read_shared")]
+    #[serde(deserialize_with = "deserialize_arc_str")]
     pub key: Arc<str>,
     /// The call id, under which the receipt of the call is stored.
-    #[serde(deserialize_with = "read_shared")]
+    #[serde(deserialize_with = "deserialize_arc_str")]
     pub id: Arc<str>,
     /// Whether there can be a receipt already.
     pub attempt: Attempt,
@@ -48,8 +48,8 @@ pub struct Header {
     pub watch: bool,
 }
 
-/// Reads a text straight into its `Arc`. Serde would copy it into a `String` first.
-fn read_shared<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<str>, D::Error> {
+/// Deserializes a string straight into its `Arc`. Serde would copy it into a `String` first.
+fn deserialize_arc_str<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<str>, D::Error> {
     #[derive(Deserialize)]
     struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 
@@ -260,14 +260,14 @@ impl KeyedCall {
         Ok((request, held_reply))
     }
 
-    /// Counts the call as waiting for its key.
+    /// Records in the metrics that the call is queued behind others for its key.
     pub fn queue(&mut self) {
         if let Some(wait) = &mut self.wait {
             wait.queue();
         }
     }
 
-    /// Counts the call as admitted.
+    /// Records in the metrics that the call was admitted.
     pub fn admit(&mut self) {
         self.end_wait(None);
     }
@@ -285,7 +285,7 @@ impl KeyedCall {
         self.port.call.has_room_for_reply()
     }
 
-    /// Counts a reply as unread, although it is not sent yet.
+    /// Charges `bytes` to the caller's budget for unread replies, while the reply waits for its commit.
     pub fn hold_reply(&mut self, bytes: usize) {
         self.reply_charge = self.port.call.replies.as_ref().map(|replies| replies.charge(bytes));
     }
@@ -320,7 +320,7 @@ pub(crate) struct Metrics {
     pub(crate) label: LeaseName,
 }
 
-/// A keyed call whose turn has not begun. It is counted as admitted or refused when this is dropped.
+/// Measures how long a keyed call waits for its turn. On drop, records the call as admitted or refused.
 pub(crate) struct KeyedWait {
     metrics: Arc<Metrics>,
     arrived_at: Instant,
@@ -373,7 +373,7 @@ impl fmt::Debug for HeldReply {
 }
 
 #[test]
-fn the_header_keeps_its_format() {
+fn header_format_is_stable() {
     use Attempt::{First, Once};
     for (attempt, is_repeated, name) in
         [(First, false, "first"), (First, true, "repeated"), (Once, true, "once")]
@@ -388,7 +388,7 @@ fn the_header_keeps_its_format() {
 }
 
 #[test]
-fn a_position_keeps_its_format_and_a_reply_without_one_is_an_error() {
+fn position_format_is_stable_and_required() {
     let answer = Position { fence: Fence::FIRST, next_event: 7 }.append_to(b"[\n]");
     assert_eq!(answer, "[\n]\n{\"fence\":1,\"next_event\":7}");
     assert_eq!(Position::split::<Vec<u8>>(&answer).map(|(_, position)| position.next_event), Ok(7));

@@ -45,15 +45,15 @@
 //! ```
 //!
 //! # Map
-//! * [`Replica`]: starts one process of a service, and stops it in order. [`prelude`]: what most programs
-//!   import.
+//! * [`Replica`]: starts one process of a service, and shuts it down gracefully. [`prelude`]: what most
+//! programs import.
 //! * [`protocol!`] and [`Protocol`]: the types that callers and the actor share.
 //! * [`Network`]: a node's connections, and its listener. [`Transport`]: how they are secured.
 //! * [`Reply`], [`Peer`], [`Publisher`] and [`ServiceMessage`]: what the actor uses.
 //! * [`call!`], [`Proxy`], [`Sharded`] and [`Subscription`]: what its callers use.
 //!
 //! The feature `tls`, which is on by default, adds mutual TLS. `sqlite` and `postgres` add those stores, and
-//! `telemetry` adds traces, metrics, probes and a log to [`Replica::from_env`].
+//! `telemetry` adds traces, metrics, health probes and logging to [`Replica::from_env`].
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

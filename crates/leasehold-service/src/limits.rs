@@ -74,9 +74,9 @@ macro_rules! service_limits {
             }
         )*}
 
-        /// Limits of single services. Each method returns a clone, and applies to the services and proxies
-        /// that you make with that clone: `network.max_queued_calls(1).serve_actor(…)`. A value that is out
-        /// of range is refused when such a service or proxy is created.
+        /// Per-service overrides of the limits. Each method returns a clone, and applies to the services and
+        /// proxies that you make with that clone: `network.max_queued_calls(1).serve_actor(…)`. A value that
+        /// is out of range is refused when such a service or proxy is created.
         impl crate::Network {$(
             $(#[$doc])*
             #[must_use = "the limit applies only to the returned clone"]
@@ -102,14 +102,14 @@ service_limits! {
     /// of the limit if that is less.
     max_pending_calls(calls: usize) => pending_calls = calls;
 
-    /// The maximum number of casts that one actor has accepted and not yet begun, together with the calls
-    /// between them. Further ones wait in line, and go to the successor in a handoff. The actor must be able
-    /// to handle this many within its time to stop. Default: 8. At most 16,384.
+    /// The maximum number of casts (requests without a reply) that one actor has accepted and not yet begun,
+    /// together with the calls between them. Further ones wait in line, and go to the successor in a handoff.
+    /// The actor must be able to handle this many before its stop deadline. Default: 8. At most 16,384.
     max_queued_calls(calls: usize) => queued_calls = calls;
 
-    /// The maximum number of unused [`Reply`](crate::Reply)s of one actor, including those that it keeps or
-    /// has passed on. Long polls do not count, nor do calls that were abandoned a second ago. Further calls
-    /// wait in line. Default: 1,024. At most 16,384.
+    /// The maximum number of unanswered [`Reply`](crate::Reply)s of one actor, including those that it keeps
+    /// or has passed on. Long polls do not count, nor do calls that were abandoned at least a second ago.
+    /// Further calls wait in line. Default: 1,024. At most 16,384.
     ///
     /// The keys of entities share this limit like [`max_pending_calls`](Self::max_pending_calls), and further
     /// calls are refused.
@@ -125,7 +125,7 @@ service_limits! {
     max_wait(wait: Duration) => wait = Some(wait);
 
     /// The longest time for which unanswered calls delay the stop of an actor. Default, and at most: half of
-    /// the time to stop. With [`serve`](crate::Network::serve) and
+    /// the time that the actor is given to stop. With [`serve`](crate::Network::serve) and
     /// [`serve_shards`](crate::Network::serve_shards), the default is at most 2 s.
     drain(time: Duration) => drain = Some(time);
 }

@@ -8,15 +8,15 @@ use serde::{
 };
 use std::fmt;
 
-/// What callers and the leader know of a [`Protocol`], without its types.
+/// A type-erased description of a [`Protocol`].
 #[derive(Clone, Copy)]
 pub(crate) struct Descriptor {
     pub(crate) name: Option<&'static str>,
     pub(crate) version: u32,
     /// Returns whether the leader serves callers of the given version.
     pub(crate) accepts: fn(u32) -> bool,
-    /// The variants of the request, if it is an enum. Only these become names, so no data of a request is
-    /// exported.
+    /// The variants of the request, if it is an enum. Only these are used as method names, so request data
+    /// never leaks into spans or metrics.
     variants: &'static [&'static str],
 }
 
@@ -36,7 +36,7 @@ impl Descriptor {
         let mut variants: &[&str] = &[];
         // Serde reveals the variants of an enum only to a deserializer. This one records them and then fails,
         // so the error is expected.
-        let _ = P::Request::deserialize(VariantsOf(&mut variants));
+        let _ = P::Request::deserialize(VariantRecorder(&mut variants));
         let name = if P::NAME.is_empty() { None } else { Some(P::NAME) };
         Self { name, version: P::VERSION, accepts: P::accepts, variants }
     }
@@ -80,9 +80,9 @@ impl fmt::Display for Method {
 }
 
 /// A deserializer that always fails, but records the variants of the enum that it was asked for.
-struct VariantsOf<'a>(&'a mut &'static [&'static str]);
+struct VariantRecorder<'a>(&'a mut &'static [&'static str]);
 
-impl<'de> Deserializer<'de> for VariantsOf<'_> {
+impl<'de> Deserializer<'de> for VariantRecorder<'_> {
     type Error = value::Error;
 
     fn deserialize_enum<V: Visitor<'de>>(

@@ -78,7 +78,7 @@ pub struct NetworkBuilder {
 
 impl Network {
     /// Sets up a network for `node`. Without [`listen`](NetworkBuilder::listen), it can only call and
-    /// subscribe.
+    /// subscribe, unless the transport is [in-process](Transport::in_process).
     pub fn builder(node: &Node, transport: Transport) -> NetworkBuilder {
         NetworkBuilder {
             node: node.clone(),
@@ -98,11 +98,12 @@ impl Network {
     /// Campaigns for a lease, and runs an actor that takes calls while this replica leads.
     ///
     /// This is like [`ElectionBuilder::lead_actor`], for an ordinary ractor actor. `make` creates the actor
-    /// for each term. The actor's message type is the enum of a [`protocol!`](macro@crate::protocol), or
-    /// another [`ServiceMessage`].
+    /// and its arguments for each term of leadership. The actor's message type is the enum of a
+    /// [`protocol!`](macro@crate::protocol), or another [`ServiceMessage`].
     ///
     /// Calls are admitted once the actor has started. Before it is stopped, admission closes, and the
-    /// admitted calls are answered. So a note that its `post_stop` leaves includes them all.
+    /// admitted calls are answered. So if its `post_stop` leaves a note (state for the next leader), that
+    /// note reflects all of them.
     ///
     /// # Examples
     /// With the `Counter` actor from the [crate's example](crate#examples):
@@ -134,8 +135,8 @@ impl Network {
     /// ```
     ///
     /// # Errors
-    /// [`NetworkError`] if the network does not listen, if a limit is out of range, or if the election is of
-    /// another node or cannot be started.
+    /// [`NetworkError`] if the network does not listen, if a limit is out of range, or if the election
+    /// belongs to another node or cannot be started.
     pub async fn serve_actor<A, F>(
         &self,
         election: ElectionBuilder,
@@ -358,8 +359,8 @@ impl NetworkBuilder {
         self
     }
 
-    /// Sets the `HOST` or `HOST:PORT` at which others reach this very process, not a load balancer. Default:
-    /// the address and the port of the listener. Needed if that address is a wildcard.
+    /// Sets the `HOST` or `HOST:PORT` at which other replicas reach this process. It must not be a load
+    /// balancer. Default: the address and the port of the listener. Needed if that address is a wildcard.
     pub fn advertise(mut self, address: impl ToString) -> Self {
         self.advertise = Some(address.to_string().trim().into());
         self

@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-/// The process that sent a call, as its verified certificate names it. Clones are cheap.
+/// The process that sent a call, as identified by its verified TLS certificate. Clones are cheap.
 #[derive(Clone)]
 pub struct Peer(Arc<Identity>);
 
@@ -13,7 +13,7 @@ struct Identity {
 
 impl Peer {
     pub(crate) fn new(certificate: Vec<u8>) -> Self {
-        Self(Arc::new(Identity { names: names_in(&certificate), certificate }))
+        Self(Arc::new(Identity { names: subject_alt_names(&certificate), certificate }))
     }
 
     /// Returns the DNS names and URIs among the certificate's subject alternative names, such as
@@ -38,14 +38,14 @@ impl Peer {
 
 /// Returns the DNS names and URIs of a DER certificate, or none if it cannot be parsed.
 #[cfg(feature = "tls")]
-fn names_in(certificate: &[u8]) -> Vec<String> {
+fn subject_alt_names(certificate: &[u8]) -> Vec<String> {
     let der = certificate.into();
     let Ok(parsed) = webpki::EndEntityCert::try_from(&der) else { return Vec::new() };
     parsed.valid_dns_names().chain(parsed.valid_uri_names()).map(str::to_owned).collect()
 }
 
 #[cfg(not(feature = "tls"))]
-const fn names_in(_: &[u8]) -> Vec<String> {
+const fn subject_alt_names(_: &[u8]) -> Vec<String> {
     Vec::new()
 }
 

@@ -5,7 +5,7 @@ use leasehold::{Notice, Worker};
 use serde::{Serialize, de::DeserializeOwned};
 
 /// The types that a service and its callers share. They travel as JSON, also within one process. So the keys
-/// of maps must be texts or numbers, and an infinite or NaN float becomes `null`.
+/// of maps must be strings or numbers, and an infinite or NaN float becomes `null`.
 ///
 /// [`protocol!`](macro@crate::protocol) implements this for an enum in which each request has its own type of
 /// reply.
@@ -29,7 +29,7 @@ pub trait Protocol: 'static {
     /// misread.
     const VERSION: u32 = 1;
 
-    /// Returns whether the actor serves callers of this version. By default, only those of its own.
+    /// Returns whether the actor serves callers of `version`. By default, only [`Self::VERSION`] is accepted.
     #[must_use]
     fn accepts(version: u32) -> bool {
         version == Self::VERSION
@@ -133,7 +133,8 @@ pub trait ServiceMessage: Sized + 'static {
     fn as_request(&self) -> Option<&Self::Protocol>;
 
     /// Returns the message for a notice, if the actor wants it; by default, none. An actor without a message
-    /// for `Quiesce` is stopped when it has handled its calls. Its `post_stop` can leave a note.
+    /// for `Quiesce` is stopped when it has handled its calls. Its `post_stop` can leave a note, which passes
+    /// state to the next leader.
     #[must_use]
     fn notice(notice: Notice) -> Option<Self> {
         drop(notice);

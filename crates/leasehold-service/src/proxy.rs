@@ -102,8 +102,8 @@ pub(crate) enum RequestKind<'a> {
 /// The longest timeout of a call. A timeout is added to the present time, which `Duration::MAX` would
 /// overflow, and is sent as 32 bits of milliseconds.
 const MAX_TIMEOUT: Duration = Duration::from_hours(30 * 24);
-/// How often an idempotent call is repeated. Without a limit, a request that crashes the actor would crash
-/// every leader.
+/// The maximum number of retries of an idempotent or keyed call after an unknown outcome. Without a limit, a
+/// request that crashes the actor would crash every leader.
 const MAX_REPEATS: u32 = 3;
 
 impl<P: Protocol> Proxy<P> {
@@ -117,7 +117,7 @@ impl<P: Protocol> Proxy<P> {
     }
 
     /// Returns a clone with another time limit for each call, which includes the wait for a leader. Default:
-    /// 30 s. More than 30 days count as 30 days.
+    /// 30 s. The value is capped at 30 days.
     #[must_use]
     pub fn timeout(&self, timeout: Duration) -> Self {
         Self { timeout: timeout.min(MAX_TIMEOUT), ..self.clone() }
@@ -145,9 +145,10 @@ impl<P: Protocol> Proxy<P> {
     /// protocols that were declared with [`protocol!`](macro@crate::protocol); [`call!`](crate::call) is
     /// short for it.
     ///
-    /// The request is delivered at most once. While there is no leader, the call waits for one. Successful
-    /// calls and casts that are awaited in turn are delivered in that order. If you drop the future, the
-    /// outcome is unknown, but a call that still waits for the actor is cancelled.
+    /// The request is delivered at most once, unless the proxy is [`idempotent`](Self::idempotent). While
+    /// there is no leader, the call waits for one. Successful calls and casts that are awaited in turn are
+    /// delivered in that order. If you drop the future, the outcome is unknown, but a call that still waits
+    /// for the actor is cancelled.
     ///
     /// # Errors
     /// [`CallError`] says whether the request may have been handled.
@@ -270,7 +271,7 @@ impl<P: Protocol> Proxy<P> {
             decode_reply(&reply).map_err(Unknown)
         };
 
-        // The future is boxed, so that the handlers of callers stay small.
+        // The future is boxed, to keep the caller's own future small.
         let result = Box::pin(delivery.instrument(span.clone())).await;
         outcome_guard.result = Some(result.as_ref().map(drop).map_err(CallError::clone));
         result

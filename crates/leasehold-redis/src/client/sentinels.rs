@@ -1,9 +1,10 @@
 //! Follows the sentinels' choice of the primary.
 //!
 //! After a planned failover, the old primary takes writes for about ten more seconds, and all of them are
-//! lost. Nothing on that server shows it, and an announcement would come after the first of these writes. So
-//! an answer counts only if the sentinels, asked *after* it, still name its server and promote no other. All
-//! are asked, because only the one that leads a failover knows of it before the promotion.
+//! lost. The old primary is unaware of the failover, and a pub/sub notification would arrive after the first
+//! of these writes. So an answer counts only if the sentinels, asked *after* it, still report its server as
+//! the primary and are not promoting a replica. Every sentinel is queried, because only the one that leads a
+//! failover knows of it before the promotion.
 //!
 //! A *round* is one query to every sentinel. Concurrent callers share a round, so this process has at most
 //! one query in flight for each sentinel.
@@ -33,7 +34,7 @@ use view::{Role, View};
 const MAX_SENTINEL_WAIT: Duration = Duration::from_secs(3);
 /// The pause between two rounds while a replica is being promoted.
 const PROMOTION_POLL_INTERVAL: Duration = Duration::from_millis(25);
-/// How long a sentinel that has failed is not asked again.
+/// How long to wait before querying a sentinel again after a failure.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(250);
 /// How long a new connection waits for the sentinels, as a multiple of the connect timeout.
 const DISCOVERY_TIMEOUT_FACTOR: u32 = 4;
@@ -214,7 +215,7 @@ impl Client {
         }
     }
 
-    /// Whether the sentinels have chosen another primary than the one that they once named.
+    /// Whether the sentinels have chosen a primary other than `server`. If so, drops the connections to it.
     pub(crate) async fn is_replaced(&self, server: Option<&Host>) -> bool {
         let Some(server) = server else { return false };
         self.role_of(server).await == Role::Replaced
@@ -238,7 +239,7 @@ impl Client {
         let round = self.begin_round();
         // If all sentinels are late at once, this process may have been paused, with their answers about to
         // arrive. So wait for a first answer for up to twice the usual time.
-        self.wait_until(self.sentinel_wait() * 2, |state| {
+        self.wait_until(self.sentinel_timeout() * 2, |state| {
             state.is_complete(round)
                 && (state.has_answer(round) || state.members.iter().all(|member| member.failure.is_some()))
         })
@@ -278,7 +279,7 @@ impl Client {
     }
 
     /// Returns how long a sentinel may take to answer before it counts as late.
-    fn sentinel_wait(&self) -> Duration {
+    fn sentinel_timeout(&self) -> Duration {
         self.config().limits.renewal_patience().min(MAX_SENTINEL_WAIT)
     }
 
@@ -319,7 +320,7 @@ impl Client {
             };
             let mark_late = || state_tx.send_modify(|state| state.members[index].is_late = true);
             let answer =
-                or_doubt(Some(self.sentinel_wait()), self.fetch_view(index, &name, connection), mark_late)
+                or_doubt(Some(self.sentinel_timeout()), self.fetch_view(index, &name, connection), mark_late)
                     .await;
 
             state_tx.send_modify(|state| {
@@ -361,7 +362,7 @@ impl Client {
 
 async fn is_primary(server: &mut Connection) -> Result<bool, RedisError> {
     match server.execute(&(&mut redis::cmd("ROLE")).into()).await {
-        // The user may have the right to only one of the two commands.
+        // The user may lack permission for `ROLE`, so fall back to `INFO`.
         Err(error) if error.code().is_some() => {
             let info = server.execute(&redis::cmd("INFO").arg("REPLICATION").into()).await?;
             Ok(String::from_redis_value(info)?.contains("role:master"))

@@ -33,7 +33,7 @@ pub(super) struct Servers {
     cached: std::sync::Mutex<CachedDiscovery>,
 }
 
-/// The client configuration, and the secrets it was made with. The files may have changed since.
+/// The client configuration, and the secrets it was built from. It is rebuilt when a secret is rotated.
 struct CachedDiscovery {
     secrets: Vec<Arc<str>>,
     discovery: Arc<Discovery>,
@@ -73,7 +73,7 @@ impl Servers {
         Ok(cached.discovery.clone())
     }
 
-    /// Opens the connection that all requests share.
+    /// Opens the connection that all requests share. `is_first` is false for a reconnect.
     pub(super) async fn connect_shared(&self, is_first: bool) -> Result<Connection, DriverError> {
         let limits = &self.config.limits;
         // A Cluster connection keeps the timeouts that it was opened with, and the first one is opened before
@@ -105,10 +105,10 @@ impl Servers {
         let options = ClusterConfig::new()
             .set_connection_timeout(self.config.limits.connect(self.handshake_factor()))
             .set_response_timeout(response_timeout);
+        // Each node gets the time of one handshake, and the Cluster as a whole almost twice that.
+        let cluster_factor = 2 * self.handshake_factor() - 1;
         let connection = self
-            .with_connect_timeout(2 * self.handshake_factor() - 1, || {
-                client.get_async_connection_with_config(options.clone())
-            })
+            .with_connect_timeout(cluster_factor, || client.get_async_connection_with_config(options.clone()))
             .await?;
         Ok(Connection::Cluster(Cluster {
             connection,
@@ -160,7 +160,7 @@ impl Servers {
         build_client(connection_addr(node, &self.config), &self.config).map_err(|error| setup_error(&error))
     }
 
-    /// Reads the answer to `CLUSTER SLOTS`. A node without a host has the host of the address.
+    /// Parses the reply to `CLUSTER SLOTS`. A missing host name defaults to that of the first seed node.
     pub(super) fn primaries(&self, slots: Value) -> Result<Primaries, RedisError> {
         let default_host = match &self.config.target {
             Target::Cluster(nodes) => nodes.first().map(|node| node.name.clone()),
@@ -311,7 +311,7 @@ fn build_cluster_client(nodes: &[Host], config: &Config) -> Result<ClusterClient
 }
 
 #[test]
-fn requests_are_sent_without_waiting_for_earlier_answers() {
+fn enables_tcp_nodelay() {
     let config = Config::parse("redis://localhost").unwrap();
     let client = build_client(ConnectionAddr::Tcp("localhost".into(), 6379), &config).unwrap();
     assert!(client.get_connection_info().tcp_settings().nodelay());

@@ -25,7 +25,7 @@ use std::{
 };
 use tokio::{sync::oneshot, time::timeout};
 
-/// How many random keys are tried. With two equal servers, all of them are on one with a probability of
+/// How many random keys are tried. With two equally weighted servers, the chance of missing the second one is
 /// 2^-64.
 const PROBE_KEY_COUNT: usize = 64;
 /// The TTL of the probe's key, in case the connection ends before the key is deleted.
@@ -89,16 +89,16 @@ impl Client {
         self.inner.shards.has_slots.fetch_or(is_cross_slot(error), Relaxed);
     }
 
-    /// Probes the current connection, unless that was done. If this takes longer than `doubt_after`, later
-    /// requests use another connection.
+    /// Probes the current connection, unless it has already been probed. If this takes longer than
+    /// `doubt_after`, later requests use another connection.
     ///
-    /// A renewal does not wait for a late probe, and goes by what is known so far.
+    /// A renewal does not wait for a slow probe, and uses the last known topology.
     pub(crate) async fn probe_shards(&self, doubt_after: Option<Duration>) -> Result<(), DriverError> {
         if self.has_slots() || self.has_sentinels() || self.doubted_for_renewal().is_some() {
             return Ok(());
         }
 
-        let mut is_repeated = false;
+        let mut has_retried = false;
         loop {
             let (connection, generation) =
                 self.connection().await.map_err(|error| error.with_unknown(false))?;
@@ -111,7 +111,7 @@ impl Client {
 
             match or_doubt(doubt_after, probe, || self.doubt_connection(generation)).await {
                 // A connection that the server closed while it was idle fails only now, so retry once.
-                Ok(Err(error)) if is_dropped(&error) && !is_repeated => is_repeated = true,
+                Ok(Err(error)) if is_dropped(&error) && !has_retried => has_retried = true,
                 Ok(result) => return result.map_err(|error| failure(&error).with_unknown(false)),
                 Err(_) => return Err(DriverError::refused(StoreErrorKind::Unreachable)),
             }

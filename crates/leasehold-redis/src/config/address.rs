@@ -25,7 +25,7 @@ enum TargetKind {
 }
 
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
-    // Errors never show anything after the scheme, because a malformed address may contain a password
+    // Errors never quote the whole address, because a malformed one may contain a password
     // anywhere.
     let address = normalize(address)?;
     let Some((scheme, rest)) = address.split_once("://") else {
@@ -179,13 +179,13 @@ pub(crate) fn parse_prefix(text: &str) -> Result<Arc<str>, StoreErrorKind> {
 mod tests {
     use super::*;
 
-    fn problem(address: &str) -> String {
+    fn parse_error(address: &str) -> String {
         parse(address).map(|config| format!("{config:?} was taken")).unwrap_or_else(|kind| kind.to_string())
     }
 
     #[test]
-    fn an_address_says_which_servers_and_shows_no_secret() {
-        for (address, shown) in [
+    fn parses_valid_addresses_and_redacts_secrets() {
+        for (address, expected) in [
             ("redis://h", "redis://h:6379/0"),
             ("redis://:canary@h:7000/3?prefix=app:", "redis://h:7000/3"),
             ("rediss://u%40x:c%61nary@[::1]:7000", "rediss://[::1]:7000/0"),
@@ -201,7 +201,7 @@ mod tests {
             ("valkey://h/0", "redis://h:6379/0"),
         ] {
             let config = parse(address).unwrap();
-            assert_eq!(config.address(), shown);
+            assert_eq!(config.address(), expected);
             assert!(
                 !format!("{config:?} {:?} {:?}", config.login, config.target).contains("canary"),
                 "{address}"
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused_with_the_reason_and_no_secret() {
+    fn rejects_invalid_addresses_without_leaking_secrets() {
         for (address, reason) in [
             ("leases.db", "not the address"),
             ("http://u:canary@h", "not a scheme"),
@@ -250,9 +250,9 @@ mod tests {
             ("redis+cluster://a?db=1", "only database 0"),
             ("redis+unix://run/x", "absolute path"),
         ] {
-            let problem = problem(address);
-            assert!(problem.contains(reason), "{address}: {problem}");
-            assert!(!problem.contains("canary"), "{address}: {problem}");
+            let message = parse_error(address);
+            assert!(message.contains(reason), "{address}: {message}");
+            assert!(!message.contains("canary"), "{address}: {message}");
         }
     }
 }

@@ -50,9 +50,9 @@ pub(super) fn skips_verify(
     is_insecure: bool,
 ) -> Result<bool, StoreErrorKind> {
     let skip_verify = parameters.flag("skip_verify")?;
-    let checks_name = parameters.flag("ssl_check_hostname")?;
+    let check_hostname = parameters.flag("ssl_check_hostname")?;
     let cert_reqs = take_cert_reqs(parameters, is_encrypted)?;
-    if checks_name == Some(false) && cert_reqs != CertReqs::Disabled {
+    if check_hostname == Some(false) && cert_reqs != CertReqs::Disabled {
         return refuse(
             "ssl_check_hostname cannot be turned off alone: use the name in the certificate, or ssl_cert_reqs=none",
         );
@@ -70,7 +70,7 @@ pub(super) fn skips_verify(
     let enabled_by = first_set([
         (skip_verify == Some(false), "skip_verify=false"),
         (cert_reqs == CertReqs::Required, "ssl_cert_reqs"),
-        (checks_name == Some(true), "ssl_check_hostname=true"),
+        (check_hostname == Some(true), "ssl_check_hostname=true"),
     ]);
     match (disabled_by, enabled_by) {
         (Some(disabled_by), Some(enabled_by)) => {
@@ -91,10 +91,10 @@ fn take_cert_reqs(parameters: &mut Parameters, is_encrypted: bool) -> Result<Cer
     }
 }
 
-/// Reads the login from the text before the `@`, else from the parameters, else from the variable of
-/// redis-cli.
-pub(super) fn login(parameters: &mut Parameters, text: &str) -> Result<Login, StoreErrorKind> {
-    let Login { user, password } = parameters.login(text)?;
+/// Reads the login from `userinfo` (the part before the `@`), falling back to the query parameters, and then
+/// to `REDISCLI_AUTH` or `VALKEYCLI_AUTH`.
+pub(super) fn login(parameters: &mut Parameters, userinfo: &str) -> Result<Login, StoreErrorKind> {
+    let Login { user, password } = parameters.login(userinfo)?;
     let [query_user, query_password] =
         ["username", "password"].map(|name| parameters.take(name).filter(|value| !value.is_empty()));
     let login =
@@ -107,8 +107,8 @@ pub(super) fn login(parameters: &mut Parameters, text: &str) -> Result<Login, St
             user: login.user.or_else(|| Some("default".into())),
             password: Some(Secret::new(password)),
         },
-        // To redis-cli, a single word before the `@` is the password.
-        None if login.password.is_none() && !text.is_empty() && !text.contains(':') => {
+        // redis-cli treats a single word before the `@` as the password.
+        None if login.password.is_none() && !userinfo.is_empty() && !userinfo.contains(':') => {
             Login { user: Some("default".into()), password: login.user.map(Secret::new) }
         }
         _ => login,

@@ -39,7 +39,7 @@ const LAYOUT: i64 = 2;
 /// The value of the version's key after a migration.
 const MIGRATED: &str = "2 migrated";
 
-/// Brings the keys of an earlier version to the present layout, with their fencing tokens, marks, notes and
+/// Migrates the keys of an earlier version to the current layout, with their fencing tokens, marks, notes and
 /// predecessors. Where both layouts have a lease or a mark, the higher token wins.
 ///
 /// Each lease and mark is moved in one step, so this may be interrupted, repeated, and run by several
@@ -54,8 +54,8 @@ const MIGRATED: &str = "2 migrated";
 ///
 /// # Errors
 /// The errors of opening a [`RedisStore`](crate::RedisStore); `NotLaidOut` while a program of the earlier
-/// version holds a lease or a gate; `Corrupt` for a record that cannot be read; `Denied` without the right to
-/// `SCAN`.
+/// version holds a lease or a gate; `Corrupt` for a record that cannot be read; `Denied` without permission
+/// to run `SCAN`.
 pub async fn migrate(config: &Config) -> Result<(), StoreError> {
     let migration = async { RedisDriver::open(config).await?.migrate().await };
     migration.await.map_err(|error| error.into_store_error(Verb::Connect, &config.address(), None))
@@ -178,8 +178,10 @@ impl RedisDriver {
         Ok(self.query::<Option<_>>(redis::cmd("GET").arg(name)).await?.unwrap_or_default())
     }
 
-    /// Reads a lease or a mark of layout 1, and refuses what is held. `None` if there is nothing to do.
+    /// Reads a lease or a mark of layout 1, and fails if a lease or gate is still held. Returns `None` if
+    /// there is nothing to migrate.
     async fn read_old(&self, key: &Key) -> Result<Option<OldEntry>, DriverError> {
+        // Of the scanned entries, only gates have no key to migrate. A gate exists only while it is held.
         let Some(name) = self.client.names().layout_1_key(key) else {
             return Err(still_held(format_args!("the gate of resource {:?}", key.item)).into());
         };
@@ -198,7 +200,7 @@ impl RedisDriver {
             return Ok(Some(old));
         }
 
-        let has_crashed = self.has_crashed(key).await?;
+        let has_crashed = self.has_holder_crashed(key).await?;
         // A record has a line for the last term and one for the term before it, and then the note.
         let mut lines = old.stored.splitn(3, |byte| *byte == b'\n');
         let (Some(last), Some(_), note) = (lines.next(), lines.next(), lines.next()) else {
@@ -217,7 +219,7 @@ impl RedisDriver {
 
     /// Returns `true` if the holder of a lease has crashed, which shows in its `witness` channel having no
     /// subscriber, and `false` if there is no holder. Fails if the holder may be alive.
-    async fn has_crashed(&self, key: &Key) -> Result<bool, DriverError> {
+    async fn has_holder_crashed(&self, key: &Key) -> Result<bool, DriverError> {
         let claim = self.get_bytes(&self.client.names().tagged_name(&key.group, "claim")).await?;
         let claim = String::from_utf8_lossy(&claim);
         if !claim.starts_with("fence=") {
@@ -258,6 +260,7 @@ impl RedisDriver {
             let current_value = self.get_bytes(&names.key(key)).await?;
             let entry = match old.fence {
                 Some(fence) if self.should_replace(key, fence, &current_value)? => {
+                    // Nobody holds a migrated entry, so it is written as already expired.
                     entry::encode(&new_version(), 0, NONE, &old.value)
                 }
                 // An empty entry tells the script to keep the current one.
@@ -300,7 +303,7 @@ impl RedisDriver {
     }
 }
 
-/// A key of layout 1 with its content, and what that is in layout 2.
+/// A key of layout 1 with its raw value, and the converted value for layout 2.
 struct OldEntry {
     name: String,
     /// The raw value in layout 1, by which the script detects a concurrent change.

@@ -42,7 +42,7 @@ const CHECK_AND_TOMBSTONE_OLD_KEY: &str = "!";
 const APPLIED: i64 = 1;
 
 impl RedisDriver {
-    /// Makes one change of a permanent entry, other than its expiry.
+    /// Writes or deletes one permanent entry. Extensions go through [`Self::extend`].
     ///
     /// The futures for sessions and replicas are boxed, so that they do not enlarge that of every acquire and
     /// release.
@@ -187,7 +187,7 @@ impl RedisDriver {
         request
     }
 
-    /// Makes changes of expiring entries in one group.
+    /// Applies swaps to the expiring entries of one group, in a single script call.
     pub(super) async fn swap_fields(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
         let Some(first) = swaps.first() else { return Vec::new() };
         let versions: Vec<Version> = swaps.iter().map(|_| new_version()).collect();
@@ -262,10 +262,10 @@ impl RedisDriver {
     async fn publish(&self, swap: &Swap, version: &str, session: &str, now: u64) {
         let Write::Put(value) = &swap.write else { return };
         // This is the expiry as the script computes it, with one extra millisecond.
-        let until = swap.ttl.map_or(0, |ttl| now + ceil_millis(ttl) + 1);
+        let expires_at_ms = swap.ttl.map_or(0, |ttl| now + ceil_millis(ttl) + 1);
         let names = self.client.names();
         let channel = names.channel(&swap.key).unwrap_or_else(|| names.key(&swap.key));
-        let text = entry::encode(version, until, session, value);
+        let text = entry::encode(version, expires_at_ms, session, value);
         self.client.execute(redis::cmd("PUBLISH").arg(channel).arg(text)).await.ok();
     }
 }
@@ -301,13 +301,14 @@ fn resolve_conflict(
     wait: Option<Wait>,
 ) -> Result<Swapped, DriverError> {
     let entry = entry.map_err(|error| error.with_unknown(is_repeated))?;
-    let is_ours = |stored: &StoredEntry| stored.entry.version == version || *stored.origin == *version;
+    let is_from_this_request =
+        |stored: &StoredEntry| stored.entry.version == version || *stored.origin == *version;
     match entry {
         entry if !is_repeated => Ok(Swapped::Conflict(entry.map(|stored| stored.entry))),
-        Some(stored) if is_ours(&stored) && wait.is_none() => Ok(Swapped::Done(version)),
+        Some(stored) if is_from_this_request(&stored) && wait.is_none() => Ok(Swapped::Done(version)),
         // The first try succeeded, but `WAIT` covers only the writes of its own connection, so replicas may
         // lack the change. The outcome is reported as unknown, and the caller must write again.
-        Some(stored) if is_ours(&stored) => {
+        Some(stored) if is_from_this_request(&stored) => {
             let cause = "the connection ended before replicas had confirmed the write";
             Err(DriverError::unknown(StoreErrorKind::Unreachable).because(cause))
         }

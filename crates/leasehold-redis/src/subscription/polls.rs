@@ -26,7 +26,7 @@ const MAX_FULL_RATE_POLLERS: u32 = 4;
 /// Caps the mean pause at this multiple of the base interval, because the other watchers may all exit during
 /// a pause.
 const MAX_PAUSE_FACTOR: u32 = 100;
-/// The shortest pause after the server could not tell how many subscribers there are.
+/// The pause after a failed poll.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
 pub(super) struct Polls {
@@ -58,7 +58,8 @@ impl Polls {
         self.sessions.retain(|session| !remove.contains(session));
     }
 
-    /// Waits for the next poll, and returns the sessions that have ended. This is cancel safe.
+    /// Waits for the next poll, and returns the sessions that have ended. If the poll fails in a Cluster,
+    /// returns all watched sessions, so that their leases are read again. This is cancel safe.
     pub(super) async fn next(&mut self) -> Vec<SessionId> {
         if self.sessions.is_empty() {
             return std::future::pending().await;
@@ -89,7 +90,8 @@ impl Polls {
     }
 }
 
-/// Asks which sessions still have a subscriber, and how many processes watch for their end.
+/// Asks which sessions still have a subscriber, and how many processes watch for their end. Publishes the end
+/// of each session that has no subscriber.
 async fn poll_sessions(client: Client, sessions: BTreeSet<SessionId>) -> Result<PollResult, DriverError> {
     let names = client.names();
     let mut command = redis::cmd("PUBSUB");
@@ -143,20 +145,20 @@ impl Pauses {
 mod tests {
     use super::*;
 
-    const ALONE: Duration = Duration::from_millis(10);
+    const BASE_INTERVAL: Duration = Duration::from_millis(10);
 
-    /// How often many processes together poll while one alone polls once.
-    fn load(crowd: u32) -> f64 {
-        let mut pauses = Pauses::new(ALONE);
-        let mean = (0..2_000).map(|_| pauses.next(crowd)).sum::<Duration>() / 2_000;
-        f64::from(crowd) * ALONE.as_secs_f64() / mean.as_secs_f64()
+    /// Returns the combined poll rate of all watchers, relative to that of a single one.
+    fn load(watchers: u32) -> f64 {
+        let mut pauses = Pauses::new(BASE_INTERVAL);
+        let mean = (0..2_000).map(|_| pauses.next(watchers)).sum::<Duration>() / 2_000;
+        f64::from(watchers) * BASE_INTERVAL.as_secs_f64() / mean.as_secs_f64()
     }
 
     #[test]
-    fn a_crowd_asks_about_as_often_as_a_few() {
-        assert_eq!(Pauses::new(ALONE).next(1), ALONE);
-        for crowd in [4, 7, 40, 100, 400] {
-            assert!((3.5..4.5).contains(&load(crowd)), "{crowd}: {}", load(crowd));
+    fn total_poll_rate_stays_flat_as_watchers_grow() {
+        assert_eq!(Pauses::new(BASE_INTERVAL).next(1), BASE_INTERVAL);
+        for watchers in [4, 7, 40, 100, 400] {
+            assert!((3.5..4.5).contains(&load(watchers)), "{watchers}: {}", load(watchers));
         }
         assert!(load(1) <= 1.0 && load(3) < 3.5);
         assert!(load(4_000) < 45.0, "a process waits at most 1.5 s");

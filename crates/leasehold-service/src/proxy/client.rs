@@ -59,7 +59,7 @@ pub(crate) struct Client {
 #[derive(Default)]
 struct Processes {
     endpoints: Vec<Arc<Endpoint>>,
-    /// When the last read of the addresses from the store has ended.
+    /// When the last address lookup in the store finished.
     read_at: Option<Instant>,
 }
 
@@ -135,7 +135,7 @@ impl Client {
             probes.push(async move { (index, self.probe_with_timeout(&endpoint, search).await) });
         }
 
-        let mut wait_reason = Reason::NoAddress(replica.clone());
+        let mut newest_process_error = Reason::NoAddress(replica.clone());
         while let Some((index, result)) = probes.next().await {
             match result {
                 Ok((link, info)) => {
@@ -154,14 +154,15 @@ impl Client {
                     | Reason::Database(_)),
                 ) => return Err(reason),
                 // The first process is the newest, and so the likeliest leader. Report only its error.
-                Err(reason) if index == 0 => wait_reason = reason,
+                Err(reason) if index == 0 => newest_process_error = reason,
                 Err(_) => {}
             }
         }
-        Err(wait_reason)
+        Err(newest_process_error)
     }
 
-    /// Sends a hint to the newest process of a replica.
+    /// Sends a hint (a list of keys with pending work) to the newest process of a replica. With `is_retry`,
+    /// the replica's addresses are read from the store again.
     pub(super) async fn hint(
         &self,
         replica: &ReplicaId,

@@ -54,8 +54,8 @@ struct State {
     /// Whether no further batch will arrive.
     has_ended: bool,
     /// Wakes the task that polls the request body.
-    writer: Option<Waker>,
-    subscriber: Option<Waker>,
+    body_waker: Option<Waker>,
+    subscriber_waker: Option<Waker>,
 }
 
 impl Receiver {
@@ -69,7 +69,7 @@ impl Receiver {
         stream::body(move |cx| shared.poll_write(cx))
     }
 
-    /// Reads the response in a task of its own, so that a slow subscriber delays no receipt.
+    /// Reads the response in a task of its own, so that a slow subscriber does not delay receipts.
     pub(super) fn read(
         self,
         body: Incoming,
@@ -99,12 +99,12 @@ impl Receiver {
     fn poll_batch(&self, cx: &Context<'_>) -> Poll<Option<Batch>> {
         let mut state = lock(&self.shared.state);
         let Some(batch) = state.batches.pop_front() else {
-            state.subscriber = Some(cx.waker().clone());
+            state.subscriber_waker = Some(cx.waker().clone());
             return if state.has_ended { Poll::Ready(None) } else { Poll::Pending };
         };
         state.taken_bytes += batch.len() as u64;
         if state.is_report_due() {
-            wake(&mut state.writer);
+            wake(&mut state.body_waker);
         }
         Poll::Ready(Batch::decode(batch))
     }
@@ -118,8 +118,8 @@ impl Drop for Receiver {
 }
 
 impl Shared {
-    /// Handles a message from the leader. Returns false if the leader has sent more than it may, which would
-    /// use up the memory.
+    /// Handles a message from the leader. Returns false if the leader has overrun the flow-control window.
+    /// The caller must then stop reading, to keep memory bounded.
     fn on_message(&self, mut message: Bytes) -> bool {
         let mut state = lock(&self.state);
         while let Some(Item { tag, number, body }) = stream::next_item(&mut message) {
@@ -141,7 +141,7 @@ impl Shared {
             self.lane.close();
             return Poll::Ready(None);
         }
-        state.writer = Some(cx.waker().clone());
+        state.body_waker = Some(cx.waker().clone());
         let mut writer = self.lane.writer(cx);
         if state.is_report_due() {
             state.reported_bytes = state.taken_bytes;
@@ -177,7 +177,7 @@ impl State {
         // The leader ends its term's events with an empty batch.
         let is_end_of_term = Batch::decode(encoded_batch.clone()).is_none_or(|batch| batch.events.is_empty());
         self.batches.push_back(encoded_batch);
-        wake(&mut self.subscriber);
+        wake(&mut self.subscriber_waker);
         if is_end_of_term {
             self.end();
         }
@@ -185,8 +185,8 @@ impl State {
 
     fn end(&mut self) {
         self.has_ended = true;
-        wake(&mut self.writer);
-        wake(&mut self.subscriber);
+        wake(&mut self.body_waker);
+        wake(&mut self.subscriber_waker);
     }
 }
 

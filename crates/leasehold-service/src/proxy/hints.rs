@@ -1,6 +1,7 @@
 //! Tells the replicas of a group which of their keys have work.
 //!
-//! Such a *hint* lets the leader of an entity handle a stored message before its next search of the database.
+//! Such a *hint* lets the leader of an entity handle a stored message without waiting for its next database
+//! poll.
 //!
 //! At most one hint for each group is in flight to a replica. Keys that are added meanwhile are merged into
 //! the next hint.
@@ -38,7 +39,7 @@ pub struct Hints {
 /// not keep the callback alive.
 #[must_use = "dropping it stops the hints"]
 pub struct Listening {
-    _wake: Arc<HintCallback>,
+    _callback: Arc<HintCallback>,
 }
 
 /// The unsent hints for one group of shards.
@@ -93,8 +94,9 @@ impl Hints {
         queue
     }
 
-    /// Calls `wake` with the keys of each hint for `group`, and with whether further keys were left out. It
-    /// must not block. The keys are unchecked, and may be of shards that this replica does not lead.
+    /// Calls `wake` with the keys of each hint for `group`, and a flag that is true if keys were omitted
+    /// because the hint was full. `wake` must not block. The keys are not validated, and may belong to shards
+    /// that this replica does not lead.
     pub fn listen(
         &self,
         group: &LeaseName,
@@ -104,7 +106,7 @@ impl Hints {
         if let Some(server) = &self.client.local {
             server.listen(group, &wake);
         }
-        Listening { _wake: wake }
+        Listening { _callback: wake }
     }
 }
 

@@ -49,7 +49,7 @@ pub(super) struct Leases {
 
 /// The cached search for the group that has replaced a group of entities.
 struct SuccessorCache {
-    /// The group that the caller has named.
+    /// The group that the caller originally asked for, before any redirect.
     origin: Layout,
     last_lookup: AsyncMutex<Option<SuccessorLookup>>,
 }
@@ -113,7 +113,7 @@ impl Leases {
         Arc::new(Self::watch_group(client, layout))
     }
 
-    /// Watches a group of entities. `origin` is the group that the caller has named.
+    /// Watches a group of entities. `origin` is the group that the caller originally asked for.
     pub(super) fn of_entities(client: &Arc<Client>, layout: &Layout, origin: &Layout) -> Arc<Self> {
         let successor_cache = SuccessorCache { origin: origin.clone(), last_lookup: AsyncMutex::default() };
         Arc::new(Self { successor_cache: Some(successor_cache), ..Self::watch_group(client, layout) })
@@ -168,12 +168,12 @@ impl Leases {
         self.views[name].borrow().leader.as_ref().map(|leader| leader.replica.clone())
     }
 
-    /// Fails if the leader has another count of shards, because a key would then reach a shard that does not
+    /// Fails if the leader has a different shard count, because a key would then reach a shard that does not
     /// own it.
     pub(super) fn check_count(&self, leader_count: Option<u32>) -> Result<(), Reason> {
         match (self.layout.as_ref().map(Layout::count), leader_count) {
-            (Some(ours), Some(theirs)) if ours != theirs => Err(Reason::Layout(format!(
-                "group {} has {theirs} shards, but this caller expects {ours} shards",
+            (Some(expected), Some(actual)) if expected != actual => Err(Reason::Layout(format!(
+                "group {} has {actual} shards, but this caller expects {expected} shards",
                 self.label
             ))),
             _ => Ok(()),

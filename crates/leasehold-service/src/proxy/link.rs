@@ -46,11 +46,11 @@ use tonic::{
 
 /// The number of headers for which a request allocates space up front.
 const HEADER_CAPACITY: usize = 8;
-/// How long a stream takes new calls. Proxies on the way end streams that are old or idle, and so would cut
-/// off their calls.
+/// How long a stream takes new calls. Intermediate HTTP proxies close old or idle streams, which would abort
+/// the calls in flight.
 const MAX_STREAM_AGE: Duration = Duration::from_secs(5);
 
-/// The way to a server: direct method calls within this process, or HTTP/2.
+/// A connection to a server: direct method calls within this process, or HTTP/2.
 #[derive(Clone)]
 pub(super) enum Connection {
     Local(Arc<Server>, Arc<Caller>),
@@ -140,7 +140,7 @@ impl Link {
                 let request = self.request(unary_body(Payload::new(until_open.to_string().into())));
                 let permit = pool.permit(StreamKind::Request).await?;
                 let started_at = Instant::now();
-                let answer = exchange(&pool.origin, &permit, wire::PROBE, request).await;
+                let answer = send_unary(&pool.origin, &permit, wire::PROBE, request).await;
                 let info: TermInfo =
                     wire::decode(&answer.map_err(|status| reason_from_status(&pool.origin, &status))?)?;
                 if info.takes_parts {
@@ -164,7 +164,7 @@ impl Link {
                     pool.hint_permits.acquire_many(json.len().min(wire::HINT_BYTES) as u32).await;
                 let request = self.request(unary_body(Payload::new(json)));
                 let answer =
-                    exchange(&pool.origin, &pool.permit(StreamKind::Request).await?, wire::HINT, request)
+                    send_unary(&pool.origin, &pool.permit(StreamKind::Request).await?, wire::HINT, request)
                         .await;
                 answer.map(drop).map_err(|status| reason_from_status(&pool.origin, &status))
             }
@@ -213,7 +213,7 @@ impl Link {
         call.answer().await
     }
 
-    /// Begins a stream with this call, unless another call has begun one meanwhile.
+    /// Opens a stream for this call, or joins one that another call has opened meanwhile.
     async fn open_stream(&self, pool: &Pool, head: Head, payload: &Payload) -> Result<StreamCall, Reason> {
         let permit = Arc::new(pool.permit(StreamKind::Request).await?);
         let mut current = lock(&pool.calls);
@@ -257,7 +257,7 @@ impl Link {
         insert_call_headers(request.metadata_mut(), &envelope, user_metadata, payload.size);
 
         let method = if envelope.is_cast { wire::CAST } else { wire::CALL };
-        let answer = exchange(&pool.origin, &permit, method, request).await;
+        let answer = send_unary(&pool.origin, &permit, method, request).await;
         answer.map_err(|status| {
             wire::from_status(&status)
                 .unwrap_or_else(|| payload.abandon(reason_from_status(&pool.origin, &status)))
@@ -375,7 +375,7 @@ fn unary_body(payload: Payload) -> Body {
 }
 
 /// Sends a request, and reads the single message of its response.
-async fn exchange(
+async fn send_unary(
     origin: &Uri,
     permit: &StreamPermit,
     method: &'static str,

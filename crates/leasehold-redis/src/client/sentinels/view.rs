@@ -9,8 +9,8 @@ use std::collections::HashMap;
 pub(super) struct View {
     /// The configuration epoch, which rises with each failover. The view with the highest epoch wins.
     epoch: u64,
-    /// The primary's address; `None` if the sentinel has promoted a replica, and this user may not ask which
-    /// one.
+    /// The primary's address; `None` if the sentinel has promoted a replica, and the query for its address
+    /// failed, for example for lack of permission.
     primary: Option<Host>,
     /// Whether the sentinel flags the primary as `s_down` or `o_down`.
     is_down: bool,
@@ -115,9 +115,9 @@ mod tests {
     }
 
     #[test]
-    fn one_sentinel_with_news_outweighs_all_others() {
+    fn highest_epoch_or_pending_promotion_decides_role() {
         let old = view(1, Some(1));
-        for (news, expected, primaries) in [
+        for (minority, expected, primaries) in [
             (view(0, Some(2)), Role::Primary, vec![host(1)]),
             (view(1, Some(2)), Role::Primary, vec![host(1), host(2)]),
             (View { is_promoting: true, ..view(0, Some(1)) }, Role::Undecided, vec![host(1)]),
@@ -125,7 +125,7 @@ mod tests {
             (view(2, Some(2)), Role::Replaced, vec![host(2)]),
             (View { is_down: true, ..view(2, Some(2)) }, Role::Replaced, vec![]),
         ] {
-            let views = [&old, &news, &old];
+            let views = [&old, &minority, &old];
             assert_eq!((role_of(&views, &host(1)), reachable_primaries(&views)), (expected, primaries));
         }
     }
