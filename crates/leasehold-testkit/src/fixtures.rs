@@ -1,5 +1,5 @@
-//! Shorthands for values that a test knows to be valid. The conformance suite and [`steps`](crate::steps)
-//! share them.
+//! Shorthands for values that a test knows to be valid. Used by the conformance suite and
+//! [`steps`](crate::steps).
 
 use leasehold_core::{Acquire, Granted, LeaseName, ReplicaId};
 
@@ -15,7 +15,7 @@ pub fn replica(id: &str) -> ReplicaId {
     ReplicaId::new(id).expect("a valid replica id")
 }
 
-/// Unwraps [`Acquire::Granted`], and panics on any other answer.
+/// Returns the grant of a successful acquire, and panics unless `answer` is [`Acquire::Granted`].
 #[track_caller]
 pub fn won(answer: Acquire) -> Granted {
     match answer {

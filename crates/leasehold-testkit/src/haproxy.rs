@@ -7,12 +7,12 @@ use crate::{
 };
 use std::{fs, net::SocketAddr, path::Path};
 
-/// Starts HAProxy in front of `upstream`, with HTTP/2 in plain text on both sides. It reuses an open
-/// connection to `upstream`.
+/// Starts HAProxy in front of `upstream`, with cleartext HTTP/2 (h2c) on both sides. Requests of different
+/// clients share the connections to `upstream`.
 pub async fn in_front_of(upstream: SocketAddr) -> Result<Server, StartError> {
     let args = move |dir: &Path, port| {
         let path = dir.join("haproxy.cfg");
-        let text = format!(
+        let config = format!(
             "global\n \
              maxconn 100\n \
              nbthread 1\n \
@@ -26,7 +26,7 @@ pub async fn in_front_of(upstream: SocketAddr) -> Result<Server, StartError> {
              bind 127.0.0.1:{port} proto h2\n \
              server leader {upstream} proto h2\n"
         );
-        fs::write(&path, text).expect("its directory takes its configuration");
+        fs::write(&path, config).expect("its directory takes its configuration");
         // `-db` keeps HAProxy in the foreground, so that it remains a child of the test.
         vec!["-db".into(), "-f".into(), path.into_os_string()]
     };

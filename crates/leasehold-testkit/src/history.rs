@@ -28,9 +28,12 @@ pub use journal::Journal;
 pub use traffic::{Traffic, Vacuous};
 pub use violation::Violation;
 
+/// The checker of one invariant.
 type Check = fn(&[Event]) -> Vec<Violation>;
 
 /// Checks every safety invariant, and returns the violations. `history` must be ordered by time.
+///
+/// Liveness needs a time bound, and is checked separately by [`i10_progress::check`].
 #[must_use]
 pub fn safety(history: &[Event]) -> Vec<Violation> {
     let checks: &[Check] = &[

@@ -145,8 +145,9 @@ async fn take_over(rival: &impl LeaseStore, claim: &Claim) {
     }
 }
 
-/// Checks that terms survive slow answers: each takes a quarter of the ttl, for three ttls. Then the open
-/// connections fall silent. The store must connect through the proxy, and have the default time limits.
+/// Checks that terms survive slow answers: each takes a quarter of the ttl, for three ttls. Then the proxy
+/// silently drops all traffic on the open connections. `store` must connect through `proxy`, and use the
+/// default timeouts. `is_shared` selects shared instead of exclusive leases.
 ///
 /// # Panics
 /// If a term is lost.
@@ -181,15 +182,15 @@ pub async fn slow_answers(proxy: &Proxy, store: &impl LeaseStore, is_shared: boo
 }
 
 /// Checks that a renewal recovers when its first request, a read, meets silent connections. The read is
-/// needed because `other` has acquired the lease. `store` must connect through the proxy, and have the
-/// default time limits.
+/// needed because the lease was acquired through `other`, a second client, so `store` has not cached it.
+/// `store` must connect through the proxy, and have the default time limits.
 ///
 /// # Panics
-/// If the holder's further attempts wait for the time limit of the first.
+/// If the holder's retries do not succeed before its first attempt ends.
 pub async fn silent_read_of_a_renewal(proxy: &Proxy, store: &impl LeaseStore, other: &impl LeaseStore) {
     let renewal = [Renewal { claim: win(other, "unseen").await.claim, ttl: TTL * 6 }];
     proxy.forget();
-    let further_attempts = async {
+    let retries = async {
         let mut attempts = FuturesUnordered::new();
         loop {
             tokio::select! {
@@ -204,7 +205,7 @@ pub async fn silent_read_of_a_renewal(proxy: &Proxy, store: &impl LeaseStore, ot
     };
     tokio::select! {
         answers = as_renewal(store.renew(&renewal)) => panic!("the first attempt has ended: {answers:?}"),
-        () = within(further_attempts) => {}
+        () = within(retries) => {}
     }
 }
 
@@ -216,9 +217,9 @@ pub async fn silent_read_of_a_renewal(proxy: &Proxy, store: &impl LeaseStore, ot
 pub async fn full_blocking_pool(proxy: &Proxy, store: &impl LeaseStore) {
     let claim = win(store, "full-pool").await.claim;
     let _guard = fill_blocking_pool();
-    let before = proxy.broken();
+    let broken_before = proxy.broken();
     proxy.reset();
-    eventually("a connection is reset", async || proxy.broken() > before).await;
+    eventually("a connection is reset", async || proxy.broken() > broken_before).await;
     keep(store, &claim).await;
 }
 

@@ -32,8 +32,8 @@ use std::{
 
 const ADMIN_TOKEN: &str = "admin-token";
 
-/// A running server with the user `app`, who may use the leases of the namespace `default`. Dropping it ends
-/// it.
+/// A running server with the user `app`, who may use the leases of the namespace `default`. It is killed on
+/// drop.
 #[derive(Debug)]
 pub struct KubeApiServer {
     server: Server,
@@ -56,7 +56,8 @@ impl KubeApiServer {
         let etcd_addr = etcd.addr();
         let ready = Ready::ErrorLine("Serving securely");
         let server =
-            Server::start(Recipe::new(program, ready, move |dir, port| args(etcd_addr, dir, port))).await?;
+            Server::start(Recipe::new(program, ready, move |dir, port| prepare_args(etcd_addr, dir, port)))
+                .await?;
 
         let mut server = Self { server, admin_kubeconfig: PathBuf::new(), _etcd: etcd };
         server.admin_kubeconfig = server.kubeconfig(server.addr(), ADMIN_TOKEN);
@@ -107,7 +108,7 @@ impl KubeApiServer {
         &self.admin_kubeconfig
     }
 
-    /// Runs `kubectl` as the administrator, and returns its output.
+    /// Runs `kubectl` as the administrator with the arguments `words`, and returns its output.
     ///
     /// # Errors
     /// If it fails. The error contains its output.
@@ -136,8 +137,12 @@ impl KubeApiServer {
 
         let expected_verbs: BTreeSet<_> = verbs.iter().copied().collect();
         self.retry_until_ok(|| {
-            let rights = self.kubectl(&["auth", "can-i", "--list", "--as=app"])?;
-            if parse_lease_verbs(&rights) == expected_verbs { Ok(()) } else { Err(io::Error::other(rights)) }
+            let permissions = self.kubectl(&["auth", "can-i", "--list", "--as=app"])?;
+            if parse_lease_verbs(&permissions) == expected_verbs {
+                Ok(())
+            } else {
+                Err(io::Error::other(permissions))
+            }
         })
         .await
     }
@@ -166,8 +171,8 @@ impl KubeApiServer {
     }
 
     /// Starts a kube-controller-manager that campaigns for a lease of the namespace `default`, with
-    /// client-go's leader election. `duration` is in whole seconds, at least one. It logs each attempt on its
-    /// standard error.
+    /// client-go's leader election. `duration` is the lease duration, which is truncated to whole seconds and
+    /// must be at least one. The process logs each attempt on its standard error.
     ///
     /// # Errors
     /// If it cannot be started.
@@ -189,7 +194,7 @@ deref_to_server!(KubeApiServer);
 
 /// Writes the certificates, the audit policy and the token file into `dir`, and returns the server's
 /// arguments.
-fn args(etcd: SocketAddr, dir: &Path, port: u16) -> Vec<OsString> {
+fn prepare_args(etcd: SocketAddr, dir: &Path, port: u16) -> Vec<OsString> {
     let files = Certificates::in_dir(dir);
     if !files.ca.exists() {
         files.generate();
@@ -230,7 +235,7 @@ fn args(etcd: SocketAddr, dir: &Path, port: u16) -> Vec<OsString> {
 
 /// Extracts the verbs allowed on leases from the output of `kubectl auth can-i --list`, which has rows such
 /// as `leases.coordination.k8s.io [] [] [get list]`.
-fn parse_lease_verbs(rights: &str) -> BTreeSet<&str> {
-    let rows = rights.lines().filter_map(|row| row.strip_prefix("leases.")?.rsplit_once('['));
+fn parse_lease_verbs(permissions: &str) -> BTreeSet<&str> {
+    let rows = permissions.lines().filter_map(|row| row.strip_prefix("leases.")?.rsplit_once('['));
     rows.flat_map(|(_, verbs)| verbs.trim_end_matches(']').split(' ')).collect()
 }

@@ -1,4 +1,4 @@
-//! An imitation of the Kubernetes API server that supports only `Lease` objects.
+//! A fake Kubernetes API server that supports only `Lease` objects.
 //!
 //! It runs in the test's process, serves plain HTTP, and can discard its watch history on demand. The real
 //! server is in [`kube_apiserver`](crate::kube_apiserver).
@@ -39,7 +39,7 @@ use tokio::{net::TcpListener, runtime::Runtime};
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A running server with the namespace `default`, and one user who may do everything with its leases.
-/// Dropping it ends it.
+/// It shuts down on drop.
 #[derive(Debug)]
 pub struct KubernetesServer {
     objects: Arc<Objects>,
@@ -72,13 +72,13 @@ impl KubernetesServer {
         Ok(server)
     }
 
-    /// Returns the address of a store on this server.
+    /// Returns the URL of a store on this server.
     #[must_use]
     pub fn url(&self) -> String {
         self.url_by(self.addr)
     }
 
-    /// Returns the address of a store that reaches this server through `addr`, such as a
+    /// Returns the URL of a store that reaches this server through `addr`, such as a
     /// [proxy](crate::Proxy).
     ///
     /// # Panics
@@ -123,7 +123,7 @@ impl KubernetesServer {
         self.objects.forget_history();
     }
 
-    /// Ends all connections, as a crash would.
+    /// Stops listening and closes all connections, as a crash would.
     pub fn kill(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             on_other_thread(|| runtime.shutdown_timeout(SHUTDOWN_TIMEOUT));

@@ -5,7 +5,7 @@
 //!
 //! # Map
 //! * `collector` (a feature): receives traces and metrics, by OTLP.
-//! * [`conformance`](mod@conformance): the contract of a store as tests, for our stores and for yours.
+//! * [`conformance`](mod@conformance): the contract of a store as tests, for built-in and third-party stores.
 //! * [`fenced`](mod@fenced): the contract of a fenced resource as tests, for authors of adapters.
 //! * [`faults`]: injects faults between a program and its store, in process or on the wire.
 //! * [`history`]: event logs, and the invariants checked over them.
@@ -15,7 +15,7 @@
 //!   [`zookeeper`], [`consul`], [`kube_apiserver`] and [`s3`] are such servers.
 //! * [`simulation`]: the state machines of `leasehold-core` in virtual time, under seeded faults.
 //! * [`steps`]: helpers that acquire, renew and release leases, and that wait for conditions.
-//! * [`stepper`]: dropping a future at each of its awaits.
+//! * [`stepper`]: tests cancel safety by dropping a future at each of its await points.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

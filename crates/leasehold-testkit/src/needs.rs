@@ -13,7 +13,7 @@ use std::{
 ///
 /// 1. in the folder or file named by the package's environment variable, such as `LEASEHOLD_ETCD_3_5`;
 /// 2. in `target/tools`, where `cargo xtask servers` installs it;
-/// 3. on `PATH` and in `/usr/sbin`, unless the package's name demands a version.
+/// 3. on `PATH` and in `/usr/sbin`, unless the package's name ends in a version number.
 ///
 /// If the program is not found, or the variable names a missing path, this reports the unmet need and returns
 /// a path that does not exist.
@@ -59,6 +59,7 @@ pub(crate) fn report_missing(package: &str, name: &str) -> PathBuf {
 /// Returns the name of the environment variable that overrides the location of a package.
 fn env_var_name(package: &str) -> String {
     match package {
+        // The variable is named after the minimum version, like `Flavour::Redis82`.
         "redis-8" => "LEASEHOLD_REDIS_8_2".to_owned(),
         name => format!("LEASEHOLD_{}", name.to_uppercase().replace(['-', '.'], "_")),
     }
@@ -67,7 +68,7 @@ fn env_var_name(package: &str) -> String {
 /// Requires root, for a test that acts as two users.
 ///
 /// # Panics
-/// Unless root runs it.
+/// If the effective user is not root.
 #[track_caller]
 pub fn root() {
     require(

@@ -2,9 +2,9 @@
 //! paused server, and a restart.
 //!
 //! Pass two functions to [`outages!`](crate::outages!): one that starts a server, which may be your own
-//! [`Server`](crate::server::Server), and one that opens a store on it at a given address. If the store finds
-//! out by itself whether a change with a lost answer was made, also pass the words that identify the requests
-//! that acquire, renew and release the lease `feed`.
+//! [`Server`](crate::server::Server), and one that opens a store on it at a given address. If the store can
+//! determine whether a write was applied after its reply was lost, also pass three substrings that identify
+//! on the wire the requests that acquire, renew and release the lease `feed`.
 //!
 //! Where a check takes `store` and `other`, they are two independent clients of the same server.
 //!
@@ -38,7 +38,7 @@ use std::{fmt::Debug, time::Duration};
 /// The pause between two attempts of [`retry`].
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Makes a `#[tokio::test]` of each [outage](mod@crate::outages) that needs no restart of the server.
+/// Generates a `#[tokio::test]` for each [outage](mod@crate::outages) that needs no restart of the server.
 #[macro_export]
 macro_rules! outages {
     ($server:path, $open:path, $changes:expr) => {
@@ -70,7 +70,7 @@ macro_rules! outages {
     };
 }
 
-/// Makes a `#[tokio::test]` of a restart of the server, which must have kept what was written.
+/// Generates a `#[tokio::test]` that crashes and restarts the server. The server must persist its data.
 #[macro_export]
 macro_rules! restarts {
     ($server:path, $open:path) => {
@@ -84,7 +84,8 @@ macro_rules! restarts {
 }
 
 /// Checks that the store recovers from lost replies to an acquire, a renewal and a release. `changes` holds a
-/// word that identifies each of these three requests on the wire. The store must connect through the proxy.
+/// substring that identifies each of these three requests on the wire. The store must connect through the
+/// proxy.
 ///
 /// # Panics
 /// If the store mistakes its own change for another's, or if no answer was lost.
@@ -92,16 +93,16 @@ pub async fn lost_answers(proxy: &Proxy, store: &impl LeaseStore, changes: [&str
     // Use another lease first, so that any setup on first use is done before replies are lost.
     round(store, "other").await;
 
-    let [acquire_word, renewal_word, release_word] = changes;
-    proxy.lose_reply_to(1, acquire_word);
+    let [acquire_pattern, renewal_pattern, release_pattern] = changes;
+    proxy.lose_reply_to(1, acquire_pattern);
     let claim = win(store, "feed").await.claim;
     assert_eq!(proxy.broken(), 1);
 
-    proxy.lose_reply_to(1, renewal_word);
+    proxy.lose_reply_to(1, renewal_pattern);
     assert!(matches!(renew(store, &claim).await, Renew::Renewed { .. }));
     assert_eq!(proxy.broken(), 2);
 
-    proxy.lose_reply_to(1, release_word);
+    proxy.lose_reply_to(1, release_pattern);
     release(store, &claim).await;
     assert_eq!(proxy.broken(), 3);
 
@@ -127,7 +128,8 @@ pub async fn lost_connections(proxy: &Proxy, store: &impl LeaseStore, other: &im
     }
 }
 
-/// Checks that leases and watches survive a pause of the server.
+/// Checks that leases and watches survive a pause of the server. `pause` must freeze the server, and `resume`
+/// must unfreeze it.
 ///
 /// # Panics
 /// If a lease is lost or granted meanwhile, or if a watch misses a change.
@@ -206,7 +208,7 @@ pub async fn retry<T, E: Debug>(mut attempt: impl AsyncFnMut() -> Result<T, E>) 
     answer.unwrap_or_else(|_| panic!("no success within {PATIENCE:?}; the last error: {last_error:?}"))
 }
 
-/// Acquires a free lease, and repeats the attempt while the store fails.
+/// Acquires a free lease, and retries on store errors.
 ///
 /// # Panics
 /// If the lease is held, or as [`retry`].
@@ -219,7 +221,7 @@ pub async fn retry_acquire(store: &impl LeaseStore, request: &AcquireRequest) ->
     .await
 }
 
-/// Releases a claim, and asks again while the store fails.
+/// Releases a claim, and retries on store errors.
 ///
 /// # Panics
 /// If the claim was over before any request could have ended it, or as [`retry`].

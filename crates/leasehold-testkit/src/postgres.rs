@@ -89,7 +89,7 @@ impl Postgres {
         self
     }
 
-    /// Adds a setting, such as `max_connections` and `20`.
+    /// Adds `name = 'value'` to `postgresql.conf`, as in `config("max_connections", "20")`.
     #[must_use]
     pub fn config(mut self, name: &str, value: &str) -> Self {
         self.config_lines.push(format!("{name} = '{}'", value.replace('\'', "''")));
@@ -145,7 +145,7 @@ impl Postgres {
         let server_programs = programs.clone();
         // This also matches the line of a standby, which is ready for read-only connections.
         let ready = Ready::ErrorLine("database system is ready to accept");
-        let args = move |dir: &Path, port| builder.args(&server_programs, dir, port);
+        let args = move |dir: &Path, port| builder.prepare_args(&server_programs, dir, port);
         let recipe =
             Recipe { user: unprivileged::user(), ..Recipe::new(programs.program("postgres"), ready, args) };
         let server = PostgresServer::new(Server::start(recipe).await?, programs, &self);
@@ -161,7 +161,7 @@ impl Postgres {
 
     /// Prepares the data directory, and returns the server's arguments. The data directory is created once,
     /// so changes by the server or a test survive a restart.
-    fn args(&self, programs: &flavour::Programs, dir: &Path, port: u16) -> Vec<OsString> {
+    fn prepare_args(&self, programs: &flavour::Programs, dir: &Path, port: u16) -> Vec<OsString> {
         let data = dir.join(server::DATA_DIR);
         if !data.exists() {
             self.create_data_dir(programs, dir, &data)
@@ -211,13 +211,13 @@ impl Postgres {
     /// Returns the lines of `pg_hba.conf`. The socket is open to every user who can reach the server's
     /// directory.
     fn hba_lines(&self) -> Vec<String> {
-        let kind = if self.tls { "hostssl" } else { "host" };
+        let connection_type = if self.tls { "hostssl" } else { "host" };
         let method = if self.password.is_some() { "scram-sha-256" } else { "trust" };
         let certificate = if self.tls { " clientcert=verify-ca" } else { "" };
         let mut lines = self.hba.clone();
         lines.push("local all,replication all trust".to_owned());
         for databases in ["all", "replication"] {
-            lines.push(format!("{kind} {databases} all 127.0.0.1/32 {method}{certificate}"));
+            lines.push(format!("{connection_type} {databases} all 127.0.0.1/32 {method}{certificate}"));
         }
         lines
     }

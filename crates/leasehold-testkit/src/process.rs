@@ -38,11 +38,11 @@ const ROLE_VARIABLE: &str = "LEASEHOLD_ROLE";
 /// How often [`Process::wait`] checks whether the program has exited.
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// A running program, in a process group of its own. It is killed with everything it started when this is
-/// dropped, and also when the test process itself is killed.
+/// A running program, by default in a process group of its own. It is killed with everything it started when
+/// this is dropped, and also when the test process itself is killed.
 ///
-/// Its output is kept. When an expectation fails, the methods panic with that output, so that the cause is
-/// visible. Only the `async` methods need a tokio runtime.
+/// Its output is captured. When an expectation fails, the methods panic with that output, so that the cause
+/// is visible. Only the `async` methods need a tokio runtime.
 #[derive(Debug)]
 pub struct Process {
     child: Child,
@@ -56,7 +56,8 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts a program with its input closed and its output kept.
+    /// Starts a program in a new process group, with stdin set to `/dev/null`, and captures stdout and
+    /// stderr.
     ///
     /// # Errors
     /// If the program cannot be started.
@@ -66,8 +67,8 @@ impl Process {
         )
     }
 
-    /// Starts a program with the streams and the process group that the command has. Outputs that are
-    /// [piped](Stdio::piped) are kept, and a piped input takes [`write_line`](Self::write_line).
+    /// Starts a program without changing the stdio or the process group of `command`. [Piped](Stdio::piped)
+    /// outputs are captured, and a piped stdin can be written with [`write_line`](Self::write_line).
     ///
     /// # Errors
     /// If the program cannot be started.
@@ -107,8 +108,8 @@ impl Process {
         self.pid.as_raw_nonzero().get().cast_unsigned()
     }
 
-    /// Waits for a line on its standard output that contains `text`, and returns it. Each line is returned
-    /// once.
+    /// Waits for a line on its standard output that contains `text`, and returns it. That line and all before
+    /// it are consumed, so the next call continues after it.
     ///
     /// # Panics
     /// If no such line comes in time, or the output ends before.
@@ -168,7 +169,7 @@ impl Process {
     /// Writes a line to the program's standard input. Blocks while the pipe is full.
     ///
     /// # Errors
-    /// If the input is no pipe, or is closed.
+    /// If stdin is not piped, or has been closed.
     pub fn write_line(&mut self, line: &str) -> io::Result<()> {
         let input = self.child.stdin.as_mut().ok_or_else(|| io::Error::other("its input is no open pipe"))?;
         input.write_all(format!("{line}\n").as_bytes())

@@ -57,7 +57,7 @@ impl Redis {
         self
     }
 
-    /// Adds a line to the configuration, such as `maxmemory` and `3mb`.
+    /// Adds a directive to `redis.conf`, as in `config("maxmemory", "3mb")`.
     #[must_use]
     pub fn config(mut self, name: &str, value: &str) -> Self {
         self.lines.push(format!("{name} {value}"));
@@ -217,10 +217,10 @@ impl RedisServer {
         self.has_socket.then(|| self.dir().join("redis.sock"))
     }
 
-    /// Runs a command on a connection of its own, and waits for the answer.
+    /// Sends the command `words`, e.g. `["GET", "key"]`, on a new connection, and waits for the reply.
     ///
     /// # Panics
-    /// If there is no answer, or if the answer is an error.
+    /// If there is no reply, or if the reply is an error.
     #[track_caller]
     pub fn cli(&self, words: &[&str]) -> Reply {
         match self.try_cli(words) {
@@ -230,10 +230,10 @@ impl RedisServer {
         }
     }
 
-    /// As [`Self::cli`], for a server that may be down, and for commands that it may refuse.
+    /// Like [`Self::cli`], but does not panic. An error reply is returned as `Ok(Reply::Error(_))`.
     ///
     /// # Errors
-    /// If there is no answer within [`PATIENCE`](crate::steps::PATIENCE).
+    /// If there is no reply within [`PATIENCE`](crate::steps::PATIENCE).
     pub fn try_cli(&self, words: &[&str]) -> std::io::Result<Reply> {
         resp::send_command(self.addr(), self.password.as_deref(), words)
     }

@@ -83,15 +83,15 @@ impl S3 {
         self.proxy.as_ref().map_or_else(|| self.server.addr(), |proxy| proxy.addr)
     }
 
-    /// Returns the address of a store in the bucket.
+    /// Returns the `s3://` URL that opens a lease store in the bucket. For the endpoint, see [`Self::url`].
     #[must_use]
     pub fn address(&self) -> String {
         format!("s3://{}/leasehold?endpoint={}&sign=no", Self::BUCKET, self.url())
     }
 
     /// Sends a request as the administrator, for an object such as `/leasehold/lease/feed`, or for a
-    /// subresource of the bucket such as `?versioning`. `what` is percent-encoded. Returns the answer with
-    /// its headers.
+    /// subresource of the bucket such as `?versioning`. `what` is relative to the bucket, and must already
+    /// be percent-encoded. Returns the response with its headers.
     ///
     /// # Errors
     /// If the server does not answer, or refuses.

@@ -25,10 +25,10 @@ use tempfile::TempDir;
 
 /// How long a server may take to start and to stop. It is generous, because Java servers start slowly.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// How often a server is started before its exit counts as its own failure, and not as a port conflict.
+/// How many times a server is started before its exit counts as its own failure, and not as a port conflict.
 const MAX_START_ATTEMPTS: usize = 5;
 /// The pause between two attempts to bind the same port again.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const RESTART_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause between two checks of readiness. Each check may start a program.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// The time limit of one connection attempt for [`Ready::Port`].
@@ -88,7 +88,8 @@ pub struct User {
 /// How to tell that a server is ready.
 #[derive(Debug, Clone, Copy)]
 pub enum Ready {
-    /// The port accepts connections. Prefer a line, because another program may own the port.
+    /// The port accepts connections. Prefer [`Self::Line`] or [`Self::ErrorLine`], because another program
+    /// may own the port.
     Port,
     /// The server has printed a line with this text on standard output.
     Line(&'static str),
@@ -100,7 +101,7 @@ pub enum Ready {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The program is not installed. A test may skip then, if it says so.
+    /// The program is not installed. A test that skips itself for this reason should report that.
     #[error("{0} is not installed")]
     NotInstalled(PathBuf),
     /// The process, its port or its directory could not be created.
@@ -243,7 +244,7 @@ impl Server {
         loop {
             match launch(&self.recipe, self.dir.path(), self.addr).await {
                 Err(StartError::Ended { .. }) if BootClock.now() < deadline => {
-                    tokio::time::sleep(RETRY_PAUSE).await;
+                    tokio::time::sleep(RESTART_INTERVAL).await;
                 }
                 result => {
                     self.process = result?;
@@ -274,7 +275,8 @@ macro_rules! deref_to_server {
 }
 pub(crate) use deref_to_server;
 
-/// Awaits cases that share a server, one after another. After the last, it panics with all that failed.
+/// Runs test cases that share a server, in sequence. A failure does not stop the remaining cases; the macro
+/// panics at the end with the list of those that failed.
 ///
 /// ```ignore
 /// let mut server = Etcd::new().start().await?;

@@ -51,7 +51,7 @@ pub struct Run {
 /// A run in which an invariant was broken.
 #[derive(Debug)]
 pub struct Failure {
-    /// The seed that repeats the run.
+    /// The seed that reproduces the run.
     pub seed: u64,
     /// The violations that were found.
     pub violations: Vec<Violation>,
@@ -79,7 +79,7 @@ pub fn run(seed: u64, mutant: Option<Mutant>) -> Run {
 }
 
 impl Run {
-    /// Checks every invariant, and counts what happened.
+    /// Checks every invariant, and returns the event counts of the run.
     ///
     /// # Errors
     /// [`Failure`] names the seed and shows the events.

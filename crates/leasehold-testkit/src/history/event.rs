@@ -38,7 +38,7 @@ pub enum What {
         /// The fencing token of the term whose note the replica got, if any.
         inherited: Option<u64>,
     },
-    /// A replica trusts its claim until then.
+    /// A replica trusts its claim until the given deadline.
     Trusted {
         /// The end of trust.
         until: u64,
@@ -60,7 +60,7 @@ pub enum What {
     Wrote {
         /// The name of the resource.
         resource: String,
-        /// The resource's own order of its decisions.
+        /// The sequence number that the resource assigned to this decision.
         seq: u64,
         /// Whether the resource accepted the write.
         accepted: bool,
@@ -72,7 +72,7 @@ pub enum What {
     },
     /// The former leader has learned that its successor leads, under the fencing token of this event.
     HandedOver,
-    /// The store keeps a claim, by its own clock, unless it is renewed or ended.
+    /// The store created or extended a claim.
     Held {
         /// The expiry.
         until: u64,
@@ -82,7 +82,7 @@ pub enum What {
     /// The store ended a claim before its expiry.
     Vacated,
     /// The store may have ended a claim from now on, although its holder is alive: a release was forced, or
-    /// the store lost the session of its crash witness.
+    /// the store lost the session of the holder's crash witness, whose end it interprets as a crash.
     Revoked,
     /// A replica wants the lease.
     Wanted,
@@ -102,7 +102,7 @@ pub enum What {
 pub enum Step {
     /// A new term.
     Grant,
-    /// The same attempt asked again.
+    /// A retry of an acquire request that was already granted.
     Repeat,
     /// A new term for an attempt whose term had already ended. No replica waits for it.
     Revival,

@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, ops::Range, time::Duration};
 
 /// Checks every vacancy after all faults have ended ([`What::Healed`]). It must not last longer than `bound`
 /// while at least one replica wants the lease and is able to ask for it. `until` is the end of the
-/// observation.
+/// observation, on the clock of [`Event::at`]. A history without a `Healed` event fails the check.
 #[must_use]
 pub fn check(history: &[Event], bound: Duration, until: u64) -> Vec<Violation> {
     let Some(healed) = history.iter().find(|event| event.what == What::Healed) else {
@@ -34,7 +34,7 @@ pub fn check(history: &[Event], bound: Duration, until: u64) -> Vec<Violation> {
     violations
 }
 
-/// A time in which the store had no claim, that is, no holder, on record for a lease.
+/// An interval during which the store recorded no holder for a lease.
 struct Vacancy<'a> {
     span: Range<u64>,
     /// The last event of the previous claim, if there was one.

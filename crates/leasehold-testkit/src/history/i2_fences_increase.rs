@@ -7,7 +7,7 @@ use leasehold_core::ReplicaId;
 /// certain, because one was requested after the other was answered.
 ///
 /// Sharers, the joint holders of a shared term, report their grants as the replica `(shared)`, which is the
-/// holder that the store shows. Only they may have equal tokens.
+/// holder that the store shows. Only their grants may repeat a token.
 #[must_use]
 pub fn check(history: &[Event]) -> Vec<Violation> {
     let mut violations = Vec::new();
@@ -39,6 +39,7 @@ fn check_store_grants(events: &[&Event]) -> Vec<Violation> {
 
 /// Checks each grant that a replica reported against the highest one answered before it was requested.
 fn check_replica_grants(events: &[&Event]) -> Vec<Violation> {
+    // `events` is ordered by time, so only the second list needs sorting.
     let mut by_answer_time = Vec::new();
     let mut by_request_time = Vec::new();
     for &event in events {

@@ -1,7 +1,7 @@
 //! Checks invariant I4: a worker ends when its lease can no longer be trusted, unless its process is paused.
 //!
 //! *Trust* is the time for which a holder relies on its *claim*, the store's record of its lease. Each
-//! renewal extends both, so events are compared with the latest report of each.
+//! renewal extends both, so events are compared with the most recently reported deadlines.
 
 use super::{
     Event, Violation, What,
@@ -10,7 +10,7 @@ use super::{
 use std::collections::HashMap;
 
 /// Checks that each interval of work ends while its term is trusted, and that this trust ends no later than
-/// the claim in the store.
+/// the claim in the store. An interval that overlaps a pause of its process may end late.
 #[must_use]
 pub fn check(history: &[Event]) -> Vec<Violation> {
     let pauses = Pauses::of(history);

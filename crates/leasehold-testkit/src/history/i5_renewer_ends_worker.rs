@@ -10,11 +10,12 @@ use std::{collections::HashMap, time::Duration};
 /// schedule the thread that ends it.
 pub const SLACK: Duration = Duration::from_millis(50);
 
-/// Checks that no work of a term ends later than [`SLACK`] after its renewer, except over a pause.
+/// Checks that no work of a term ends more than [`SLACK`] after its renewer ended, unless the process was
+/// paused in between.
 #[must_use]
 pub fn check(history: &[Event]) -> Vec<Violation> {
     let pauses = Pauses::of(history);
-    let slack = SLACK.as_nanos() as u64;
+    let slack_nanos = SLACK.as_nanos() as u64;
     let mut ended_renewers: HashMap<TermId<'_>, &Event> = HashMap::new();
     let mut violations = Vec::new();
     for event in history {
@@ -25,7 +26,7 @@ pub fn check(history: &[Event]) -> Vec<Violation> {
             }
             What::Worked { .. } => {
                 if let Some(renewer) = ended_renewers.get(&term)
-                    && event.at > renewer.at.saturating_add(slack)
+                    && event.at > renewer.at.saturating_add(slack_nanos)
                     && !pauses.was_paused(&event.replica, renewer.at, event.at)
                 {
                     violations.push(Violation::new("I5", "work without a renewer", [*renewer, event]));

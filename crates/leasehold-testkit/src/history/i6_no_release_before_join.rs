@@ -3,9 +3,10 @@
 use super::{Event, Violation, What, terms::TermId};
 use std::collections::HashMap;
 
-/// Checks that a release comes after the end of the worker, and no work after the release.
+/// Checks that no lease is released while its worker is running, and that no work follows the release.
 #[must_use]
 pub fn check(history: &[Event]) -> Vec<Violation> {
+    // Both maps keep the event, to cite it as evidence in a violation.
     let mut running_workers: HashMap<TermId<'_>, &Event> = HashMap::new();
     let mut releases: HashMap<TermId<'_>, &Event> = HashMap::new();
     let mut violations = Vec::new();

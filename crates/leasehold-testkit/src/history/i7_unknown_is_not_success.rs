@@ -8,14 +8,15 @@ use super::{Event, Step, Violation, What, terms::TermId};
 use std::collections::HashSet;
 
 /// Checks that no replica works or renews under a fencing token that it never received. Also checks that the
-/// store begins no second term for an attempt, because no replica waits for such a late request.
+/// store does not grant a delayed duplicate of an acquire request whose term has already ended, because no
+/// replica would learn of that grant.
 #[must_use]
 pub fn check(history: &[Event]) -> Vec<Violation> {
     let mut granted_terms: HashSet<TermId<'_>> = HashSet::new();
     let mut violations = Vec::new();
     for event in history {
         let term = TermId::of(event);
-        let problem = match event.what {
+        let problem_if_ungranted = match event.what {
             What::Granted { .. } => {
                 granted_terms.insert(term);
                 continue;
@@ -29,7 +30,7 @@ pub fn check(history: &[Event]) -> Vec<Violation> {
             _ => continue,
         };
         if !granted_terms.contains(&term) {
-            violations.push(Violation::new("I7", problem, [event]));
+            violations.push(Violation::new("I7", problem_if_ungranted, [event]));
         }
     }
     violations

@@ -6,7 +6,7 @@
 use super::{Event, Step, Violation, What, terms::by_lease};
 use std::collections::HashMap;
 
-/// Checks what each term inherited against the terms before it.
+/// Checks that each inherited note was left by the immediately preceding term, and is inherited only once.
 #[must_use]
 pub fn check(history: &[Event]) -> Vec<Violation> {
     by_lease(history).values().flat_map(|events| check_lease(events)).collect()
@@ -19,7 +19,7 @@ fn check_lease(events: &[&Event]) -> Vec<Violation> {
     let mut latest_term = None;
     // Both maps are keyed by the term that wrote the note.
     let mut notes_left: HashMap<u64, &Event> = HashMap::new();
-    let mut notes_given: HashMap<u64, &Event> = HashMap::new();
+    let mut notes_inherited: HashMap<u64, &Event> = HashMap::new();
     for &event in events {
         match event.what {
             What::Held { by: Step::Grant, .. } => {
@@ -40,7 +40,7 @@ fn check_lease(events: &[&Event]) -> Vec<Violation> {
                         [notes_left[&author], event],
                     ));
                 }
-                if let Some(first) = notes_given.insert(author, event) {
+                if let Some(first) = notes_inherited.insert(author, event) {
                     violations.push(Violation::new("I9", "a note given twice", [first, event]));
                 }
             }

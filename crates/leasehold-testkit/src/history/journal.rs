@@ -14,7 +14,7 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Opens or creates the file.
+    /// Opens the file at `path` for appending, and creates it if it is missing.
     ///
     /// # Errors
     /// If the file cannot be opened.
@@ -32,8 +32,8 @@ impl Journal {
         (&self.file).write_all(&line)
     }
 
-    /// Reads a history, ordered by time. A last line without a newline is ignored, because its writer was
-    /// killed halfway.
+    /// Reads a history, ordered by time. A last line without a newline is ignored, because its writer may
+    /// have been killed mid-write.
     ///
     /// # Errors
     /// If the file cannot be read, or a line is not an event. The error names the line's number.

@@ -17,7 +17,7 @@ pub struct Overlap<'a> {
     pub new: &'a Event,
 }
 
-/// Returns every pair of overlapping intervals of work.
+/// Returns every pair of overlapping intervals of work that belong to different terms of one lease.
 #[must_use]
 pub fn overlaps(history: &[Event]) -> Vec<Overlap<'_>> {
     let mut pairs = Vec::new();
@@ -45,6 +45,7 @@ struct Work<'a> {
     event: &'a Event,
 }
 
+/// Returns the intervals of work in `events`, sorted by start time.
 fn work_by_start<'a>(events: &[&'a Event]) -> Vec<Work<'a>> {
     let mut intervals = Vec::new();
     for &event in events {

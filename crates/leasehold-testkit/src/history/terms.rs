@@ -92,12 +92,12 @@ impl<'a> Pauses<'a> {
     pub(super) fn of(history: &'a [Event]) -> Self {
         let mut by_replica: BTreeMap<&str, Vec<Pause>> = BTreeMap::new();
         for event in history {
-            let spans = by_replica.entry(&event.replica).or_default();
+            let pauses = by_replica.entry(&event.replica).or_default();
             match event.what {
-                What::Paused => spans.push(Pause { start: event.at, end: None }),
+                What::Paused => pauses.push(Pause { start: event.at, end: None }),
                 What::Resumed => {
-                    if let Some(span) = spans.last_mut() {
-                        span.end = Some(event.at);
+                    if let Some(pause) = pauses.last_mut() {
+                        pause.end = Some(event.at);
                     }
                 }
                 _ => {}
@@ -106,9 +106,9 @@ impl<'a> Pauses<'a> {
         Self { by_replica }
     }
 
-    /// Returns whether the replica was stopped at some time from `from` to `to`.
+    /// Returns whether the replica was paused at any point in `from..=to`.
     pub(super) fn was_paused(&self, replica: &str, from: u64, to: u64) -> bool {
-        let Some(spans) = self.by_replica.get(replica) else { return false };
-        spans.iter().any(|span| span.start <= to && span.end.is_none_or(|end| from <= end))
+        let Some(pauses) = self.by_replica.get(replica) else { return false };
+        pauses.iter().any(|pause| pause.start <= to && pause.end.is_none_or(|end| from <= end))
     }
 }

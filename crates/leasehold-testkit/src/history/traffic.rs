@@ -8,14 +8,14 @@ use super::{
 };
 use std::collections::BTreeSet;
 
-/// Counts of events: those that happened, or the least that a test requires.
+/// Event counts, either observed in a history or required by a test as a minimum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Traffic {
     /// Terms that began.
     pub grants: usize,
     /// Terms that began after another replica's.
     pub takeovers: usize,
-    /// Terms that began after one that was not given up by its holder.
+    /// Terms whose predecessor was not released. Always 0 for a history without the store's events.
     pub expiries: usize,
     /// Handoffs whose leader learned of its successor's term.
     pub handovers: usize,
@@ -90,7 +90,7 @@ impl Traffic {
         self.takeovers += grants.windows(2).filter(|pair| pair[0].replica != pair[1].replica).count();
     }
 
-    /// Fails if any count of the history is below that in `self`.
+    /// Checks that `history` reaches the minimum counts in `self`, and returns its actual counts.
     ///
     /// # Errors
     /// [`Vacuous`] names the first count that is too low.

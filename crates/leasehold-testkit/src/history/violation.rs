@@ -3,7 +3,7 @@
 use super::Event;
 use std::fmt;
 
-/// A broken invariant.
+/// A violation of an invariant. `Display` prints the problem, and then one line per event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     /// The name of the invariant, such as `I3`.
@@ -30,6 +30,7 @@ impl fmt::Display for Violation {
         write!(f, "{}: {}", self.invariant, self.problem)?;
         for event in &self.events {
             let Event { at, lease, replica, fence, what } = event;
+            // `at` is in nanoseconds, and is printed in seconds.
             write!(f, "\n  {:>14.6} s  {lease} #{fence} {replica}: {what:?}", *at as f64 / 1e9)?;
         }
         Ok(())

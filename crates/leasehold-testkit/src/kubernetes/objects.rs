@@ -64,7 +64,7 @@ impl Objects {
         lock(&self.state).objects.get(name).cloned().ok_or_else(|| Refusal::not_found(name))
     }
 
-    /// Returns the selected objects, and the version of that list.
+    /// Returns the current version, and the objects that match `selector`.
     pub(super) fn list(&self, selector: &Selector) -> (u64, Vec<Value>) {
         let state = lock(&self.state);
         (state.version, state.objects.values().filter(|object| selector.selects(object)).cloned().collect())
@@ -73,7 +73,7 @@ impl Objects {
     /// Creates an object. `manager` is the client's name, for `managedFields`.
     pub(super) fn create(&self, mut object: Value, manager: &str, mode: CreateMode) -> ApiResult<Value> {
         let name = object_name(&object);
-        if !text(&object["metadata"]["resourceVersion"]).is_empty() {
+        if !str_or_empty(&object["metadata"]["resourceVersion"]).is_empty() {
             return Err(Refusal::internal("resourceVersion should not be set on objects to be created"));
         }
         rules::check(&object)?;
@@ -84,7 +84,7 @@ impl Objects {
         }
 
         object["metadata"]["uid"] = random_uid().into();
-        object["metadata"]["creationTimestamp"] = now().into();
+        object["metadata"]["creationTimestamp"] = now_rfc3339().into();
         add_server_fields(&mut object, manager);
         if mode == CreateMode::DryRun {
             return Ok(object);
@@ -104,7 +104,7 @@ impl Objects {
         rules::check(&object)?;
 
         let mut state = lock(&self.state);
-        let metadata_field = |field: &str| text(&object["metadata"][field]).to_owned();
+        let metadata_field = |field: &str| str_or_empty(&object["metadata"][field]).to_owned();
         let version = metadata_field("resourceVersion");
         let uid = metadata_field("uid");
         let Some(before) = state.objects.get(name) else {
@@ -119,7 +119,7 @@ impl Objects {
 
         let metadata = &before["metadata"];
         if !uid.is_empty() && metadata["uid"] != *uid {
-            return Err(Refusal::uid_mismatch(name, &uid, text(&metadata["uid"])));
+            return Err(Refusal::uid_mismatch(name, &uid, str_or_empty(&metadata["uid"])));
         }
         if version.is_empty() {
             return Err(Refusal::missing_version(name));
@@ -148,7 +148,12 @@ impl Objects {
             let expected = &options["preconditions"][field];
             let actual = &before["metadata"][field];
             if !expected.is_null() && expected != actual {
-                return Err(Refusal::precondition_failed(name, title, text(expected), text(actual)));
+                return Err(Refusal::precondition_failed(
+                    name,
+                    title,
+                    str_or_empty(expected),
+                    str_or_empty(actual),
+                ));
             }
         }
 
@@ -202,11 +207,11 @@ impl Objects {
 }
 
 fn object_name(object: &Value) -> String {
-    text(&object["metadata"]["name"]).to_owned()
+    str_or_empty(&object["metadata"]["name"]).to_owned()
 }
 
 /// Returns a JSON string, or the empty string for a missing value or another type.
-fn text(value: &Value) -> &str {
+fn str_or_empty(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
@@ -216,7 +221,7 @@ fn random_uid() -> String {
     [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }
 
-fn now() -> String {
+fn now_rfc3339() -> String {
     humantime::format_rfc3339_seconds(SystemWallClock.time()).to_string()
 }
 
@@ -228,7 +233,7 @@ fn add_server_fields(object: &mut Value, manager: &str) {
     let mut managed_fields = object["metadata"]["managedFields"].as_array().cloned().unwrap_or_default();
     if !managed_fields.iter().any(|field| field["manager"] == *manager) {
         managed_fields.push(json!({
-            "manager": manager, "operation": "Update", "apiVersion": API_VERSION, "time": now(),
+            "manager": manager, "operation": "Update", "apiVersion": API_VERSION, "time": now_rfc3339(),
             "fieldsType": "FieldsV1", "fieldsV1": { "f:spec": {} },
         }));
         object["metadata"]["managedFields"] = managed_fields.into();

@@ -100,9 +100,9 @@ impl Refusal {
     /// Refuses an object with an invalid field.
     pub(super) fn invalid(name: &str, field: &str, problem: &str) -> Self {
         let message = format!("Lease.coordination.k8s.io {name:?} is invalid: {field}: {problem}");
-        let cause = json!([{ "reason": "FieldValueInvalid", "message": problem, "field": field }]);
+        let causes = json!([{ "reason": "FieldValueInvalid", "message": problem, "field": field }]);
         let details =
-            json!({ "name": name, "group": "coordination.k8s.io", "kind": "Lease", "causes": cause });
+            json!({ "name": name, "group": "coordination.k8s.io", "kind": "Lease", "causes": causes });
         Self::new(422, "Invalid", message, details)
     }
 
@@ -129,9 +129,9 @@ impl Refusal {
 
     /// Refuses a verb that the user may not use. `name` is empty for a request on the whole collection.
     pub(super) fn forbidden(verb: &str, namespace: &str, name: &str) -> Self {
-        let subject = if name.is_empty() { String::new() } else { format!(" {name:?}") };
+        let quoted_name = if name.is_empty() { String::new() } else { format!(" {name:?}") };
         let message = format!(
-            "leases.coordination.k8s.io{subject} is forbidden: User \"test\" cannot {verb} resource \"leases\" in API group \
+            "leases.coordination.k8s.io{quoted_name} is forbidden: User \"test\" cannot {verb} resource \"leases\" in API group \
              \"coordination.k8s.io\" in the namespace {namespace:?}"
         );
         Self::for_lease(403, "Forbidden", name, message)

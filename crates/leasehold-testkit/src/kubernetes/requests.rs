@@ -85,8 +85,8 @@ async fn handle_request(
     // Hold the request while the server is paused. The wait cannot fail, because `server` owns the sender.
     let _ = server.gate.is_paused.subscribe().wait_for(|is_paused| !is_paused).await;
 
-    let token = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
-    if token.and_then(|value| value.strip_prefix("Bearer ")) != Some(super::KubernetesServer::TOKEN) {
+    let authorization = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
+    if authorization.and_then(|value| value.strip_prefix("Bearer ")) != Some(super::KubernetesServer::TOKEN) {
         return Refusal::unauthorized().into_response();
     }
 
@@ -119,13 +119,14 @@ fn parameter<'a>(parameters: &'a Parameters, name: &str) -> &'a str {
     parameters.get(name).map_or("", String::as_str)
 }
 
+/// Parses a JSON request body. An empty body yields `null`.
 fn parse_body(body: &str) -> ApiResult<Value> {
     let parsed = if body.is_empty() { Ok(Value::Null) } else { serde_json::from_str(body) };
     parsed.map_err(|error| Refusal::bad_request(format!("the object provided is unrecognized: {error}")))
 }
 
 /// Returns the field manager that the client names.
-fn manager(parameters: &Parameters) -> &str {
+fn field_manager(parameters: &Parameters) -> &str {
     parameters.get("fieldManager").map_or("unknown", String::as_str)
 }
 
@@ -166,7 +167,7 @@ impl Server {
         }
         let mode =
             if parameter(parameters, "dryRun") == "All" { CreateMode::DryRun } else { CreateMode::Persist };
-        let created = self.objects.create(object, manager(parameters), mode)?;
+        let created = self.objects.create(object, field_manager(parameters), mode)?;
         Ok((StatusCode::CREATED, Json(created)).into_response())
     }
 
@@ -234,7 +235,7 @@ impl Server {
 
         let (status, object) = match verb {
             "get" => (StatusCode::OK, self.objects.get(name)?),
-            "update" => match self.objects.update(name, parse_body(body)?, manager(parameters))? {
+            "update" => match self.objects.update(name, parse_body(body)?, field_manager(parameters))? {
                 UpdateOutcome::Created(object) => (StatusCode::CREATED, object),
                 UpdateOutcome::Replaced(object) => (StatusCode::OK, object),
             },

@@ -5,7 +5,7 @@
 use super::refusal::{ApiResult, Refusal};
 use serde_json::{Map, Value};
 
-/// The limit of an object's annotations, in bytes.
+/// The maximum total size of an object's annotations, in bytes.
 const MAX_ANNOTATION_BYTES: usize = 256 * 1024;
 const MAX_SUBDOMAIN_LEN: usize = 253;
 const MAX_LABEL_LEN: usize = 63;
@@ -34,7 +34,7 @@ fn check_metadata(name: &str, metadata: &Value) -> ApiResult<()> {
     }
 
     for (label, value) in fields(&metadata["labels"]) {
-        if !is_qualified(label) || !is_label(value) {
+        if !is_qualified_name(label) || !is_label_value(value) {
             return invalid(
                 "metadata.labels",
                 "Invalid value: a valid label must be an empty string or consist of alphanumeric \
@@ -44,7 +44,7 @@ fn check_metadata(name: &str, metadata: &Value) -> ApiResult<()> {
     }
 
     let annotations = fields(&metadata["annotations"]);
-    if annotations.clone().any(|(key, _)| !is_qualified(&key.to_lowercase())) {
+    if annotations.clone().any(|(key, _)| !is_qualified_name(&key.to_lowercase())) {
         return invalid(
             "metadata.annotations",
             "Invalid value: name part must consist of alphanumeric characters, '-', '_' or '.'",
@@ -95,7 +95,7 @@ fn is_subdomain(name: &str) -> bool {
 }
 
 /// Returns whether `text` is valid as the value of a label, or as the last part of a qualified name.
-fn is_label(text: &str) -> bool {
+fn is_label_value(text: &str) -> bool {
     let is_valid_end = |c: Option<char>| c.is_none_or(|c| c.is_ascii_alphanumeric());
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     text.len() <= MAX_LABEL_LEN
@@ -105,8 +105,8 @@ fn is_label(text: &str) -> bool {
 }
 
 /// Returns whether `key` is a qualified name: `NAME` or `SUBDOMAIN/NAME`.
-fn is_qualified(key: &str) -> bool {
-    let is_name = |name: &str| !name.is_empty() && is_label(name);
+fn is_qualified_name(key: &str) -> bool {
+    let is_name = |name: &str| !name.is_empty() && is_label_value(name);
     match key.split_once('/') {
         Some((prefix, name)) => is_subdomain(prefix) && is_name(name),
         None => is_name(key),

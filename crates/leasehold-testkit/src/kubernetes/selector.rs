@@ -6,7 +6,7 @@ use serde_json::Value;
 /// A label selector. It matches an object that meets all its requirements.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Selector {
-    /// Each requirement, with the name of the label that it applies to.
+    /// Each requirement, with the key of the label that it applies to.
     requirements: Vec<(String, Requirement)>,
 }
 
@@ -23,14 +23,14 @@ impl Selector {
     /// Parses a selector such as `app=web,tier in (a, b),!canary`. An empty one matches every object.
     pub(super) fn parse(text: &str) -> ApiResult<Self> {
         // Split only at commas outside parentheses. Those inside separate the values of one requirement.
-        let mut depth = 0;
+        let mut paren_depth = 0;
         let parts = text.split(|c: char| {
             match c {
-                '(' => depth += 1,
-                ')' => depth -= 1,
+                '(' => paren_depth += 1,
+                ')' => paren_depth -= 1,
                 _ => {}
             }
-            c == ',' && depth == 0
+            c == ',' && paren_depth == 0
         });
 
         let mut requirements = Vec::new();
@@ -45,7 +45,7 @@ impl Selector {
 
     pub(super) fn selects(&self, object: &Value) -> bool {
         let labels = &object["metadata"]["labels"];
-        self.requirements.iter().all(|(name, requirement)| match (requirement, labels[name].as_str()) {
+        self.requirements.iter().all(|(key, requirement)| match (requirement, labels[key].as_str()) {
             (Requirement::In(values), Some(value)) => values.iter().any(|listed| listed == value),
             (Requirement::NotIn(values), Some(value)) => values.iter().all(|listed| listed != value),
             (Requirement::Exists, value) => value.is_some(),
@@ -56,25 +56,25 @@ impl Selector {
     }
 }
 
-/// Returns the name of a label and the requirement on it, or `None` if a set of values lacks its parentheses.
+/// Returns the key of a label and the requirement on it, or `None` if a set of values lacks its parentheses.
 fn parse_requirement(text: &str) -> Option<(String, Requirement)> {
     let parse_set = |set: &str| {
         let values = set.trim().strip_prefix('(')?.strip_suffix(')')?;
         Some(values.split(',').map(|value| value.trim().to_owned()).collect())
     };
-    let (name, requirement) = if let Some((name, rest)) = text.split_once(" notin ") {
-        (name, Requirement::NotIn(parse_set(rest)?))
-    } else if let Some((name, rest)) = text.split_once(" in ") {
-        (name, Requirement::In(parse_set(rest)?))
-    } else if let Some((name, value)) = text.split_once("!=") {
-        (name, Requirement::NotIn(vec![value.to_owned()]))
-    } else if let Some((name, value)) = text.split_once('=') {
+    let (key, requirement) = if let Some((key, rest)) = text.split_once(" notin ") {
+        (key, Requirement::NotIn(parse_set(rest)?))
+    } else if let Some((key, rest)) = text.split_once(" in ") {
+        (key, Requirement::In(parse_set(rest)?))
+    } else if let Some((key, value)) = text.split_once("!=") {
+        (key, Requirement::NotIn(vec![value.to_owned()]))
+    } else if let Some((key, value)) = text.split_once('=') {
         // `==` means the same as `=`.
-        (name, Requirement::In(vec![value.trim_start_matches('=').to_owned()]))
-    } else if let Some(name) = text.strip_prefix('!') {
-        (name, Requirement::DoesNotExist)
+        (key, Requirement::In(vec![value.trim_start_matches('=').to_owned()]))
+    } else if let Some(key) = text.strip_prefix('!') {
+        (key, Requirement::DoesNotExist)
     } else {
         (text, Requirement::Exists)
     };
-    Some((name.trim().to_owned(), requirement))
+    Some((key.trim().to_owned(), requirement))
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
-/// This long before its end, a watch sends a bookmark with the version that it has reached.
+/// How long before its deadline a watch sends a bookmark with the version that it has reached.
 const BOOKMARK_LEAD_TIME: Duration = Duration::from_secs(2);
 
 /// One client's watch of the leases that match a selector.
@@ -27,15 +27,15 @@ pub(super) struct Watch {
 impl Watch {
     /// Returns the body of the response as a stream, with one or more lines in each item.
     pub(super) fn lines(self) -> impl Stream<Item = Result<String, Infallible>> + Send {
-        let changes = self.objects.subscribe();
+        let changed_rx = self.objects.subscribe();
         let deadline = Instant::now() + self.timeout;
         // The state is `None` after an error event, which must be the last item.
-        stream::unfold(Some((self, changes, deadline)), async |state| {
-            let (mut watch, mut changes, deadline) = state?;
+        stream::unfold(Some((self, changed_rx, deadline)), async |state| {
+            let (mut watch, mut changed_rx, deadline) = state?;
 
             loop {
                 // Clear the notification before reading, so that any later change ends the wait below.
-                changes.borrow_and_update();
+                changed_rx.borrow_and_update();
                 let history = match watch.objects.changes_since(watch.version) {
                     Ok(history) => history,
                     // Like the real server, report an expired version as an event, and end the stream.
@@ -44,17 +44,17 @@ impl Watch {
                 watch.version = history.last().map_or(watch.version, |last| last.version);
                 let events: String = history.iter().filter_map(|change| watch.event_line(change)).collect();
                 if !events.is_empty() {
-                    return Some((Ok(events), Some((watch, changes, deadline))));
+                    return Some((Ok(events), Some((watch, changed_rx, deadline))));
                 }
 
                 // Wait for the next change. At most one bookmark is sent, shortly before the deadline.
                 if watch.is_bookmark_pending {
                     let bookmark_at = deadline - BOOKMARK_LEAD_TIME.min(watch.timeout);
-                    if timeout_at(bookmark_at, changes.changed()).await.is_err() {
+                    if timeout_at(bookmark_at, changed_rx.changed()).await.is_err() {
                         watch.is_bookmark_pending = false;
-                        return Some((Ok(watch.bookmark_line()), Some((watch, changes, deadline))));
+                        return Some((Ok(watch.bookmark_line()), Some((watch, changed_rx, deadline))));
                     }
-                } else if timeout_at(deadline, changes.changed()).await.is_err() {
+                } else if timeout_at(deadline, changed_rx.changed()).await.is_err() {
                     return None;
                 }
             }

@@ -41,7 +41,7 @@ impl PgBouncer {
         Self { mode, lines: Vec::new() }
     }
 
-    /// Adds a setting, such as `default_pool_size` and `1`.
+    /// Adds a setting to the `[pgbouncer]` section, as in `config("default_pool_size", "1")`.
     #[must_use]
     pub fn config(mut self, name: &str, value: &str) -> Self {
         self.lines.push(format!("{name} = {value}"));
@@ -55,7 +55,7 @@ impl PgBouncer {
     pub async fn in_front_of(self, server: &PostgresServer) -> Result<PgBouncerServer, StartError> {
         let upstream = server.addr();
         let program = ensure_executable(&crate::needs::program("pgbouncer", "pgbouncer"))?;
-        let args = move |dir: &Path, port| self.args(upstream, dir, port);
+        let args = move |dir: &Path, port| self.prepare_args(upstream, dir, port);
         let recipe = Recipe {
             user: unprivileged::user(),
             ..Recipe::new(program, Ready::ErrorLine("process up"), args)
@@ -64,7 +64,7 @@ impl PgBouncer {
     }
 
     /// Writes `pgbouncer.ini` into `dir`, and returns the pooler's arguments.
-    fn args(&self, upstream: SocketAddr, dir: &Path, port: u16) -> Vec<OsString> {
+    fn prepare_args(&self, upstream: SocketAddr, dir: &Path, port: u16) -> Vec<OsString> {
         let path = dir.join("pgbouncer.ini");
         let text = format!(
             "[databases]\n\

@@ -13,7 +13,8 @@ pub(super) fn folder() -> PathBuf {
     std::env::temp_dir().join(format!("leasehold-postgres-{}", rustix::process::geteuid().as_raw()))
 }
 
-/// Returns the cached path, and calls `make` to create it if it is missing.
+/// Returns the path of the cache entry `name`. If it is missing, `make` must create it at the staging path
+/// that it is passed, from where it is moved into place.
 pub(super) fn get_or_create(name: &str, make: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<PathBuf> {
     let user_id = rustix::process::geteuid().as_raw();
     let cache_dir = folder();
@@ -46,7 +47,7 @@ pub(super) fn get_or_create(name: &str, make: impl FnOnce(&Path) -> io::Result<(
     Ok(path)
 }
 
-/// Copies a directory, with its modes.
+/// Copies a directory recursively, preserving permissions and symbolic links.
 pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
     copy_each(from, to, &|_| Ok(()))
 }

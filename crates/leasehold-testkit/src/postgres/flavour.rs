@@ -15,8 +15,8 @@ use std::{
 /// A version of PostgreSQL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Flavour {
-    /// PostgreSQL 15 if `cargo xtask servers` has installed it, else the one on the path, or the highest of
-    /// Debian's.
+    /// PostgreSQL 15 if `cargo xtask servers` has installed it, else the one on `PATH`, else the newest in
+    /// `/usr/lib/postgresql`.
     #[default]
     System,
     /// PostgreSQL 18.
@@ -28,8 +28,8 @@ impl Flavour {
     pub const ALL: [Self; 2] = [Self::System, Self::Postgres18];
 
     /// Returns the directory of this version's [programs](needs::program), such as `postgres` and `psql`.
-    /// Other directories may be named in `LEASEHOLD_POSTGRES` and `LEASEHOLD_POSTGRES_18`. `None` where the
-    /// system has none.
+    /// `LEASEHOLD_POSTGRES` and `LEASEHOLD_POSTGRES_18` override it. Returns `None` for [`Self::System`] if
+    /// PostgreSQL is not installed.
     #[must_use]
     pub fn bin(self) -> Option<PathBuf> {
         let server = match self {
@@ -51,11 +51,11 @@ impl Flavour {
 
 /// Returns the `bin` directory of the newest server that Debian's packages have installed, if any.
 fn newest_debian_bin() -> Option<PathBuf> {
-    let has_servers = |bin: &PathBuf| bin.join("postgres").is_file() && bin.join("initdb").is_file();
+    let has_server_programs = |bin: &PathBuf| bin.join("postgres").is_file() && bin.join("initdb").is_file();
     // Versions are compared as numbers, so that 9.6 is below 15.
     let version = |dir: &Path| dir.file_name()?.to_str()?.parse::<f64>().ok();
     let entries = fs::read_dir("/usr/lib/postgresql").ok()?.flatten();
-    let installations = entries.map(|entry| entry.path()).filter(|dir| has_servers(&dir.join("bin")));
+    let installations = entries.map(|entry| entry.path()).filter(|dir| has_server_programs(&dir.join("bin")));
     let newest = installations.max_by(|a, b| version(a).partial_cmp(&version(b)).unwrap_or(Ordering::Equal));
     Some(newest?.join("bin"))
 }

@@ -51,20 +51,20 @@ mod tests {
     }
 
     #[test]
-    fn a_command_is_what_is_answered() {
+    fn finds_the_end_of_complete_commands_only() {
         let startup = message(b"", b"\0\x03\0\0user\0app\0\0");
         let query = message(b"Q", b"SELECT 1\0");
         let extended =
             [message(b"P", b"\0SELECT 1\0\0\0"), message(b"D", b"S\0"), message(b"S", b"")].concat();
-        for whole in [&startup, &query, &extended] {
-            assert_eq!(first_command_len(whole), Some(whole.len()));
+        for command in [&startup, &query, &extended] {
+            assert_eq!(first_command_len(command), Some(command.len()));
             assert_eq!(
-                first_command_len(&[&whole[..], b"Q"].concat()),
-                Some(whole.len()),
+                first_command_len(&[&command[..], b"Q"].concat()),
+                Some(command.len()),
                 "and no byte of the next one"
             );
-            for cut in 0..whole.len() {
-                assert_eq!(first_command_len(&whole[..cut]), None, "{cut} bytes are no whole command");
+            for cut in 0..command.len() {
+                assert_eq!(first_command_len(&command[..cut]), None, "{cut} bytes are no whole command");
             }
         }
     }

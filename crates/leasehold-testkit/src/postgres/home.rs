@@ -1,5 +1,5 @@
-//! Creates the data directory of a new PostgreSQL server. It is created once for each installation, cached in
-//! the temporary directory, and copied.
+//! Creates the data directory of a new PostgreSQL server. A template is created once per installation and WAL
+//! segment size, cached in the temporary directory, and copied for each server.
 //!
 //! Creating it takes a second, and copying it less than a tenth of that. All copies have the same system
 //! identifier.
@@ -20,10 +20,10 @@ pub(super) fn create(programs: &Programs, data: &Path, segment_mib: u32) -> io::
         // `initdb` runs as the servers' user, and must be allowed to create `path` in its parent.
         let dir = path.parent().unwrap_or(path);
         unprivileged::set_owner_and_mode(dir, 0o755)?;
-        let mut init = Command::new(programs.program("initdb"));
-        init.args(["--username=postgres", "--auth=trust", "--encoding=UTF8", "--locale=C"]);
-        init.args(["--no-sync", &format!("--wal-segsize={segment_mib}")]).arg("--pgdata").arg(path);
-        run_to_success(&mut init)
+        let mut initdb = Command::new(programs.program("initdb"));
+        initdb.args(["--username=postgres", "--auth=trust", "--encoding=UTF8", "--locale=C"]);
+        initdb.args(["--no-sync", &format!("--wal-segsize={segment_mib}")]).arg("--pgdata").arg(path);
+        run_to_success(&mut initdb)
     })?;
     copy_for_server_user(&template, data)
 }

@@ -10,8 +10,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Returns a path at which the servers' user can run `PREFIX/bin/NAME`. If necessary, that is in a copy of
-/// `PREFIX`.
+/// Returns a path at which the servers' user can run `program`, which has the form `PREFIX/bin/NAME`. If that
+/// user has no access to it, all of `PREFIX` is copied into the cache.
 pub(super) fn ensure_executable(program: &Path) -> io::Result<PathBuf> {
     if !program.is_file() || unprivileged::can_execute(program) {
         return Ok(program.to_owned());
@@ -36,7 +36,7 @@ pub(super) fn ensure_executable(program: &Path) -> io::Result<PathBuf> {
     Ok(copy.join(relative_path))
 }
 
-/// Returns a hash that distinguishes the installations of a program.
+/// Returns a cache key for an installed program: a hash of its canonical path and modification time.
 pub(super) fn installation_id(program: &Path) -> String {
     let mut hasher = DefaultHasher::new();
     program.canonicalize().ok().hash(&mut hasher);

@@ -45,7 +45,7 @@ const DROP_TEST_OBJECTS_SQL: &str = "DO $$
       END LOOP;
     END $$; CREATE SCHEMA public; GRANT USAGE ON SCHEMA public TO PUBLIC; ALTER ROLE postgres RESET ALL";
 
-/// A running server. Dropping it ends it, and removes its shared memory and its directory.
+/// A running server. Dropping it kills the server, and removes its shared memory and its directory.
 #[derive(Debug)]
 pub struct PostgresServer {
     server: Server,
@@ -66,22 +66,23 @@ impl PostgresServer {
         }
     }
 
-    /// Returns the address of a store on this server.
+    /// Returns the URL of a store on this server.
     #[must_use]
     pub fn url(&self) -> String {
         self.url_at(self.addr())
     }
 
-    /// Returns the address of a store that reaches this server through a proxy or a pooler at `addr`.
+    /// Returns the URL of a store that reaches this server through a proxy or a pooler at `addr`.
     #[must_use]
     pub fn url_at(&self, addr: SocketAddr) -> String {
-        let login = self.password.as_ref().map(|password| format!(":{password}")).unwrap_or_default();
+        let password_suffix =
+            self.password.as_ref().map(|password| format!(":{password}")).unwrap_or_default();
         if !self.tls {
-            return format!("postgres://postgres{login}@{addr}/postgres");
+            return format!("postgres://postgres{password_suffix}@{addr}/postgres");
         }
         let files = self.certificates();
         format!(
-            "postgres://postgres{login}@localhost:{}/postgres?sslmode=verify-full&sslrootcert={}&sslcert={}&sslkey={}",
+            "postgres://postgres{password_suffix}@localhost:{}/postgres?sslmode=verify-full&sslrootcert={}&sslcert={}&sslkey={}",
             addr.port(),
             files.ca.display(),
             files.client_cert.display(),
@@ -89,7 +90,7 @@ impl PostgresServer {
         )
     }
 
-    /// Returns the address of a store that uses the server's Unix socket, which is in [`Server::dir`] and
+    /// Returns the URL of a store that uses the server's Unix socket, which is in [`Server::dir`] and
     /// needs no password.
     #[must_use]
     pub fn socket_url(&self) -> String {
@@ -129,8 +130,8 @@ impl PostgresServer {
         Session::start(self.psql())
     }
 
-    /// Waits until a statement returns `wanted`, on one [`Session`]. For a number, the time limit restarts
-    /// whenever the result comes closer.
+    /// Waits until a statement returns `wanted`, on one [`Session`]. If `wanted` is a number, the timeout
+    /// restarts whenever the result gets closer to it.
     ///
     /// # Panics
     /// As [`Self::sql`], and if the result still differs after [`PATIENCE`](crate::steps::PATIENCE).
@@ -140,7 +141,7 @@ impl PostgresServer {
         session.close().await;
     }
 
-    /// As [`Self::sql`], for a server that may be down, and for statements that it may refuse.
+    /// Like [`Self::sql`], but returns an error instead of panicking.
     ///
     /// # Errors
     /// The error message of the server, or else of the operating system.

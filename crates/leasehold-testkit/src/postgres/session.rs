@@ -10,8 +10,8 @@ use tokio::{
 /// The line that `psql` is told to echo after each result, so that the reader knows where the result ends.
 const END_MARKER: &str = "leasehold-testkit-end-of-answer";
 
-/// One connection as the superuser: see [`PostgresServer::session`](super::PostgresServer::session). Dropping
-/// it ends it.
+/// One connection as the superuser: see [`PostgresServer::session`](super::PostgresServer::session). It is
+/// closed on drop.
 #[derive(Debug)]
 pub struct Session {
     /// `None` after a statement has failed, which makes `psql` exit.
@@ -34,7 +34,8 @@ impl Session {
 
     /// Runs statements, each in its own transaction. Returns one line for each row, with `|` between columns.
     ///
-    /// If the future is dropped before its end, drop the session too: the next call would get this answer.
+    /// This method is not cancel safe. After cancelling it, drop the session, or the next call would read the
+    /// stale result.
     ///
     /// # Panics
     /// If a statement fails, or the connection ends.

@@ -47,11 +47,13 @@ pub(super) fn set_owner_and_mode(path: &Path, mode: u32) -> io::Result<()> {
     }
 }
 
+/// Sets the permission bits of a file or directory, like `chmod`.
 pub(super) fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
     fs::set_permissions(path, fs::Permissions::from_mode(mode))
 }
 
-/// Returns whether the permissions along the path of `program` let the servers' [`user`] execute it.
+/// Returns whether the permissions along the path of `program` let the servers' [`user`] execute it. Always
+/// `true` if the servers run as the same user as the tests.
 pub(super) fn can_execute(program: &Path) -> bool {
     let is_world_executable =
         |path: &Path| fs::metadata(path).is_ok_and(|metadata| metadata.permissions().mode() & 0o001 != 0);

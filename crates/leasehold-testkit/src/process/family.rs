@@ -32,8 +32,8 @@ pub(super) fn process_tree(root: Pid) -> Vec<Pid> {
 /// Waits until every thread of the process is stopped or gone, because a stop signal takes effect with a
 /// delay.
 pub(super) fn wait_until_stopped(pid: Pid) {
-    let threads = format!("/proc/{pid}/task");
-    blocking_poll_within(PATIENCE, || ids_in(&threads).all(is_stopped).then_some(()));
+    let task_dir = format!("/proc/{pid}/task");
+    blocking_poll_within(PATIENCE, || ids_in(&task_dir).all(is_stopped).then_some(()));
 }
 
 /// Returns whether a thread is stopped (`T`, `t`), dead (`Z`, `X`), gone, or in uninterruptible sleep (`D`).
@@ -45,8 +45,8 @@ fn is_stopped(thread_id: i32) -> bool {
 }
 
 /// Lists the process or thread ids in a directory of `/proc`. An unreadable directory counts as empty.
-fn ids_in(folder: &str) -> impl Iterator<Item = i32> + use<> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+fn ids_in(dir: &str) -> impl Iterator<Item = i32> + use<> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 

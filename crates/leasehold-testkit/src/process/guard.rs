@@ -27,8 +27,9 @@ const SCRIPT: &str = r#"
     kill -s KILL -- "-$group" $family
 "#;
 
-/// A shell that waits for the end of its input, which only this process holds open. The kernel closes it
-/// however this process ends. Unlike a parent-death signal, this works on every Unix, and from any thread.
+/// A shell that runs [`SCRIPT`], and waits for EOF on a pipe that only this process holds open. The kernel
+/// closes the pipe no matter how this process exits. Unlike a parent-death signal, this works on every Unix,
+/// and from any thread.
 #[derive(Debug)]
 pub(super) struct Guard {
     shell: Child,
@@ -48,7 +49,7 @@ impl Guard {
         Ok(Self { shell })
     }
 
-    /// Ends the guard once the group is gone, before the group's id can be reused.
+    /// Kills the shell without triggering it. Call this once the group is gone, as its id may be reused.
     pub(super) fn disarm(&mut self) {
         let _ = self.shell.kill();
         let _ = self.shell.wait();

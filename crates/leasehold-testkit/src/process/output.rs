@@ -92,7 +92,7 @@ impl Lines {
     }
 
     /// Waits for the next line that contains `text`, and skips those before it. Returns `None` at the end of
-    /// the output, or when the time is up.
+    /// the output, or on timeout.
     pub async fn find(&mut self, text: &str, within: Duration) -> Option<String> {
         let search = async {
             loop {
@@ -105,8 +105,8 @@ impl Lines {
         tokio::time::timeout(within, search).await.ok().flatten()
     }
 
-    /// Blocks until a line satisfies `fits`, and returns it. Earlier lines are skipped. Returns `None` at the
-    /// end of the output, or on timeout.
+    /// Blocks until a line satisfies `fits`, and returns it. Earlier lines are skipped. Returns `None`
+    /// at the end of the output, or on timeout.
     pub fn blocking_find(&mut self, within: Duration, mut fits: impl FnMut(&str) -> bool) -> Option<String> {
         let deadline = BootClock.now().after(within);
         loop {
@@ -125,7 +125,7 @@ impl Lines {
     }
 
     /// Blocks until every process that has the output open has closed it, and returns the whole
-    /// [text](Self::text). `None` when the time is up.
+    /// [text](Self::text). `None` on timeout.
     #[must_use]
     pub fn blocking_to_end(&self, within: Duration) -> Option<String> {
         let has_ended = self.output.wait(within, |_| false).is_closed();
@@ -174,9 +174,11 @@ impl Output {
         buffer
     }
 
-    /// Blocks until the number of lines is `enough`, the output has ended, or the time is up.
-    fn wait(&self, within: Duration, enough: impl Fn(usize) -> bool) -> MutexGuard<'_, Buffer> {
-        let should_wait = |buffer: &mut Buffer| !buffer.is_closed() && !enough(buffer.line_ends.len());
+    /// Blocks until `has_enough_lines` returns `true` for the line count, the output ends, or `within`
+    /// elapses.
+    fn wait(&self, within: Duration, has_enough_lines: impl Fn(usize) -> bool) -> MutexGuard<'_, Buffer> {
+        let should_wait =
+            |buffer: &mut Buffer| !buffer.is_closed() && !has_enough_lines(buffer.line_ends.len());
         let (buffer, wait_result) = self
             .blocking_readers
             .wait_timeout_while(self.lock(), within, should_wait)

@@ -83,7 +83,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Adds a primary without slots, and waits until all know it.
+    /// Adds a primary without slots, and waits until all nodes have discovered it.
     ///
     /// # Errors
     /// [`StartError`] if a node did not start.
@@ -138,7 +138,8 @@ impl Cluster {
         (0..INITIAL_NODES).find(|&index| Self::slot_range(index).contains(&slot)).unwrap_or(0)
     }
 
-    /// Moves a slot with its keys to another node, while both serve.
+    /// Moves a slot with its keys while the Cluster stays online. `from` and `to` are indices into
+    /// [`Self::nodes`].
     pub fn move_slot(&self, slot: u16, from: usize, to: usize) {
         let id = |index: usize| self.nodes[index].cli(&["CLUSTER", "MYID"]).text();
         let source_id = id(from);
@@ -192,7 +193,7 @@ fn migrate_keys(slot: &str, source: &RedisServer, target: &RedisServer) {
 fn meet(node: &RedisServer, others: &[RedisServer]) {
     for other in others {
         let addr = other.addr();
-        let bus = other.bus().unwrap_or_default().to_string();
-        node.cli(&["CLUSTER", "MEET", &addr.ip().to_string(), &addr.port().to_string(), &bus]);
+        let bus_port = other.bus().unwrap_or_default().to_string();
+        node.cli(&["CLUSTER", "MEET", &addr.ip().to_string(), &addr.port().to_string(), &bus_port]);
     }
 }

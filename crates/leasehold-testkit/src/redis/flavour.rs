@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-/// A kind of server.
+/// A server implementation and version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Flavour {
     /// Redis 7.0 if `cargo xtask servers` has installed it, else `redis-server` on the path.
@@ -17,10 +17,10 @@ pub enum Flavour {
 }
 
 impl Flavour {
-    /// Every kind.
+    /// All flavours.
     pub const ALL: [Self; 4] = [Self::System, Self::Redis62, Self::Redis82, Self::Valkey];
 
-    /// Returns the path of the server's [program](crate::needs::program). Another may be named in
+    /// Returns the path of the server's [program](crate::needs::program). It can be overridden with
     /// `LEASEHOLD_REDIS`, `LEASEHOLD_REDIS_6_2`, `LEASEHOLD_REDIS_8_2` and `LEASEHOLD_VALKEY`.
     #[must_use]
     pub fn program(self) -> PathBuf {

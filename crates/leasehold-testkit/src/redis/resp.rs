@@ -1,4 +1,4 @@
-//! The part of the Redis protocol that tests need: sending a command, and reading its answer.
+//! The part of the Redis protocol that tests need: sending a command, and reading its reply.
 
 use crate::steps::PATIENCE;
 use std::{
@@ -23,13 +23,13 @@ pub enum Reply {
 }
 
 impl Reply {
-    /// Returns the answer as text. An array has one line for each element.
+    /// Returns the reply as text. An array has one line for each element.
     #[must_use]
     pub fn text(&self) -> String {
         self.to_string()
     }
 
-    /// Returns the answer as a number, whether it is an integer or text.
+    /// Returns the reply as a number, whether it is an integer or text.
     #[must_use]
     pub fn number(&self) -> Option<i64> {
         match self {
@@ -38,7 +38,7 @@ impl Reply {
         }
     }
 
-    /// Returns the value that follows a name, in an answer that lists names and values.
+    /// Returns the value that follows a name, in an array of alternating names and values.
     #[must_use]
     pub fn field(&self, name: &str) -> Option<String> {
         let Self::Array(items) = self else { return None };
@@ -66,7 +66,7 @@ impl fmt::Display for Reply {
 }
 
 /// Sends one command on a connection of its own.
-pub(super) fn send_command(server: SocketAddr, password: Option<&str>, words: &[&str]) -> io::Result<Reply> {
+pub(super) fn send_command(server: SocketAddr, password: Option<&str>, args: &[&str]) -> io::Result<Reply> {
     let mut stream = TcpStream::connect_timeout(&server, PATIENCE)?;
     stream.set_read_timeout(Some(PATIENCE))?;
     stream.set_write_timeout(Some(PATIENCE))?;
@@ -75,15 +75,15 @@ pub(super) fn send_command(server: SocketAddr, password: Option<&str>, words: &[
         stream.write_all(&encode_command(&["AUTH", password]))?;
         read_reply(&mut reader)?;
     }
-    stream.write_all(&encode_command(words))?;
+    stream.write_all(&encode_command(args))?;
     read_reply(&mut reader)
 }
 
 /// Encodes a command as an array of bulk strings.
-fn encode_command(words: &[&str]) -> Vec<u8> {
-    let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
-    for word in words {
-        bytes.extend(format!("${}\r\n{word}\r\n", word.len()).into_bytes());
+fn encode_command(args: &[&str]) -> Vec<u8> {
+    let mut bytes = format!("*{}\r\n", args.len()).into_bytes();
+    for arg in args {
+        bytes.extend(format!("${}\r\n{arg}\r\n", arg.len()).into_bytes());
     }
     bytes
 }

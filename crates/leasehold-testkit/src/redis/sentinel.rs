@@ -61,7 +61,7 @@ impl Sentinels {
     /// The name by which the primary is known.
     pub const MASTER: &'static str = "main";
 
-    /// Starts a primary with two replicas, and three sentinels that find it dead after half a second.
+    /// Starts a primary with two replicas, and three sentinels that declare it down after half a second.
     ///
     /// # Errors
     /// [`StartError`] if a server or a sentinel did not start.
@@ -84,8 +84,8 @@ impl Sentinels {
         Self::start_with(Some(Tls::generate()?), QUICK_TIMEOUTS).await
     }
 
-    /// Like [`Self::start`], but with or without TLS. The primary changes only at [`Self::fail_over`], and
-    /// never because the machine is busy.
+    /// Like [`Self::start`], but with timeouts so long that only [`Self::fail_over`] changes the primary,
+    /// even on a busy machine. `tls` enables TLS, as in [`Self::start_with_tls`].
     ///
     /// # Errors
     /// [`StartError`] if a server or a sentinel did not start.
@@ -188,7 +188,8 @@ impl Sentinels {
         format!("redis+sentinel://{}/{}", hosts.join(","), Self::MASTER)
     }
 
-    /// Returns the index of the server that the sentinels name as the primary.
+    /// Returns the index of the server that the first sentinel reports as the primary, or `None` if that is
+    /// not one of [`Self::servers`].
     #[must_use]
     pub fn primary(&self) -> Option<usize> {
         let host_and_port =
@@ -229,7 +230,8 @@ impl Sentinels {
         self.until_another_leads(before).await;
     }
 
-    /// Waits until the sentinels name another primary than the one at `before`, and it takes writes.
+    /// Waits until the sentinels report a new primary, and that server confirms its role. `before` is the
+    /// result of [`Self::primary`] before the failover.
     ///
     /// # Panics
     /// If they do not within [`PATIENCE`](crate::steps::PATIENCE).

@@ -13,7 +13,7 @@ use std::{
     thread,
 };
 
-/// A running proxy. It has its own threads, so that it serves while the test blocks.
+/// A running proxy. It has its own threads, so that it keeps running while the test blocks.
 #[derive(Debug)]
 pub(super) struct HeaderFilter {
     pub(super) addr: SocketAddr,
@@ -22,6 +22,7 @@ pub(super) struct HeaderFilter {
 }
 
 impl HeaderFilter {
+    /// Listens on a free local port, and forwards requests to `server` with `header` removed.
     pub(super) fn start(server: SocketAddr, header: &str) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let proxy = Self { addr: listener.local_addr()?, should_stop: Arc::default() };

@@ -33,11 +33,12 @@ pub(super) async fn start() -> Result<Server, StartError> {
     Ok(server)
 }
 
-/// Creates a user with this policy through MinIO's client `mc`, and returns the user's credentials.
+/// Creates a user with `policy`, an IAM policy in JSON, through MinIO's client `mc`, and returns the user's
+/// credentials.
 pub(super) fn create_user(server: &Server, policy: &str) -> io::Result<Keys> {
     let keys = Keys { id: "application".into(), secret: "secret-of-the-application".into() };
     std::fs::write(server.dir().join("policy.json"), policy)?;
-    for words in [
+    for admin_args in [
         ["user", "add", "test", &keys.id, &keys.secret],
         ["policy", "create", "test", "leases", "policy.json"],
         ["policy", "attach", "test", "leases", &format!("--user={}", keys.id)],
@@ -45,7 +46,7 @@ pub(super) fn create_user(server: &Server, policy: &str) -> io::Result<Keys> {
         let mut mc = Command::new(needs::program("minio", "mc"));
         // This variable defines `test`, the alias by which the commands above name the server.
         mc.env("MC_HOST_test", format!("http://{}:{}@{}", S3::KEY_ID, S3::SECRET, server.addr()));
-        output(mc.current_dir(server.dir()).env("HOME", server.dir()).arg("admin").args(words))?;
+        output(mc.current_dir(server.dir()).env("HOME", server.dir()).arg("admin").args(admin_args))?;
     }
     Ok(keys)
 }

@@ -1,5 +1,5 @@
 //! Starts moto as the S3 server of a test, where it is set up in place of MinIO. moto is a simulator that
-//! accepts any credentials.
+//! accepts any credentials until [`create_user`] is called.
 
 use super::{Keys, request};
 use crate::{
@@ -30,8 +30,8 @@ pub(super) async fn start() -> Result<Server, StartError> {
     Server::start(recipe).await
 }
 
-/// Creates a user with this policy. The user cannot list objects, because moto wrongly rejects those
-/// signatures.
+/// Creates a user with this policy, turns authentication on, and returns the user's credentials. The user
+/// cannot list objects, because moto wrongly rejects those signatures.
 pub(super) fn create_user(server: &Server, policy: &str) -> io::Result<Keys> {
     let policy = utf8_percent_encode(policy, NON_ALPHANUMERIC);
     let call_iam = |action: &str| {

@@ -11,6 +11,8 @@ use std::{
 };
 
 /// Sends a request, and returns the response with its headers. Any status other than 2xx is an error.
+///
+/// `service` is the AWS service to sign for, such as `s3`. `target` is the percent-encoded path and query.
 pub(super) fn send(
     server: SocketAddr,
     service: &str,
@@ -51,9 +53,10 @@ fn signed_headers(server: SocketAddr, service: &str, method: &str, target: &str,
     let scope = format!("{date}/us-east-1/{service}/aws4_request");
     let mut key = format!("AWS4{}", S3::SECRET).into_bytes();
     for part in scope.split('/') {
-        key = hmac(&key, part);
+        key = hmac_sha256(&key, part);
     }
-    let signature = hex::encode(hmac(&key, &["AWS4-HMAC-SHA256", &now, &scope, &request_hash].join("\n")));
+    let signature =
+        hex::encode(hmac_sha256(&key, &["AWS4-HMAC-SHA256", &now, &scope, &request_hash].join("\n")));
     format!(
         "{}Authorization: AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={HEADER_NAMES}, Signature={signature}\r\n",
         headers.replace('\n', "\r\n"),
@@ -69,7 +72,7 @@ fn canonical_query(query: &str) -> String {
     pairs.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join("&")
 }
 
-fn hmac(key: &[u8], text: &str) -> Vec<u8> {
+fn hmac_sha256(key: &[u8], text: &str) -> Vec<u8> {
     let mac = Hmac::<Sha256>::new_from_slice(key).expect("a key may have any length");
     mac.chain_update(text).finalize().into_bytes().to_vec()
 }

@@ -2,7 +2,7 @@
 //!
 //! A port that the kernel chooses is lost as soon as it is closed: to any outgoing connection, or to another
 //! test. That can happen before a server binds it, or while the server is down. So ports come from below the
-//! kernel's ephemeral range, and tests of all processes reserve one by binding a UDP port that belongs to it.
+//! kernel's ephemeral range, and a UDP socket bound at a fixed offset serves as a cross-process lock on each.
 
 use std::{
     collections::VecDeque,
@@ -38,6 +38,7 @@ impl Port {
             TcpListener::bind((Ipv4Addr::LOCALHOST, number))?;
             Ok(Self { number, _lock: lock })
         };
+        // The last attempt follows the loop, so that its error is returned.
         for _ in 1..MAX_ATTEMPTS {
             if let Ok(port) = attempt() {
                 return Ok(port);

@@ -1,4 +1,6 @@
 //! The clock of a simulated replica, with its own origin and rate.
+//!
+//! *World time* is the simulation's true time, and *local time* is what a replica's clock shows.
 
 use leasehold_core::Moment;
 
@@ -32,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_reaches_a_moment_no_sooner_than_it_shows_it() {
+    fn local_time_round_trips_through_world_time() {
         for rate in [980_000, 1_000_000, 1_000_001, 1_020_000] {
             let clock = SkewedClock { origin: 12_345, rate };
             for world in [0, 1, 7, 999_999_999, 1_000_000_001, 86_400_000_000_000] {

@@ -30,7 +30,7 @@ impl Entry {
         }
     }
 
-    /// Makes the change that the lease rules have decided on, and returns their answer or refusal.
+    /// Applies a decision of the lease rules. Returns its answer, or an error if it is a refusal.
     fn apply<A>(&mut self, now: Moment, decision: Decision<A>) -> Result<A, StoreErrorKind> {
         let (ttl, answer) = match decision {
             Decision::Answer(answer) => return Ok(answer),
@@ -90,6 +90,7 @@ impl Entry {
         ends_claim
     }
 
+    /// Returns the lease as a client would see it at `now`.
     pub(super) fn record(&self, now: Moment, name: &LeaseName) -> LeaseRecord {
         self.lease.shown(name, self.liveness(now), None)
     }

@@ -11,15 +11,15 @@ pub enum Mutant {
     FenceUnchecked,
     /// A replica counts its trust from the answer, not from the sending of its request.
     DeadlineFromReply,
-    /// The store releases whatever claim the lease has.
+    /// The store releases the current claim, even if the request names another.
     ReleaseByName,
-    /// The store renews whatever claim the lease has.
+    /// The store renews the current claim, even if the request names another.
     RenewByName,
-    /// The store keeps its counter in the record, which ends with the claim.
+    /// The store keeps the token counter in the lease's record, so it resets when the lease becomes vacant.
     CounterInRecord,
     /// The store grants the lease to every request, as if every claim had expired.
     ExpiryUnchecked,
-    /// The store grants an attempt again whose term has ended.
+    /// The store grants a duplicate of an acquire request whose claim has already ended.
     SpentIsForgotten,
     /// A replica treats a request without an answer as a success.
     UnknownIsSuccess,

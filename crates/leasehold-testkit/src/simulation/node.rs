@@ -41,6 +41,7 @@ pub(super) struct Node {
     pub(super) pending: BTreeMap<u64, Pending>,
 }
 
+/// What a replica's process is currently doing.
 #[derive(Debug)]
 pub(super) enum Role {
     /// No process is running.
@@ -78,7 +79,7 @@ pub(super) struct Releasing {
     pub(super) end: TermEnd,
     pub(super) claim: Claim,
     pub(super) cause: EndCause,
-    /// What the release leaves for the next term, once it was sent.
+    /// The options of the release request, or `None` until it is sent.
     pub(super) options: Option<ReleaseOptions>,
 }
 
@@ -123,7 +124,7 @@ pub(super) enum Input {
     },
     StepDown,
     HandOff,
-    /// The pause after a term is over.
+    /// The wait of [`Role::Resting`] is over.
     Rested,
     Message {
         from: ReplicaId,

@@ -9,7 +9,7 @@ pub(super) struct Queue<T> {
     last_sequence: u64,
 }
 
-/// An event, ordered only by its time and its insertion, so that `T` need not be `Ord`.
+/// An event, ordered only by its due time and its sequence number, so that `T` need not be `Ord`.
 #[derive(Debug)]
 struct Entry<T> {
     at: u64,
@@ -42,6 +42,7 @@ impl<T> Queue<T> {
         Self { heap: BinaryHeap::new(), last_sequence: 0 }
     }
 
+    /// Schedules `event` for the virtual time `at`, in nanoseconds.
     pub(super) fn add(&mut self, at: u64, event: T) {
         self.last_sequence += 1;
         self.heap.push(Reverse(Entry { at, sequence: self.last_sequence, event }));

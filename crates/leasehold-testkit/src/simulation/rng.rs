@@ -33,15 +33,15 @@ impl SplitMix64 {
         choices[self.below(choices.len() as u64) as usize]
     }
 
-    /// Returns true with a probability of `chance` in a thousand.
+    /// Returns true with a probability of `chance / 1000`.
     pub(super) const fn per_mille(&mut self, chance: u64) -> bool {
         self.below(1000) < chance
     }
 
     /// Returns a duration from `min` to `max`, inclusive.
     pub(super) fn between(&mut self, min: Duration, max: Duration) -> Duration {
-        let span = max.saturating_sub(min).as_nanos() as u64;
-        min + Duration::from_nanos(self.below(span + 1))
+        let span_nanos = max.saturating_sub(min).as_nanos() as u64;
+        min + Duration::from_nanos(self.below(span_nanos + 1))
     }
 
     pub(super) fn attempt_id(&mut self) -> AttemptId {

@@ -17,8 +17,8 @@ const LOSS_RATES: [u64; SEVERITIES] = [0, 20, 80, 250];
 const DUPLICATE_RATES: [u64; SEVERITIES] = [0, 20, 100, 200];
 const STRAGGLE_RATES: [u64; SEVERITIES] = [0, 20, 100, 200];
 
-/// The parameters of one world. They are drawn from its seed, so that a few thousand seeds cover calm and
-/// rough, small and large worlds.
+/// The parameters of one simulated cluster, or *world*. They are drawn from its seed, so that a few thousand
+/// seeds cover a wide range of cluster sizes and fault rates.
 #[derive(Debug, Clone)]
 pub struct Setup {
     /// The seed, which determines the whole run.
@@ -27,9 +27,9 @@ pub struct Setup {
     pub nodes: usize,
     /// The durations of the lease.
     pub timing: Timing,
-    /// The time with faults.
+    /// The length of the first phase, in which faults are injected.
     pub chaos: Duration,
-    /// The time after the faults, in which the world must settle.
+    /// The length of the second, fault-free phase, in which the world must settle.
     pub calm: Duration,
     /// The planted bug, if any.
     pub mutant: Option<Mutant>,

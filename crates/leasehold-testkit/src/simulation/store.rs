@@ -47,6 +47,7 @@ impl Store {
         Self { entry: Entry::default(), name, mutant, granted: Vec::new() }
     }
 
+    /// Returns the lease as a client would see it at `now`.
     pub(super) fn record(&self, now: Moment) -> LeaseRecord {
         self.entry.record(now, &self.name)
     }
@@ -82,7 +83,8 @@ impl Store {
                 if before.state == LeaseState::Vacant {
                     self.entry = Entry::default();
                 }
-                // This mutant also ignores floors, because they would repair its counter.
+                // This mutant also ignores `floor`, the highest token that the client has seen, because it
+                // would repair its counter.
                 self.entry.acquire(now, &AcquireRequest { floor: None, ..request.clone() })
             }
             Some(Mutant::ExpiryUnchecked) => {

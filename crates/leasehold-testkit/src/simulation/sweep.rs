@@ -12,14 +12,14 @@ use std::{
     thread,
 };
 
-/// The result of many seeds.
+/// The summary of many seeds.
 #[derive(Debug, Default)]
 pub struct Sweep {
     /// How many seeds were run.
     pub seeds: u64,
     /// The event counts, summed over the seeds that passed.
     pub traffic: Traffic,
-    /// The failures of the seeds that broke something, lowest seed first.
+    /// The runs that violated an invariant, sorted by seed.
     pub failures: Vec<Failure>,
 }
 
@@ -28,7 +28,7 @@ pub struct Sweep {
 #[must_use]
 pub fn sweep(seeds: Range<u64>, mutant: Option<Mutant>) -> Sweep {
     let next_seed = AtomicU64::new(seeds.start);
-    let shared_result = Mutex::new(Sweep::default());
+    let shared_summary = Mutex::new(Sweep::default());
     let workers = thread::available_parallelism().map_or(1, Into::into);
     thread::scope(|scope| {
         for _ in 0..workers {
@@ -39,12 +39,12 @@ pub fn sweep(seeds: Range<u64>, mutant: Option<Mutant>) -> Sweep {
                         break;
                     }
                     let outcome = run(seed, mutant).check();
-                    let mut result = lock(&shared_result);
-                    result.seeds += 1;
+                    let mut summary = lock(&shared_summary);
+                    summary.seeds += 1;
                     match outcome {
-                        Ok(traffic) => result.traffic += traffic,
+                        Ok(traffic) => summary.traffic += traffic,
                         Err(failure) => {
-                            result.failures.push(failure);
+                            summary.failures.push(failure);
                             // Skip the remaining seeds. The other threads finish their current ones.
                             next_seed.store(seeds.end, Ordering::Relaxed);
                         }
@@ -53,7 +53,7 @@ pub fn sweep(seeds: Range<u64>, mutant: Option<Mutant>) -> Sweep {
             });
         }
     });
-    let mut result = shared_result.into_inner().unwrap_or_else(PoisonError::into_inner);
-    result.failures.sort_by_key(|failure| failure.seed);
-    result
+    let mut summary = shared_summary.into_inner().unwrap_or_else(PoisonError::into_inner);
+    summary.failures.sort_by_key(|failure| failure.seed);
+    summary
 }

@@ -38,7 +38,7 @@ pub(super) struct World {
     roster: Vec<usize>,
     store: Store,
     store_down_until: u64,
-    /// Whether a store that is down says so, as a closed port does, or is silent.
+    /// Whether a store that is down refuses requests, like a closed port, instead of dropping them.
     store_refuses: bool,
     resource: Resource,
     last_request_id: u64,
@@ -244,7 +244,7 @@ impl World {
         }
 
         let mut has_changed = self.history.len() > events_before;
-        // A release in favour of a successor changes more than its claim.
+        // A release may also reserve the lease for a successor, which the history does not record.
         has_changed |= matches!(answer, Answer::Release(leasehold_core::Release::Released));
         if has_changed {
             self.notify_watchers();
@@ -312,12 +312,12 @@ impl World {
         let end = chaos + self.setup.calm.as_nanos() as u64;
         let mut at = self.draw_interval(self.setup.step_down_every);
         while at < end {
-            let request = if self.rng.per_mille(HANDOFF_CHANCE) {
+            let intervention = if self.rng.per_mille(HANDOFF_CHANCE) {
                 Intervention::HandOff
             } else {
                 Intervention::StepDown
             };
-            self.queue.add(at, Scheduled::Intervention(request));
+            self.queue.add(at, Scheduled::Intervention(intervention));
             at += self.draw_interval(self.setup.step_down_every);
         }
     }
@@ -419,6 +419,7 @@ impl World {
                 self.log(node, fence, What::WorkerEnded);
             }
         }
+        // Close the pause in the history, or it would excuse all later work of this replica.
         if self.nodes[node].paused {
             self.log(node, NO_FENCE, What::Resumed);
         }
