@@ -8,8 +8,7 @@ use std::{
 
 /// Polls a future a given number of times and then drops it, as a caller's timeout or a killed actor would.
 ///
-/// Between two polls it waits until the future was woken, so that each poll finds progress: poll `n` reaches
-/// the `n`th await that really waits.
+/// It waits for a wakeup between polls, so poll `n` reaches the `n`th await that returns `Pending`.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -55,11 +54,11 @@ impl Stepper {
         tokio::time::timeout(PATIENCE, limited_future).await.expect("the future was not woken in time")
     }
 
-    /// Calls `attempt` with a stepper of 0, 1, 2, … polls, until it reports that its future has completed.
-    /// Returns the number of polls which that took.
+    /// Calls `attempt` with a stepper of 0, 1, 2, … polls, until it returns `true` to report that its future
+    /// has completed. Returns the number of polls needed.
     ///
     /// # Panics
-    /// After 1,000 polls, since then the future never ends.
+    /// If the future needs 1,000 polls or more, which is treated as a hang.
     pub async fn at_every_await(mut attempt: impl AsyncFnMut(Self) -> bool) -> usize {
         for polls in 0..1_000 {
             if attempt(Self::allowing(polls)).await {

@@ -1,5 +1,5 @@
-//! Helpers that acquire, renew and release leases, and that wait for conditions. They are for tests of
-//! something else, such as a failing server, and panic if the store refuses a request.
+//! Helpers that acquire, renew and release leases, and that wait for conditions. Most of them panic on
+//! failure, which keeps the setup of a test short.
 //!
 //! A *claim* is the store's record that a replica holds a lease, and a *candidacy* is an entry in the
 //! *roster*, the queue of those that wait for it. Waits time out after [`PATIENCE`].
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 /// The ttl of [`request`] and [`renew`]. It is long, so that nothing expires in a test by accident.
 pub const TTL: Duration = Duration::from_secs(180);
-/// How long a test waits for what must happen. It is three times the default timeout of a call or a handoff,
+/// How long a test waits for an expected event. It is three times the default timeout of a call or a handoff,
 /// so that a test sees how those end, and only a hang fails. It is below what is left of [`TTL`] when a
 /// renewal is due, so that nothing passes because a lease expired meanwhile.
 ///
@@ -175,7 +175,7 @@ pub async fn expire(driver: &impl Driver, name: &str) {
     }
 }
 
-/// Returns the error of an acquire that certainly was not carried out.
+/// Returns the error kind of a refused acquire, that is, one that is known to have had no effect.
 ///
 /// # Panics
 /// If the answer is not [`Acquire::Refused`].
@@ -187,7 +187,7 @@ pub fn refused(answer: Acquire) -> StoreErrorKind {
     }
 }
 
-/// Polls a condition that becomes true by itself, and for which there is no event.
+/// Polls `holds` until it returns `true`. Use this when there is no event to wait for.
 ///
 /// # Panics
 /// If it does not within [`PATIENCE`]; `what` says what was awaited.
@@ -340,9 +340,9 @@ pub fn until(watch: &mut Watch, wanted: impl Fn(&LeaseRecord) -> bool) -> impl F
 /// # Panics
 /// If it does not, with the line that called this.
 #[track_caller]
-pub fn within<F: Future>(what: F) -> impl Future<Output = F::Output> {
+pub fn within<F: Future>(fut: F) -> impl Future<Output = F::Output> {
     let caller = Location::caller();
-    async move { tokio::time::timeout(PATIENCE, what).await.unwrap_or_else(|_| panic!("it hangs: {caller}")) }
+    async move { tokio::time::timeout(PATIENCE, fut).await.unwrap_or_else(|_| panic!("it hangs: {caller}")) }
 }
 
 /// Returns `Ok` with an error type, for work that cannot fail.

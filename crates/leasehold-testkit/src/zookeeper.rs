@@ -52,7 +52,7 @@ impl ZooKeeper {
         self
     }
 
-    /// Puts the user [`ZooKeeperServer::USER`] and this password into the address of a store. ZooKeeper has
+    /// Puts the user [`ZooKeeperServer::USER`] and this password into [`ZooKeeperServer::url`]. ZooKeeper has
     /// no user accounts: the creator of a node sets its owner.
     #[must_use]
     pub fn password(mut self, password: &str) -> Self {
@@ -130,7 +130,7 @@ pub struct ZooKeeperServer {
 }
 
 impl ZooKeeperServer {
-    /// The user of a store, if there is a [password](ZooKeeper::password).
+    /// The user name in [`Self::url`], if there is a [password](ZooKeeper::password).
     pub const USER: &'static str = "app";
 
     /// Returns the address of a store on this server.
@@ -140,7 +140,8 @@ impl ZooKeeperServer {
         format!("zookeeper://{}{}", login.unwrap_or_default(), self.addr())
     }
 
-    /// Sends a four-letter command, such as `mntr`. Returns the answer, or an empty string if there is none.
+    /// Sends a four-letter command, such as `mntr`. Blocks until the response arrives and returns it, or an
+    /// empty string after an I/O error.
     #[must_use]
     pub fn ask(&self, command: &str) -> String {
         let exchange = || {

@@ -29,6 +29,7 @@ pub(crate) async fn apply(
     link.send(|| commit(link, client, swap, stored, value)).await
 }
 
+/// Builds and commits the transaction for [`apply`].
 async fn commit(
     link: &Link,
     client: &Client,
@@ -119,6 +120,7 @@ fn add_ttl_operation(
     }
 }
 
+/// Creates, overwrites or deletes the attachment node, as the swap requests.
 fn add_attachment_operation(
     writer: &mut MultiWriter<'_>,
     swap: &Swap,
@@ -141,6 +143,7 @@ pub(crate) async fn create_parents(link: &Link, client: &Client, swap: &Swap) ->
     let options = &link.options(CreateMode::Container);
     let value_path = nodes::value(&swap.key);
     let mkdir = |folder| link.send(move || client.mkdir(folder, options));
+    // `/time` is the parent of all TTL nodes, and `/attachment` of all attachment nodes.
     tokio::try_join!(mkdir(nodes::parent(&value_path)), mkdir("/time"), mkdir("/attachment"))?;
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Estimates the clock of the ZooKeeper leader, by which entries expire.
 //!
-//! ZooKeeper reports its time only for writes: the time of a node is that of its last change, by the leader's
-//! clock. So a node is written from time to time, and the time in between is extrapolated.
+//! ZooKeeper reports its time only for writes: the leader stamps each changed node with an `mtime`. This
+//! module therefore writes a node to read the clock, and extrapolates between readings.
 //!
 //! The clocks of two leaders may differ. So an entry from an earlier leader counts as written at the start of
 //! the current leader's epoch, unless it is older by more than the largest clock skew. The start of an epoch
@@ -194,12 +194,12 @@ async fn touch_or_create(
     loop {
         match link.send(|| client.set_data(path, b"", version)).await {
             Err(Error::NoNode) => {}
-            answer => return answer,
+            result => return result,
         }
         let options = link.options(CreateMode::Persistent);
         match link.send(|| client.create(path, b"", &options)).await {
             Err(Error::NodeExists) => {}
-            answer => return answer.map(|(stat, _)| stat),
+            result => return result.map(|(stat, _)| stat),
         }
     }
 }
@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_election_revives_no_lease_that_is_long_overdue() {
+    fn leader_change_extends_ttl_by_at_most_max_clock_skew() {
         let (ttl, written) = (Duration::from_secs(60), Duration::from_secs(1_000));
         let stat = Stat {
             czxid: 0,
@@ -233,18 +233,18 @@ mod tests {
             data_length: 0,
             num_children: 0,
         };
-        for (later, expected) in
+        for (elapsed, (is_live, is_overdue)) in
             [(ttl / 2, (true, false)), (ttl * 2, (true, true)), (ttl + MAX_CLOCK_SKEW, (false, true))]
         {
             let leader_time = LeaderTime {
                 epoch: 2,
-                epoch_start: written + later,
-                time: written + later,
+                epoch_start: written + elapsed,
+                time: written + elapsed,
                 received_at: BootClock.now(),
             };
             assert_eq!(
                 (leader_time.liveness(&stat, ttl).is_live(), leader_time.is_overdue(&stat, ttl)),
-                expected
+                (is_live, is_overdue)
             );
         }
     }

@@ -21,6 +21,7 @@ pub struct Config {
     pub(crate) tls: Option<TlsClient>,
     /// The absolute path of the node that contains all nodes of the store.
     pub(crate) chroot: Arc<str>,
+    /// The connect and response timeouts.
     pub(crate) limits: Limits,
 }
 
@@ -36,10 +37,10 @@ pub(crate) enum Sasl {
 }
 
 impl Config {
-    /// The schemes of the addresses that [`Self::parse`] reads.
+    /// The schemes of the addresses that [`Self::parse`] accepts.
     pub const SCHEMES: &[&str] = &["zookeeper", "zookeepers"];
 
-    /// Reads an address; see [the crate](crate#addresses).
+    /// Parses an address. For the syntax, see [the crate documentation](crate#addresses).
     ///
     /// ```
     /// use leasehold_zookeeper::Config;

@@ -57,8 +57,8 @@ fn check_member(member: &Host, answer: &io::Result<String>) -> Option<Finding> {
         return finding(Severity::Danger, "no-quorum", text);
     }
 
-    let line = |name: &str| status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
-    let Some(version) = line("Zookeeper version:") else {
+    let field = |name: &str| status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
+    let Some(version) = field("Zookeeper version:") else {
         let text = "does not show its state, so its version was not checked. Add `srvr` to its 4lw.commands.whitelist.";
         return finding(Severity::Info, "blind", text);
     };
@@ -68,7 +68,7 @@ fn check_member(member: &Host, answer: &io::Result<String>) -> Option<Finding> {
         return finding(Severity::Danger, "old-version", &text);
     }
 
-    if line("Mode:") != Some("standalone") {
+    if field("Mode:") != Some("standalone") {
         return None;
     }
     let text = "is the only member. While it is down, no lease is granted or renewed, and if its disk fails, all \
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_tells_its_faults_by_its_status() {
+    fn maps_srvr_output_to_finding_code() {
         let member = Host { name: "h".to_owned(), port: 1 };
         for (status, expected) in [
             ("Zookeeper version: 3.8.0-${mvngit.commit.id}, built on x\nMode: follower\n", None),

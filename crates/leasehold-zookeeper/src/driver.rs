@@ -35,11 +35,11 @@ use zookeeper_client::{Client, Error, MultiReadResult, Stat};
 const MAX_ENTRIES_PER_READ: usize = 32;
 /// How many requests of one call are in progress at once.
 const MAX_CONCURRENT_REQUESTS: usize = 128;
-/// How often a change is repeated because another process made one first. Each repetition means that another
+/// The maximum number of attempts at a contended swap. Each conflict means that another
 /// process made progress.
 const MAX_SWAP_ATTEMPTS: usize = 64;
 
-/// Entries in a ZooKeeper ensemble.
+/// A [`Driver`] that stores its entries in a ZooKeeper ensemble.
 pub struct ZooKeeperDriver {
     link: Arc<Link>,
     clock: Clock,
@@ -195,8 +195,8 @@ impl ZooKeeperDriver {
         Err(DriverError::from(StoreErrorKind::Locked(Duration::ZERO)).with_unknown(lost_response.is_some()))
     }
 
-    /// Makes a change unless the entry has changed since it was read. Creates missing parent nodes for
-    /// the next attempt.
+    /// Makes a change unless the entry has changed since it was read. Creates missing parent nodes for the
+    /// next attempt. `version` is the encoded value that a put writes.
     async fn apply(
         &self,
         swap: &Swap,
@@ -206,8 +206,8 @@ impl ZooKeeperDriver {
         let client = self.link.client().await?;
         let sent_at = BootClock.now();
         match change::apply(&self.link, &client, swap, stored, version).await {
-            Ok(ttl_stat) => {
-                if let Some(stat) = ttl_stat {
+            Ok(last_stat) => {
+                if let Some(stat) = last_stat {
                     self.clock.on_write(&stat, sent_at);
                     if let Some(before) = stored {
                         self.recent.on_written(swap, before, version, stat, sent_at);
@@ -355,7 +355,7 @@ impl Connect for ZooKeeperDriver {
         let link = Link::new(config);
         let clock = Clock::default();
         let client = link.client().await?;
-        // Checks that the user may write there, and reads the time.
+        // Checks that the user may write under the chroot, because reading the leader's time is a write.
         let leader_time = clock.read_leader_time(&link, &client, ANY_ZXID).await;
         leader_time.map_err(|error| driver_error(&error).with_unknown(false))?;
 

@@ -1,7 +1,7 @@
 //! The format of an entry, and how it is read.
 //!
-//! The value is the text of the entry, and then a unique stamp. The whole value is the version of the entry,
-//! because ZooKeeper's own version numbers repeat after a backup was restored.
+//! The value node contains the entry's text, a newline and a random stamp. All of that serves as the entry's
+//! version, because ZooKeeper's own version numbers repeat after a backup was restored.
 
 use crate::{clock::LeaderTime, nodes};
 use leasehold_core::{
@@ -15,9 +15,9 @@ use zookeeper_client::Stat;
 #[derive(Debug, Clone)]
 pub(crate) struct StoredEntry {
     pub(crate) entry: Entry,
-    /// The state of the node that stores the value.
+    /// The `Stat` of the node that stores the value.
     pub(crate) value_stat: Stat,
-    /// The state of the node that stores the entry's ttl, if there is one.
+    /// The `Stat` of the node that stores the entry's ttl, if there is one.
     pub(crate) ttl_stat: Option<Stat>,
     /// Whether the ttl has elapsed. The entry may still be live, because a change of ZooKeeper's leader
     /// restarts its ttl.
@@ -50,7 +50,7 @@ fn decode_ttl(data: &[u8]) -> Option<Duration> {
 }
 
 impl StoredEntry {
-    /// Decodes an entry from the data and state of its value node and its ttl node. Without a ttl node, the
+    /// Decodes an entry from the data and `Stat` of its value node and its ttl node. Without a ttl node, the
     /// entry counts as expired.
     pub(crate) fn decode(
         key: &Key,

@@ -45,13 +45,14 @@ pub(crate) fn driver_error(error: &Error) -> DriverError {
             let message = "the connection was lost before the answer; the server is restarting, or cannot reach the other members";
             (DriverError::unknown(StoreErrorKind::Unreachable), message.to_owned())
         }
+        // Any other error may have occurred after the request was sent, so the outcome is unknown.
         _ => (DriverError::unknown(StoreErrorKind::Unreachable), unreachable(error.to_string())),
     };
     failure.because(message)
 }
 
-/// Returns the error for a request that was never sent, because no connection could be made. `message` tells
-/// a rejected certificate from an unreachable server.
+/// Returns the error for a request that was never sent, because no connection could be made. The error kind
+/// depends on whether `message` describes a rejected certificate or an unreachable server.
 pub(crate) fn unsent_error(message: &str) -> DriverError {
     DriverError::refused(untrusted(message).unwrap_or(StoreErrorKind::Unreachable))
         .because(unreachable(message.to_owned()))

@@ -12,9 +12,9 @@
 //! [`docs/semantics/zookeeper.md`](https://docs.rs/crate/leasehold-zookeeper/latest/source/docs/semantics/zookeeper.md)
 //! describes the parameters, and what the store guarantees.
 //!
-//! # Map
+//! # Modules
 //! ```text
-//! driver, change        ZooKeeperDriver: each change is one multi-operation
+//! driver, change        ZooKeeperDriver: each change is one `multi` transaction
 //! nodes, entry          the path and the format of an entry
 //! clock                 the leader's clock, by which entries expire
 //! subscription          notifications, by watches
@@ -43,8 +43,8 @@ pub use subscription::ZooKeeperSubscription;
 /// A store in a ZooKeeper ensemble.
 pub type ZooKeeperStore = leasehold_core::DriverStore<ZooKeeperDriver>;
 
-/// Opens a store for `leasehold::connect`. This wrapper makes the driver compile in this crate instead of
-/// that one.
+/// Opens a store for `leasehold::connect`. This wrapper keeps the generic store code from being instantiated
+/// in `leasehold`.
 #[doc(hidden)]
 #[inline(never)]
 pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {

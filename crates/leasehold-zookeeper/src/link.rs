@@ -163,7 +163,7 @@ impl Link {
         });
     }
 
-    /// Opens a session. Tries the members in turn, beginning with the one after the present member.
+    /// Opens a session. Tries the members in turn, beginning with the one after the current member.
     async fn open(&self) -> Result<Session, DriverError> {
         let limits = self.limits();
         let member_count = self.config.members.len();
@@ -219,8 +219,9 @@ impl Link {
             Sasl::Disabled | Sasl::Fallback => LoginMethod::Digest,
         };
         let first_result = Box::pin(self.log_in(member, method)).await;
-        let has_failed = self.config.login.is_some() && !matches!(first_result, Ok(_) | Err(Error::Timeout));
-        if has_failed && self.config.sasl == Sasl::Fallback {
+        let may_be_rejected =
+            self.config.login.is_some() && !matches!(first_result, Ok(_) | Err(Error::Timeout));
+        if may_be_rejected && self.config.sasl == Sasl::Fallback {
             // The digest login is sent again, because the nodes may belong to that identity.
             return Box::pin(self.log_in(member, LoginMethod::Both)).await.or(first_result);
         }
@@ -247,7 +248,7 @@ impl Link {
         Ok((client.unwrap_or(Err(Error::Timeout))?, member))
     }
 
-    /// Creates the chroot, if its parent exists.
+    /// Creates the chroot if it is missing. Fails if its parent is missing too.
     async fn ensure_chroot(&self, client: &Client) -> Result<(), DriverError> {
         let chroot = &*self.config.chroot;
         let stat = self
@@ -300,12 +301,13 @@ impl Link {
         mode.with_acls(if self.config.login.is_some() { Acls::creator_all() } else { Acls::anyone_all() })
     }
 
-    /// Sends a request of the present session.
+    /// Sends a request on the current session, with a timeout. Calls `request` again if the server throttles
+    /// it.
     pub(crate) async fn send<T, F>(&self, mut request: impl FnMut() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
-        self.repeat_if_throttled(|| self.with_timeout(request())).await
+        self.retry_if_throttled(|| self.with_timeout(request())).await
     }
 
     /// Sends a request on a session that is being opened. The response is not counted, because it would make
@@ -315,16 +317,16 @@ impl Link {
         F: Future<Output = Result<T, Error>>,
     {
         let limits = self.limits();
-        self.repeat_if_throttled(|| {
+        self.retry_if_throttled(|| {
             let answer = timeout(limits.request(), limits.timed(request()));
             async { answer.await.unwrap_or(Err(Error::Timeout)) }
         })
         .await
     }
 
-    /// Repeats a throttled request. That is safe, because the server throttles before it carries anything
-    /// out.
-    async fn repeat_if_throttled<T, F>(&self, mut request: impl FnMut() -> F) -> Result<T, Error>
+    /// Retries a throttled request with backoff, until the request timeout. That is safe, because the server
+    /// throttles before it carries anything out.
+    async fn retry_if_throttled<T, F>(&self, mut request: impl FnMut() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {

@@ -1,4 +1,4 @@
-//! Asks one server of the ensemble for its state, on a separate connection.
+//! Asks one server of the ensemble for its status, on a separate connection.
 
 use crate::tunnel;
 use leasehold_core::driver::address::Host;
@@ -9,32 +9,39 @@ use tokio::{
     time::timeout,
 };
 
-/// The most that is read after the first bytes of an answer.
+/// The size limit for an answer, not counting the first read.
 const MAX_ANSWER_BYTES: u64 = 64 * 1024;
 
 /// Returns the answer to `srvr`, the only four-letter command that is allowed by default.
-pub(crate) async fn status(member: &Host, tls: Option<&TlsClient>, limit: Duration) -> io::Result<String> {
+pub(crate) async fn status(
+    member: &Host,
+    tls: Option<&TlsClient>,
+    time_limit: Duration,
+) -> io::Result<String> {
     let request = async {
         match tls {
             Some(tls) => {
-                Box::pin(async { send_srvr(tunnel::connect(member, tls).await?, limit).await }).await
+                Box::pin(async { send_srvr(tunnel::connect(member, tls).await?, time_limit).await }).await
             }
-            None => send_srvr(tunnel::dial(member).await?, limit).await,
+            None => send_srvr(tunnel::dial(member).await?, time_limit).await,
         }
     };
-    timeout(limit, request)
+    timeout(time_limit, request)
         .await
         .unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "timed out")))
 }
 
-async fn send_srvr(mut stream: impl AsyncRead + AsyncWrite + Unpin, limit: Duration) -> io::Result<String> {
+async fn send_srvr(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    time_limit: Duration,
+) -> io::Result<String> {
     stream.write_all(b"srvr").await?;
     stream.flush().await?;
     let mut answer = Vec::new();
 
     // A TLS port waits for the five bytes of a record header, and the command has only four. If no answer
     // begins early in the time limit, send a fifth byte, so that such a port fails instead of timing out.
-    let first_byte_timeout = limit / 4;
+    let first_byte_timeout = time_limit / 4;
     if let Ok(read_result) = timeout(first_byte_timeout, stream.read_buf(&mut answer)).await {
         read_result?;
     } else {

@@ -10,8 +10,7 @@
 //! /clock, /term                 see `clock`
 //! ```
 //!
-//! Expiry times and values are in separate nodes. So a renewal writes only the time, and does not trigger the
-//! watches of values.
+//! TTLs and values are in separate nodes, so extending a TTL does not trigger the watches on values.
 //!
 //! In names, everything except ASCII letters, digits, `-`, `_`, and dots after the first character is
 //! percent-encoded, because ZooKeeper refuses some characters, and `.` and `..` have a meaning.
@@ -21,22 +20,22 @@ use leasehold_core::driver::{
     path::{self, decode, encode},
 };
 
-/// Returns the node of an entry's value.
+/// Returns the path of an entry's value.
 pub(crate) fn value(key: &Key) -> String {
     format!("/{}", path::of(key))
 }
 
-/// Returns the node of an entry's TTL.
+/// Returns the path of an entry's TTL.
 pub(crate) fn ttl(key: &Key) -> String {
     format!("/time/{}", flat_name(key))
 }
 
-/// Returns the node of an entry's attachment.
+/// Returns the path of an entry's attachment.
 pub(crate) fn attachment(key: &Key) -> String {
     format!("/attachment/{}", flat_name(key))
 }
 
-/// Returns the node of a group, or of its only entry.
+/// Returns the path of a group, or of its only entry.
 pub(crate) fn group(collection: Collection, group: &str) -> String {
     format!("{}/{}", root(collection), encode(group))
 }
@@ -74,22 +73,23 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_name_has_nodes_of_its_own() {
+    fn paths_are_unique_and_round_trip() {
         let names =
             ["feed", "feed/", "a:b", "a", "b", "%3A", "%", "é", ".", "..", "a.b", "%2E", "🦀", "\u{e000}"];
-        let (mut values, mut times) = (BTreeSet::new(), BTreeSet::new());
+        let (mut values, mut ttls) = (BTreeSet::new(), BTreeSet::new());
         for group in names {
             for item in ["", "b", "b:", "..", "é"] {
                 let collection = if item.is_empty() { Collection::Lease } else { Collection::FenceMark };
                 let key = Key::new(collection, group, item);
                 assert_eq!(key_of(&value(&key)), Some(key.clone()));
                 assert!(value(&key).is_ascii());
-                assert!(values.insert(value(&key)) && times.insert(ttl(&key)), "{key}");
+                assert!(values.insert(value(&key)) && ttls.insert(ttl(&key)), "{key}");
             }
         }
         assert_eq!(value(&Key::new(Collection::Lease, "feed.eu-1", "")), "/lease/feed.eu-1");
-        for strange in ["/lease", "/lease/a/b", "/candidate/a", "/x/y", "/lease/%61", "/time/lease:feed"] {
-            assert_eq!(key_of(strange), None, "{strange}");
+        for invalid_path in ["/lease", "/lease/a/b", "/candidate/a", "/x/y", "/lease/%61", "/time/lease:feed"]
+        {
+            assert_eq!(key_of(invalid_path), None, "{invalid_path}");
         }
     }
 }

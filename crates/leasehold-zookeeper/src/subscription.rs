@@ -28,7 +28,7 @@ pub struct ZooKeeperSubscription {
     /// Whether the connection of the watches is lost.
     is_lost: bool,
     /// Whether the watches were restarted, and the resulting gap has not been reported yet.
-    has_missed: bool,
+    has_unreported_gap: bool,
     /// The session in which the watches were started. They count as lost once the link has another.
     session: Option<SessionId>,
 }
@@ -44,7 +44,16 @@ impl ZooKeeperSubscription {
         let (events_tx, events_rx) = mpsc::unbounded_channel();
         let topics = BTreeMap::new();
         let tasks = JoinSet::new();
-        Self { link, topics, tasks, events_tx, events_rx, is_lost: false, has_missed: false, session: None }
+        Self {
+            link,
+            topics,
+            tasks,
+            events_tx,
+            events_rx,
+            is_lost: false,
+            has_unreported_gap: false,
+            session: None,
+        }
     }
 
     /// Starts a watch for each topic, and a task that forwards its events.
@@ -86,13 +95,14 @@ impl ZooKeeperSubscription {
             (self.events_tx, self.events_rx) = mpsc::unbounded_channel();
             self.watch(self.topics.keys().cloned().collect()).await?;
             self.is_lost = false;
-            self.has_missed = true;
+            self.has_unreported_gap = true;
         }
         Ok(())
     }
 }
 
-/// Returns the node to watch for a topic, with all nodes below it. Sessions are not supported.
+/// Returns the node to watch for a topic, with all nodes below it. Returns `None` for [`Topic::Session`],
+/// because this store does not tie entries to sessions.
 fn node_of_topic(topic: &Topic) -> Option<String> {
     Some(match topic {
         Topic::Leases => nodes::root(Collection::Lease),
@@ -152,7 +162,7 @@ impl Subscription for ZooKeeperSubscription {
     async fn next(&mut self) -> Result<Event, DriverError> {
         loop {
             self.restart_if_lost().await?;
-            if std::mem::take(&mut self.has_missed) {
+            if std::mem::take(&mut self.has_unreported_gap) {
                 return Ok(Event::Missed);
             }
             // This struct holds a sender, so the channel stays open.

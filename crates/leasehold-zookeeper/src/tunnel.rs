@@ -42,12 +42,12 @@ pub(crate) struct Tunnels {
 impl Tunnels {
     pub(crate) async fn open(members: &[Host], tls: Option<&TlsClient>) -> io::Result<Self> {
         // On Windows, the tunnel cannot tell which process has connected, so any could use the certificate.
-        if has_certificate(tls) && cfg!(windows) {
+        if has_client_certificate(tls) && cfg!(windows) {
             return Err(io::Error::other(
                 "a client certificate for ZooKeeper is not supported on Windows: log in with a password",
             ));
         }
-        if has_certificate(tls) && !Path::new(SOCKET_TABLE).exists() && !Path::new(LSOF).exists() {
+        if has_client_certificate(tls) && !Path::new(SOCKET_TABLE).exists() && !Path::new(LSOF).exists() {
             return Err(io::Error::other(format!(
                 "a client certificate for ZooKeeper needs {SOCKET_TABLE} or {LSOF}"
             )));
@@ -93,15 +93,16 @@ pub(crate) async fn dial(member: &Host) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-fn has_certificate(tls: Option<&TlsClient>) -> bool {
+fn has_client_certificate(tls: Option<&TlsClient>) -> bool {
     tls.is_some_and(|tls| tls.files.client.is_some())
 }
 
-/// Connects to `member`, and relays an accepted connection to it.
+/// Connects to `member`, and relays an accepted connection to it. If a client certificate is configured,
+/// connections from other processes are closed instead.
 async fn forward(client: TcpStream, member: Host, tls: Option<TlsClient>) -> io::Result<()> {
     let ends = [client.peer_addr()?, client.local_addr()?];
     // Any process of this host can reach the port, and must not get to use our certificate.
-    if has_certificate(tls.as_ref()) && !is_ours_in_a_thread(ends).await? {
+    if has_client_certificate(tls.as_ref()) && !owns_socket_async(ends).await? {
         return Ok(());
     }
 
@@ -158,23 +159,24 @@ const SOCKET_TABLE: &str = "/proc/self/net/tcp";
 /// guards the certificate.
 const LSOF: &str = "/usr/sbin/lsof";
 
-/// Runs [`is_ours`] on a new thread. Tokio's blocking pool is not used, because the application may fill it.
-async fn is_ours_in_a_thread(ends: [SocketAddr; 2]) -> io::Result<bool> {
+/// Runs [`owns_socket`] on a new thread. Tokio's blocking pool is not used, because the application may fill
+/// it.
+async fn owns_socket_async(ends: [SocketAddr; 2]) -> io::Result<bool> {
     let (result_tx, result_rx) = oneshot::channel();
-    thread::Builder::new().spawn(move || result_tx.send(is_ours(ends)))?;
+    thread::Builder::new().spawn(move || result_tx.send(owns_socket(ends)))?;
     result_rx.await.map_err(io::Error::other)?
 }
 
 /// Whether this process owns the socket whose local and peer addresses are `ends`.
-fn is_ours(ends: [SocketAddr; 2]) -> io::Result<bool> {
+fn owns_socket(ends: [SocketAddr; 2]) -> io::Result<bool> {
     if Path::new(SOCKET_TABLE).exists() {
-        is_ours_by_proc(ends)
+        owns_socket_via_proc(ends)
     } else {
-        is_ours_by_lsof(LSOF.as_ref(), ends)
+        owns_socket_via_lsof(LSOF.as_ref(), ends)
     }
 }
 
-fn is_ours_by_lsof(lsof: &Path, [local, peer]: [SocketAddr; 2]) -> io::Result<bool> {
+fn owns_socket_via_lsof(lsof: &Path, [local, peer]: [SocketAddr; 2]) -> io::Result<bool> {
     // The options list each TCP socket of this process, with numbers in place of names.
     let mut command = Command::new(lsof);
     command.args(["-nP", "-Fn", "-a", "-iTCP", "-p", &process::id().to_string()]);
@@ -188,7 +190,7 @@ fn is_ours_by_lsof(lsof: &Path, [local, peer]: [SocketAddr; 2]) -> io::Result<bo
 }
 
 /// Looks up the socket's inode in [`SOCKET_TABLE`], and searches this process's file descriptors for it.
-fn is_ours_by_proc(ends: [SocketAddr; 2]) -> io::Result<bool> {
+fn owns_socket_via_proc(ends: [SocketAddr; 2]) -> io::Result<bool> {
     /// The kernel may skip a row while other sockets close, so a missing row is looked up again.
     const MAX_TABLE_READS: usize = 3;
     /// The column of the local address, which the peer's address follows.
@@ -222,20 +224,20 @@ mod tests {
     use std::{net, os::fd::OwnedFd};
 
     #[test]
-    fn a_socket_of_another_process_is_not_ours() {
-        tells_sockets_apart(is_ours);
+    fn detects_socket_ownership() {
+        assert_detects_ownership(owns_socket);
         let lsof = leasehold_testkit::needs::program("lsof", "lsof");
-        tells_sockets_apart(|ends| is_ours_by_lsof(&lsof, ends));
+        assert_detects_ownership(|ends| owns_socket_via_lsof(&lsof, ends));
     }
 
-    fn tells_sockets_apart(is_ours: impl Fn([SocketAddr; 2]) -> io::Result<bool>) {
+    fn assert_detects_ownership(owns_socket: impl Fn([SocketAddr; 2]) -> io::Result<bool>) {
         let listener = net::TcpListener::bind("127.0.0.1:0").unwrap();
         let client = net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let ends = [client.local_addr().unwrap(), client.peer_addr().unwrap()];
         let accepted = listener.accept().unwrap();
-        assert!(is_ours(ends).unwrap());
+        assert!(owns_socket(ends).unwrap());
         let mut other = Command::new("cat").stdin(OwnedFd::from(client)).spawn().unwrap();
-        assert!(!is_ours(ends).unwrap());
+        assert!(!owns_socket(ends).unwrap());
         drop(accepted);
         other.wait().unwrap();
     }

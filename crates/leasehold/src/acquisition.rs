@@ -52,7 +52,8 @@ pub(crate) struct Win {
 }
 
 impl Win {
-    /// Reports the grant, and makes the claim.
+    /// Emits the `Acquired` event and builds the local state of the claim. `acquired_in` is the trace of the
+    /// granted request.
     pub(crate) fn new(
         ctx: &Context,
         options: &AcquireOptions,
@@ -155,6 +156,7 @@ impl Acquisition {
         actions
     }
 
+    /// Passes the store's answer to the campaign, and keeps its trace for [`Self::win`].
     pub(crate) fn on_answer(&mut self, Acquired { sent, answer, trace }: Acquired) -> Vec<Action> {
         self.answer_trace = trace;
         self.step(Event::Answered { sent, answer })
@@ -225,8 +227,8 @@ impl Acquisition {
         Win::new(ctx, &self.options, sent, granted, std::mem::take(&mut self.answer_trace))
     }
 
-    /// Logs trouble with the store while the campaign goes on. A single try ends soon, and its caller is told
-    /// the cause.
+    /// Logs store problems that block the campaign. Does nothing for [`Patience::Try`], whose caller receives
+    /// the error instead.
     pub(crate) fn log_obstacle(&mut self) {
         if self.options.patience != Patience::Try {
             self.obstacle_log.check(&self.ctx, &self.options.name, self.campaign.obstacle());

@@ -1,8 +1,8 @@
-//! A node's access to its store.
+//! The layer through which a [`Node`](crate::Node) talks to its lease store.
 //!
 //! Three actors send requests through a [`handle::StoreHandle`]: the [`store_client`] acquires, renews and
-//! releases leases, the [`watcher`] reports their changes, and the [`messenger`] maintains roster entries and
-//! exchanges messages with other replicas.
+//! releases leases, the [`watcher`] reports their changes, and the [`messenger`] maintains this node's
+//! entries in *rosters* (the store's lists of waiters) and exchanges messages with other replicas.
 
 pub(crate) mod admission;
 pub(crate) mod calls;

@@ -17,6 +17,7 @@ impl ZooKeeperEnsemble {
     /// # Errors
     /// [`StartError`] if a member did not start.
     pub async fn start() -> Result<Self, StartError> {
+        // The limits are in ticks of 200 ms: a follower has 4 s to join the leader, and 2 s to respond to it.
         let mut builder = ZooKeeper::new().setting("initLimit=20").setting("syncLimit=10");
         for id in 1..=3 {
             // Each member needs one port for replication, and one for leader election.
@@ -35,7 +36,8 @@ impl ZooKeeperEnsemble {
         format!("zookeeper://{}", members.join(","))
     }
 
-    /// Returns the index of the leader among the members, if there is one now.
+    /// Returns the index of the leader in [`Self::members`], if there is one. Blocks while it queries the
+    /// members.
     #[must_use]
     pub fn leader(&self) -> Option<usize> {
         self.members.iter().position(|member| member.ask("srvr").contains("Mode: leader"))

@@ -63,7 +63,8 @@ fn check_credentials(config: &Config) -> Result<(), StoreErrorKind> {
     Ok(())
 }
 
-/// Validates the chroot, the node that contains all nodes of the store.
+/// Validates the chroot, the node that contains all nodes of the store, and returns it as an absolute path.
+/// An empty `path` selects the default.
 fn parse_chroot(path: &str) -> Result<Arc<str>, StoreErrorKind> {
     if path.is_empty() {
         return Ok("/leasehold".into());
@@ -94,7 +95,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn an_address_says_which_members_and_shows_no_secret() {
+    fn parses_valid_addresses_and_redacts_password() {
         for (address, shown) in [
             ("zookeeper://h", "zookeeper://h:2181/leasehold"),
             ("zookeeper://a,b:7,[::1]:8/", "zookeeper://a:2181,b:7,[::1]:8/leasehold"),
@@ -115,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused_with_the_reason_and_no_secret() {
+    fn rejects_invalid_addresses_without_leaking_password() {
         for (address, reason) in [
             ("h:2181", "not the address"),
             ("http://u:canary@h", "not the address"),
@@ -133,9 +134,9 @@ mod tests {
             ("zookeeper://h?passwrod=canary", "no parameter"),
             ("zookeeper://u:12?canary@h", "as %3F"),
         ] {
-            let problem = parse(address).map(|config| panic!("{address}: {config:?} was taken")).unwrap_err();
-            assert!(problem.to_string().contains(reason), "{address}: {problem}");
-            assert!(!problem.to_string().contains("canary"), "{address}: {problem}");
+            let error = parse(address).map(|config| panic!("{address}: {config:?} was taken")).unwrap_err();
+            assert!(error.to_string().contains(reason), "{address}: {error}");
+            assert!(!error.to_string().contains("canary"), "{address}: {error}");
         }
     }
 }

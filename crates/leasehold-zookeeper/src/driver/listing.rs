@@ -16,8 +16,8 @@ use zookeeper_client::Error;
 const UNKNOWN_CZXID: i64 = 0;
 
 impl ZooKeeperDriver {
-    /// Reads entries, and returns them in the order of their creation. Expired entries other than gates are
-    /// removed on the way.
+    /// Reads entries, and returns them in the order of their creation. Entries that cease to exist on expiry
+    /// are omitted once expired and, except for gates, deleted.
     pub(super) async fn read_entries(
         &self,
         collection: Collection,
@@ -111,6 +111,7 @@ impl ZooKeeperDriver {
         Ok(())
     }
 
+    /// Removes one gate if it meets the conditions of [`Self::remove_gates`].
     async fn remove_gate(&self, gate: &Key, cutoff_ms: u64) -> Result<(), DriverError> {
         let lease = Key::new(Collection::Lease, &gate.group, "");
         let reads = self.read(&[gate, &lease], ReadScope::Entry).await;

@@ -22,6 +22,7 @@ pub(super) struct RecentEntries(Mutex<HashMap<Key, CachedEntry>>);
 
 struct CachedEntry {
     stored: StoredEntry,
+    /// When this cached copy becomes stale.
     until: Moment,
 }
 
@@ -62,7 +63,8 @@ impl RecentEntries {
         entries.insert(swap.key.clone(), CachedEntry { stored: stored.clone(), until });
     }
 
-    /// Caches the result of a swap that has overwritten the value and TTL nodes of `before`.
+    /// Caches the result of a swap that has overwritten the value and TTL nodes of `before`. `version` and
+    /// `ttl_stat` describe the new contents. The TTL counts from `sent_at`, so it is never overestimated.
     pub(super) fn on_written(
         &self,
         swap: &Swap,

@@ -31,6 +31,7 @@ pub(super) struct CampaignTrace {
 
 impl CampaignTrace {
     pub(super) fn new(ctx: &Context, name: &LeaseName, ttl: Duration, initial_trace: TraceContext) -> Self {
+        // If this replica lost the lease earlier, it is itself the last known holder.
         let last_held = ctx.origins.last_loss(name).map(|loss| Sighting {
             at: loss.at,
             holder: ctx.replica.clone(),
@@ -46,6 +47,7 @@ impl CampaignTrace {
         }
     }
 
+    /// Updates the observations from a campaign event, and reports store failures as incidents.
     pub(super) fn on_event(&mut self, now: Moment, event: &Event) {
         self.sightings.on(now, event);
         match event {

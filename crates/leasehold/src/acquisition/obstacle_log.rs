@@ -22,7 +22,7 @@ pub(super) struct ObstacleLog {
 impl ObstacleLog {
     /// Returns whether the obstacle should be logged now, and if so, records it as logged. Resets the state
     /// once the problem is gone.
-    fn is_due(&mut self, now: Moment, obstacle: Option<&Obstacle>) -> bool {
+    fn mark_logged_if_due(&mut self, now: Moment, obstacle: Option<&Obstacle>) -> bool {
         let is_transient = match obstacle {
             Some(Obstacle::Store(error)) => error.retry() == Retry::Soon,
             Some(Obstacle::Late { .. }) => true,
@@ -45,7 +45,7 @@ impl ObstacleLog {
     /// Logs the obstacle if that is due, and keeps its metric up to date.
     pub(super) fn check(&mut self, ctx: &Context, lease: &LeaseName, obstacle: Option<&Obstacle>) {
         let was_reported = self.logged_at.is_some();
-        if self.is_due(ctx.now(), obstacle)
+        if self.mark_logged_if_due(ctx.now(), obstacle)
             && let Some(cause) = obstacle
         {
             log_or_count!(warn, target: module_path!(), ctx.store.incidents(), lease, cause: cause, "the lease was not acquired; this replica keeps trying", %cause);
@@ -76,9 +76,9 @@ mod tests {
     use leasehold_core::{Fence, Held, StoreError, StoreErrorKind, Verb};
 
     #[test]
-    fn what_needs_a_person_is_told_at_once_and_what_may_pass_once_it_lasts() {
+    fn logs_permanent_errors_immediately_and_transient_ones_after_delay() {
         let store = |kind| Some(Obstacle::Store(StoreError::new(kind, Verb::Acquire, "store")));
-        let (full, away) = (store(StoreErrorKind::Full), store(StoreErrorKind::Unreachable));
+        let (full, unreachable) = (store(StoreErrorKind::Full), store(StoreErrorKind::Unreachable));
         let held = Some(Obstacle::Held(Held {
             by: "b".try_into().unwrap(),
             fence: Fence::new(1).unwrap(),
@@ -87,13 +87,14 @@ mod tests {
         }));
         let mut obstacle_log = ObstacleLog::default();
         let mut logs = |seconds: u64, obstacle: &Option<Obstacle>| {
-            obstacle_log.is_due(Moment::from_nanos((100 + seconds) * 1_000_000_000), obstacle.as_ref())
+            obstacle_log
+                .mark_logged_if_due(Moment::from_nanos((100 + seconds) * 1_000_000_000), obstacle.as_ref())
         };
         assert!(!logs(0, &None) && !logs(0, &held));
         assert!(logs(1, &full) && !logs(2, &full) && !logs(60, &full));
         assert!(logs(61, &full), "it still lasts");
         assert!(!logs(62, &held), "it is over");
-        assert!(!logs(70, &away) && !logs(72, &away));
-        assert!(logs(73, &away) && !logs(74, &away));
+        assert!(!logs(70, &unreachable) && !logs(72, &unreachable));
+        assert!(logs(73, &unreachable) && !logs(74, &unreachable));
     }
 }

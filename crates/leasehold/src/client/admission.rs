@@ -84,12 +84,12 @@ impl State {
     /// Returns whether another hold may be admitted. Also expires the reservations of holds that have made no
     /// request within [`START_WITHIN`].
     fn has_capacity(&mut self, now: Instant, unsent: usize) -> bool {
-        let idle = self.last_admission.map_or(Duration::MAX, |last| now.duration_since(last));
-        if idle >= START_WITHIN {
+        let since_last_admission = self.last_admission.map_or(Duration::MAX, |last| now.duration_since(last));
+        if since_last_admission >= START_WITHIN {
             self.starting = 0;
         }
         // A hold can be both starting and unsent, so the two are not added.
-        self.limit.allows(self.in_flight + self.starting.max(unsent)) || idle >= PROBE_EVERY
+        self.limit.allows(self.in_flight + self.starting.max(unsent)) || since_last_admission >= PROBE_EVERY
     }
 
     fn answers_quickly(&self, now: Instant) -> bool {
@@ -118,8 +118,8 @@ impl State {
 
 impl Admission {
     /// Returns whether a hold may begin at once. A hold that only queues behind other callers of its name
-    /// makes no request yet, and does not count against the limit. `makes_request` costs a lookup, so it is
-    /// called only in a burst.
+    /// makes no request yet, and does not count against the limit. `makes_request` returns `false` for such a
+    /// hold. It costs a lookup, so it is called only in a burst.
     pub(crate) fn try_admit(&self, makes_request: impl FnOnce() -> bool) -> bool {
         let now = Instant::now();
         let mut state = lock(&self.state);
@@ -146,12 +146,12 @@ impl Admission {
         start: StartHold,
     ) -> BacklogEntry {
         let mut state = lock(&self.state);
-        let arrival = state.backlog.push(queue, start);
+        let caller_id = state.backlog.push(queue, start);
         if !state.has_task {
             state.has_task = true;
             spawn_on(runtime, self.clone().serve_backlog());
         }
-        BacklogEntry { admission: self.clone(), arrival }
+        BacklogEntry { admission: self.clone(), caller_id }
     }
 
     /// Admits callers until the backlog is empty, so this task does not outlive its node.
@@ -216,13 +216,13 @@ impl Admission {
         lock(&self.state).limit.latency()
     }
 
-    /// Counts an acquire request as unsent until the result is dropped.
+    /// Counts an acquire request as unsent until the returned guard is dropped.
     pub(crate) fn count_unsent(self: &Arc<Self>) -> UnsentRequest {
         self.unsent.fetch_add(1, Relaxed);
         UnsentRequest(self.clone())
     }
 
-    /// Counts a request as in flight until the result is dropped.
+    /// Counts a request as in flight until the returned guard is dropped.
     pub(super) fn count_request(&self) -> CountedRequest<'_> {
         let mut state = lock(&self.state);
         state.starting = state.starting.saturating_sub(1);
@@ -243,16 +243,16 @@ impl Admission {
     }
 }
 
-/// A caller's place in the backlog. Dropping it before the admission gives up.
+/// A caller's place in the backlog. Dropping it before admission cancels the wait.
 pub(crate) struct BacklogEntry {
     admission: Arc<Admission>,
-    arrival: u64,
+    caller_id: u64,
 }
 
 impl BacklogEntry {
     /// Separates the caller from the others of its name, because it will send a request of its own.
     pub(crate) fn leave_queue(&self) {
-        lock(&self.admission.state).backlog.leave_queue(self.arrival);
+        lock(&self.admission.state).backlog.leave_queue(self.caller_id);
     }
 
     /// Reports that the caller stays only because a slow store might need more time. If the store answers
@@ -269,7 +269,7 @@ impl BacklogEntry {
 impl Drop for BacklogEntry {
     fn drop(&mut self) {
         let mut state = lock(&self.admission.state);
-        state.backlog.give_up(self.arrival, Instant::now());
+        state.backlog.give_up(self.caller_id, Instant::now());
         if state.backlog.is_empty() {
             self.admission.change.notify_one();
         }
@@ -341,7 +341,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn requests_that_a_lagging_runtime_has_not_sent_take_up_room() {
+    async fn unsent_requests_count_against_limit() {
         let admission = Arc::<Admission>::default();
         let mut unsent = Vec::new();
         for _ in 0..5 {

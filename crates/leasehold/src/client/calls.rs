@@ -37,10 +37,12 @@ impl Calls {
         self.drain.is_none()
     }
 
+    /// Completes a drain. The actor calls this when it receives the notification from [`Self::drain`].
     pub(crate) fn on_drained(&mut self) {
         self.drain = None;
     }
 
+    /// Aborts all calls, including those that are being drained.
     pub(crate) fn abort(&mut self) {
         *self = Self::default();
     }

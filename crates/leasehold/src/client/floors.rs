@@ -13,11 +13,13 @@ use std::{
 pub(crate) struct Floors(Arc<Mutex<HashMap<LeaseName, Fence>>>);
 
 impl Floors {
+    /// Returns the floor of `name`, or `None` if no token was seen or the floor was evicted.
     pub(crate) fn get(&self, name: &LeaseName) -> Option<Fence> {
         lock(&self.0).get(name).copied()
     }
 
-    /// Raises the floor of `name` to at least `fence`. A full map is cleared first, to bound its memory.
+    /// Raises the floor of `name` to at least `fence`, if given. A full map is cleared first, to bound its
+    /// memory.
     pub(crate) fn raise(&self, name: &LeaseName, fence: Option<Fence>) {
         let Some(fence) = fence else { return };
         let mut floors = lock(&self.0);

@@ -25,7 +25,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// The timeout of a request if the store's own limit is shorter, or if it has none.
+/// The timeout of a request if the store's own timeout is shorter, or if it has none.
 const DEFAULT_MIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of requests in flight. Further requests wait in this handle, and not in the store's
 /// queue ahead of renewals. Holds use at most [`MAX_LIMIT`] for new acquire requests, which leaves room for
@@ -36,8 +36,8 @@ const FIRST_REOPEN_PAUSE: Duration = Duration::from_millis(100);
 /// The longest pause before a watch is reopened.
 const MAX_REOPEN_PAUSE: Duration = Duration::from_secs(5);
 
-/// A store whose requests end within their [limit](Self::limit). A timeout or a panic of the store's code
-/// becomes an error.
+/// A store wrapper that applies a [timeout](Self::limit) to every request. A timeout or a panic of the
+/// store's code becomes an error.
 #[derive(Debug, Clone)]
 pub struct StoreHandle {
     store: SharedStore,
@@ -67,7 +67,7 @@ impl StoreHandle {
     }
 
     /// Returns a handle with another minimum timeout, for a caller that would rather retry than wait 10 s.
-    /// The store's own limit still applies if it is longer.
+    /// The store's own timeout still applies if it is longer.
     #[must_use]
     pub fn with_min_limit(&self, min_limit: Duration) -> Self {
         Self { min_timeout: min_limit, ..self.clone() }
@@ -113,8 +113,8 @@ impl StoreHandle {
         self.recovery.answered.notify_waiters();
     }
 
-    /// Returns how long an operation may take. It changes with the store's own limit, which follows the ttls
-    /// in use.
+    /// Returns the timeout for operations of the kind `verb`. It varies with the store's own timeout, which
+    /// depends on the ttls in use.
     #[must_use]
     pub fn limit(&self, verb: Verb) -> Duration {
         let min_timeout = self.min_timeout;
@@ -129,10 +129,12 @@ impl StoreHandle {
         }
     }
 
-    /// Carries out any operation within the limit of `verb`. It must not use this handle itself.
+    /// Runs `operation` with the timeout for `verb`, which also labels a timeout error. The operation may
+    /// hold a concurrency permit, so it must call the [underlying store](Self::shared) rather than this
+    /// handle.
     ///
     /// # Errors
-    /// Returns the operation's error, or `TimedOut` if it exceeds the limit.
+    /// Returns the operation's error, or `TimedOut` if it exceeds the timeout.
     pub async fn ask<T, F>(&self, verb: Verb, operation: impl FnOnce() -> F) -> Result<T, StoreError>
     where
         F: Future<Output = Result<T, StoreError>>,
@@ -277,9 +279,9 @@ impl StoreHandle {
             () = give_up => Err(self.timeout_error(Verb::Renew, started_at.elapsed())),
         };
 
-        // `error` fills in for missing answers. A store that returns too few has broken its contract, which
-        // is reported like a panic.
-        let (mut answers, error) = match result {
+        // `fallback_error` fills in for missing answers. A store that returns too few has broken its
+        // contract, which is reported like a panic.
+        let (mut answers, fallback_error) = match result {
             Ok(answers) => (answers, self.panic_error(Verb::Renew)),
             Err(error) => (Vec::new(), error),
         };
@@ -287,7 +289,8 @@ impl StoreHandle {
             self.on_answer();
         }
         let unanswered = renewals.iter().skip(answers.len());
-        answers.extend(unanswered.map(|renewal| Renew::Unknown(error.clone().on(&renewal.claim.name))));
+        answers
+            .extend(unanswered.map(|renewal| Renew::Unknown(fallback_error.clone().on(&renewal.claim.name))));
         answers
     }
 
@@ -353,6 +356,7 @@ impl StoreHandle {
         self.call_for_lease(Verb::Inspect, name, || self.store.inspect_shared(name)).await
     }
 
+    /// Lists the candidates waiting for a lease, in order of rank.
     pub async fn candidates(&self, name: &LeaseName) -> Result<Vec<Candidacy>, StoreError> {
         self.call_for_lease(Verb::Candidates, name, || self.store.candidates(name)).await
     }
@@ -361,6 +365,7 @@ impl StoreHandle {
         self.call_for_lease(Verb::Send, &message.lease, || self.store.send(to, message)).await
     }
 
+    /// Opens the stream of messages addressed to the replica `me`.
     pub async fn inbox(&self, me: &ReplicaId) -> Result<Inbox, StoreError> {
         self.ask(Verb::Inbox, || self.store.inbox(me)).await
     }

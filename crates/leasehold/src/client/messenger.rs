@@ -58,7 +58,8 @@ pub(crate) type PlaceRecords = Arc<[Option<LeaseRecord>]>;
 
 #[derive(Debug)]
 pub(crate) enum MessengerMsg {
-    /// Announce a candidacy, and keep refreshing it. `ttl` is the ttl of the lease.
+    /// Announce a candidacy, and keep refreshing it. `ttl` is the ttl of the lease, `life` determines that of
+    /// the roster entry, and `announced` says whom to notify after the write.
     Enlist {
         candidacy: Candidacy,
         ttl: Duration,
@@ -94,8 +95,9 @@ pub(crate) enum MessengerMsg {
     },
     /// Read messages from now on: other replicas may ask about a lease that this node holds.
     Listen,
+    /// The inbox task has received a message.
     Received(Message),
-    /// Send a message, with best effort.
+    /// Send a message. A failure is logged, but not retried.
     Send {
         to: ReplicaId,
         message: Message,
@@ -250,6 +252,7 @@ impl Actor for Messenger {
 }
 
 impl MessengerState {
+    /// Starts the inbox task unless it is already running.
     fn listen(&mut self) {
         // No messages are read after closing has begun.
         if self.inbox_task.is_none() && self.close_replies.is_empty() {
@@ -293,6 +296,7 @@ impl MessengerState {
         self.calls.start(withdrawal.run(self.store.clone(), self.is_closing.subscribe()));
     }
 
+    /// Starts examining the sharers, or queues the caller for the next round if one is in progress.
     fn examine_sharers(&mut self, name: LeaseName, done: Reply<Option<Sharers>>) {
         match self.examining_sharers.get_mut(&name) {
             Some(next_callers) => next_callers.push(done),

@@ -14,12 +14,13 @@ use tokio::{
     time::{Sleep, sleep, timeout},
 };
 
-/// During an outage, one pause of the node ends within this time, so that its task probes the store for all.
+/// During an outage, one paused task is woken at least this often, to probe the store on behalf of the
+/// others.
 const PROBE_EVERY: Duration = Duration::from_secs(4);
 /// After an answer, the other pauses end at random points in the second half of this time, so that their
 /// tasks do not all retry at once.
 const SPREAD: Duration = Duration::from_secs(1);
-/// How often [`SPREAD`] is doubled at most for a task that keeps failing.
+/// The maximum number of times that [`SPREAD`] is doubled for a task that keeps failing.
 const MAX_SPREAD_DOUBLINGS: u32 = 8;
 
 /// The state that all [`Pauses`] of a node share.

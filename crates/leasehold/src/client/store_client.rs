@@ -58,8 +58,8 @@ pub(crate) enum StoreClientMsg {
         acquired: Option<Acquired>,
     },
     /// Cancel an attempt: if it was granted, or is granted later, release it in the background. After an
-    /// unknown outcome, the claim is searched for during 2 s, because the request may arrive late. An unsent
-    /// request is dropped.
+    /// unknown outcome, the store is polled for the claim for 2 s, because the request may arrive late. An
+    /// unsent request is dropped.
     Undo {
         name: LeaseName,
         attempt: AttemptId,
@@ -141,8 +141,8 @@ struct Shared {
     /// Does the same for cancelled attempts. They have their own limit, because each call during an outage
     /// can add one, which would crowd out the claims.
     leftover_attempts: Leftovers,
-    /// The result of the node's shutdown. Tasks update it directly, because a release can time out during a
-    /// shutdown long before the store client closes.
+    /// The worst outcome so far, which the node's shutdown reports. Tasks update it directly, because a
+    /// release can time out during a shutdown long before the store client closes.
     worst_end: WorstEnd,
     /// Set when closing begins: searches for the claims of undone attempts are cut short, and overdue
     /// releases are repeated at once.
@@ -204,6 +204,7 @@ impl Actor for StoreClient {
         Ok(())
     }
 
+    /// Ignores supervision events. Ractor's default handler would stop this actor when a child exits.
     async fn handle_supervisor_evt(
         &self,
         _: ActorRef<StoreClientMsg>,

@@ -25,6 +25,7 @@ use leasehold_core::{
 };
 use std::time::Duration;
 
+/// The store address that simulated errors report.
 const ADDRESS: &str = "simulation:";
 
 const MIN_READ_TIMEOUT: Duration = Duration::from_secs(1);
@@ -37,6 +38,7 @@ const WARM_UP_FAILURE_CHANCE: u64 = 100;
 const RANDOM_SUCCESSOR_CHANCE: u64 = 300;
 const MUST_LEAVE_CHANCE: u64 = 400;
 const NOTE_CHANCE: u64 = 500;
+/// The chance that a replica which has lost its lease also cannot reach the store to release it.
 const CUT_OFF_CHANCE: u64 = 500;
 
 fn unreachable_error(verb: Verb) -> StoreError {
@@ -49,6 +51,8 @@ fn timeout_error(verb: Verb) -> StoreError {
 
 // Inputs.
 impl World {
+    /// Delivers an input to the replica at index `node`, or defers it while the replica is paused. Inputs for
+    /// an earlier process of the replica (another `epoch`) and superseded timers are dropped.
     pub(super) fn on_input(&mut self, node: usize, epoch: u64, input: Input) {
         let receiver = &mut self.nodes[node];
         if receiver.epoch != epoch || !receiver.is_up() {
@@ -286,10 +290,10 @@ impl World {
 impl World {
     fn begin_term(&mut self, node: usize, sent: Moment, granted: Granted) {
         let now = self.local_now(node);
-        let counts_from = if self.setup.mutant == Some(Mutant::DeadlineFromReply) { now } else { sent };
+        let trust_start = if self.setup.mutant == Some(Mutant::DeadlineFromReply) { now } else { sent };
         let Granted { claim, remaining, .. } = granted;
         let seed = self.rng.next_u64();
-        let (tenure, actions) = Tenure::begin(self.setup.timing, counts_from, remaining, now, seed);
+        let (tenure, actions) = Tenure::begin(self.setup.timing, trust_start, remaining, now, seed);
 
         let fence = claim.fence;
         let is_over = tenure.is_over();
@@ -590,7 +594,7 @@ impl World {
         }
     }
 
-    /// Gives the lease up on purpose.
+    /// Gives up the lease voluntarily.
     fn step_down(&mut self, node: usize) {
         let within = self.rng.between(Duration::ZERO, self.setup.timing.ttl());
         let Role::Leading(term) = &self.nodes[node].role else { return };
@@ -642,9 +646,9 @@ impl World {
 
     fn send_message(&mut self, node: usize, to: &ReplicaId, message: &HandoffMessage) {
         let from = self.nodes[node].replica.clone();
-        let Some(reader) = self.nodes.iter().position(|node| node.replica == *to) else { return };
+        let Some(recipient) = self.nodes.iter().position(|node| node.replica == *to) else { return };
         for at in self.draw_arrivals(node) {
-            self.deliver_at(reader, at, Input::Message { from: from.clone(), message: message.clone() });
+            self.deliver_at(recipient, at, Input::Message { from: from.clone(), message: message.clone() });
         }
     }
 

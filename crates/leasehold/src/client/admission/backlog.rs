@@ -23,12 +23,12 @@ pub(crate) type StartHold = Box<dyn FnOnce() -> bool + Send>;
 
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
-    /// The callers by their arrival numbers.
+    /// The callers by id. Ids are sequential, so the oldest caller comes first.
     callers: BTreeMap<u64, Caller>,
-    /// The arrival numbers of the callers that will join each queue.
+    /// The ids of the callers that will join each queue.
     by_queue: HashMap<LeaseName, BTreeSet<u64>>,
-    /// The arrival number of the latest caller.
-    arrivals: u64,
+    /// The id of the latest caller.
+    last_id: u64,
     /// Counts the calls of `take_next`, for [`OLDEST_EVERY`].
     turns: u64,
     /// Until when the order is LIFO.
@@ -54,7 +54,8 @@ impl Backlog {
         self.callers.is_empty()
     }
 
-    /// Returns whether callers have kept giving up. Callers that all leave at one moment are only a burst.
+    /// Returns whether callers have kept giving up for longer than [`NEWEST_FIRST_FOR`]. Callers that all
+    /// leave at one moment are only a burst.
     pub(super) fn has_lasting_overload(&self, now: Instant) -> bool {
         self.are_callers_leaving(now)
             && self.newest_first_since.is_some_and(|since| now - since > NEWEST_FIRST_FOR)
@@ -64,20 +65,20 @@ impl Backlog {
         self.newest_first_until.is_some_and(|until| now < until)
     }
 
-    /// Adds a caller, and returns its arrival number.
+    /// Adds a caller, and returns its id.
     pub(super) fn push(&mut self, queue: Option<LeaseName>, start: StartHold) -> u64 {
-        self.arrivals += 1;
+        self.last_id += 1;
         if let Some(queue) = &queue {
-            self.by_queue.entry(queue.clone()).or_default().insert(self.arrivals);
+            self.by_queue.entry(queue.clone()).or_default().insert(self.last_id);
         }
-        self.callers.insert(self.arrivals, Caller { queue, start });
-        self.arrivals
+        self.callers.insert(self.last_id, Caller { queue, start });
+        self.last_id
     }
 
     /// Removes a caller that gives up. Does nothing if the caller has been started.
-    pub(super) fn give_up(&mut self, arrival: u64, now: Instant) {
-        self.leave_queue(arrival);
-        if self.callers.remove(&arrival).is_some() {
+    pub(super) fn give_up(&mut self, id: u64, now: Instant) {
+        self.leave_queue(id);
+        if self.callers.remove(&id).is_some() {
             self.on_caller_left(now);
         }
     }
@@ -91,30 +92,26 @@ impl Backlog {
     }
 
     /// Separates a caller from the others of its queue, so that it is started alone.
-    pub(super) fn leave_queue(&mut self, arrival: u64) {
-        let Some(caller) = self.callers.get_mut(&arrival) else { return };
+    pub(super) fn leave_queue(&mut self, id: u64) {
+        let Some(caller) = self.callers.get_mut(&id) else { return };
         let Some(queue) = caller.queue.take() else { return };
-        let Some(arrivals) = self.by_queue.get_mut(&queue) else { return };
-        arrivals.remove(&arrival);
-        if arrivals.is_empty() {
+        let Some(ids) = self.by_queue.get_mut(&queue) else { return };
+        ids.remove(&id);
+        if ids.is_empty() {
             self.by_queue.remove(&queue);
         }
     }
 
     /// Removes the next caller together with all others of its queue, oldest first, because the callers of
-    /// one lease must be served in the order of their arrival.
+    /// one lease must be served in FIFO order.
     pub(super) fn take_next(&mut self, now: Instant) -> Vec<StartHold> {
         self.turns += 1;
         let is_newest_next = self.are_callers_leaving(now) && !self.turns.is_multiple_of(OLDEST_EVERY);
         let next =
             if is_newest_next { self.callers.last_key_value() } else { self.callers.first_key_value() };
-        let Some((&arrival, caller)) = next else { return Vec::new() };
+        let Some((&id, caller)) = next else { return Vec::new() };
         let same_queue = caller.queue.as_ref().and_then(|queue| self.by_queue.remove(queue));
-        let arrivals = same_queue.unwrap_or_else(|| BTreeSet::from([arrival]));
-        arrivals
-            .iter()
-            .filter_map(|arrival| self.callers.remove(arrival))
-            .map(|caller| caller.start)
-            .collect()
+        let ids = same_queue.unwrap_or_else(|| BTreeSet::from([id]));
+        ids.iter().filter_map(|id| self.callers.remove(id)).map(|caller| caller.start).collect()
     }
 }

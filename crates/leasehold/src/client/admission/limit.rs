@@ -27,8 +27,9 @@ const MIN_TARGET: Duration = Duration::from_millis(100);
 const SLOW_AFTER: Duration = Duration::from_millis(500);
 /// Replaces [`SLOW_AFTER`] while requests that need no admission keep the count above the lowest limit.
 const CROWDED_AFTER: Duration = Duration::from_secs(5);
-/// For how long the latency of few requests is relied on. Other nodes' load may have inflated it.
-const UNLOADED_FOR: Duration = Duration::from_secs(30);
+/// How long a latency measured at minimal concurrency stays valid. It expires because other nodes' load may
+/// have inflated it.
+const UNLOADED_LATENCY_MAX_AGE: Duration = Duration::from_secs(30);
 
 /// An acquire request that has ended.
 #[derive(Clone, Copy)]
@@ -38,6 +39,7 @@ pub(super) struct Sample {
     pub(super) in_flight: f64,
     /// The limit at that time.
     pub(super) limit: f64,
+    /// The requests still in flight when it ended.
     pub(super) in_flight_at_end: f64,
     pub(super) has_succeeded: bool,
 }
@@ -86,7 +88,7 @@ impl ConcurrencyLimit {
     /// Adapts the limit to a finished request. A failure counts only if it took longer than the target.
     pub(super) fn update(&mut self, now: Instant, sample: Sample) {
         if sample.has_succeeded {
-            self.on_answer(now, sample);
+            self.on_success(now, sample);
         } else if sample.latency > self.target {
             self.decrease(sample, sample.latency);
         }
@@ -116,7 +118,7 @@ impl ConcurrencyLimit {
     }
 
     /// Adapts the limit to a successful request.
-    fn on_answer(&mut self, now: Instant, sample: Sample) {
+    fn on_success(&mut self, now: Instant, sample: Sample) {
         let average = self.record_latency(now, sample);
         let is_half_used = sample.in_flight.max(sample.in_flight_at_end) * 2.0 >= self.limit;
         let idle_limit = IDLE_LIMIT.max(IDLE_RATE * average.as_secs_f64());
@@ -148,9 +150,12 @@ impl ConcurrencyLimit {
     }
 
     /// Handles callers that keep giving up before their answers arrive. Halves the target, unless a recent
-    /// sample shows that even the unloaded store would miss the result.
+    /// sample shows that even the unloaded store would miss the halved target.
     pub(super) fn on_waste(&mut self, now: Instant) {
-        if self.unloaded.is_none_or(|(latency, at)| latency < self.target / 2 || now - at > UNLOADED_FOR) {
+        if self
+            .unloaded
+            .is_none_or(|(latency, at)| latency < self.target / 2 || now - at > UNLOADED_LATENCY_MAX_AGE)
+        {
             self.lower_target();
         }
     }

@@ -2,9 +2,9 @@
 //! crashed.
 //!
 //! *Sharers* hold a lease together, for one *term*, and the *roster* is the store's list of waiters. Each new
-//! sharer restarts the term's ttl, so without a barrier the term might never expire, and writers with short
-//! waits would starve. If a sharer is alive after all, the barrier only delays new sharers until the next
-//! renewal.
+//! sharer restarts the term's ttl, so without a barrier the term might never expire, and *writers* (callers
+//! that want exclusive access) with short timeouts would starve. If a sharer is alive after all, the barrier
+//! only delays new sharers until the next renewal.
 
 use crate::client::handle::StoreHandle;
 use leasehold_core::{LeaseName, ReplicaId, StoreError, roster::Barrier, store::Sharers, sync::lock};
@@ -31,7 +31,8 @@ pub(super) struct Barriers {
 }
 
 impl Barriers {
-    /// Sets a barrier if no sharer has renewed within its ttl, and the term has no barrier yet.
+    /// Sets a barrier if no sharer has renewed within its ttl, and the term has no barrier yet. Only logs a
+    /// warning if the ttl exceeds [`MAX_TERM_TTL`].
     pub(super) async fn set_if_overdue(
         &self,
         store: &StoreHandle,

@@ -172,7 +172,8 @@ impl Candidacies {
         self.queued.push(id);
     }
 
-    /// Removes a candidacy and returns it, if the caller must withdraw it from the store now.
+    /// Removes a candidacy, and returns the withdrawal that the caller must send. If the candidacy is being
+    /// announced, returns `None` and leaves the withdrawal to [`Self::on_announced`].
     pub(super) fn leave(&mut self, id: AttemptId) -> Option<Withdrawal> {
         let entry = self.entries.remove(&id)?;
         match entry.state {
@@ -189,8 +190,8 @@ impl Candidacies {
         Some(entry.into_withdrawal())
     }
 
-    /// Removes all candidacies, and returns them. Announcements are cut off, because a shutdown has little
-    /// time.
+    /// Removes all candidacies, and returns their withdrawals. Announcements in flight are aborted, because a
+    /// shutdown has little time.
     pub(super) fn close(&mut self) -> Vec<Withdrawal> {
         let mut all: Vec<_> = self.entries.drain().map(|(_, entry)| entry.into_withdrawal()).collect();
         for (_, Batch { task, withdrawals, .. }) in self.batches.drain() {
@@ -254,8 +255,8 @@ impl Candidacies {
         }
     }
 
-    /// Schedules the next refresh after an announcement, successful or not. Returns the candidacies to
-    /// withdraw.
+    /// Schedules the next refresh after an announcement, successful or not, and a retry if `should_retry` is
+    /// set. Returns the candidacies to withdraw.
     pub(super) fn on_announced(&mut self, batch: u64, should_retry: bool) -> Vec<Withdrawal> {
         let Some(Batch { ids, withdrawals, started_at, .. }) = self.batches.remove(&batch) else {
             return Vec::new();
@@ -283,7 +284,7 @@ impl Candidacies {
                 }
             }
         }
-        self.set_timer();
+        self.set_refresh_alarm();
         withdrawals
     }
 
@@ -301,7 +302,7 @@ impl Candidacies {
                 self.enqueue(id);
             }
         }
-        self.set_timer();
+        self.set_refresh_alarm();
     }
 
     /// Repeats the announcements that have failed.
@@ -317,7 +318,7 @@ impl Candidacies {
         }
     }
 
-    fn set_timer(&mut self) {
+    fn set_refresh_alarm(&mut self) {
         if let Some((first, _)) = self.due.first().copied() {
             self.refresh_alarm.set_if_earlier(first, first - Instant::now());
         }

@@ -10,11 +10,12 @@ use ractor::ActorRef;
 use std::time::Duration;
 
 /// The first pause before the inbox is reopened.
-const FIRST_PAUSE: Duration = Duration::from_millis(200);
+const FIRST_REOPEN_PAUSE: Duration = Duration::from_millis(200);
 /// The longest pause before the inbox is reopened.
-const MAX_PAUSE: Duration = Duration::from_secs(10);
+const MAX_REOPEN_PAUSE: Duration = Duration::from_secs(10);
 
 /// Spawns a task that forwards messages to the messenger, and reopens the inbox whenever it fails or ends.
+/// `leases` is the shared set of leases whose messages have a reader on this node.
 pub(super) fn read(
     store: StoreHandle,
     replica: ReplicaId,
@@ -22,7 +23,7 @@ pub(super) fn read(
     messenger: ActorRef<MessengerMsg>,
 ) -> AbortOnDrop {
     let task = spawn(async move {
-        let mut pauses = store.pauses(FIRST_PAUSE, MAX_PAUSE);
+        let mut pauses = store.pauses(FIRST_REOPEN_PAUSE, MAX_REOPEN_PAUSE);
         loop {
             match store.inbox_about(&replica, leases.clone()).await {
                 Ok(mut inbox) => {

@@ -10,21 +10,21 @@ pub(crate) struct Rank {
     roster: Arc<[ReplicaId]>,
     position: usize,
     /// The positions ahead whose candidates have had a term since the snapshot.
-    served: Vec<usize>,
+    passed_positions: Vec<usize>,
 }
 
 impl Rank {
     pub(super) const fn new(roster: Arc<[ReplicaId]>, position: usize) -> Self {
-        Self { roster, position, served: Vec::new() }
+        Self { roster, position, passed_positions: Vec::new() }
     }
 
     /// Returns how many candidates are still ahead.
     pub(crate) const fn get(&self) -> usize {
-        self.position - self.served.len()
+        self.position - self.passed_positions.len()
     }
 
-    /// Moves up for each term after `known_fence` that the record shows. Returns whether the rank has
-    /// changed.
+    /// Moves past the record's previous and current holders, if their fencing tokens are above `known_fence`.
+    /// Returns whether the rank has changed.
     pub(crate) fn on_record(&mut self, record: &LeaseRecord, known_fence: Option<Fence>) -> bool {
         let old_rank = self.get();
         let previous_term = record.predecessor.ended().map(|ended| (ended.fence, &ended.replica));
@@ -40,8 +40,8 @@ impl Rank {
     /// Moves up by one if `replica`, which has won the lease, was ahead.
     pub(crate) fn pass(&mut self, replica: &ReplicaId) {
         for position in 0..self.position {
-            if self.roster.get(position) == Some(replica) && !self.served.contains(&position) {
-                self.served.push(position);
+            if self.roster.get(position) == Some(replica) && !self.passed_positions.contains(&position) {
+                self.passed_positions.push(position);
                 return;
             }
         }

@@ -19,6 +19,7 @@ struct Reader {
 }
 
 impl Readers {
+    /// Registers a reader for the lease `name`. `id` identifies it in [`Self::remove`].
     pub(super) fn add(&mut self, name: LeaseName, id: u64, on_message: Callback<Message>) {
         self.leases.insert(name.clone());
         self.by_lease.entry(name).or_default().push(Reader { id, on_message });
@@ -34,7 +35,7 @@ impl Readers {
         }
     }
 
-    /// Passes the message to each reader of its lease. Returns whether there was any.
+    /// Passes the message to each reader of its lease. Returns `false` if the lease has no readers.
     pub(super) fn deliver(&self, message: &Message) -> bool {
         let readers = self.by_lease.get(&message.lease).map(Vec::as_slice).unwrap_or_default();
         for reader in readers {

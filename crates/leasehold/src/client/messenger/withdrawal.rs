@@ -9,6 +9,7 @@ use tokio::{sync::watch, time::timeout};
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
+/// A pending removal of a roster entry.
 pub(super) struct Withdrawal {
     pub(super) candidacy: Candidacy,
     /// The ttl of the entry, after which retries are pointless.
@@ -21,7 +22,7 @@ impl Withdrawal {
         if self.send(&store).await.is_break() {
             return;
         }
-        let repeat = async {
+        let retry_loop = async {
             let mut pauses = store.pauses(FIRST_PAUSE, MAX_PAUSE);
             loop {
                 pauses.pause().await;
@@ -33,7 +34,7 @@ impl Withdrawal {
         tokio::select! {
             biased;
             _ = is_closing.wait_for(|is_closing| *is_closing) => {}
-            _ = timeout(self.ttl, repeat) => {}
+            _ = timeout(self.ttl, retry_loop) => {}
         }
     }
 

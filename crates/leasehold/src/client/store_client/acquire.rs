@@ -13,7 +13,7 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 use tracing::{Instrument, Span};
 
-/// A grant that takes longer than this, and than a third of its ttl, is renewed before its work begins.
+/// A grant that takes longer than both this and a third of its ttl, is renewed before its work begins.
 const SLOW_GRANT: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
@@ -29,6 +29,7 @@ pub(crate) struct AcquireCall {
 /// How a lease is asked for.
 #[derive(Debug, Default)]
 pub(crate) enum AcquireMode {
+    /// Acquire the lease exclusively.
     #[default]
     Plain,
     /// Like `Plain`, but for an election. The request's span links to `link`.
@@ -145,7 +146,8 @@ impl AcquireTask<'_> {
     }
 
     /// Sends the request together with the previous caller's release, or after it if the two cannot be
-    /// combined.
+    /// combined. `done` is called only after `reported_rx` signals that the previous caller has emitted its
+    /// events.
     async fn send_after(
         self,
         release: PendingRelease,

@@ -59,10 +59,10 @@ struct PendingAcquire {
     /// Whether an earlier request of the same attempt may have been granted.
     is_repeat: bool,
     is_sent: bool,
-    receiver: AnswerReceiver,
+    recipient: AnswerRecipient,
 }
 
-enum AnswerReceiver {
+enum AnswerRecipient {
     Caller(Reply<Option<Acquired>>),
     /// The caller has left. Dropping the sender stops the task that looks in the store for a claim of this
     /// attempt.
@@ -112,13 +112,13 @@ impl InFlight {
     /// elections, and requests that carry a release are never queued.
     pub(super) fn acquire(&mut self, call: AcquireCall, is_repeat: bool, done: Reply<Option<Acquired>>) {
         let request = &call.request;
-        let receiver = AnswerReceiver::Caller(done);
+        let recipient = AnswerRecipient::Caller(done);
         let pending = PendingAcquire {
             name: request.name.clone(),
             ttl: request.ttl,
             is_repeat,
             is_sent: false,
-            receiver,
+            recipient,
         };
         self.acquiring.insert(request.attempt, pending);
 
@@ -154,7 +154,7 @@ impl InFlight {
                 call.within = within - waited;
                 return self.send_acquire(call);
             }
-            if let Some(PendingAcquire { name, receiver: AnswerReceiver::Caller(done), .. }) =
+            if let Some(PendingAcquire { name, recipient: AnswerRecipient::Caller(done), .. }) =
                 self.acquiring.remove(&attempt)
             {
                 let error = StoreError::new(
@@ -168,16 +168,17 @@ impl InFlight {
         }
     }
 
+    /// Passes the answer of an acquire to its caller, or cleans up if the attempt was undone meanwhile.
     pub(super) fn acquire_done(&mut self, attempt: AttemptId, acquired: Option<Acquired>) {
         self.sent_count -= 1;
         // Each answer admits one queued request, so that requests which skip the queue cannot starve it.
         self.send_next_unsent();
-        let Some(PendingAcquire { name, ttl, is_repeat, receiver, .. }) = self.acquiring.remove(&attempt)
+        let Some(PendingAcquire { name, ttl, is_repeat, recipient, .. }) = self.acquiring.remove(&attempt)
         else {
             return;
         };
-        self.shared.store.admission().on_acquire_done(matches!(receiver, AnswerReceiver::Undo { .. }));
-        if let AnswerReceiver::Caller(done) = receiver {
+        self.shared.store.admission().on_acquire_done(matches!(recipient, AnswerRecipient::Undo { .. }));
+        if let AnswerRecipient::Caller(done) = recipient {
             return done.send(acquired);
         }
 
@@ -185,6 +186,7 @@ impl InFlight {
         let state = match acquired.map(|acquired| acquired.answer) {
             Some(Acquire::Granted(granted)) => AttemptState::Granted(granted.claim),
             Some(Acquire::Unknown(_)) => AttemptState::Unknown,
+            // This request won nothing, but an earlier one of the same attempt may have been granted.
             _ if is_repeat => AttemptState::Unknown,
             Some(Acquire::Held(_) | Acquire::Refused(_)) | None => return,
         };
@@ -196,7 +198,7 @@ impl InFlight {
         let state = match self.acquiring.get_mut(&attempt) {
             Some(pending) if pending.is_sent => {
                 let (answer_tx, answer_rx) = oneshot::channel();
-                pending.receiver = AnswerReceiver::Undo { _answer_tx: answer_tx };
+                pending.recipient = AnswerRecipient::Undo { _answer_tx: answer_tx };
                 AttemptState::Unanswered(answer_rx)
             }
             Some(_) => {

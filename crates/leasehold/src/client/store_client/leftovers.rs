@@ -12,7 +12,8 @@ use tokio::sync::{Semaphore, watch};
 const MAX_CLAIMS: usize = 4096;
 /// How many claims are released at once. The limit keeps them from delaying elections when the store returns.
 const MAX_IN_FLIGHT: usize = 16;
-/// The pauses can be long, because one task of the node probes the store for all, and any answer ends them.
+/// The initial backoff. It can be long, because pauses are cut short once the store answers any task of the
+/// node.
 const FIRST_PAUSE: Duration = Duration::from_secs(30);
 const MAX_PAUSE: Duration = Duration::from_mins(5);
 
@@ -36,7 +37,7 @@ impl Leftovers {
         release: impl Fn() -> F,
     ) {
         let Ok(_slot) = self.claim_slots.try_acquire() else { return };
-        let repeat = async {
+        let retry_loop = async {
             let mut pauses = store.pauses(FIRST_PAUSE, MAX_PAUSE);
             loop {
                 pauses.pause().await;
@@ -49,7 +50,7 @@ impl Leftovers {
         tokio::select! {
             biased;
             _ = is_closing.wait_for(|is_closing| *is_closing) => {}
-            () = repeat => {}
+            () = retry_loop => {}
         }
     }
 }

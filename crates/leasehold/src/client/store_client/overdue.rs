@@ -23,7 +23,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// The first and the longest pause between two repetitions. If the store fails, many leases of one node may
+/// The first and the longest pause between retries. If the store fails, many leases of one node may
 /// be released together, and must not overload it.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(2);
@@ -46,13 +46,13 @@ pub(super) enum OverdueOutcome {
     Over,
     /// Unconfirmed, but the claim should have expired by now.
     Expired,
-    /// The store client is closing, and a repetition would not help.
+    /// The store client is closing, and a retry would not help.
     GivenUp,
 }
 
 impl OverdueRelease {
-    /// Repeats the release until the store confirms that the claim is over, or the claim has expired. When
-    /// `is_closing` is set, it is repeated at once.
+    /// Retries the release until the store confirms that the claim is over, or the claim has expired. When
+    /// `is_closing` becomes true, retries immediately, and gives up if the error is not transient.
     pub(super) async fn settle(
         &mut self,
         store: &StoreHandle,
@@ -60,7 +60,7 @@ impl OverdueRelease {
         mut is_closing: watch::Receiver<bool>,
     ) -> OverdueOutcome {
         let mut backoff = Backoff::new(FIRST_PAUSE, MAX_PAUSE, seed::of(self.claim.attempt));
-        let mut repeats = 0;
+        let mut retries = 0;
         loop {
             let pause = match self.error.retry() {
                 Retry::Soon => backoff.next_delay(),
@@ -82,21 +82,21 @@ impl OverdueRelease {
             }
 
             if self.time_left().is_zero() {
-                telemetry::release_expired(store.incidents(), &self.claim, repeats);
+                telemetry::release_expired(store.incidents(), &self.claim, retries);
                 return OverdueOutcome::Expired;
             }
             if self.error.retry() != Retry::Never {
-                repeats += 1;
-                if let Some(answer) = self.repeat(store).await {
-                    self.report_late_answer(events, &answer, repeats);
+                retries += 1;
+                if let Some(answer) = self.retry_once(store).await {
+                    self.report_late_answer(events, &answer, retries);
                     return OverdueOutcome::Over;
                 }
             }
         }
     }
 
-    /// Repeats the release once. Returns the answer if it is final.
-    async fn repeat(&mut self, store: &StoreHandle) -> Option<Release> {
+    /// Retries the release once. Returns the answer if it is final.
+    async fn retry_once(&mut self, store: &StoreHandle) -> Option<Release> {
         self.error = match store.release(&self.claim, &self.options, self.floor, self.time_left()).await {
             Release::Released => return Some(Release::Released),
             // An earlier attempt may have released the claim.
@@ -112,8 +112,8 @@ impl OverdueRelease {
         None
     }
 
-    /// Repeats the release of a claim that should have expired. Breaks unless the store is still out of
-    /// reach.
+    /// Retries the release of a claim that should have expired. Returns `Continue` only after a transient
+    /// error.
     pub(super) async fn repeat_after_ttl(&self, store: &StoreHandle) -> ControlFlow<()> {
         // A successor has stopped waiting by now, so a reservation would only keep the others out.
         let options = ReleaseOptions { successor: None, ..self.options.clone() };
@@ -129,8 +129,8 @@ impl OverdueRelease {
         ControlFlow::Break(())
     }
 
-    fn report_late_answer(&self, events: &Events, answer: &Release, repeats: u32) {
-        telemetry::released_late(&self.claim, answer, repeats);
+    fn report_late_answer(&self, events: &Events, answer: &Release, retries: u32) {
+        telemetry::released_late(&self.claim, answer, retries);
         if *answer == Release::Released {
             let successor = self.options.successor.as_ref().map(|(successor, _)| successor.clone());
             let is_quiet = false;

@@ -24,7 +24,7 @@ use tracing::{Instrument, Span};
 pub(crate) struct ReleaseRequest {
     pub(crate) claim: Claim,
     pub(crate) options: ReleaseOptions,
-    /// The answer comes within this time.
+    /// The timeout for replying to `done`.
     pub(crate) within: Duration,
     /// The ttl of the claim. An unconfirmed release is retried often for this long, and rarely afterwards.
     pub(crate) ttl: Duration,
@@ -141,7 +141,8 @@ impl<'a> ReleaseTask<'a> {
         }
     }
 
-    /// Answers the holder. An unconfirmed release is then repeated.
+    /// Answers the holder. Then retries the release if it is unconfirmed, and raises the store's counter to
+    /// `floor` once the claim is known to be over.
     pub(super) async fn finish(self, answer: Release) {
         let Self { shared, request, started_at, floor, span } = self;
         let ReleaseRequest { claim, options, ttl, done, .. } = request;
