@@ -2,8 +2,8 @@
 //!
 //! # Map
 //! * [`cli`]: the command line. [`config`]: defaults. [`exit`]: the exit statuses.
-//! * [`child`]: a command in its process group. [`signals`]: what the wrapper receives. [`supervise`]: both
-//!   together. `terminal`: which process group is in the foreground.
+//! * [`child`]: the user's command, as a child process in its own group. [`signals`]: signal handling.
+//!   [`supervise`]: forwards signals to the child. `terminal`: which process group is in the foreground.
 //! * `verbs`: the subcommands. `session`: the open store. `duty`: runs a command during a term, with its
 //!   `notes`.
 //! * `closing`: shutting the node down. `ancestor`: nested leases. `systemd`: readiness and the stop timeout.
@@ -46,7 +46,7 @@ use std::{io::IsTerminal, process::ExitCode};
 #[must_use]
 pub fn main() -> ExitCode {
     signals::prepare();
-    // A panic has been written to stderr by its hook; all that runs under a lease was killed while unwinding.
+    // The panic hook has already printed the message, and unwinding has killed the child processes.
     let exit = std::panic::catch_unwind(run_program).unwrap_or(Exit::Internal);
     say::finish();
     exit.into()
@@ -54,7 +54,8 @@ pub fn main() -> ExitCode {
 
 // This impl is here so that `child` does not depend on `exit`, which depends on `child`.
 impl child::Guard {
-    /// Runs this process as a guard.
+    /// The entry point of the guard process, which kills a child's process group if the main process dies or
+    /// is paused past the lease's deadline.
     #[must_use]
     pub fn main() -> Exit {
         Self::run();
@@ -156,8 +157,8 @@ fn run_program() -> Exit {
     if let Some(store) = &mut parsed.cli.common.store {
         // Normalized once, also for the command's environment. An invalid address is refused when it is
         // opened.
-        if let Ok(cleaned) = leasehold::store::driver::address::normalize(store) {
-            *store = cleaned;
+        if let Ok(normalized) = leasehold::store::driver::address::normalize(store) {
+            *store = normalized;
         }
     }
 

@@ -89,7 +89,7 @@ impl Level {
 }
 
 /// Writes the program's own messages to a JSON log, whatever its level.
-static MESSAGES: OnceLock<Dispatch> = OnceLock::new();
+static JSON_DISPATCH: OnceLock<Dispatch> = OnceLock::new();
 
 /// Which findings about the store's settings are logged when it is opened.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -99,37 +99,42 @@ pub(crate) enum Findings {
     All,
 }
 
-/// Starts the log. A second call changes nothing.
+/// Installs the global subscriber, which also exports spans to `telemetry`. Later calls do not replace it.
 ///
-/// `findings` says whether to log store settings that endanger leases. Verbs that hold leases do. Others
-/// would repeat the warning on each call, and `doctor` prints it itself.
-pub fn start(wanted: Wanted, findings: bool, telemetry: Option<&Telemetry>) {
+/// `findings` says whether to log store settings that endanger leases. Subcommands that hold leases do.
+/// Others would repeat the warning on each call, and `doctor` prints it itself.
+pub fn start(options: Wanted, findings: bool, telemetry: Option<&Telemetry>) {
     let findings = if findings { Findings::All } else { Findings::None };
     let is_daemon = false;
-    start_with(wanted, findings, telemetry, is_daemon);
+    start_with(options, findings, telemetry, is_daemon);
 }
 
-/// Like [`start`], with a finer choice of findings. `is_daemon` says whether the verb runs until it is
+/// Like [`start`], with a finer choice of findings. `is_daemon` says whether the subcommand runs until it is
 /// stopped.
-pub(crate) fn start_with(wanted: Wanted, findings: Findings, telemetry: Option<&Telemetry>, is_daemon: bool) {
-    let mut filter = target_filter(wanted.level, findings);
-    if telemetry.is_some() && !is_daemon && wanted.level < Level::Info {
+pub(crate) fn start_with(
+    options: Wanted,
+    findings: Findings,
+    telemetry: Option<&Telemetry>,
+    is_daemon: bool,
+) {
+    let mut filter = target_filter(options.level, findings);
+    if telemetry.is_some() && !is_daemon && options.level < Level::Info {
         // Cron mails whatever a job writes to stderr, so a short run does not warn of an unreachable
         // collector.
         filter = filter.with_target("leasehold_otel", LevelFilter::OFF);
     }
 
-    if wanted.format == Format::Json {
-        let messages =
-            tracing_subscriber::registry().with(stderr_layer(wanted).with_filter(LevelFilter::WARN));
-        MESSAGES.set(messages.into()).ok();
+    if options.format == Format::Json {
+        let dispatch =
+            tracing_subscriber::registry().with(stderr_layer(options).with_filter(LevelFilter::WARN));
+        JSON_DISPATCH.set(dispatch.into()).ok();
     }
     let result = match telemetry {
-        None => tracing_subscriber::registry().with(filter).with(stderr_layer(wanted)).try_init(),
+        None => tracing_subscriber::registry().with(filter).with(stderr_layer(options)).try_init(),
         // Spans are exported at any log level.
         Some(telemetry) => tracing_subscriber::registry()
             .with(telemetry.layer())
-            .with(stderr_layer(wanted).with_filter(filter))
+            .with(stderr_layer(options).with_filter(filter))
             .try_init(),
     };
     // This fails only if the log was already started.
@@ -156,22 +161,23 @@ fn target_filter(level: Level, findings: Findings) -> Targets {
 }
 
 /// Returns the layer that formats events and writes them to standard error.
-fn stderr_layer<S>(wanted: Wanted) -> Box<dyn Layer<S> + Send + Sync>
+fn stderr_layer<S>(options: Wanted) -> Box<dyn Layer<S> + Send + Sync>
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
 {
-    let layer = tracing_subscriber::fmt::layer().with_writer(move || Stderr { format: wanted.format });
-    match wanted.format {
-        Format::Text => layer.fmt_fields(EscapedFields).with_ansi(use_color(wanted.color)).boxed(),
+    let layer = tracing_subscriber::fmt::layer().with_writer(move || Stderr { format: options.format });
+    match options.format {
+        Format::Text => layer.fmt_fields(EscapedFields).with_ansi(use_color(options.color)).boxed(),
         Format::Json => layer.json().flatten_event(true).boxed(),
     }
 }
 
-/// Writes a message of the program to the log if that is JSON, and returns whether it did.
+/// Logs a user-facing message if the log format is JSON. Returns `false` otherwise, in which case the caller
+/// must print the message itself.
 #[must_use]
 pub fn takes(text: &dyn Display) -> bool {
-    let Some(messages) = MESSAGES.get() else { return false };
-    tracing::dispatcher::with_default(messages, || tracing::warn!(target: "leasehold", "{text}"));
+    let Some(dispatch) = JSON_DISPATCH.get() else { return false };
+    tracing::dispatcher::with_default(dispatch, || tracing::warn!(target: "leasehold", "{text}"));
     true
 }
 

@@ -1,5 +1,4 @@
-//! The program `leasehold`. Everything is in the library beside it, so that it can be read and documented as
-//! one.
+//! The `leasehold` binary. The implementation is in the `leasehold_cli` library.
 
 #[cfg(unix)]
 fn main() -> std::process::ExitCode {

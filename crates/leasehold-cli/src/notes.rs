@@ -1,4 +1,5 @@
-//! Passes *notes*, the bytes that one term leaves for the next, to and from a command as files.
+//! Passes *notes*, the bytes that one term (a period of holding a lease) leaves for the next, to and from the
+//! child process as files.
 //!
 //! The directory is private to this user, and is removed when the term ends.
 
@@ -14,7 +15,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// A note above this is refused by every store; one byte more is read, to notice it.
+/// The largest note, in bytes, that any store accepts. One extra byte is read to detect an oversized note.
 const MAX_NOTE: u64 = MAX_NOTE_BYTES as u64;
 
 /// The files of one term.
@@ -30,7 +31,7 @@ pub(crate) struct Notes {
 }
 
 impl Notes {
-    /// Makes the directory, and the file with the note of the term before, if it left one.
+    /// Creates the directory, and writes the previous term's note into it, if there is one.
     pub(crate) async fn open(term: &Term, keeper: &Keeper) -> io::Result<Self> {
         let note = term.inherited().cloned();
         let notes_keeper = keeper.clone();
@@ -59,7 +60,7 @@ impl Notes {
         &self.dir
     }
 
-    /// Returns the file with the note of the term before.
+    /// Returns the path of the previous term's note, or `None` if it left none.
     pub(crate) fn incoming(&self) -> Option<PathBuf> {
         self.has_incoming.then(|| self.dir.join("in"))
     }

@@ -1,5 +1,5 @@
-//! The traces and metrics of the program. Without `--otlp` and `--metrics`, no provider and no thread is
-//! started.
+//! The traces and metrics of the program. Without `--otlp`, `--metrics` or an OTLP endpoint in the
+//! environment, no provider and no thread is started.
 
 use crate::{
     child::{self, ChildStatus},
@@ -42,7 +42,7 @@ impl Observed {
     /// Starts telemetry, if it is configured. It prints any error itself.
     ///
     /// # Errors
-    /// [`Exit::Usage`]: nothing was started.
+    /// [`Exit::Usage`] if the configuration is invalid or an exporter cannot start.
     pub fn begin(common: &Common) -> Result<Self, Exit> {
         let otlp = common.otlp.as_deref().filter(|url| !url.is_empty());
         let is_set = |name| env::var(name).is_ok_and(|value| !value.trim().is_empty());
@@ -110,7 +110,7 @@ impl Observed {
         CommandTracer(self.telemetry().and_then(Telemetry::tracer).cloned())
     }
 
-    /// Begins the span of the whole run, if the verb has one, as a child of `TRACEPARENT`, and makes it
+    /// Begins the span of the whole run, if the subcommand has one, as a child of `TRACEPARENT`, and makes it
     /// current on this thread. A daemon outlives the operation that has started it, so it stays out of that
     /// trace.
     pub(crate) fn start_root_span(&self, verb: &Verb) -> RootSpan {
@@ -201,7 +201,7 @@ pub(crate) fn current_trace() -> TraceContext {
     trace_of(Context::current().span().span_context())
 }
 
-/// Makes spans of commands.
+/// Creates a span for each run of the user's command.
 #[derive(Debug, Clone)]
 pub(crate) struct CommandTracer(Option<SdkTracer>);
 
@@ -215,7 +215,7 @@ impl CommandTracer {
             program: child::display_program(program).rsplit('/').next().unwrap_or_default().to_owned(),
             term: term.clone(),
         });
-        CommandSpan { pending, pid: None, end: Outcome::Killed }
+        CommandSpan { pending, pid: None, outcome: Outcome::Killed }
     }
 }
 
@@ -226,7 +226,7 @@ pub(crate) struct CommandSpan {
     pending: Option<PendingSpan>,
     pid: Option<i32>,
     /// `Killed` until another outcome is set, because a run that is dropped kills its command.
-    end: Outcome,
+    outcome: Outcome,
 }
 
 /// How a command ended.
@@ -267,7 +267,7 @@ impl CommandSpan {
 
     pub(crate) fn set_exited(&mut self, status: ChildStatus, was_asked_to_stop: bool) {
         let died_of_term = status.code() == ChildStatus::Signalled(Signal::TERM.as_raw()).code();
-        self.end = if was_asked_to_stop && died_of_term {
+        self.outcome = if was_asked_to_stop && died_of_term {
             Outcome::Terminated(status)
         } else {
             Outcome::Exited(status)
@@ -275,7 +275,7 @@ impl CommandSpan {
     }
 
     pub(crate) const fn set_not_started(&mut self) {
-        self.end = Outcome::NotStarted;
+        self.outcome = Outcome::NotStarted;
     }
 }
 
@@ -291,11 +291,11 @@ impl Drop for CommandSpan {
             attributes.push(KeyValue::new("shared", true));
         }
         attributes.extend(self.pid.map(|pid| KeyValue::new("process.pid", i64::from(pid))));
-        if let Outcome::Exited(status) | Outcome::Terminated(status) = self.end {
+        if let Outcome::Exited(status) | Outcome::Terminated(status) = self.outcome {
             attributes.push(KeyValue::new("process.exit.code", i64::from(status.code())));
         }
 
-        let error_type = self.end.error_type();
+        let error_type = self.outcome.error_type();
         attributes.extend(error_type.clone().map(|kind| KeyValue::new("error.type", kind)));
 
         let builder = tracer.span_builder("command").with_start_time(started_at).with_attributes(attributes);

@@ -1,8 +1,8 @@
 //! The program's messages and output.
 //!
-//! `println!` and `eprintln!` panic when their stream is closed; here a reader that went away is no error.
-//! Standard output belongs to the command in `run`, `elect` and `fence check`: only the other verbs write to
-//! it.
+//! `println!` and `eprintln!` panic when their stream is closed; these functions tolerate that.
+//! Standard output belongs to the child process in `run`, `elect` and `fence check`: only the other
+//! subcommands write to it.
 
 use crate::{background_writer::BackgroundWriter, escape, exit::Exit, log};
 use rustix::io::Errno;
@@ -76,7 +76,8 @@ pub fn out(text: &str) -> Result<(), Unwritten> {
     })
 }
 
-/// Prints the result of a verb. Returns `exit`, unless the write failed.
+/// Prints the result of a subcommand. Returns `exit`, or [`Exit::Internal`] if the write fails for a reason
+/// other than a closed pipe.
 pub fn answer(text: &str, exit: Exit) -> Exit {
     match out(text) {
         Ok(()) | Err(Unwritten::ReaderGone) => exit,
@@ -92,12 +93,10 @@ pub fn still_read() -> Result<(), Unwritten> {
     use rustix::event::{PollFd, PollFlags, Timespec, poll};
     let stdout = rustix::stdio::stdout();
     // The write end of a pipe reports POLLERR once its reader has closed it, even if no event is requested.
-    let mut state = [PollFd::new(&stdout, PollFlags::empty())];
-    let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
-    match poll(&mut state, Some(&at_once)) {
-        Ok(_) if state[0].revents().intersects(PollFlags::ERR | PollFlags::NVAL) => {
-            Err(Unwritten::ReaderGone)
-        }
+    let mut fds = [PollFd::new(&stdout, PollFlags::empty())];
+    let zero_timeout = Timespec { tv_sec: 0, tv_nsec: 0 };
+    match poll(&mut fds, Some(&zero_timeout)) {
+        Ok(_) if fds[0].revents().intersects(PollFlags::ERR | PollFlags::NVAL) => Err(Unwritten::ReaderGone),
         _ => Ok(()),
     }
 }

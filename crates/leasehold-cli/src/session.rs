@@ -1,4 +1,4 @@
-//! [`Session`]: opens the store and the events file for a verb, and turns the store's errors into exit
+//! [`Session`]: opens the store and the events file for a subcommand, and turns the store's errors into exit
 //! statuses.
 
 mod names;
@@ -30,7 +30,7 @@ use tokio::time::{Instant, sleep, timeout};
 /// The longest that opening a store may take. Each of its steps has a shorter limit.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(120);
 /// How many round trips a shutdown allows for: a renewal in flight, the record of a slot, a release, and the
-/// withdrawal of a candidate.
+/// withdrawal of a candidate, plus two to spare.
 const SHUTDOWN_ROUND_TRIPS: u32 = 6;
 
 /// How often `watch` looks for a SQLite file that does not exist yet.
@@ -39,7 +39,7 @@ const CREATION_POLL: Duration = Duration::from_millis(100);
 /// How long a slow reader of `--events` may delay the exit.
 const EVENTS_FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The time limit of a verb that does not wait for its store to come up.
+/// The time limit of a subcommand that does not wait for its store to come up.
 const NO_WAIT: Option<Duration> = Some(Duration::ZERO);
 
 /// An open store, and this process's identity in it.
@@ -52,7 +52,7 @@ pub(crate) struct Session {
     /// The same store, with a time limit on each request.
     pub(crate) handle: StoreHandle,
     pub(crate) events: Events,
-    /// How long the store took for its last answer about a lease.
+    /// The latency of the last acquisition attempt or renewal that got a regular response.
     latency: Arc<Mutex<Duration>>,
 }
 
@@ -69,13 +69,13 @@ impl Session {
         Self::open_at(url, empty, common, NO_WAIT).await
     }
 
-    /// Like [`open`](Self::open), for a verb that only reads.
+    /// Like [`open`](Self::open), for a subcommand that only reads.
     pub(crate) async fn open_to_read(mut common: Common) -> Result<Self, Exit> {
         common.store = common.store.map(|url| allow_read_only(&url));
         Self::open(common).await
     }
 
-    /// Like [`open`](Self::open), for a verb that writes even to an empty store.
+    /// Like [`open`](Self::open), for a subcommand that writes even to an empty store.
     pub(crate) async fn open_or_create(common: Common) -> Result<Self, Exit> {
         Self::open_within(common, NO_WAIT).await
     }
@@ -107,22 +107,22 @@ impl Session {
         self.store.capabilities().reach == Reach::Process
     }
 
-    /// Opens or creates the store, and waits at most `at_most` for it to come up; `None` is no limit. A
+    /// Opens or creates the store, and waits at most `max_wait` for it to come up; `None` is no limit. A
     /// termination signal ends the wait.
     pub(crate) async fn wait_for(
         common: Common,
-        at_most: Option<Duration>,
+        max_wait: Option<Duration>,
         signals: &mut Signals,
     ) -> Result<Self, Exit> {
         tokio::select! {
             biased;
-            opened = Self::open_within(common, at_most) => opened,
+            opened = Self::open_within(common, max_wait) => opened,
             signal = signals.next_end() => Err(Exit::Signalled(signal.as_raw())),
         }
     }
 
-    async fn open_within(common: Common, at_most: Option<Duration>) -> Result<Self, Exit> {
-        Self::open_at(store_url(common.store.clone())?, None, common, at_most).await
+    async fn open_within(common: Common, max_wait: Option<Duration>) -> Result<Self, Exit> {
+        Self::open_at(store_url(common.store.clone())?, None, common, max_wait).await
     }
 
     /// Opens the events file, and connects to `url` unless a `substitute` for that store is given.
@@ -130,7 +130,7 @@ impl Session {
         url: String,
         substitute: Option<SharedStore>,
         common: Common,
-        at_most: Option<Duration>,
+        max_wait: Option<Duration>,
     ) -> Result<Self, Exit> {
         let replica = common.replica.unwrap_or_else(config::default_replica);
         let events = Events::open(common.events.as_deref(), &replica, common.log.level).map_err(|error| {
@@ -139,7 +139,7 @@ impl Session {
         })?;
         let store = match substitute {
             Some(store) => store,
-            None => connect(&url, at_most).await?,
+            None => connect(&url, max_wait).await?,
         };
         Ok(Self {
             url,
@@ -177,7 +177,8 @@ impl Session {
         })
     }
 
-    /// Ends a node whose work needs at most `stop_time` to end. A slow store gets more time for the releases.
+    /// Shuts down `node`, allowing `stop_time` for its work to stop. The timeout grows with the store's
+    /// latency, to leave time for releasing the leases.
     pub(crate) async fn shut_down(&self, node: &Node, stop_time: Duration) {
         let latency = *lock(&self.latency);
         let extra = (latency * SHUTDOWN_ROUND_TRIPS).min(self.store.time_limit());
@@ -187,13 +188,13 @@ impl Session {
         }
     }
 
-    /// Runs a request within the time limit of `verb`, and reports a failure on stderr.
+    /// Runs a request within the time limit of `operation`, and reports a failure on stderr.
     pub(crate) async fn request<T>(
         &self,
-        verb: Verb,
+        operation: Verb,
         request: impl Future<Output = Result<T, StoreError>>,
     ) -> Result<T, Exit> {
-        self.handle.ask(verb, || request).await.map_err(|error| report_store_error(&error))
+        self.handle.ask(operation, || request).await.map_err(|error| report_store_error(&error))
     }
 
     /// Flushes the events, and reports how many were dropped.
@@ -289,7 +290,7 @@ pub(crate) fn without_migration(url: &str) -> Option<String> {
     (migrate_pairs.len() == 1).then(|| format!("{database}?{}", other_pairs.join("&")))
 }
 
-/// Returns the address for a verb that only reads. With PostgreSQL, its role may then have
+/// Returns the address for a subcommand that only reads. With PostgreSQL, its role may then have
 /// `default_transaction_read_only`.
 pub(crate) fn allow_read_only(url: &str) -> String {
     // An invalid address is refused when it is opened.
@@ -304,9 +305,9 @@ pub(crate) fn allow_read_only(url: &str) -> String {
 }
 
 /// Opens a store, and tries again for as long as that can help.
-async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, Exit> {
+async fn connect(url: &str, max_wait: Option<Duration>) -> Result<SharedStore, Exit> {
     let store_kind = if url.starts_with("sqlite:") { StoreKind::File } else { StoreKind::Server };
-    let mut retries = Retries::new(at_most, store_kind);
+    let mut retries = Retries::new(max_wait, store_kind);
     let mut was_reported = false;
     loop {
         let attempt_start = Instant::now();

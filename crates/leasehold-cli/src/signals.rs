@@ -39,8 +39,8 @@ pub fn prepare() {
 /// Calls `report` before INT, TERM or HUP ends the process. Like [`prepare`], it must be called before other
 /// threads exist.
 ///
-/// The process still dies of the signal, or a shell would go on with its loop. A thread waits for it, since
-/// output can block the main one.
+/// The process still dies of the signal, because a calling shell loop would otherwise continue. A dedicated
+/// thread waits for the signal, since the main thread may be blocked on output.
 pub(crate) fn on_termination(report: fn()) {
     let ignored = IgnoredSignals::read();
     let end_signals = [NixSignal::SIGINT, NixSignal::SIGTERM, NixSignal::SIGHUP];
@@ -72,8 +72,7 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Begins to listen. From now on these signals no longer end or stop the process, for the rest of its
-    /// life.
+    /// Installs the handlers. This permanently disables the default action of the handled signals.
     ///
     /// A signal that was ignored when the program started stays ignored, for the command too: that is what
     /// `nohup` and the background jobs of scripts rely on.
@@ -110,8 +109,8 @@ impl Signals {
     }
 
     /// Like [`next_end`](Self::next_end), for a process that runs a command from time to time. INT
-    /// and TERM always ask it to end. Other signals belong to the command while that runs. Between commands,
-    /// TSTP stops the process. Cancel safe.
+    /// and TERM always ask it to end. Other signals are left to the command while `is_running` returns
+    /// `true`. Between commands, TSTP stops the process. Cancel safe.
     pub async fn next_end_beside(&mut self, is_running: impl Fn() -> bool) -> Signal {
         loop {
             match self.next().await {

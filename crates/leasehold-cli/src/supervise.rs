@@ -1,4 +1,4 @@
-//! Supervises a running command: passes signals on, and handles its stops.
+//! Supervises the user's command, a child process: forwards signals to it, and handles job control.
 
 use crate::{
     child::{Child, ChildEvent, Suspended},
@@ -42,13 +42,14 @@ pub struct Supervised<W> {
 
 /// Supervises `child` until it exits, or `must_end` completes. The caller then [ends](Child::end) its group.
 ///
-/// After a stop, `may_go_on` decides whether the command is continued. If not, the lease is lost, and the
-/// command stays stopped until the caller ends it.
+/// `passing` selects which of `signals` are forwarded. If the command is suspended, `may_resume` decides
+/// whether it can be resumed. If not, the lease is lost, and the command stays stopped until the caller ends
+/// it.
 pub async fn supervise<W>(
     child: &mut Child,
     signals: &mut Signals,
     passing: Passing,
-    may_go_on: impl Fn() -> bool,
+    may_resume: impl Fn() -> bool,
     must_end: impl Future<Output = W>,
 ) -> Supervised<W> {
     tokio::pin!(must_end);
@@ -61,13 +62,13 @@ pub async fn supervise<W>(
             event = child.event() => match event {
                 ChildEvent::Exited(_) => return Supervised { why: None, passed },
                 ChildEvent::Stopped(_) => {
-                    if child.suspend(signals).await == Suspended::Woken && may_go_on() {
+                    if child.suspend(signals).await == Suspended::Woken && may_resume() {
                         child.resume();
                     }
                 }
             },
             signal = signals.next() => {
-                if let Some(signal) = on_signal(child, signal, passing, &may_go_on) {
+                if let Some(signal) = on_signal(child, signal, passing, &may_resume) {
                     passed = Some(signal);
                 }
             }
@@ -75,29 +76,30 @@ pub async fn supervise<W>(
     }
 }
 
-/// Sends TERM to the group of `child`, and waits until it is gone. Returns the output of `over` if that
+/// Sends TERM to the group of `child`, and waits until it is gone. Returns the output of `cancel` if that
 /// completes first.
 ///
-/// The exit of the command is not enough: it may be a shell, whose daemon still works.
+/// Waiting for the command alone is not enough, because it may be a shell whose children are still running.
+/// The other parameters are as for [`supervise`].
 pub async fn drain<T>(
     child: &mut Child,
     signals: &mut Signals,
     passing: Passing,
-    may_go_on: impl Fn() -> bool,
-    over: impl Future<Output = T>,
+    may_resume: impl Fn() -> bool,
+    cancel: impl Future<Output = T>,
 ) -> Option<T> {
     let gone = child.terminate();
-    tokio::pin!(gone, over);
+    tokio::pin!(gone, cancel);
     loop {
         tokio::select! {
-            // Signals are polled first, to consume the one that completes `over`. Otherwise `Child::end`
+            // Signals are polled first, to consume the one that completes `cancel`. Otherwise `Child::end`
             // would receive it, and take it for a further signal.
             biased;
             signal = signals.next() => {
-                on_signal(child, signal, passing, &may_go_on);
+                on_signal(child, signal, passing, &may_resume);
             }
             () = &mut gone => return None,
-            output = &mut over => return Some(output),
+            output = &mut cancel => return Some(output),
         }
     }
 }
@@ -107,10 +109,10 @@ fn on_signal(
     child: &mut Child,
     signal: Signal,
     passing: Passing,
-    may_go_on: impl Fn() -> bool,
+    may_resume: impl Fn() -> bool,
 ) -> Option<Signal> {
     match signal {
-        Signal::CONT if may_go_on() => child.resume(),
+        Signal::CONT if may_resume() => child.resume(),
         Signal::CONT => {}
         _ if passing.includes(signal) => {
             child.pass(signal);

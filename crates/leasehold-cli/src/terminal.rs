@@ -1,9 +1,9 @@
-//! The terminal, if the program was started from one.
+//! Shares the controlling terminal with the child process.
 //!
-//! A terminal has one foreground group, which gets Ctrl-C and Ctrl-Z and may read. The command runs in its
+//! A terminal has one foreground group, which gets Ctrl-C and Ctrl-Z and may read. The child runs in its
 //! own group, and gets the terminal when it tries to read from it or to change its modes. We take the
-//! terminal back before a shell needs it. Until the command has it, Ctrl-C reaches us and is passed on, so a
-//! second one can kill a command that ignores it. An editor or a shell takes the terminal, and handles each
+//! terminal back before a shell needs it. Until the child has it, Ctrl-C reaches us and is passed on, so a
+//! second one can kill a child that ignores it. An editor or a shell takes the terminal, and handles each
 //! Ctrl-C itself.
 
 // In a PID namespace, as in a container, the ids of groups and sessions outside of it read as 0. nix can
@@ -23,8 +23,8 @@ const MAX_ANCESTORS: usize = 64;
 #[derive(Debug)]
 pub struct Terminal {
     /// The group in which we were started.
-    ours: Pid,
-    /// The modes at our start, for a command that was killed before it could restore them.
+    process_group: Pid,
+    /// The initial terminal modes, saved in case the child is killed before it restores them.
     modes: Option<Termios>,
     /// The process group that was given the terminal.
     lent_to: Option<Pid>,
@@ -35,14 +35,14 @@ impl Terminal {
     /// outside of our PID namespace, because we could never take the terminal back.
     #[must_use]
     pub fn of_this_process() -> Option<Self> {
-        let ours = Pid::from_raw(unistd::getpgrp().as_raw())?;
-        let controlling = isatty(stdin()) && tcgetsid(stdin()).ok()? == unistd::getsid(None).ok()?;
-        controlling.then(|| Self { ours, modes: tcgetattr(stdin()).ok(), lent_to: None })
+        let process_group = Pid::from_raw(unistd::getpgrp().as_raw())?;
+        let is_controlling = isatty(stdin()) && tcgetsid(stdin()).ok()? == unistd::getsid(None).ok()?;
+        is_controlling.then(|| Self { process_group, modes: tcgetattr(stdin()).ok(), lent_to: None })
     }
 
     /// Returns whether our group is in the foreground.
     fn is_foreground(&self) -> bool {
-        tcgetpgrp(stdin()) == Ok(self.ours)
+        tcgetpgrp(stdin()) == Ok(self.process_group)
     }
 
     /// Gives the terminal to a group, if we are in the foreground. Returns whether it did.
@@ -62,7 +62,7 @@ impl Terminal {
         }
     }
 
-    /// Returns whether the terminal was given to a command's group.
+    /// Returns whether the terminal was given to a child's group.
     pub(crate) const fn was_lent(&self) -> bool {
         self.lent_to.is_some()
     }
@@ -72,11 +72,11 @@ impl Terminal {
         if let Some(group) = self.lent_to
             && tcgetpgrp(stdin()) == Ok(group)
         {
-            tcsetpgrp(stdin(), self.ours).ok();
+            tcsetpgrp(stdin(), self.process_group).ok();
         }
     }
 
-    /// Restores the modes we found: a command that was killed may have left the terminal without echo.
+    /// Restores the modes we found: a child that was killed may have left the terminal without echo.
     pub(crate) fn restore_modes(&self) {
         if let Some(modes) = &self.modes
             && self.was_lent()
@@ -93,7 +93,7 @@ impl Terminal {
         // Skip the ancestors in our own group, such as a script, to find the process that started the group.
         for _ in 0..MAX_ANCESTORS {
             match process {
-                Some(pid) if group_of(pid) == Some(self.ours) => process = parent_of(pid),
+                Some(pid) if group_of(pid) == Some(self.process_group) => process = parent_of(pid),
                 // A process in another group of our session is taken for a shell with job control.
                 Some(pid) => return unistd::getsid(Some(to_nix_pid(pid))) == unistd::getsid(None),
                 None => return false,

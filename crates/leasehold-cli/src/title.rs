@@ -6,8 +6,9 @@
 
 use std::{env, ffi::OsString, os::unix::process::CommandExt, process::Command};
 
-/// Executes this program again, with the `url` of `--OPTION` in `LEASEHOLD_OPTION`. Returns only if that
-/// fails.
+/// Re-executes this program with `url` moved from the arguments to the environment. Returns only on failure.
+///
+/// `option` is the long option without dashes: for `store`, `LEASEHOLD_STORE` replaces `--store`.
 #[must_use]
 pub fn hide_password(option: &str, url: &str) -> std::io::Error {
     let program = match env::current_exe() {
@@ -23,7 +24,7 @@ pub fn hide_password(option: &str, url: &str) -> std::io::Error {
     command.args(remove_option(&format!("--{option}"), arguments)).env(variable, url).exec()
 }
 
-/// Drops `OPTION URL` and `OPTION=URL` up to `--`, after which the arguments belong to the command.
+/// Drops `OPTION URL` and `OPTION=URL` up to `--`, after which the arguments belong to the child process.
 fn remove_option(option: &str, mut arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut other_arguments = Vec::new();
     while let Some(argument) = arguments.next() {
@@ -46,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_our_own_store_is_dropped() {
+    fn removes_option_only_before_double_dash() {
         let line = ["--store", "a", "run", "--store=b", "n", "--stored", "--", "x", "--store", "c"];
         let kept = remove_option("--store", line.iter().map(Into::into));
         assert_eq!(kept, ["run", "n", "--stored", "--", "x", "--store", "c"]);

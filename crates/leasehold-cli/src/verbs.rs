@@ -1,7 +1,7 @@
-//! Dispatches the subcommands, called *verbs*, and has the setup that several of them share.
+//! Dispatches the subcommands (the variants of [`Verb`]), and provides the setup that several of them share.
 //!
-//! Verbs return `Result<Exit, Exit>`, so that `?` can end them early. An `Err` is an exit status like any
-//! other.
+//! Subcommands return `Result<Exit, Exit>`, so that `?` can end them early. An `Err` is an exit status like
+//! any other.
 
 mod cron;
 mod crontab;
@@ -41,7 +41,7 @@ use crate::{
 use leasehold::store::Timing;
 use std::ffi::OsString;
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub(crate) async fn perform(cli: Cli, observed: &Observed) -> Exit {
     let result = match cli.verb {
         Verb::Run(run) => run::run(run, cli.common, observed).await,
@@ -67,8 +67,8 @@ pub(crate) async fn perform(cli: Cli, observed: &Observed) -> Exit {
     result.unwrap_or_else(|exit| exit)
 }
 
-/// Returns whether the verb makes several separate writes. If a signal interrupts such a verb, the user has
-/// to repeat it to finish the job.
+/// Returns whether the subcommand makes several separate writes. If a signal interrupts such a subcommand,
+/// the user has to repeat it to finish the job.
 pub(crate) const fn writes_in_steps(verb: &Verb) -> bool {
     match verb {
         Verb::Entity(entity) => entity::writes_in_steps(&entity.verb),
@@ -78,7 +78,7 @@ pub(crate) const fn writes_in_steps(verb: &Verb) -> bool {
     }
 }
 
-/// Validates the options of the lease, before the store is opened.
+/// Validates the lease's timing options, and warns about health check options that have no effect.
 fn validate_timing(holding: &Holding) -> Result<Timing, Exit> {
     if let Some(warning) = holding.health.unused() {
         say::note(warning);
@@ -97,8 +97,8 @@ fn reaper_and_signals() -> Result<(Reaper, Signals), Exit> {
     })
 }
 
-/// Builds the runner for `command` from the options of the lease. Verbs then set the fields that only they
-/// use.
+/// Builds the runner for `command` from the options of the lease. Subcommands then set the fields that only
+/// they use.
 fn command_runner(
     holding: &Holding,
     timing: &Timing,

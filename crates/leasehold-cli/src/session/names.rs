@@ -14,8 +14,8 @@ use std::collections::BTreeSet;
 
 impl Session {
     /// Resolves a name that the operator has typed. A name with a password must be in the store already, and
-    /// may be typed masked, as `status` shows it. It is looked up in a listing, so that an address that was
-    /// typed by mistake is not sent anywhere.
+    /// may be typed masked, as `status` shows it. Only the part before the password is sent to the store, in
+    /// case the name is really a URL that was typed by mistake.
     pub(crate) async fn resolve_name(&self, name: &LeaseName) -> Result<LeaseName, Exit> {
         if !has_password(name.as_str()) {
             return Ok(name.clone());
@@ -26,11 +26,12 @@ impl Session {
         let leases = self.request(Verb::List, self.store.list(prefix)).await?;
         // Each schedule has a ledger, the record of its runs, so this lists the schedules.
         let ledgers = self.request(Verb::List, self.store.ledgers(prefix)).await?;
-        let leases = leases.into_iter().flatten().map(|record| record.name);
-        let stored_names: BTreeSet<_> = leases.chain(ledgers.into_iter().map(|(name, _)| name)).collect();
+        let lease_names = leases.into_iter().flatten().map(|record| record.name);
+        let stored_names: BTreeSet<_> =
+            lease_names.chain(ledgers.into_iter().map(|(name, _)| name)).collect();
 
         // The name was typed with its password. A prefix is enough, because it may name a group of leases.
-        if stored_names.iter().any(|other| other.as_str().starts_with(name.as_str())) {
+        if stored_names.iter().any(|stored| stored.as_str().starts_with(name.as_str())) {
             return Ok(name.clone());
         }
 

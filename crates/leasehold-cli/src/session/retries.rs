@@ -30,7 +30,7 @@ pub(super) enum StoreKind {
 pub(super) struct Retries {
     started_at: Instant,
     /// How long the caller waits. `None`: as long as it takes.
-    at_most: Option<Duration>,
+    max_wait: Option<Duration>,
     store_kind: StoreKind,
     pauses: Backoff,
     short_pauses: array::IntoIter<Duration, 2>,
@@ -46,10 +46,10 @@ pub(super) struct Retry {
 }
 
 impl Retries {
-    pub(super) fn new(at_most: Option<Duration>, store_kind: StoreKind) -> Self {
+    pub(super) fn new(max_wait: Option<Duration>, store_kind: StoreKind) -> Self {
         let pauses = backoff(MIN_PAUSE, MAX_PAUSE);
         let short_pauses = SHORT_PAUSES.into_iter();
-        Self { started_at: Instant::now(), at_most, store_kind, pauses, short_pauses, last_down_at: None }
+        Self { started_at: Instant::now(), max_wait, store_kind, pauses, short_pauses, last_down_at: None }
     }
 
     /// Decides whether to retry after an attempt that failed with `failure` and lasted for `took`.
@@ -77,7 +77,7 @@ impl Retries {
 
     /// Returns how much longer the caller waits, or `None` if its time is up.
     fn remaining_wait(&self) -> Option<Duration> {
-        let Some(limit) = self.at_most else { return Some(Duration::MAX) };
+        let Some(limit) = self.max_wait else { return Some(Duration::MAX) };
         let remaining = limit.saturating_sub(self.started_at.elapsed());
         if remaining.is_zero() { None } else { Some(remaining) }
     }
@@ -87,7 +87,8 @@ impl Retries {
     fn is_transient(&mut self, failure: &StoreErrorKind) -> bool {
         use StoreErrorKind::{Denied, Locked, NotWriting, ReadOnly, TimedOut, Unreachable};
         match failure {
-            // Only a lock on a file is temporary. A server may start, be promoted, or find its peers.
+            // For a file, only lock contention is transient. A server may start, be promoted, or find its
+            // peers.
             _ if self.store_kind == StoreKind::File => matches!(failure, Locked(_)),
             Locked(_) | Unreachable | TimedOut(_) | ReadOnly | NotWriting(_) => {
                 self.last_down_at = Some(Instant::now());
@@ -105,7 +106,7 @@ mod tests {
     use StoreErrorKind::{Denied, Unreachable};
 
     #[tokio::test(start_paused = true)]
-    async fn a_refusal_is_repeated_only_soon_after_an_outage() {
+    async fn retries_auth_failure_only_soon_after_outage() {
         let mut retries = Retries::new(None, StoreKind::Server);
         assert!(retries.after(&Denied, Duration::ZERO).is_none());
         assert!(retries.after(&Unreachable, Duration::ZERO).unwrap().is_waiting);
@@ -115,7 +116,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_caller_without_time_tries_a_server_three_times_and_a_file_once() {
+    async fn zero_wait_retries_server_twice_and_file_never() {
         for (store_kind, expected) in [(StoreKind::Server, 2), (StoreKind::File, 0)] {
             let mut retries = Retries::new(Some(Duration::ZERO), store_kind);
             assert_eq!(std::iter::from_fn(|| retries.after(&Unreachable, Duration::ZERO)).count(), expected);

@@ -97,7 +97,7 @@ fn is_executable(program: &Path) -> bool {
         .is_none_or(|path| env::split_paths(&path).any(|folder| can_run(&folder.join(program))))
 }
 
-/// Lets running commands finish, until the time of `--drain` is over or another TERM or INT arrives. Does
+/// Lets running commands finish, until the `--drain` timeout expires or another TERM or INT arrives. Does
 /// nothing without `--drain`.
 pub(super) async fn drain(
     draining: &Draining,
@@ -105,12 +105,13 @@ pub(super) async fn drain(
     grace: Duration,
     signals: &mut Signals,
 ) {
-    let Some(within) = draining.drain else { return };
+    let Some(drain_timeout) = draining.drain else { return };
     say::to_a_person("draining: running commands may finish; another TERM or INT ends them");
-    systemd::extend_stop_timeout(within + grace);
+    systemd::extend_stop_timeout(drain_timeout + grace);
+    // Treat a command as always running, so that only TERM and INT interrupt the drain.
     let is_command_running = || true;
     tokio::select! {
-        _ = timeout(within, join_all(schedules.into_iter().map(Schedule::drain))) => {}
+        _ = timeout(drain_timeout, join_all(schedules.into_iter().map(Schedule::drain))) => {}
         _ = signals.next_end_beside(is_command_running) => {}
     }
 }
@@ -124,13 +125,15 @@ pub(super) async fn start(
 ) -> Result<Schedule, ScheduleError> {
     let name = &cron.holding.name;
     match cron.promised.repeated() {
-        None => start_with(node.schedule(name, AtMostOnce), cron, timing, command).await,
-        Some(at_least_once) => start_with(node.schedule(name, at_least_once), cron, timing, command).await,
+        None => configure_and_start(node.schedule(name, AtMostOnce), cron, timing, command).await,
+        Some(at_least_once) => {
+            configure_and_start(node.schedule(name, at_least_once), cron, timing, command).await
+        }
     }
 }
 
 /// Applies the options to `schedule`, and starts it. This is generic because each guarantee is a type.
-async fn start_with<P: Promise<Done = ()>>(
+async fn configure_and_start<P: Promise<Done = ()>>(
     schedule: ScheduleBuilder<P>,
     cron: &Cron,
     timing: &Timing,

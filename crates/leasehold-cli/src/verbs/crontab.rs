@@ -63,7 +63,7 @@ pub(super) async fn crontab(crontab: Crontab, common: Common, observed: &Observe
     }
 }
 
-/// Reads the files, and reports all that is wrong with them. This blocks.
+/// Reads the files with blocking I/O, and prints their errors and warnings. `--run` suppresses the warnings.
 fn load(crontab: &Crontab, kind: LoadKind) -> Result<Vec<Job>, Exit> {
     let mut reader = Reader::new(crontab).map_err(usage_error)?;
     let must_be_root_owned = crontab.system && geteuid().is_root();
@@ -133,8 +133,9 @@ async fn check(crontab: &Crontab, jobs: &[Job], common: Common) -> Result<Exit, 
     let mut options = jobs.iter().flat_map(|job| &job.options);
     let depends_on_store = options.any(|option| option.starts_with("--ttl=") || option == "--crash-witness");
     // SQLite supports every option, and opening it would create its file.
-    let store = common.store.filter(|url| depends_on_store && !url.is_empty() && !url.starts_with("sqlite:"));
-    if let Some(url) = store {
+    let store_url =
+        common.store.filter(|url| depends_on_store && !url.is_empty() && !url.starts_with("sqlite:"));
+    if let Some(url) = store_url {
         let url = without_migration(&url).unwrap_or(url);
         match timeout(CHECK_TIMEOUT, leasehold::connect(&url)).await {
             Ok(Ok(store)) => report(&find_unsupported(jobs, store.capabilities()), crontab)?,
@@ -233,7 +234,7 @@ struct Scheduler<'a> {
 }
 
 impl Scheduler<'_> {
-    /// Runs the jobs, and reloads them on request, until a signal asks to end.
+    /// Runs the jobs, and reloads them on request, until a termination signal arrives.
     async fn serve(&mut self, jobs: Vec<Job>, signals: &mut Signals) -> Result<(), Exit> {
         self.apply(self.prepare(jobs)?).await?;
         let mut reload_task = None;
@@ -294,8 +295,8 @@ impl Scheduler<'_> {
         Ok(CommandRunner { command, output: cron.output, offers_drain: true, ..runner })
     }
 
-    /// Runs these jobs from now on. Unchanged ones are left alone, and no running command is disturbed. It
-    /// fails only if the node has ended.
+    /// Replaces the current jobs with `jobs`. Unchanged ones are left alone, and no running command is
+    /// disturbed. It fails only if the node has ended.
     async fn apply(&mut self, jobs: Vec<(Job, CommandRunner)>) -> Result<(), Exit> {
         let definitions: HashMap<_, _> =
             jobs.iter().map(|(job, _)| (&job.cron.holding.name, &job.definition)).collect();

@@ -37,7 +37,7 @@ const OUTAGE_ADVICE: &str = "a ttl of 10s survives 5.7s without the store, or 3.
 
 /// A short ttl, to illustrate what the measured lag would cost.
 const SHORT_TTL: Duration = Duration::from_secs(1);
-/// With the recommended ttl, stalls cost a lease less often than this.
+/// The target for the advised ttl: stalls should cause at most one lost lease in this period.
 const LOSS_INTERVAL: Duration = Duration::from_hours(30 * 24);
 
 /// Stalls raise the advised ttl to at most this many times the longest stall that was seen.
@@ -180,7 +180,8 @@ fn render_json(
 ) -> Value {
     let capabilities = session.store.capabilities();
     let us = |duration: Duration| u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
-    let spread = |s: &Percentiles| json!({ "p50_us": us(s.p50), "p99_us": us(s.p99), "max_us": us(s.max) });
+    let percentiles =
+        |s: &Percentiles| json!({ "p50_us": us(s.p50), "p99_us": us(s.p99), "max_us": us(s.max) });
     let findings_json: Vec<_> = findings.iter().map(finding_json).collect();
     let tools_json: Vec<_> = tools::advice_for(capabilities.kind)
         .map(|Advice { writes, tool }| json!({ "for": writes, "use": tool }))
@@ -196,9 +197,9 @@ fn render_json(
         "min_ttl_ms": ms(capabilities.min_ttl),
         "max_ttl_ms": ms(capabilities.max_ttl),
         "samples": measurements.map_or(0, |measurements| measurements.samples),
-        "read": measurements.map(|measurements| spread(&measurements.read)),
-        "write": measurements.map(|measurements| spread(&measurements.write)),
-        "runtime_lag": measurements.map(|measurements| spread(&measurements.lag)),
+        "read": measurements.map(|measurements| percentiles(&measurements.read)),
+        "write": measurements.map(|measurements| percentiles(&measurements.write)),
+        "runtime_lag": measurements.map(|measurements| percentiles(&measurements.lag)),
         "ttl_of_1s_lost_every_s": measurements.and_then(loss_interval).map(|every| every.as_secs()),
         "wall_clock_step_ms": measurements.map(|measurements| measurements.wall_clock_step_ms),
         "findings": findings_json,
@@ -271,13 +272,13 @@ fn render_text(
 }
 
 fn render_measurements(measurements: &Measurements, mut line: impl FnMut(String)) {
-    for (what, spread) in
+    for (what, percentiles) in
         [("read", &measurements.read), ("write", &measurements.write), ("runtime lag", &measurements.lag)]
     {
         let format_ms = |duration: Duration| format!("{:.2} ms", duration.as_secs_f64() * 1e3);
-        let p50 = format_ms(spread.p50);
-        let p99 = format_ms(spread.p99);
-        let max = format_ms(spread.max);
+        let p50 = format_ms(percentiles.p50);
+        let p99 = format_ms(percentiles.p99);
+        let max = format_ms(percentiles.max);
         line(format!("{what:<11}  median {p50}, p99 {p99}, max {max}"));
     }
     if let Some(every) = loss_interval(measurements) {
@@ -325,12 +326,13 @@ mod tests {
     use super::*;
 
     fn sample(write_ms: u64, lag_ms: u64) -> Measurements {
-        let spread = |ms| {
+        let percentiles = |ms| {
             let max = Duration::from_millis(ms);
             Percentiles { p50: max, p99: max, max }
         };
-        let (read, write, lag) = (spread(0), spread(write_ms), spread(lag_ms));
+        let (read, write, lag) = (percentiles(0), percentiles(write_ms), percentiles(lag_ms));
         let mut stalls = leasehold::store::Stalls::default();
+        // For a large lag, simulate about 3 s of samples with a long tail up to that lag.
         if lag_ms > 50 {
             (1..150).for_each(|nth| stalls.add(Duration::from_millis(20), lag.max / nth));
         }
@@ -338,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cost_of_lag_is_estimated_only_from_stalls_that_come_near_it() {
+    fn loss_interval_ignores_short_stalls() {
         assert_eq!(loss_interval(&sample(1, 60)), None);
         assert!(loss_interval(&sample(1, 500)).is_some());
     }
@@ -351,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn the_advised_ttl_is_a_round_one_above_what_was_measured() {
+    fn advised_ttl_is_rounded_up() {
         let advised =
             |write_ms, lag_ms| advised_ttl(&sample(write_ms, lag_ms), Duration::from_millis(50)).as_millis();
         assert_eq!(advised(1, 1), 500);

@@ -36,7 +36,7 @@ use tracing::Instrument;
 
 /// Why an election ends.
 enum StopReason {
-    /// A signal asks for it, or ended the command.
+    /// A termination signal arrived, or the command was ended by a forwarded signal or Ctrl-C.
     Signal,
     /// The command cannot be started, or the store keeps failing with `--try`.
     Fatal(Exit),
@@ -219,10 +219,10 @@ async fn wait_for_first_term(
         // This fails only if the election has ended, which the caller handles.
         position.wait_for(|position| matches!(position, Position::Leading(_))).await.is_ok()
     };
-    let too_late = async {
+    let give_up = async {
         match waiting.wait {
-            Some(at_most) => {
-                sleep(at_most).await;
+            Some(max_wait) => {
+                sleep(max_wait).await;
                 StopReason::NotElected
             }
             None if waiting.try_once => wait_for_other_holder(name, session, node).await,
@@ -232,11 +232,11 @@ async fn wait_for_first_term(
     tokio::select! {
         biased;
         _ = elected => None,
-        reason = too_late => Some(reason),
+        reason = give_up => Some(reason),
     }
 }
 
-/// Ends when another replica is seen to hold the lease, or the store keeps failing.
+/// Polls until the lease is held by or reserved for another replica, or the store keeps failing.
 async fn wait_for_other_holder(name: &LeaseName, session: &Session, node: &Node) -> StopReason {
     /// How long the store may keep failing. The library's `try_once` retries for as long.
     const MAX_OUTAGE: Duration = Duration::from_secs(5);

@@ -25,11 +25,12 @@ use std::io::Read;
 
 /// How many keys one request reads.
 const KEYS_PER_PAGE: usize = 1000;
-/// How many rows one request reads if each may have 256 KiB.
+/// The page size for rows with a payload, which can be up to 256 KiB each.
 const ROWS_PER_PAGE: usize = 100;
 /// How many bytes of input are read at most. This exceeds the size of any valid message or checkpoint.
-const MAX_INPUT: u64 = 1 << 20;
+const MAX_INPUT_BYTES: u64 = 1 << 20;
 
+/// The conversion also prints the error, so that `?` reports it.
 impl From<Error> for Exit {
     fn from(error: Error) -> Self {
         say::note(&error);
@@ -264,7 +265,7 @@ impl EntityCommands {
     }
 }
 
-/// Returns the replica that holds the lease. Only the store knows it.
+/// Returns the replica that holds the lease, or `None` if it is not held or no store was given.
 async fn read_owner(lease: &LeaseName, common: Common) -> Result<Option<String>, Exit> {
     let Some(session) = open_store(common).await? else { return Ok(None) };
     let record = session.handle.inspect(lease).await.map_err(|error| session::report_store_error(&error))?;
@@ -288,16 +289,16 @@ async fn open_store(mut common: Common) -> Result<Option<Session>, Exit> {
     Session::open_to_read(common).await.map(Some)
 }
 
-/// Returns the argument, or else standard input.
+/// Returns the trimmed argument. Reads standard input instead if the argument is missing or `-`.
 fn read_input(argument: Option<String>) -> Result<String, Exit> {
     let text = match argument.filter(|text| text != "-") {
         Some(text) => text,
-        None => std::io::read_to_string(std::io::stdin().take(MAX_INPUT))
+        None => std::io::read_to_string(std::io::stdin().take(MAX_INPUT_BYTES))
             .map_err(|error| usage(&format!("cannot read standard input: {error}")))?,
     };
 
-    // The message names the limit of a stored value. `MAX_INPUT` is higher, and only bounds the read.
-    if text.len() as u64 >= MAX_INPUT {
+    // The message names the limit of a stored value. `MAX_INPUT_BYTES` is higher, and only bounds the read.
+    if text.len() as u64 >= MAX_INPUT_BYTES {
         return Err(usage("the JSON has more than 256 KiB"));
     }
     // Editors on Windows begin a file with a byte order mark.

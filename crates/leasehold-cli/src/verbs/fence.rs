@@ -23,9 +23,9 @@ use tokio::time::timeout;
 const LEFTOVER_GRACE: Duration = Duration::from_secs(2);
 /// The time between TERM and KILL when the gate is about to expire.
 const GATE_LOSS_GRACE: Duration = Duration::from_secs(1);
-/// How long the store may take to release the gate at the end. A slow store, whose gates last longer, gets
-/// more time.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The minimum timeout for releasing the gate. It grows to a third of the gate's remaining lifetime, so that
+/// a slow store, whose gates last longer, gets more time.
+const MIN_RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a holder of a shared lease retries a gate that a former holder still has.
 const SHARED_GATE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a wait for the gate lasts before it is reported.
@@ -92,8 +92,7 @@ async fn enter_gate(
 ) -> Result<Option<EnteredGate>, Admit> {
     let FenceCheck { resource, lease, token, .. } = check;
     let store = &session.store;
-    // The store is asked, because a token may come from another host, without the environment variables of
-    // its hold.
+    // Query the store rather than `LEASEHOLD_SHARED`, because the token may come from another host.
     let is_shared = match store.sharers(lease).await {
         Ok(sharers) => sharers.is_some_and(|sharers| sharers.fence == *token),
         Err(error) if error.retry() == Retry::Soon => return Err(Admit::Refused(error)),
@@ -140,9 +139,9 @@ async fn run_with_gate(
 
     // Release the gate before exiting, since others wait for it. If the store does not answer, the gate
     // expires.
-    let within = RELEASE_TIMEOUT.max(guard.trusted_until().since(BootClock.now()) / 3);
+    let release_timeout = MIN_RELEASE_TIMEOUT.max(guard.trusted_until().since(BootClock.now()) / 3);
     // `open_checked` releases the gate, and returns `false` if the store no longer had it.
-    let was_removed = timeout(within, guard.open_checked()).await == Ok(false);
+    let was_removed = timeout(release_timeout, guard.open_checked()).await == Ok(false);
     if was_removed && matches!(exit, Exit::Child(_)) {
         say::note(format_args!(
             "{GATE_REMOVED_MESSAGE}, so another command may have written to resource {} beside this one",
@@ -159,7 +158,7 @@ async fn wait_for_gate(
     session: &Session,
     signals: &mut Signals,
 ) -> Result<EnteredGate, Exit> {
-    // A long queue is no failure of the store, so only `--wait` limits it.
+    // Waiting behind other holders is not a store failure, so only `--wait` limits the wait.
     let wait_limit = async {
         match check.wait {
             Some(at_most) => tokio::time::sleep(at_most).await,

@@ -35,15 +35,15 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 /// How often the record is read while no message comes.
-const POLL_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The request is sent again after this time without an answer.
 const RESEND_AFTER: Duration = Duration::from_secs(5);
 /// How far a leader may exceed its own time limits.
-const MARGIN: Duration = Duration::from_secs(5);
+const DEADLINE_MARGIN: Duration = Duration::from_secs(5);
 /// A leader that is silent for this long will send no more steps. While it waits for its successor to start,
 /// it sends one every 2 s.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(8);
-/// The default of `--within`, apart from the leader's drain.
+/// The default of `--within`, before it is extended for a slow store and for the leader's drain time.
 const DEFAULT_WITHIN: Duration = Duration::from_secs(30);
 /// A message and its answer may take as long as this many reads, on the store that needs the most requests.
 const READS_PER_EXCHANGE: u32 = 25;
@@ -171,7 +171,7 @@ async fn explain_no_leader(name: &LeaseName, record: &LeaseRecord, session: &Ses
     }
 }
 
-/// One request, and what is known of it.
+/// A handoff request and its progress so far.
 struct PendingHandoff<'a> {
     session: &'a Session,
     start: RequestStart,
@@ -195,12 +195,13 @@ impl PendingHandoff<'_> {
     /// Prints the leader's steps until the last one, or until the record shows the result.
     async fn follow(&mut self, mut inbox: Inbox) -> Result<Report, StoreError> {
         let started_at = Instant::now();
-        let deadline =
-            started_at + Plan::default().longest(self.request.within) + MARGIN.max(self.exchange_time * 2);
+        let deadline = started_at
+            + Plan::default().longest(self.request.within)
+            + DEADLINE_MARGIN.max(self.exchange_time * 2);
         let mut last_request_at = started_at;
         let mut last_message_at = None;
         loop {
-            match timeout_at((Instant::now() + POLL_EVERY).min(deadline), inbox.next()).await {
+            match timeout_at((Instant::now() + POLL_INTERVAL).min(deadline), inbox.next()).await {
                 Ok(Some(message)) => {
                     let news = request::decode_news(&message).ok().map(without_passwords);
                     if let Some(news) = news
@@ -216,7 +217,7 @@ impl PendingHandoff<'_> {
                     continue;
                 }
                 // The store has closed the inbox, so poll the record.
-                Ok(None) => tokio::time::sleep_until((Instant::now() + POLL_EVERY).min(deadline)).await,
+                Ok(None) => tokio::time::sleep_until((Instant::now() + POLL_INTERVAL).min(deadline)).await,
                 Err(_) => {}
             }
 
@@ -293,6 +294,7 @@ impl PendingHandoff<'_> {
             self.show(&news);
         }
         let verdict = match outcome {
+            // A completed handoff has a `why` only if the successor's start was not confirmed.
             Outcome::Done if news.why.is_some() => Verdict::Unconfirmed,
             Outcome::Done => Verdict::HandedOver,
             Outcome::Aborted => Verdict::Kept,

@@ -25,7 +25,7 @@ pub(super) struct Annotations {
     near_miss: Option<NearMiss>,
 }
 
-/// A comment that waits for its job.
+/// An annotation whose job has not been read yet.
 struct PendingAnnotation {
     line: usize,
     words: Vec<String>,
@@ -38,11 +38,11 @@ struct PendingAnnotation {
 struct PrefixedJob {
     line: usize,
     command: String,
-    /// Whether the words say that the job is off. Others may be prose.
+    /// Whether the prefix has a word such as `off` or `disabled`. If not, the comment may just be prose.
     is_off: bool,
 }
 
-/// A comment whose job was commented out.
+/// An annotation whose job was commented out.
 struct OrphanedAnnotation {
     line: usize,
     /// The line of the first commented-out job.
@@ -62,7 +62,7 @@ struct NearMiss {
 }
 
 impl Annotations {
-    /// Takes a `# leasehold:` comment. Returns the problem of an earlier one that has no job.
+    /// Records an annotation. Returns an error if the previous one is still waiting for its job.
     pub(super) fn on_annotation(&mut self, line: usize, words: Vec<String>) -> Option<Problem> {
         let unused = self.finish();
         // The job has a real annotation now, so keep a near miss only if its options would clearly be lost.
@@ -90,7 +90,7 @@ impl Annotations {
         self.near_miss.take_if(|miss| !miss.has_options);
     }
 
-    /// Takes any other comment, without its first `#`.
+    /// Records an ordinary comment. `text` excludes its first `#`.
     pub(super) fn on_comment(&mut self, line: usize, text: &str, parser: &mut JobParser) {
         if let Some(miss) = detect_near_miss(line, text, parser) {
             self.near_miss = Some(miss);

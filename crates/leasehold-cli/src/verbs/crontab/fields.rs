@@ -20,7 +20,7 @@ const CLASSIC_FIELD_COUNT: usize = 5;
 /// Cron accepts this number for Sunday, as well as 0.
 const ALTERNATE_SUNDAY: u32 = 7;
 
-/// The fields, from the second to the day of the week.
+/// The fields in order: second, minute, hour, day of month, month, day of week.
 const FIELDS: [Field; 6] = [
     Field { first: 0, last: 59, last_random: 59, names: "" },
     Field { first: 0, last: 59, last_random: 59, names: "" },
@@ -30,7 +30,7 @@ const FIELDS: [Field; 6] = [
     Field { first: 0, last: 6, last_random: 6, names: "sun mon tue wed thu fri sat" },
 ];
 
-/// An expression that a timetable can read.
+/// A rewritten expression, with a warning if a step had to be clamped.
 pub(super) struct ResolvedExpression {
     pub(super) expression: String,
     pub(super) warning: Option<String>,
@@ -127,13 +127,13 @@ pub(super) fn is_never_due(expression: &str) -> bool {
     let words: Vec<_> = expression.split(' ').collect();
     let day_index = if words.len() == CLASSIC_FIELD_COUNT { 2 } else { 3 };
     let month_index = day_index + 1;
-    let is_valid_without = |index: usize| {
+    let is_valid_with_wildcard_at = |index: usize| {
         let mut words = words.clone();
         let Some(word) = words.get_mut(index) else { return false };
         *word = "*";
         Timetable::cron(&words.join(" "), "UTC").is_ok()
     };
     Timetable::cron(expression, "UTC").is_err()
-        && is_valid_without(day_index)
-        && is_valid_without(month_index)
+        && is_valid_with_wildcard_at(day_index)
+        && is_valid_with_wildcard_at(month_index)
 }

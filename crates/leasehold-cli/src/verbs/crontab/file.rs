@@ -28,7 +28,7 @@ use std::{collections::HashMap, sync::Arc};
 /// The maximum number of variables in a file. It bounds memory, because each job may need a copy of them.
 const MAX_VARIABLES: usize = 256;
 /// The maximum number of words in a file's default options, which are parsed again for each job.
-const MAX_DEFAULTS: usize = 256;
+const MAX_DEFAULT_WORDS: usize = 256;
 
 /// How many characters of the program's name a generated job name includes.
 const NAME_PROGRAM_CHARS: usize = 24;
@@ -50,7 +50,7 @@ pub(super) struct Job {
     pub(super) definition: Definition,
 }
 
-/// All that defines a job. If it is the same after a reload, so is the job.
+/// The settings that a reload compares to tell whether a job has changed.
 #[derive(PartialEq)]
 pub(super) struct Definition {
     arguments: Vec<String>,
@@ -167,9 +167,9 @@ impl<'a> Reader<'a> {
     }
 
     fn add_defaults(&mut self, options: &[String]) -> Result<(), String> {
-        if self.file.defaults.len() + options.len() > MAX_DEFAULTS {
+        if self.file.defaults.len() + options.len() > MAX_DEFAULT_WORDS {
             return Err(format!(
-                "the defaults may add up to at most {MAX_DEFAULTS} words: clear them with `# leasehold: \
+                "the defaults may add up to at most {MAX_DEFAULT_WORDS} words: clear them with `# leasehold: \
                  --defaults` alone"
             ));
         }
@@ -309,9 +309,10 @@ impl<'a> Reader<'a> {
         Ok(self.accounts[name].clone())
     }
 
-    /// Returns the user of a job in a system crontab.
+    /// Looks up the user of a job in a system crontab, and checks that this process can run jobs as that
+    /// user.
     fn user(&mut self, name: &str) -> Result<Arc<Account>, String> {
-        let is_first = !self.accounts.contains_key(name);
+        let is_first_lookup = !self.accounts.contains_key(name);
         let account = self.lookup_account(name)?.ok_or_else(|| {
             format!(
                 "there is no user {} on this host: create it, or leave out --system if the file has no \
@@ -322,7 +323,7 @@ impl<'a> Reader<'a> {
         match account.missing_privileges().map(|remedy| format!("the job must run as {name}: {remedy}")) {
             // Whoever checks a file need not be able to run it.
             Some(text) if !self.crontab.check => return Err(text),
-            Some(text) if is_first => self.warn(text),
+            Some(text) if is_first_lookup => self.warn(text),
             _ => {}
         }
         Ok(account)
@@ -384,6 +385,7 @@ impl<'a> Reader<'a> {
     /// runs.
     fn register_name(&mut self, cron: &Cron) -> Result<(), String> {
         let name = &cron.holding.name;
+        // Each concurrent run uses a numbered lane, and the last lane has the longest lease name.
         let last_lane = cron.when.overlap().lanes() - 1;
         if last_lane > 0 {
             LeaseName::new(format!("{name}~{last_lane}").as_str()).map_err(|error| error.to_string())?;

@@ -32,7 +32,7 @@ pub(super) struct JobLine {
 }
 
 /// The maximum length of a line in bytes: half of the kernel's limit for one argument or variable.
-const MAX_LINE: usize = 64 * 1024;
+const MAX_LINE_BYTES: usize = 64 * 1024;
 /// The number of time fields from the minute to the day of the week.
 const CLASSIC_FIELDS: usize = 5;
 /// The number of time fields if the second and the year are given too.
@@ -56,7 +56,7 @@ pub(super) fn parse(bytes: &[u8], has_user: bool) -> Result<CrontabLine<'_>, &'s
     {
         return Ok(CrontabLine::Comment(String::from_utf8_lossy(comment)));
     }
-    if bytes.len() > MAX_LINE {
+    if bytes.len() > MAX_LINE_BYTES {
         return Err("the line is longer than 64 KiB: move its command into a script");
     }
 
@@ -86,14 +86,15 @@ pub(super) fn parse(bytes: &[u8], has_user: bool) -> Result<CrontabLine<'_>, &'s
 const INVISIBLE_CHARACTER_ERROR: &str =
     "the line has an invisible character, such as a zero-width space: type it again";
 
-/// Returns whether `c` is the soft hyphen, or a mark of width, direction or byte order. A word with such a
-/// character looks like another word.
+/// Returns whether `c` is the soft hyphen, or a zero-width, bidirectional or byte order mark. A word with
+/// such a character looks like another word.
 pub(super) const fn is_invisible(c: char) -> bool {
     matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
 /// Returns the text after the time fields if a comment looks like a job. The time need not be valid, because
-/// that may be why the job was commented out.
+/// that may be why the job was commented out. The text is empty if the line has wildcard time fields but does
+/// not parse.
 pub(super) fn commented_job(text: &str) -> Option<String> {
     let words: Vec<_> = text.split_ascii_whitespace().take(CLASSIC_FIELDS + 1).collect();
     let is_numeric = |word: &&str| word.chars().all(|c| c.is_ascii_digit() || "*,-/~?LW".contains(c));
@@ -179,6 +180,7 @@ fn parse_job(text: &str, has_user: bool) -> Result<JobLine, &'static str> {
 fn count_time_fields(words: &[&str], has_user: bool) -> Result<usize, &'static str> {
     let field_count = match words[..] {
         [first, _, ref more @ ..] if first.eq_ignore_ascii_case("@every") => {
+            // `@every` and its first duration, plus any further durations.
             2 + more.iter().take(MAX_EXTRA_DURATIONS).take_while(|word| is_duration(word)).count()
         }
         [first, ..] if first.starts_with('@') => 1,

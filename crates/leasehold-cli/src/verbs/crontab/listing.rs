@@ -15,23 +15,23 @@ pub(super) fn list(jobs: &[Job], crontab: &Crontab) -> String {
         return json(&jobs.iter().map(job_json).collect::<Vec<_>>());
     }
     let has_one_file = matches!(&crontab.files[..], [file] if !file.is_dir());
-    let cells = |job: &Job| {
+    let to_row = |job: &Job| {
         let Job { file, line, cron, options, timetable, .. } = job;
-        let mut settings = Vec::new();
+        let mut shown_options = Vec::new();
         if let Some(name) = user(job) {
-            settings.push(format!("as {name}"));
+            shown_options.push(format!("as {name}"));
         }
-        settings.extend_from_slice(options);
+        shown_options.extend_from_slice(options);
         [
             if has_one_file { line.to_string() } else { format!("{file}:{line}") },
             cron.holding.name.to_string(),
             timetable.to_string(),
             timetable.next(now()).map_or_else(table::none, |next| timetable.local(next)),
             promise(job).to_owned(),
-            if settings.is_empty() { table::none() } else { settings.join(" ") },
+            if shown_options.is_empty() { table::none() } else { shown_options.join(" ") },
         ]
     };
-    table::render(["LINE", "SCHEDULE", "DUE", "NEXT", "PROMISE", "OPTIONS"], jobs.iter().map(cells))
+    table::render(["LINE", "SCHEDULE", "DUE", "NEXT", "PROMISE", "OPTIONS"], jobs.iter().map(to_row))
 }
 
 fn job_json(job: &Job) -> serde_json::Value {

@@ -5,7 +5,7 @@ use clap::{ArgMatches, Args, FromArgMatches, parser::ValueSource};
 
 /// Options of `cron` that a `# leasehold:` comment must not set, because their values come from the crontab
 /// itself or from the command line.
-const NOT_FOR_JOBS: [&str; 5] = ["--", "--schedule", "--every", "--tz", "--drain"];
+const RESERVED_OPTIONS: [&str; 5] = ["--", "--schedule", "--every", "--tz", "--drain"];
 
 /// The argument parser of `leasehold cron`, built once and reused for all jobs.
 pub(super) struct JobParser(clap::Command);
@@ -20,8 +20,8 @@ impl JobParser {
 
     /// Refuses the options that a comment cannot set.
     pub(super) fn check_allowed(words: &[String]) -> Result<(), String> {
-        match words.iter().filter_map(|word| word.split('=').next()).find(|word| NOT_FOR_JOBS.contains(word))
-        {
+        let mut names = words.iter().filter_map(|word| word.split('=').next());
+        match names.find(|name| RESERVED_OPTIONS.contains(name)) {
             Some(option) => Err(format!("{option} is not an option of a single job")),
             None => Ok(()),
         }
@@ -59,7 +59,8 @@ fn format_option(option: &clap::Arg, matches: &ArgMatches) -> Option<String> {
         return Some(format!("--{long}"));
     }
     Some(match option.get_value_names() {
-        // Hide commands, because they may contain passwords.
+        // Options that take a shell command declare the value name `CMD`. Their values may contain passwords,
+        // so they are hidden.
         Some([name]) if name == "CMD" => format!("--{long}=…"),
         _ => format!("--{long}={}", matches.get_raw(id)?.next_back()?.display()),
     })
@@ -77,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_forgotten_duration_is_named() {
+    fn missing_value_error_names_the_option() {
         let options = ["--at-most-for", "--missed", "catch-up"].map(str::to_owned);
         let error = JobParser::new().parse_defaults(&options).err().unwrap();
         assert!(error.contains("a value is required for '--at-most-for"), "{error}");

@@ -1,10 +1,11 @@
-//! The warnings and errors of a crontab, which the readers of files and of annotations both report.
+//! Warnings and errors found while parsing a crontab.
 
 use leasehold::store::name::masked;
 use std::sync::Arc;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Severity {
+    /// The crontab is still loaded.
     Warning,
     /// The crontab is refused.
     Error,
@@ -14,6 +15,7 @@ pub(super) enum Severity {
 pub(super) struct Problem {
     pub(super) severity: Severity,
     pub(super) file: Arc<str>,
+    /// The line number, starting at 1.
     pub(super) line: usize,
     pub(super) text: String,
 }

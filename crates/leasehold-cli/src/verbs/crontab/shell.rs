@@ -88,13 +88,13 @@ impl<'a> Shell<'a> {
         }
     }
 
-    /// Returns why the command cannot work as it is meant. `input` is what followed a `%`, if the line has
-    /// one.
+    /// Returns a warning if the command is unlikely to work as intended. `input` is what followed a `%`, if
+    /// the line has one.
     pub(super) fn find_mistake(&self, command: &Command<'_>, input: Option<&str>) -> Option<String> {
         if !self.is_posix() {
             return None;
         }
-        let text = if input.is_some_and(|input| command.is_cut_short(input)) {
+        let text = if input.is_some_and(|input| command.is_truncated_by_percent(input)) {
             r"a % ends the command here, and the rest becomes its input: write \% for a plain %"
         } else if command.is_unclosed {
             "a quote or a bracket of the command is not closed"
@@ -102,9 +102,9 @@ impl<'a> Shell<'a> {
             r"a \ does not continue a line of a crontab: write the command on one line"
         } else if command.ends_in_ampersand && !command.text.contains("setsid") {
             "the command is put in the background, where it is ended at once, and counts as done: remove the final &"
-        } else if command.redirects_both && self.is_dash() {
+        } else if command.redirects_stdout_and_stderr && self.is_dash() {
             "this shell reads &> as &, so the command is ended at once: write > FILE 2>&1, or set SHELL=/bin/bash"
-        } else if command.is_guarded() {
+        } else if command.fails_if_test_is_false() {
             "if the test before && is false, the job counts as failed: write `if TEST; then COMMAND; fi`"
         } else {
             return self.missing_program(command).or_else(|| missing_directory(command));
@@ -176,7 +176,7 @@ pub(super) struct Command<'a> {
     ends_in_backslash: bool,
     ends_in_ampersand: bool,
     /// Whether it has `&>`.
-    redirects_both: bool,
+    redirects_stdout_and_stderr: bool,
     /// The text after a `#`.
     pub(super) comment: Option<&'a str>,
 }
@@ -218,8 +218,8 @@ impl<'a> Command<'a> {
         command
     }
 
-    /// Finds the end of the word at `start`. A word includes all that is quoted or in brackets, and the
-    /// operators of redirections.
+    /// Finds the end of the word at `start`. A word includes quoted and bracketed text, and redirection
+    /// operators. Also records any unclosed quote, trailing backslash or `&>` in `self`.
     fn end_of_word(&mut self, start: usize) -> usize {
         /// Stands for the end of `$'…'`, in which a backslash escapes.
         const ESCAPING_QUOTE: u8 = b'$';
@@ -250,7 +250,7 @@ impl<'a> Command<'a> {
                 }
                 (_, [quote @ (b'\'' | b'"'), ..]) => closers.push(*quote),
                 (_, [b'(', ..]) => closers.push(b')'),
-                (None, [b'&', b'>', ..]) => self.redirects_both = true,
+                (None, [b'&', b'>', ..]) => self.redirects_stdout_and_stderr = true,
                 (None, [b'>' | b'<', b'&' | b'|', ..]) => length = 2,
                 (None, [b' ' | b'\t' | b';' | b'&' | b'|' | b')', ..]) => break,
                 _ => {}
@@ -285,7 +285,7 @@ impl<'a> Command<'a> {
             is_literal(last) && !contains_word(BUILTINS, last) && !contains_word(BASH_BUILTINS, last);
         // As the leader of its group, `setsid` would fork and return at once.
         let needs_shell = self.is_compound
-            || self.redirects_both
+            || self.redirects_stdout_and_stderr
             || self.text.contains("setsid")
             || self.text.contains("()")
             || earlier.iter().any(|program| !SETUP_COMMANDS.contains(&program.word));
@@ -294,7 +294,7 @@ impl<'a> Command<'a> {
 
     /// Returns whether the line begins with a test whose failure makes the whole line fail, as in `test -x
     /// job && job`.
-    fn is_guarded(&self) -> bool {
+    fn fails_if_test_is_false(&self) -> bool {
         let is_test = |&Program { offset, word }: &Program<'_>| {
             contains_word("test [ [[", word) || self.text[offset..].starts_with("command -v ")
         };
@@ -311,7 +311,7 @@ impl<'a> Command<'a> {
 
     /// Returns whether the `%` before `input` was meant as a character: in a quote, a format of `date`, or a
     /// URL.
-    fn is_cut_short(&self, input: &str) -> bool {
+    fn is_truncated_by_percent(&self, input: &str) -> bool {
         let last_word = self.text.rsplit([' ', '\t']).next().unwrap_or_default();
         let is_encoded = input.as_bytes().get(..2).is_some_and(|code| code.iter().all(u8::is_ascii_hexdigit));
         self.comment.is_none()

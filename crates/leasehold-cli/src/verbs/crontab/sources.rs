@@ -8,7 +8,7 @@ use std::{
 };
 
 /// The maximum size of all files together.
-const MAX_BYTES: usize = 1 << 20;
+const MAX_TOTAL_BYTES: usize = 1 << 20;
 const MAX_FILES: usize = 1000;
 /// The maximum number of entries in a directory, including those that are skipped.
 const MAX_DIRECTORY_ENTRIES: usize = 10 * MAX_FILES;
@@ -33,11 +33,12 @@ pub(super) struct Sources {
     pub(super) files: Vec<Source>,
     pub(super) warnings: Vec<String>,
     total_bytes: usize,
-    /// Whether a file is refused if another user than root could change it.
+    /// Whether to reject files that a non-root user could modify.
     must_be_root_owned: bool,
 }
 
-/// Reads these files, and the crontabs in these directories. An error begins with the path.
+/// Reads each of `paths`, which may be a crontab or a directory of crontabs. Errors are prefixed with the
+/// path.
 pub(super) fn read(paths: &[PathBuf], kind: LoadKind, must_be_root_owned: bool) -> Result<Sources, String> {
     let mut sources = Sources { must_be_root_owned, ..Sources::default() };
     for path in paths {
@@ -107,9 +108,9 @@ impl Sources {
         let file = if self.must_be_root_owned { trust::open(path) } else { File::open(path) }?;
         let mut bytes = Vec::new();
         // Read one byte beyond the limit, to detect that it is exceeded.
-        (&file).take((MAX_BYTES - self.total_bytes) as u64 + 1).read_to_end(&mut bytes)?;
+        (&file).take((MAX_TOTAL_BYTES - self.total_bytes) as u64 + 1).read_to_end(&mut bytes)?;
         self.total_bytes += bytes.len();
-        if self.total_bytes > MAX_BYTES {
+        if self.total_bytes > MAX_TOTAL_BYTES {
             return Err(io::Error::other("the files of a crontab may have at most 1 MiB in all"));
         }
 

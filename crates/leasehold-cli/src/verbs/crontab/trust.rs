@@ -1,7 +1,7 @@
 //! Checks that only root can change a system crontab, because its jobs may name any user.
 //!
-//! The whole path is checked, with each link on it. Once it has passed, only root can make it lead elsewhere,
-//! so the file that is then opened is still one of root's.
+//! Every component of the path is checked, including symbolic links, so no other user can swap the file
+//! between the check and the open.
 
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use std::{
@@ -29,7 +29,7 @@ enum Role {
 
 /// Opens a file that only root can change or replace.
 pub(super) fn open(path: &Path) -> io::Result<File> {
-    resolve(path)?;
+    resolve_and_check(path)?;
     let file = File::open(path)?;
     check(path, &file.metadata()?, Role::Target)?;
     Ok(file)
@@ -37,12 +37,12 @@ pub(super) fn open(path: &Path) -> io::Result<File> {
 
 /// Checks that only root can add files to a directory, or replace it.
 pub(super) fn check_directory(path: &Path) -> io::Result<()> {
-    let path = resolve(path)?;
+    let path = resolve_and_check(path)?;
     check(&path, &fs::metadata(&path)?, Role::Target)
 }
 
 /// Follows a path as the kernel does, and checks each step.
-fn resolve(path: &Path) -> io::Result<PathBuf> {
+fn resolve_and_check(path: &Path) -> io::Result<PathBuf> {
     let mut resolved_path = PathBuf::new();
     let mut rest = Path::new(".").join(path);
     let mut links = 0;
@@ -80,11 +80,11 @@ fn check(path: &Path, metadata: &Metadata, role: Role) -> io::Result<()> {
         return Ok(());
     }
 
-    let is_writable = metadata.mode() & WRITABLE_BY_GROUP_OR_OTHERS != 0 && !metadata.is_symlink();
+    let is_writable_by_others = metadata.mode() & WRITABLE_BY_GROUP_OR_OTHERS != 0 && !metadata.is_symlink();
     let is_sticky_component = role == Role::PathComponent && metadata.mode() & STICKY != 0;
     let is_protected_directory = || metadata.is_dir() && (is_sticky_component || is_kubelet_volume(path));
     let (problem, remedy) = match metadata.uid() {
-        ROOT_UID if !is_writable || is_protected_directory() => return Ok(()),
+        ROOT_UID if !is_writable_by_others || is_protected_directory() => return Ok(()),
         ROOT_UID => ("its group or others may write to", "chmod go-w"),
         _ if metadata.is_symlink() => ("root does not own the link", "chown -h root"),
         _ => ("root does not own", "chown root"),

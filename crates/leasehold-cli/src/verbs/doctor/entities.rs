@@ -16,7 +16,7 @@ pub(super) struct Report {
 pub(super) async fn migrate(url: &str) -> Result<Exit, Exit> {
     let installs_tables = true;
     let admin = Admin::open(url, installs_tables).await?;
-    // PostgreSQL only warns if it skips an upgrade, so verify the result.
+    // On PostgreSQL, a skipped upgrade is only a warning, so verify the result.
     admin.need_upgraded_tables().await?;
     Ok(say::answer(&format!("{} has the tables of entities of this version\n", admin.address()), Exit::Done))
 }
@@ -36,6 +36,7 @@ impl Report {
         json!({ "database": self.address, "findings": self.findings.iter().map(finding_json).collect::<Vec<_>>() })
     }
 
+    /// Renders the address, followed by one line per finding.
     pub(super) fn text(&self) -> String {
         let lines: String = self.findings.iter().map(|finding| finding_text(finding) + "\n").collect();
         format!(

@@ -23,7 +23,7 @@ use tokio::time::timeout;
 const MIGRATE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Selects the session, prepared transaction or replication slot that holds back vacuum the furthest, as one
-/// row `(holder, age)`. The age is a number of transactions. The query needs no special privileges.
+/// row: a description of it, and its age in transactions. The query needs no special privileges.
 ///
 /// Vacuum cannot remove row versions that an old snapshot may still see, so a frequently updated row piles
 /// them up. Ages below 5000 are ignored; at that age, each update of such a row reads about a hundred pages.
@@ -177,8 +177,8 @@ pub(super) async fn check_old_snapshots(url: &str, affected_work: &str) -> Optio
     Some(Finding { severity: Severity::Warning, code: "old-snapshot", text })
 }
 
-/// Parses `url`, or the address of the default store if `url` is missing or empty. An address of anything but
-/// PostgreSQL is a usage error.
+/// Parses `url`, or the address of the default store if `url` is missing or empty. A non-PostgreSQL address
+/// is a usage error.
 fn parse_config(url: Option<String>) -> Result<Config, Exit> {
     let url = url.filter(|url| !url.is_empty()).unwrap_or_else(config::default_store);
     let scheme = url.split_once(':').map_or("", |(scheme, _)| scheme);

@@ -19,7 +19,7 @@ pub(super) struct Measurements {
     pub(super) lag: Percentiles,
     /// The same samples as `lag`, in a form that can estimate how often longer stalls occur.
     pub(super) stalls: Stalls,
-    /// How far the wall clock moved against the clock that leases use. A slew of a few ms counts as zero.
+    /// How far the wall clock moved against the clock that leases use. Zero if below [`MAX_SLEW_MS`].
     pub(super) wall_clock_step_ms: i64,
 }
 
@@ -33,17 +33,17 @@ pub(super) struct Percentiles {
 
 /// The pause between two samples, which keeps the load low.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
-/// How long the test entry stays in the store if this process cannot withdraw it.
+/// How long the candidacy written by [`measure`] stays in the store if this process cannot withdraw it.
 const CANDIDACY_TTL: Duration = Duration::from_secs(5);
 
 /// A smaller drift of the wall clock is taken for gradual adjustment, and is not reported as a step.
 const MAX_SLEW_MS: i64 = 20;
 
-/// Samples reads, writes and sleeps for the duration `length`, and at least once.
+/// Samples reads, writes and sleeps for `duration`, and at least once.
 ///
 /// The write announces a candidacy, which is an entry in the queue for a lease. That is harmless, because it
 /// acquires nothing and expires by itself.
-pub(super) async fn measure(session: &Session, length: Duration) -> Result<Measurements, Exit> {
+pub(super) async fn measure(session: &Session, duration: Duration) -> Result<Measurements, Exit> {
     let clock = BootClock;
     // The name is random, so that it cannot collide with a real lease.
     let name = LeaseName::new(format!("leasehold doctor {}", AttemptId::random().to_hex()));
@@ -57,7 +57,7 @@ pub(super) async fn measure(session: &Session, length: Duration) -> Result<Measu
     let mut stalls = Stalls::default();
     let started_at = clock.now();
     let wall_started_at = jiff::Timestamp::now();
-    while reads.is_empty() || clock.now().since(started_at) < length {
+    while reads.is_empty() || clock.now().since(started_at) < duration {
         let sent_at = clock.now();
         session.request(Verb::Inspect, session.store.inspect(&candidacy.name)).await?;
         reads.push(clock.now().since(sent_at));

@@ -1,9 +1,9 @@
-//! Replaces the module `layout` in a build without the feature `postgres`.
+//! Stubs for the PostgreSQL part of `doctor`, used when the `postgres` feature is disabled.
 
 use crate::{cli::Common, exit::Exit, say};
 use leasehold::store::Finding;
 
-/// Finds nothing, because this check applies only to PostgreSQL.
+/// Always returns `None`, because this check applies only to PostgreSQL.
 pub(super) async fn check_old_snapshots(_url: &str, _affected_work: &str) -> Option<Finding> {
     None
 }

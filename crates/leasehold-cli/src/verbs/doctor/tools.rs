@@ -71,32 +71,33 @@ mod tests {
 
     /// Each recommendation must have a matching row in the table of `docs/choosing.md`.
     #[test]
-    fn the_page_that_helps_to_choose_agrees() {
+    fn docs_table_lists_each_recommendation() {
         let page = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/choosing.md"));
         let rows: Vec<Vec<&str>> = page
             .lines()
             .filter(|line| line.starts_with("| "))
             .map(|line| line.split('|').map(str::trim).collect())
+            // Four columns, plus an empty cell outside each outer `|`.
             .filter(|cells: &Vec<&str>| cells.len() == 6)
             .collect();
-        let agrees = |place: &str, work: &str, tool: &[&str]| {
+        let has_row = |place: &str, work: &str, tool: &[&str]| {
             rows.iter().any(|row| {
                 row[1].starts_with(place)
                     && row[2].contains(work)
                     && tool.iter().all(|word| row[3].contains(word))
             })
         };
-        assert!(agrees("one PostgreSQL database", "one short transaction", &["exclusive"]));
-        assert!(agrees("one PostgreSQL database, many jobs", "", &["row claims"]));
-        assert!(agrees("one PostgreSQL database", "longer than a transaction", &["lease", "fenced"]));
-        assert!(agrees("Redis", "any", &["lease", "Fenced"]));
-        assert!(agrees("etcd", "any", &["lease", "the token compared in your own transaction"]));
-        assert!(agrees("ZooKeeper", "any", &["lease", "the token checked in your own multi"]));
-        assert!(agrees("Consul", "any", &["lease", "the token compared in your own transaction"]));
-        assert!(agrees("an object in S3 or a similar store", "any", &["lease", "object behind the fence"]));
-        assert!(agrees("Kubernetes objects", "any", &["lease", "the token compared in an annotation"]));
-        assert!(agrees("files, a remote command", "any", &["lease", "leasehold fence check … -- CMD"]));
-        assert!(agrees("a service of yours", "any", &["lease", "the token in each request"]));
+        assert!(has_row("one PostgreSQL database", "one short transaction", &["exclusive"]));
+        assert!(has_row("one PostgreSQL database, many jobs", "", &["row claims"]));
+        assert!(has_row("one PostgreSQL database", "longer than a transaction", &["lease", "fenced"]));
+        assert!(has_row("Redis", "any", &["lease", "Fenced"]));
+        assert!(has_row("etcd", "any", &["lease", "the token compared in your own transaction"]));
+        assert!(has_row("ZooKeeper", "any", &["lease", "the token checked in your own multi"]));
+        assert!(has_row("Consul", "any", &["lease", "the token compared in your own transaction"]));
+        assert!(has_row("an object in S3 or a similar store", "any", &["lease", "object behind the fence"]));
+        assert!(has_row("Kubernetes objects", "any", &["lease", "the token compared in an annotation"]));
+        assert!(has_row("files, a remote command", "any", &["lease", "leasehold fence check … -- CMD"]));
+        assert!(has_row("a service of yours", "any", &["lease", "the token in each request"]));
         assert_eq!(advice_for("postgres").count(), 5);
         assert_eq!(advice_for("sqlite").count(), 2);
     }

@@ -18,7 +18,7 @@ use leasehold::shards::{Layout, ShardsError};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::mpsc;
 
-/// The least time that moving a shard to another replica may take, not counting `--drain`.
+/// The minimum timeout for moving a shard to another replica, not counting `--drain`.
 const MIN_MOVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Joins a group of `count` shards, and stays a member until a signal arrives or a fatal error occurs.
@@ -41,7 +41,7 @@ pub(super) async fn elect(
     let runner = CommandRunner { reports_load: sharding.balance_by_load, ..runner.with_drain(drain_timeout) };
     // The time is doubled, because a handoff may use up to half of it to find a successor.
     let stop_timeout = (runner.grace + REAP_TIMEOUT) * 2;
-    let move_within = stop_timeout.max(MIN_MOVE_TIMEOUT) + drain_timeout.unwrap_or_default();
+    let move_timeout = stop_timeout.max(MIN_MOVE_TIMEOUT) + drain_timeout.unwrap_or_default();
     let drain = runner.drain.clone();
     // Publish how long a drain may take, so that `leasehold handoff` waits long enough.
     let announcement = drain.as_ref().map(|drain| drain.announce(&session, &node, runner.grace));
@@ -58,7 +58,7 @@ pub(super) async fn elect(
         .pause_after_crashes(sharding.pause_after_crashes)
         .keep_note_on_failure(sharding.keep_note_on_failure)
         .replacing_lease(sharding.replacing_lease)
-        .move_within(move_within)
+        .move_within(move_timeout)
         .lead(move |shard, term| {
             // Nothing reads this flag: with shards, signals are handled alike whether or not a command runs.
             let is_running = Arc::default();
@@ -68,12 +68,12 @@ pub(super) async fn elect(
     // Kept until the node has shut down, because dropping it would give the commands less time.
     let mut joined_group = None;
     let membership = async {
-        let shards = match join_group.await {
+        let group = match join_group.await {
             Ok(group) => joined_group.insert(group),
             Err(error) => return report_shards_error(error),
         };
         systemd::ready(format!("member of group {}", holding.name));
-        report_store_error(&shards.failed().await)
+        report_store_error(&group.failed().await)
     };
     let exit = tokio::select! {
         biased;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How often `keep-history` reports its progress. A shorter run prints only its result.
-const PROGRESS_EVERY: Duration = Duration::from_secs(10);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 impl EntityCommands {
     /// Prints how many stored states there are of each version.
@@ -26,6 +26,7 @@ impl EntityCommands {
     }
 
     /// Applies the retention time `keep_for` to the existing history entries, and prints how many changed.
+    /// `shortening` controls whether an entry's expiry may be brought forward.
     pub(super) async fn keep_history(
         &self,
         kind: &str,
@@ -34,7 +35,7 @@ impl EntityCommands {
     ) -> Result<(), Exit> {
         let mut reported_at = Instant::now();
         let report_progress = |so_far| {
-            if reported_at.elapsed() >= PROGRESS_EVERY {
+            if reported_at.elapsed() >= PROGRESS_INTERVAL {
                 say::note(format_args!("so far: {}", summary(so_far)));
                 reported_at = Instant::now();
             }

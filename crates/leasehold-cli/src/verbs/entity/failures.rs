@@ -1,4 +1,5 @@
-//! `entity failures` and `entity dead-letters`, which list the work that has failed.
+//! `entity failures` and `entity dead-letters`, which list an entity type's failed work, such as messages,
+//! timers and tasks.
 //!
 //! A *dead letter* is work that is kept but no longer attempted, usually because it has failed too often.
 
@@ -24,7 +25,7 @@ impl EntityCommands {
         } else {
             let headings =
                 ["GROUP", "TRIGGER", "VARIANT", "FAILING", "DEAD LETTERS", "SINCE", "OLDEST KEY", "ERROR"];
-            print(&table::render(headings, groups.iter().map(cells)))?;
+            print(&table::render(headings, groups.iter().map(table_row)))?;
         }
         if !omitted.is_empty() {
             let count: u64 = omitted.iter().map(Group::count).sum();
@@ -87,7 +88,7 @@ impl EntityCommands {
 }
 
 /// Returns the table row for one group of failures.
-fn cells(group: &Group) -> [String; 8] {
+fn table_row(group: &Group) -> [String; 8] {
     [
         group.id.clone(),
         group.trigger.clone(),

@@ -23,11 +23,13 @@ impl EntityCommands {
         }
         let Backlog { messages, timers, tasks, dead_letters, failing, oldest_due_at_ms, is_partial } =
             backlog;
-        let [messages, timers, tasks, dead, failing] = [messages, timers, tasks, dead_letters, failing]
-            .map(|count| format!("{count}{}", if is_partial && count >= MOST_COUNTED { "+" } else { "" }));
+        let [messages, timers, tasks, dead_letters, failing] =
+            [messages, timers, tasks, dead_letters, failing].map(|count| {
+                format!("{count}{}", if is_partial && count >= MOST_COUNTED { "+" } else { "" })
+            });
         print(&table::render(
             ["MESSAGES", "DUE TIMERS", "TASKS", "FAILING", "DEAD LETTERS", "OLDEST"],
-            [[messages, timers, tasks, failing, dead, render::time(oldest_due_at_ms)]].into_iter(),
+            [[messages, timers, tasks, failing, dead_letters, render::time(oldest_due_at_ms)]].into_iter(),
         ))
     }
 
@@ -74,19 +76,19 @@ impl EntityCommands {
     ) -> Result<(), Exit> {
         self.require_kind(kind).await?;
         let render_entry = if self.json { render::entry_json } else { render::entry_text };
-        let cursor = if after.is_some() { Cursor::After } else { Cursor::Before };
+        let make_cursor = if after.is_some() { Cursor::After } else { Cursor::Before };
         let start = after.or(before);
         // `i64::MAX` is beyond every stored sequence number.
         let mut last = start.and_then(|number| number.try_into().ok()).unwrap_or(i64::MAX);
         let mut remaining = limit.unwrap_or(usize::MAX);
         while remaining > 0 {
-            let page = self.admin.history(kind, key, cursor(last), remaining.min(KEYS_PER_PAGE)).await?;
+            let page = self.admin.history(kind, key, make_cursor(last), remaining.min(KEYS_PER_PAGE)).await?;
             print(&page.iter().map(|entry| render_entry(entry) + "\n").collect::<String>())?;
             let Some(entry) = page.last() else { return Ok(()) };
             last = entry.sequence;
             remaining -= page.len();
         }
-        if !self.admin.history(kind, key, cursor(last), 1).await?.is_empty() {
+        if !self.admin.history(kind, key, make_cursor(last), 1).await?.is_empty() {
             let flag = if after.is_some() { "--after" } else { "--before" };
             say::note(format!("there are more entries: go on with {flag} {last}, or raise --limit"));
         }

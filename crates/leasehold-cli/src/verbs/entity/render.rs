@@ -1,4 +1,4 @@
-//! Entities and their messages, for people and as JSON. Stored JSON is never parsed into values, which would
+//! Renders entities and their messages as text or JSON. Stored JSON is never parsed into values, which would
 //! round its numbers.
 
 use crate::{escape, verbs::status::table::none};
@@ -19,7 +19,8 @@ pub(super) fn object<'a>(fields: &Value, more: impl IntoIterator<Item = (&'a str
     text + "}"
 }
 
-/// Returns a field with a stored text. Text that is not valid JSON becomes a string in the field `damaged`.
+/// Turns stored JSON into a single-line `(name, raw JSON)` field for [`object`]. Text that is not valid JSON
+/// becomes a string in the field `damaged`.
 pub(super) fn stored<'a>(name: &'a str, json: &str) -> (&'a str, String) {
     match serde_json::from_str::<IgnoredAny>(json) {
         // In valid JSON, these characters occur only between tokens, so replacing them is safe.
@@ -138,6 +139,7 @@ pub(super) fn entity_text(entity: &Entity, causes: &[Group], owner: Option<&str>
     ];
 
     for ((_, label), rows) in ROW_LISTS.iter().zip(rows) {
+        // A task's pending result gets its own label. Dead letters have no due time, and keep theirs.
         let label_of = |row: &Message| {
             if row.trigger == "result" && row.due_at_ms.is_some() { "result" } else { *label }
         };

@@ -1,7 +1,7 @@
 //! The commands that repair the messages, timers, tasks and alarms of entities.
 //!
 //! A *dead letter* is work that is kept but no longer attempted. `set-aside` turns work into dead letters,
-//! and `revive` turns them back. `retry` ends the pause after a failure, and `drop` deletes work.
+//! and `revive` turns them back. `retry` skips the backoff after a failure, and `drop` deletes work.
 
 use super::{EntityCommands, ROWS_PER_PAGE, print, print_change, render, selection::to_admin_filter, usage};
 use crate::{
@@ -21,7 +21,7 @@ const NOTHING_CHANGED: &str = "nothing was changed, because this command applies
 /// A repair reports its progress once it has examined this many rows. Smaller ones take under a second.
 const LONG_REPAIR_ROWS: u64 = 1000;
 /// How often a long repair reports its progress.
-const PROGRESS_EVERY: Duration = Duration::from_secs(2);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns what an id must refer to for this action, as part of an error message.
 const fn expected_target(action: Action) -> &'static str {
@@ -114,9 +114,10 @@ impl EntityCommands {
             if progress.changed > 0 {
                 continue;
             }
-            let is_dead =
+            let is_dead_letter =
                 action == Action::Retry && !self.admin.act(&selection, Action::List, 1).await?.is_empty();
-            let hint = if is_dead { "; it is a dead letter, so use `leasehold entity revive`" } else { "" };
+            let hint =
+                if is_dead_letter { "; it is a dead letter, so use `leasehold entity revive`" } else { "" };
             result = Err(usage(&format!("the kind `{kind}` has no {} {id}{hint}", expected_target(action))));
         }
         self.report_totals(&totals, options)?;
@@ -131,7 +132,7 @@ impl EntityCommands {
         options: &Options,
     ) -> Result<Progress, Exit> {
         let mut pages = self.admin.pages_with(selection, action, options.clone(), ROWS_PER_PAGE);
-        let mut next_note = Instant::now();
+        let mut next_report_at = Instant::now();
         loop {
             let page = pages.next().await;
             let progress = pages.progress();
@@ -149,10 +150,10 @@ impl EntityCommands {
                 }
             }
 
-            if examined >= LONG_REPAIR_ROWS && Instant::now() >= next_note {
+            if examined >= LONG_REPAIR_ROWS && Instant::now() >= next_report_at {
                 let what = if options.is_dry_run { "selected" } else { "changed" };
                 say::note(format!("{examined} examined and {changed} {what} so far"));
-                next_note = Instant::now() + PROGRESS_EVERY;
+                next_report_at = Instant::now() + PROGRESS_INTERVAL;
             }
         }
     }

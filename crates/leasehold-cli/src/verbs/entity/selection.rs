@@ -1,9 +1,9 @@
-//! Converts the command-line options that select messages, timers and tasks into a database [`Filter`].
+//! Builds the [`Filter`] that selects messages, timers and tasks from command-line options.
 
 use crate::cli;
 use leasehold_entity::extension::admin::Filter;
 
-/// Converts the filter options, except for the key, which callers pass separately.
+/// Converts the filter options, except for `options.key`, which callers pass separately.
 pub(super) fn to_admin_filter(options: &cli::Filter) -> Filter {
     Filter {
         prefix: options.prefix.clone(),
