@@ -12,7 +12,7 @@ use std::sync::Arc;
 #[derive(Debug, Clone, Copy, Default)]
 pub struct HostClock {
     // By how many nanoseconds this process's clock is ahead of the host's; negative if it is behind.
-    ahead: i128,
+    offset_nanos: i128,
 }
 
 impl HostClock {
@@ -21,19 +21,19 @@ impl HostClock {
     pub fn new() -> Self {
         // Kernels without time namespaces have no such file, and no shift.
         let offsets = std::fs::read_to_string("/proc/self/timens_offsets").unwrap_or_default();
-        Self { ahead: parse_boottime_offset(&offsets) }
+        Self { offset_nanos: parse_boottime_offset(&offsets) }
     }
 
     /// Whether this process is in a time namespace with a shifted clock.
     #[must_use]
     pub const fn is_shifted(&self) -> bool {
-        self.ahead != 0
+        self.offset_nanos != 0
     }
 }
 
 impl Clock for HostClock {
     fn now(&self) -> Moment {
-        let host = i128::from(BootClock.now().as_nanos()) - self.ahead;
+        let host = i128::from(BootClock.now().as_nanos()) - self.offset_nanos;
         Moment::from_nanos(u64::try_from(host.max(0)).unwrap_or(u64::MAX))
     }
 }
@@ -69,7 +69,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn a_shifted_clock_is_shifted_back() {
+    fn parses_and_subtracts_time_namespace_offset() {
         assert_eq!(parse_boottime_offset(""), 0);
         assert_eq!(
             parse_boottime_offset("monotonic           0         0\nboottime            0         0\n"),
@@ -80,13 +80,13 @@ mod tests {
             -3_600_000_000_000 + 250
         );
         assert_eq!(parse_boottime_offset("boottime x y"), 0);
-        let clock = HostClock { ahead: -3_600_000_000_000 };
+        let clock = HostClock { offset_nanos: -3_600_000_000_000 };
         let shift = clock.now().since(BootClock.now());
         assert!(shift > Duration::from_secs(3599) && shift <= Duration::from_secs(3600), "{shift:?}");
     }
 
     #[test]
-    fn a_boot_has_one_id() {
+    fn boot_id_is_stable() {
         assert_eq!(boot_id().unwrap(), boot_id().unwrap());
     }
 }

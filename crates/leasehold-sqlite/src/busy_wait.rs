@@ -40,7 +40,7 @@ impl Caller {
 pub(crate) struct BusyWait {
     started_at: Moment,
     pub(crate) timeout: Duration,
-    /// There are several if their requests share a transaction.
+    /// The callers to be answered. There are several if their requests share a transaction.
     callers: Arc<[Caller]>,
 }
 
@@ -49,7 +49,7 @@ impl BusyWait {
         Self { started_at: BootClock.now(), timeout, callers }
     }
 
-    /// Whether no caller waits for the answer any more.
+    /// Whether all callers have stopped waiting.
     pub(crate) fn is_abandoned(&self) -> bool {
         self.callers.iter().all(|caller| !caller.is_waiting())
     }

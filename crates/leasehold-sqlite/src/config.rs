@@ -55,7 +55,7 @@ impl Config {
             return Self::from_literal_path(address);
         };
         let (path, query) = platform::split_query(rest);
-        Self::from_checked_path(parse_url_path(path)?)?.with_query(query)
+        Self::try_from_path(parse_url_path(path)?)?.with_query(query)
     }
 
     /// The path of the database file, for `leasehold-entity`.
@@ -72,7 +72,7 @@ impl Config {
         if path.starts_with("file:") {
             return refuse("file: addresses of SQLite are not supported: write sqlite:PATH");
         }
-        Self::from_checked_path(PathBuf::from(path))
+        Self::try_from_path(PathBuf::from(path))
     }
 
     /// Applies the parameters of an address.
@@ -96,13 +96,14 @@ impl Config {
         Ok(self)
     }
 
-    fn from_checked_path(path: PathBuf) -> Result<Self, StoreErrorKind> {
+    fn try_from_path(path: PathBuf) -> Result<Self, StoreErrorKind> {
         check_path(&path)?;
         Ok(Self::new(path))
     }
 
     /// Sets the busy timeout, 0 to [`MAX_PATIENCE`]: how long a request waits while another process has the
-    /// database locked. A value above the remaining trust of a lease is of no use.
+    /// database locked. A renewal gains nothing from waiting beyond the time for which its holder may still
+    /// rely on the lease.
     ///
     /// # Errors
     /// [`StoreErrorKind::Config`] if it is out of range.
@@ -186,12 +187,12 @@ pub(crate) fn check_path(path: &Path) -> Result<(), StoreErrorKind> {
 mod tests {
     use super::*;
 
-    fn problem(address: &str) -> String {
+    fn parse_error(address: &str) -> String {
         Config::parse(address).map(|c| format!("{c:?} was taken")).unwrap_or_else(|kind| kind.to_string())
     }
 
     #[test]
-    fn an_address_names_a_file_and_its_patience() {
+    fn parses_path_and_timeouts() {
         for (address, path) in [
             ("sqlite:leases.db", "leases.db"),
             ("sqlite:/var/lib/x.db", "/var/lib/x.db"),
@@ -210,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused_with_the_reason() {
+    fn rejects_invalid_addresses_with_a_reason() {
         for (address, reason) in [
             ("", "needs the path"),
             ("sqlite:", "needs the path"),
@@ -224,7 +225,7 @@ mod tests {
             ("file:x.db", "not supported"),
             ("sqlite:a%00b", "NUL"),
         ] {
-            assert!(problem(address).contains(reason), "{address}: {}", problem(address));
+            assert!(parse_error(address).contains(reason), "{address}: {}", parse_error(address));
         }
     }
 }

@@ -71,9 +71,10 @@ impl Database {
         }
     }
 
-    /// Opens the database, creates it if it is missing, and removes the files of ended processes.
+    /// Opens the database, creates it if it is missing, initializes the boot id, and removes unused session
+    /// files of processes that have exited.
     pub(crate) fn open(&mut self) -> Result<(), Fault> {
-        self.conn()?;
+        self.ensure_open()?;
         self.shared.init_boot_id(&self.busy_wait)?;
         self.remove_unused_sessions(&session::list_ended(&self.shared.files));
         Ok(())
@@ -85,7 +86,7 @@ impl Database {
     }
 
     /// Returns the connection, and opens it first if there is none or its file was removed or replaced.
-    fn conn(&mut self) -> Result<&mut OpenConnection, Fault> {
+    fn ensure_open(&mut self) -> Result<&mut OpenConnection, Fault> {
         let Shared { files, address, .. } = &*self.shared;
         // SQLite would continue to use a removed file, and grant leases that no other process sees.
         if self.connection.as_ref().is_some_and(|connection| connection.file != platform::file_id(&files.db))
@@ -113,12 +114,12 @@ impl Database {
         read: impl FnOnce(&Entries<'_>) -> Result<T, Fault>,
     ) -> Result<T, Fault> {
         let shared = self.shared.clone();
-        let tx = self.conn()?.conn.transaction()?;
+        let tx = self.ensure_open()?.conn.transaction()?;
         read(&Entries::new(&tx, &shared, None))
     }
 
     pub(crate) fn pragma(&mut self, pragma: &str) -> Result<String, Fault> {
-        Ok(self.conn()?.conn.query_row(&format!("PRAGMA {pragma}"), (), |row| row.get(0))?)
+        Ok(self.ensure_open()?.conn.query_row(&format!("PRAGMA {pragma}"), (), |row| row.get(0))?)
     }
 
     /// Reads entries: one answer for each.
@@ -147,7 +148,7 @@ impl Database {
         let shared = self.shared.clone();
         let busy_wait = self.busy_wait.clone();
 
-        let connection = self.conn()?;
+        let connection = self.ensure_open()?;
         connection.set_durable(swaps.iter().copied().any(must_be_durable))?;
         let tx = connection.conn.transaction_with_behavior(TransactionBehavior::Immediate)?;
         // The time is read under the write lock, so it never runs backwards from one change to the next.
@@ -185,8 +186,8 @@ impl Database {
         Ok(Progress { generation: self.generation, number })
     }
 
-    /// Returns the new progress, and the changes after `since`. The changes are `None` if the file was
-    /// replaced.
+    /// Returns the new progress, and the changes after `since`. The changes are `None` if the connection was
+    /// reopened, since the file may have been replaced.
     pub(crate) fn changes_since(&mut self, since: Progress) -> Result<(Progress, Option<Changes>), Fault> {
         let (number, changes) = self.read(|entries| entries.since(since.number))?;
         if self.generation != since.generation {
@@ -210,7 +211,8 @@ fn must_be_durable(swap: &Swap) -> bool {
 }
 
 impl OpenConnection {
-    /// Sets whether the next change must survive a power loss, or only the end of every process.
+    /// Sets whether the next change must survive a power loss. Otherwise it is only guaranteed to survive a
+    /// process crash.
     fn set_durable(&mut self, is_durable: bool) -> Result<(), Fault> {
         if self.is_durable != is_durable {
             let synchronous =

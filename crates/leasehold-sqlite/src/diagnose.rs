@@ -72,9 +72,9 @@ fn disk_findings(files: &Files, disk: Disk) -> Vec<Finding> {
         );
         findings.push(Finding { severity: Danger, code: "read-only", text });
     } else if disk.free < LOW_FREE_BYTES {
-        let free = disk.free / 1024;
+        let free_kib = disk.free / 1024;
         let text = format!(
-            "The disk of {db} has {free} KiB left. Once it is full, no lease can be acquired or renewed. \
+            "The disk of {db} has {free_kib} KiB left. Once it is full, no lease can be acquired or renewed. \
              Free some space."
         );
         findings.push(Finding { severity: Warning, code: "little-room", text });
@@ -84,8 +84,8 @@ fn disk_findings(files: &Files, disk: Disk) -> Vec<Finding> {
 
 fn file_findings(files: &Files) -> Result<Vec<Finding>, Fault> {
     let db = files.db.display();
-    let Some(file) = files.metadata()? else { return Ok(Vec::new()) };
-    let mode = platform::mode(&file).unwrap_or(0) & PERMISSION_BITS;
+    let Some(metadata) = files.metadata()? else { return Ok(Vec::new()) };
+    let mode = platform::mode(&metadata).unwrap_or(0) & PERMISSION_BITS;
     let link_count = platform::link_count(&files.db).unwrap_or(1);
     let directory = files.db.parent().and_then(|dir| std::fs::metadata(dir).ok());
     let directory_mode = directory.as_ref().and_then(platform::mode).unwrap_or(0);

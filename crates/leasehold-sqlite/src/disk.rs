@@ -4,14 +4,14 @@ use crate::platform;
 use leasehold_core::StoreErrorKind;
 use std::path::Path;
 
-/// With less free space, a disk counts as full: its last pages may be reserved for root, or may not suffice
-/// for SQLite's next step.
+/// A disk with less free space than this counts as full: its last pages may be reserved for root, or may not
+/// suffice for SQLite's next step.
 const MIN_FREE_BYTES: u64 = 64 * 1024;
 /// The database itself, its write-ahead log, and the index of that log.
 const FILES_PER_DATABASE: usize = 3;
 
-/// Why a file could not be opened, read or written, derived from its filesystem and permissions, because
-/// SQLite reports most of these errors alike.
+/// Works out why `db` could not be opened, read or written by inspecting its filesystem and permissions.
+/// SQLite uses the same error codes for most causes.
 pub(crate) fn diagnose_io_error(db: &Path) -> StoreErrorKind {
     let directory = db.parent().unwrap_or(db);
     match platform::disk(directory) {

@@ -1,4 +1,4 @@
-//! The driver. It passes requests to a thread that reads and a thread that writes.
+//! The driver. It passes requests to a reader thread and a writer thread.
 
 use crate::{
     Config, SqliteSubscription, diagnose::diagnose, entries::Entries, error::Fault, platform, shared::Shared,
@@ -17,7 +17,7 @@ use std::{fmt, sync::Arc};
 /// Leases in one SQLite file, for the processes of one host.
 ///
 /// It owns two threads, which end when the last clone is dropped. The drop waits for a change in progress,
-/// usually a few milliseconds. Claims are not released then; they expire with their ttl.
+/// usually a few milliseconds. Dropping the store does not release its leases; they expire after their ttl.
 ///
 /// [`open`](DriverStore::open) creates the file if it is missing. On Unix, only the owner has access to its
 /// directory (0700) and its files (0600). Its errors, by kind: the address is not valid (`Config`); the file
@@ -123,10 +123,10 @@ impl Driver for SqliteDriver {
     }
 
     fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {
-        pages_by_cursor(prefix.to_owned(), move |first| {
+        pages_by_cursor(prefix.to_owned(), move |first_group| {
             let prefix = prefix.to_owned();
             let page = move |entries: &Entries<'_>| {
-                entries.page(collection, Selection::Prefix(&prefix), &first, PAGE)
+                entries.page(collection, Selection::Prefix(&prefix), &first_group, PAGE)
             };
             self.reader.run(|database| database.read(page))
         })

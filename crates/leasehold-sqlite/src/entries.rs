@@ -35,8 +35,8 @@ macro_rules! select {
 const GET: &str = select!("WHERE collection = ?1 AND name = ?2 AND item = ?3");
 const LIST: &str = select!("WHERE collection = ?1 AND name >= ?2 ORDER BY name");
 const SINCE: &str = select!("WHERE number > ?1 ORDER BY number");
-const LAST: &str = "SELECT ifnull(max(number), 0) FROM entry";
-const COUNT_OF_SESSION: &str = "SELECT count(*) FROM entry WHERE session = ?1 AND boot = ?2 AND until > ?3";
+const LAST_NUMBER: &str = "SELECT ifnull(max(number), 0) FROM entry";
+const COUNT_BY_SESSION: &str = "SELECT count(*) FROM entry WHERE session = ?1 AND boot = ?2 AND until > ?3";
 const PUT: &str = "INSERT OR REPLACE INTO entry (number, created, collection, name, item, value, boot, until, session) \
                    VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9) RETURNING version";
 const EXTEND: &str = "UPDATE entry SET boot = ?2, until = ?3 WHERE number = ?1";
@@ -54,8 +54,21 @@ const ATTACH: &str =
 const DETACH: &str = "DELETE FROM attachment WHERE collection = ?1 AND name = ?2 AND item = ?3";
 
 /// All statements. They are prepared when the file is opened, so a missing table or column is detected then.
-pub(crate) const STATEMENTS: [&str; 13] =
-    [GET, LIST, SINCE, LAST, COUNT_OF_SESSION, PUT, EXTEND, RENEW, DELETE, PURGE, ATTACHMENT, ATTACH, DETACH];
+pub(crate) const STATEMENTS: [&str; 13] = [
+    GET,
+    LIST,
+    SINCE,
+    LAST_NUMBER,
+    COUNT_BY_SESSION,
+    PUT,
+    EXTEND,
+    RENEW,
+    DELETE,
+    PURGE,
+    ATTACHMENT,
+    ATTACH,
+    DETACH,
+];
 
 /// The positions of the columns that `select!` returns.
 mod column {
@@ -221,10 +234,10 @@ impl<'c> Entries<'c> {
 
     /// The highest number in use.
     pub(crate) fn last_number(&self) -> Result<i64, Fault> {
-        Ok(self.conn.prepare_cached(LAST)?.query_row((), |row| row.get(0))?)
+        Ok(self.conn.prepare_cached(LAST_NUMBER)?.query_row((), |row| row.get(0))?)
     }
 
-    /// The entries that were written after this number, and the new highest number.
+    /// Returns the highest row number seen, and the changes in all rows numbered above `number`.
     pub(crate) fn since(&self, mut number: i64) -> Result<(i64, Changes), Fault> {
         let mut select = self.conn.prepare_cached(SINCE)?;
         let mut rows = select.query([number])?;
@@ -250,7 +263,7 @@ impl<'c> Entries<'c> {
         Ok((number, changes))
     }
 
-    /// Makes each change whose condition holds: one answer for each.
+    /// Applies each swap whose condition holds. Returns one result per swap, in order.
     pub(crate) fn swap_all(&self, swaps: &[&Swap]) -> Result<Vec<Result<Swapped, DriverError>>, Fault> {
         // A transaction may have thousands of renewals, so what they have in common is bound once.
         let mut renew = self.conn.prepare_cached(RENEW)?;
@@ -267,7 +280,7 @@ impl<'c> Entries<'c> {
         if swap.write == Write::Extend
             && let Condition::Unchanged { version, live: true } = &swap.condition
             && let Some(ttl) = swap.ttl
-            && self.renew(renew, key, version, ttl)?
+            && self.try_renew(renew, key, version, ttl)?
         {
             return Ok(Swapped::Done(version.clone()));
         }
@@ -349,7 +362,7 @@ impl<'c> Entries<'c> {
     }
 
     /// Extends a live entry without reading it. Returns false if the row must be read to decide.
-    fn renew(
+    fn try_renew(
         &self,
         statement: &mut Statement<'_>,
         key: &Key,
@@ -375,10 +388,10 @@ impl<'c> Entries<'c> {
     /// Whether an unexpired entry names this session. If so, the session's file must stay, because only that
     /// unlocked file shows that the entry is orphaned.
     pub(crate) fn references_session(&self, session: &SessionId) -> Result<bool, Fault> {
-        let mut count = self.conn.prepare_cached(COUNT_OF_SESSION)?;
-        let entries: i64 =
-            count.query_row((&**session, self.shared.boot(), nanos(self.now)), |row| row.get(0))?;
-        Ok(entries > 0)
+        let mut select = self.conn.prepare_cached(COUNT_BY_SESSION)?;
+        let count: i64 =
+            select.query_row((&**session, self.shared.boot(), nanos(self.now)), |row| row.get(0))?;
+        Ok(count > 0)
     }
 
     /// The sessions that were found to have ended.

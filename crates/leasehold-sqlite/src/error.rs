@@ -56,7 +56,8 @@ impl Fault {
         }
     }
 
-    /// The error for callers of the store at `db`.
+    /// Converts the fault into the public error, inspecting `db` for the cause where needed. `busy_timeout`
+    /// is reported if the database was locked.
     pub(crate) fn into_error(self, db: &Path, busy_timeout: Duration) -> DriverError {
         let kind = match &self {
             Self::Known(kind) | Self::Entry(kind) => return kind.clone().into(),
@@ -72,11 +73,11 @@ impl Fault {
             return DriverError::refused(kind).because(cause);
         }
         // A failed commit may have reached the log, so the caller cannot assume that nothing was changed.
-        let is_unknown = matches!(self, Self::Commit(_));
+        let is_outcome_unknown = matches!(self, Self::Commit(_));
         let ownership = if kind == StoreErrorKind::Denied { platform::describe_owners(db) } else { None };
-        let error = DriverError::refused(kind).with_unknown(is_unknown);
+        let error = DriverError::refused(kind).with_unknown(is_outcome_unknown);
         match ownership {
-            Some(ownership) => error.because(NotOurs { fault: self, whose: ownership }),
+            Some(ownership) => error.because(FaultWithOwnership { fault: self, ownership }),
             None => error.because(self),
         }
     }
@@ -84,10 +85,10 @@ impl Fault {
 
 /// A fault with a description of who owns the file, so that the user can fix the permissions.
 #[derive(Debug, thiserror::Error)]
-#[error("{fault}; {whose}")]
-struct NotOurs {
+#[error("{fault}; {ownership}")]
+struct FaultWithOwnership {
     fault: Fault,
-    whose: String,
+    ownership: String,
 }
 
 /// Moves the fault of a single entry into the inner result, so that the rest of a batch is still answered.
@@ -108,7 +109,7 @@ fn file_kind(cause: &io::Error) -> StoreErrorKind {
             StoreErrorKind::Full
         }
         io::ErrorKind::NotFound => StoreErrorKind::Unreachable,
-        // `AlreadyExists` is returned by creating the directory.
+        // Creating the directory fails with `AlreadyExists` if a file is in its place.
         io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists => StoreErrorKind::Config(
             "a part of the store's path is a file, not a directory: use another path".into(),
         ),

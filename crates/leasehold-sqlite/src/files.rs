@@ -88,13 +88,14 @@ pub fn inode(path: &Path) -> Option<u64> {
 }
 
 /// Resolves the links and short names in the path of an existing database, for `leasehold-entity`. SQLite
-/// does not do that on Windows, and two names of one file would have two write-ahead logs.
+/// does not do that on Windows, and two names of one file would have two write-ahead logs. Returns `path`
+/// unchanged if it cannot be resolved.
 #[must_use]
 pub fn real_path(path: &Path) -> PathBuf {
     platform::canonicalize(path).unwrap_or_else(|_| path.to_owned())
 }
 
-/// Refuses a path on a network share of Windows, for `leasehold-entity` too.
+/// Rejects a path on a Windows network share. Also used by `leasehold-entity`.
 pub fn check_local(path: &Path) -> Result<(), StoreErrorKind> {
     if platform::is_refused_share(path) {
         return refuse(format!(

@@ -12,11 +12,11 @@
 //! # Map
 //! ```text
 //! driver, shared        SqliteDriver: passes requests to a thread that reads and one that writes
-//! worker, writer        those threads; changes that wait together share a transaction
+//! worker, writer        those threads; queued writes share a transaction
 //! database, entries     one thread's connection, and the rows
 //! open, files, migrate  opening or creating the files, and converting layout 1
 //! subscription, wake    notifications, by file events and by polling
-//! session               the crash witness: a file lock that ends with this process
+//! session               crash detection: a file lock that is released when this process exits
 //! boot, shared_boot_id  the host's boot, whose clock the stored times belong to
 //! busy_wait             how long a request waits for other processes
 //! diagnose, disk        conditions of the host that endanger leases
@@ -53,8 +53,8 @@ pub use files::{check_local, inode, real_path};
 pub use migrate::migrate;
 pub use subscription::SqliteSubscription;
 
-/// Opens a store for `leasehold::connect`. With this function, the driver is compiled here, and not in that
-/// crate.
+/// Opens a store for `leasehold::connect`. This non-generic wrapper makes the compiler instantiate the
+/// store's code in this crate instead of in `leasehold`.
 #[doc(hidden)]
 #[inline(never)]
 pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {

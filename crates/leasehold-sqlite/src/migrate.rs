@@ -27,8 +27,8 @@ use std::{
 /// How long a migration waits for the file, which another migration may have locked.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Brings a file of an earlier version to the present layout, with its tokens, marks, notes and predecessors.
-/// A missing file is created.
+/// Upgrades a file to the current schema, preserving fencing tokens, the highest token that each resource has
+/// accepted, and each lease's note and previous holder. A missing file is created.
 ///
 /// It is one transaction, so it may be interrupted, repeated, and run by several processes at once.
 ///
@@ -93,14 +93,14 @@ fn end_terms(conn: &Connection, shared: &Shared) -> Result<(), Fault> {
             Some(witness) if session::state(&witnesses, &witness) == SessionState::Ended => "crashed",
             _ => return Err(still_held(format_args!("lease {name:?}")).into()),
         };
-        let end = "UPDATE lease SET fate = ?2, past_fence = counter, past_replica = replica, past_trace = trace WHERE name = ?1";
-        conn.execute(end, (name, end_reason))?;
+        let sql = "UPDATE lease SET fate = ?2, past_fence = counter, past_replica = replica, past_trace = trace WHERE name = ?1";
+        conn.execute(sql, (name, end_reason))?;
     }
     Ok(())
 }
 
-/// Fails if a gate is still held. In layout 1, a gate was a locked file, and its command may outlive the
-/// lease.
+/// Fails if a gate is still held. In layout 1, a gate was a locked file, and the child process that holds it
+/// may outlive the lease.
 fn check_gates(conn: &Connection, files: &Files) -> Result<(), Fault> {
     let mut gates = conn.prepare("SELECT number, resource FROM gate")?;
     for gate in gates.query_map((), |row| <(i64, String)>::try_from(row))? {

@@ -17,9 +17,9 @@ pub(crate) const PREVIOUS_LAYOUT: i64 = 1;
 pub(crate) fn connect(files: &Files, busy_wait: &BusyWait) -> Result<Connection, Fault> {
     // SQLite must not open an empty file before the creation lock is held. The thread that creates the file
     // may still have it open, and closing that descriptor would release SQLite's locks in this process.
-    if is_blank(files)? {
+    if is_missing_or_empty(files)? {
         let lock = lock_creation(files, busy_wait)?;
-        if is_blank(files)? {
+        if is_missing_or_empty(files)? {
             make_file(files)?;
         }
         return open_and_configure(files, busy_wait, Some(&lock));
@@ -82,7 +82,7 @@ fn configure(conn: &Connection) -> Result<(), Fault> {
 }
 
 /// Whether the file is missing or empty.
-fn is_blank(files: &Files) -> Result<bool, Fault> {
+fn is_missing_or_empty(files: &Files) -> Result<bool, Fault> {
     let Some(metadata) = files.metadata()? else { return Ok(true) };
     if !metadata.is_file() {
         let found = if metadata.is_dir() { "a directory" } else { "not a regular file" };
@@ -110,9 +110,9 @@ fn make_file(files: &Files) -> Result<(), Fault> {
     if files.metadata()?.is_some() {
         return Ok(()); // It exists but is empty. Its creator chose the permissions.
     }
-    // Removes the log and its index of a database that was deleted while it was open. Processes that still
-    // have them open continue to use the deleted files; sharing the index with them would damage the new
-    // database.
+    // A database that was deleted while open leaves its write-ahead log and index behind, so remove them.
+    // Processes that still have them open continue to use the deleted files; sharing the index with them
+    // would damage the new database.
     for leftover in files.wal_files() {
         drop(std::fs::remove_file(leftover));
     }
@@ -133,7 +133,7 @@ fn has_schema(conn: &mut Connection) -> Result<bool, Fault> {
     let query_integer = |sql| tx.query_row(sql, (), |row| row.get::<_, i64>(0));
     let application = query_integer("PRAGMA application_id")?;
     let layout = query_integer("PRAGMA user_version")?;
-    let objects = query_integer("SELECT count(*) FROM sqlite_schema")?;
+    let object_count = query_integer("SELECT count(*) FROM sqlite_schema")?;
 
     match (application, layout) {
         (APPLICATION_ID, LAYOUT) => Ok(true),
@@ -145,11 +145,11 @@ fn has_schema(conn: &mut Connection) -> Result<bool, Fault> {
             let problem = format!("layout version {found} does not exist; this program supports {LAYOUT}");
             Err(StoreErrorKind::Corrupt { key: "PRAGMA user_version".into(), problem: problem.into() }.into())
         }
-        (0, 0) if objects == 0 => Ok(false),
+        (0, 0) if object_count == 0 => Ok(false),
         _ => {
             let found = format!(
                 "a SQLite database of another application: application_id {application:#x}, user_version {layout}, \
-                 {objects} tables and indexes"
+                 {object_count} tables and indexes"
             );
             Err(StoreErrorKind::Foreign { found: found.into() }.into())
         }

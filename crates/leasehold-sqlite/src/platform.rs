@@ -10,7 +10,7 @@ pub(crate) use unix::*;
 #[cfg(windows)]
 pub(crate) use windows::*;
 
-/// Identifies a file, to detect another one with the same name.
+/// Identifies a file, so that its replacement under the same name can be detected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FileId {
     device: u64,
@@ -39,7 +39,7 @@ pub(crate) enum DiskKind {
     Memory,
     /// A container's own layer, which no other container sees.
     Layer,
-    /// A filesystem behind a network or another kernel, with its name.
+    /// A filesystem served over a network or by another kernel. The string names its type, such as "NFS".
     Remote(&'static str),
 }
 

@@ -20,16 +20,16 @@ use std::{fs::File, io, path::PathBuf};
 /// Marks a file that may not be locked yet, and so must not be taken for an ended session.
 const UNFINISHED_PREFIX: &str = ".new-";
 
-/// The locked file of one store. Dropping it removes the file without leaving a proof, so its entries live
-/// until they expire.
+/// The locked file of one store. Dropping it removes the file before unlocking it, which does not look like a
+/// crash, so its entries live until they expire.
 #[derive(Debug)]
 pub(crate) struct Session {
     id: SessionId,
     path: PathBuf,
-    // The locked file. It is opened close-on-exec, so that programs started by this process do not keep the
+    // The file is opened close-on-exec, so that programs started by this process do not keep the
     // lock. It is opened for writing, so that the kernel reports the close to other processes. `None` only
     // after it was leaked in `drop`.
-    locked: Option<File>,
+    locked_file: Option<File>,
 }
 
 impl Session {
@@ -40,14 +40,14 @@ impl Session {
         let temp_path = files.sessions.join(format!("{UNFINISHED_PREFIX}{nonce}"));
         let file = files.open_beside(&temp_path)?;
         // No other process knows this name yet, so the lock is free. The file is locked before it gets its
-        // final name, so an unlocked file with a final name is a reliable proof.
+        // final name, so an unlocked file with a final name proves that its process has ended.
         file.try_lock().map_err(|error| Fault::file(&temp_path)(error.into()))?;
         let inode = platform::inode(&file).map_err(Fault::file(&temp_path))?;
         // The inode in the name distinguishes this file from a copy of it, which would be unlocked.
         let id = format!("{nonce}.{inode}");
         let path = files.sessions.join(&id);
         std::fs::rename(&temp_path, &path).map_err(Fault::file(&path))?;
-        Ok(Self { id: id.into(), path, locked: Some(file) })
+        Ok(Self { id: id.into(), path, locked_file: Some(file) })
     }
 
     /// The id by which entries name this session.
@@ -65,7 +65,7 @@ impl Drop for Session {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             // For example, the directory has become read-only. While the file exists, its lock must not be
             // released before the process ends. So the file handle is leaked.
-            Err(_) => std::mem::forget(self.locked.take()),
+            Err(_) => std::mem::forget(self.locked_file.take()),
         }
     }
 }

@@ -3,16 +3,16 @@
 use crate::{Config, busy_wait::BusyWait, config, error::Fault, files::Files, shared_boot_id::SharedBootId};
 use std::sync::{Arc, OnceLock};
 
-/// The constants of an open store.
+/// The state of a store that does not change once it is open.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) files: Files,
     /// `sqlite:` and the resolved path. It contains no secret.
     pub(crate) address: String,
     /// The kernel's id of this boot.
-    kernel_id: Arc<str>,
-    /// The id that all processes with this store open agree on. In a container, `kernel_id` may differ from
-    /// it.
+    kernel_boot_id: Arc<str>,
+    /// The id that all processes with this store open agree on. In a container, `kernel_boot_id` may differ
+    /// from it.
     shared_boot_id: OnceLock<SharedBootId>,
     pub(crate) config: Config,
 }
@@ -23,14 +23,20 @@ impl Shared {
         config::check_path(&config.path)?;
         let files = Files::resolve(&config.path)?;
         let address = format!("sqlite:{}", files.db.display());
-        Ok(Self { address, kernel_id: config.boot_id()?, shared_boot_id: OnceLock::new(), files, config })
+        Ok(Self {
+            address,
+            kernel_boot_id: config.boot_id()?,
+            shared_boot_id: OnceLock::new(),
+            files,
+            config,
+        })
     }
 
     /// Determines the shared boot id. Call this only once the database is known to belong to leasehold,
     /// because it creates a file beside it.
     pub(crate) fn init_boot_id(&self, busy_wait: &BusyWait) -> Result<(), Fault> {
         if self.shared_boot_id.get().is_none() {
-            drop(self.shared_boot_id.set(SharedBootId::find(&self.files, &self.kernel_id, busy_wait)?));
+            drop(self.shared_boot_id.set(SharedBootId::find(&self.files, &self.kernel_boot_id, busy_wait)?));
         }
         Ok(())
     }
@@ -38,6 +44,6 @@ impl Shared {
     /// Returns the id of the boot whose clock the stored times belong to. Until [`Self::init_boot_id`] has
     /// run, that is the kernel's id.
     pub(crate) fn boot(&self) -> &str {
-        self.shared_boot_id.get().map_or(&*self.kernel_id, |shared_boot_id| &*shared_boot_id.id)
+        self.shared_boot_id.get().map_or(&*self.kernel_boot_id, |shared_boot_id| &*shared_boot_id.id)
     }
 }

@@ -22,15 +22,16 @@ pub(crate) struct SharedBootId {
 }
 
 impl SharedBootId {
-    /// Reads the id that the other processes use. If no other has the store open, stores `kernel_id` first.
-    pub(crate) fn find(files: &Files, kernel_id: &str, busy_wait: &BusyWait) -> Result<Self, Fault> {
+    /// Reads the id that the other processes use. If no other has the store open, stores `kernel_boot_id`
+    /// first.
+    pub(crate) fn find(files: &Files, kernel_boot_id: &str, busy_wait: &BusyWait) -> Result<Self, Fault> {
         let path = &files.boot;
         let mut file = files.open_beside(path)?;
         loop {
             match file.try_lock() {
                 // No other process has the store open, so the stored id may be from an earlier boot.
                 Ok(()) => {
-                    write_id(&mut file, kernel_id).map_err(Fault::file(path))?;
+                    write_id(&mut file, kernel_boot_id).map_err(Fault::file(path))?;
                     platform::unlock(&file).map_err(Fault::file(path))?;
                 }
                 Err(TryLockError::WouldBlock) => {}
@@ -60,12 +61,12 @@ fn read_id(file: &mut File) -> std::io::Result<String> {
     Ok(id.trim().to_owned())
 }
 
-/// Replaces the stored id, unless it is `kernel_id` already. The caller must hold the exclusive lock.
-fn write_id(file: &mut File, kernel_id: &str) -> std::io::Result<()> {
-    if read_id(file).ok().as_deref() != Some(kernel_id) {
+/// Replaces the stored id, unless it is `kernel_boot_id` already. The caller must hold the exclusive lock.
+fn write_id(file: &mut File, kernel_boot_id: &str) -> std::io::Result<()> {
+    if read_id(file).ok().as_deref() != Some(kernel_boot_id) {
         file.set_len(0)?;
         file.rewind()?;
-        file.write_all(format!("{kernel_id}\n").as_bytes())?;
+        file.write_all(format!("{kernel_boot_id}\n").as_bytes())?;
     }
     Ok(())
 }
@@ -77,12 +78,12 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn whoever_comes_while_it_is_open_is_in_the_same_boot_whatever_he_was_told() {
+    fn first_boot_id_is_shared_until_all_handles_are_dropped() {
         let dir = tempfile::tempdir().unwrap();
         let files = Files::resolve(&dir.path().join("leases.db")).unwrap();
         let guard = CallerGuard::default();
         let busy_wait = BusyWait::new(Duration::from_secs(5), Arc::new([guard.caller()]));
-        let find = |kernel_id| SharedBootId::find(&files, kernel_id, &busy_wait).unwrap();
+        let find = |kernel_boot_id| SharedBootId::find(&files, kernel_boot_id, &busy_wait).unwrap();
         let first = find("host");
         let second = find("container");
         assert_eq!((&*first.id, &*second.id), ("host", "host"));

@@ -30,7 +30,7 @@ use std::{
 };
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 
-/// The poll interval if the system provides no events (Linux allows 128 listeners per user).
+/// The poll interval if the system provides no events (Linux defaults to 128 inotify instances per user).
 const POLL_WITHOUT_EVENTS: Duration = Duration::from_millis(20);
 /// The poll interval if the system does not report that a file was closed.
 const POLL_WITHOUT_CLOSES: Duration = Duration::from_millis(100);
@@ -48,8 +48,8 @@ pub struct SqliteSubscription {
     /// Events that were not delivered yet.
     events: VecDeque<Event>,
     signals: Arc<Signals>,
-    /// Signals in progress. They stay here until they are handled, because `next` may be dropped at any
-    /// await.
+    /// Signals that have been received but not fully handled. They stay here until they are handled, because
+    /// `next` may be dropped at any await.
     pending: BTreeSet<Signal>,
     /// The watcher of the store's files. `None` if the system provides no events.
     file_events: Option<FileEvents>,
@@ -135,7 +135,7 @@ impl SqliteSubscription {
         let (progress, changes) = self.reader.run(move |database| database.changes_since(since)).await?;
         self.progress = progress;
         let Some(changes) = changes else {
-            // The file was replaced, so it is unknown what has changed.
+            // The database was reopened and may be a different file, so changes may have been missed.
             self.events.push_back(Event::Missed);
             return Ok(());
         };

@@ -61,24 +61,24 @@ pub(crate) enum Signal {
     Poll,
 }
 
-/// Signals that were not handled yet. Each occurs once, however often it was sent.
+/// Signals that were not handled yet. Duplicates are coalesced.
 #[derive(Debug, Default)]
 pub(crate) struct Signals {
     // A std mutex is enough, because it is never held across an await.
-    waiting: Mutex<BTreeSet<Signal>>,
+    pending: Mutex<BTreeSet<Signal>>,
     arrived: Notify,
 }
 
 impl Signals {
     fn send(&self, signal: Signal) {
-        lock(&self.waiting).insert(signal);
+        lock(&self.pending).insert(signal);
         self.arrived.notify_one();
     }
 
     /// Waits for signals, and moves them into `received`. Cancel safe.
     pub(crate) async fn receive(&self, received: &mut BTreeSet<Signal>) {
         self.arrived.notified().await;
-        received.append(&mut lock(&self.waiting));
+        received.append(&mut lock(&self.pending));
     }
 }
 
@@ -88,7 +88,7 @@ pub(crate) struct FileEvents {
     _watcher: RecommendedWatcher,
     /// The identities of the watched paths. A watch does not follow a path that is removed and created again,
     /// so [`Self::is_current`] compares these with the present ones.
-    watched: [Option<FileId>; 2],
+    watched_ids: [Option<FileId>; 2],
 }
 
 impl FileEvents {
@@ -104,15 +104,15 @@ impl FileEvents {
                 signals.send(signal);
             }
         })?;
-        let watched = Self::current_ids(files);
+        let watched_ids = Self::current_ids(files);
         watcher.watch(&files.wake, RecursiveMode::NonRecursive)?;
         watcher.watch(&files.sessions, RecursiveMode::NonRecursive)?;
-        Ok(Self { _watcher: watcher, watched })
+        Ok(Self { _watcher: watcher, watched_ids })
     }
 
     /// Whether the watches are still on the files that have these names now.
     pub(crate) fn is_current(&self, files: &Files) -> bool {
-        self.watched.iter().all(Option::is_some) && self.watched == Self::current_ids(files)
+        self.watched_ids.iter().all(Option::is_some) && self.watched_ids == Self::current_ids(files)
     }
 
     fn current_ids(files: &Files) -> [Option<FileId>; 2] {

@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 
 pub(crate) type Job = Box<dyn FnOnce(&mut Database) + Send>;
 
-/// The handle of the thread. Dropping it ends the thread, and waits for its present job.
+/// The handle of the thread. Dropping it blocks until the thread has drained its queue and exited.
 #[derive(Debug)]
 pub(crate) struct Worker {
     pub(crate) shared: Arc<Shared>,
@@ -54,8 +54,8 @@ impl Worker {
         }
     }
 
-    /// Runs `work` on the thread. If the future is dropped, the work is not started, or is rolled back, or
-    /// has completed.
+    /// Runs `work` on the thread. If the future is dropped, queued work is skipped. Work that has started
+    /// stops waiting for locks, and either completes or is rolled back.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Database) -> Result<T, Fault> + Send + 'static,

@@ -1,5 +1,4 @@
-//! The thread that writes. Changes that wait for it together share one transaction, and so one commit to the
-//! disk.
+//! The writer thread. All queued requests are batched into one transaction (group commit).
 
 use crate::{
     busy_wait::{BusyWait, Caller, CallerGuard},
@@ -43,7 +42,7 @@ impl Writer {
         Ok(Self { worker: Worker::start("leasehold-write", shared)?, queue: Arc::default() })
     }
 
-    /// Opens the database, which is made if it is missing.
+    /// Opens the database, creating it if it is missing.
     pub(crate) async fn open(&self) -> Result<(), DriverError> {
         self.worker.run(Database::open).await
     }
@@ -71,7 +70,8 @@ impl Writer {
     }
 }
 
-/// Carries out the changes of all callers that still wait, in one transaction.
+/// Commits the requests of all waiting callers in one transaction, and sends the replies. After a failure
+/// that a single request may have caused, retries each in its own transaction.
 fn commit_requests(database: &mut Database, mut requests: Vec<Request>) {
     let shared = database.shared.clone();
     let busy_timeout = shared.config.busy_timeout;

@@ -35,7 +35,7 @@ pub(crate) fn is_awaited(moment: Moment) -> bool {
         .is_some_and(|world| world.trap_state.borrow().traps.iter().any(|trap| trap.moment == moment))
 }
 
-/// Triggers and removes the traps for `moment`. Returns whether a fault has begun at once.
+/// Triggers and removes the traps for `moment`. Returns whether any fault started immediately.
 fn trigger_traps(world: &World, moment: Moment, peer: Option<Host>) -> bool {
     let current_host = LOG.with_borrow(|log| log.host);
     let is_dying = LOG.with_borrow(|log| log.is_muted);
@@ -47,7 +47,7 @@ fn trigger_traps(world: &World, moment: Moment, peer: Option<Host>) -> bool {
     let traps: Vec<_> =
         world.trap_state.borrow_mut().traps.extract_if(.., |trap| trap.moment == moment).collect();
     let peer = peer.unwrap_or(current_host);
-    let mut has_begun = false;
+    let mut any_fault_started = false;
     for Trap { origin, target, kind, is_delayed, trigger, .. } in traps {
         let fault = match target {
             Target::Itself => Fault { host: Some(current_host), kind },
@@ -59,10 +59,10 @@ fn trigger_traps(world: &World, moment: Moment, peer: Option<Host>) -> bool {
         // a delayed fault itself.
         let has_listener = trigger.send(fault).is_ok();
         if has_listener && !is_delayed {
-            has_begun |= world.begin_fault(origin, fault, Some(moment));
+            any_fault_started |= world.begin_fault(origin, fault, Some(moment));
         }
     }
-    has_begun
+    any_fault_started
 }
 
 /// Translates the events of all nodes into moments, and records the ttls and successors that they show.

@@ -24,7 +24,7 @@ pub(crate) struct Capacity {
 
 #[derive(Debug, Default)]
 struct TakenSlots {
-    /// Each slot below this one is taken, or is over for all processes.
+    /// Each slot below this one is taken, or lies in the past for every process.
     first_free: u32,
     /// The taken slots from `first_free` on.
     later: BTreeSet<u32>,
@@ -39,13 +39,13 @@ impl Capacity {
     /// Waits until a request is served. The request uses its slot even if the future is dropped, as on a real
     /// server.
     pub(crate) async fn serve(&self) {
-        let slot = self.take_slot();
+        let slot = self.reserve_slot();
         let slot_end = self.origin + self.slot_length * (slot + 1);
         sleep_until(slot_end).await;
     }
 
     /// Reserves the first free slot from now on, and returns its index.
-    fn take_slot(&self) -> u32 {
+    fn reserve_slot(&self) -> u32 {
         let slot_at = |time: Duration| time.div_duration_f64(self.slot_length) as u32;
         let now = self.origin.elapsed();
         let taken = &mut *self.taken.lock().unwrap_or_else(PoisonError::into_inner);

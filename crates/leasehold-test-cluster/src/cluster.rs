@@ -29,7 +29,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// default ttl.
 const RECOVERY_TIME: Duration = Duration::from_secs(75);
 
-/// The replicas of one run, and their faults. Given by [`run`](crate::run).
+/// The replicas of one run, and their faults. [`run`](crate::run) passes it to the test.
 ///
 /// It dereferences to the [`Replica`] of the test itself, which is called `client`. The client does not
 /// listen, never crashes or pauses, and has only the faults that affect all hosts.
@@ -91,7 +91,7 @@ impl Cluster {
     /// If `main` fails before the first fault, the test fails. Later, it is tried again each second.
     ///
     /// # Panics
-    /// If that makes more than 200 replicas, or if a `main` has not returned after two simulated minutes.
+    /// If the cluster would exceed 200 replicas, or if a `main` has not returned after two simulated minutes.
     pub async fn start<T: 'static>(
         &self,
         replicas: usize,
@@ -207,10 +207,10 @@ impl Cluster {
         }
     }
 
-    /// Stops all tasks of a replica, as SIGSTOP does, and returns when they go on. To act meanwhile, use
-    /// `tokio::join!`. If you drop the future, the pause lasts until you [restart](Self::restart) the
-    /// replica, or [heal](Self::heal) the cluster. Of pauses that overlap, the last to end counts. A replica
-    /// that is down has nothing to pause.
+    /// Suspends all tasks of a replica for `length`, as SIGSTOP does, and returns when that time is up. To
+    /// act meanwhile, use `tokio::join!`. If you drop the future, the pause lasts until you
+    /// [restart](Self::restart) the replica, or [heal](Self::heal) the cluster. If pauses overlap, the
+    /// replica resumes when the last one ends. A replica that is down has nothing to pause.
     ///
     /// # Panics
     /// If there is no such replica.
@@ -303,7 +303,7 @@ impl Cluster {
     }
 
     /// Ends the faults of the previous round, and returns a generator for the next. With its own generator, a
-    /// round is the same however the previous one went.
+    /// round draws the same faults regardless of what happened in the previous one.
     fn begin_round(&self) -> StdRng {
         self.world.end_faults(|origin, _| !origin.is_script());
         assert!(self.world.replica_count() > 0, "faults need a replica: call `Cluster::start` first");

@@ -45,18 +45,18 @@ impl Database {
         Self { storage, faults, last_key: Arc::default(), owners: Arc::default() }
     }
 
-    /// Returns the storage of one process. Its tasks run on the current runtime. `changes` signals each fault
-    /// that begins or ends.
-    pub(crate) fn connect(&self, host: Host, seed: u64, mut changes: watch::Receiver<()>) -> Storage {
+    /// Returns the storage of one process. Its tasks run on the current runtime. `fault_changes` signals each
+    /// fault that begins or ends.
+    pub(crate) fn connect(&self, host: Host, seed: u64, mut fault_changes: watch::Receiver<()>) -> Storage {
         let storage = self.intercept(host, seed);
         let faults = self.faults.clone();
         let task_storage = storage.clone();
 
         // While a back-pressure fault is active, reserve the whole budget for uncommitted changes.
-        changes.mark_changed();
+        fault_changes.mark_changed();
         tokio::spawn(async move {
             let mut _reservation = None;
-            while changes.changed().await.is_ok() {
+            while fault_changes.changed().await.is_ok() {
                 _reservation = if has_back_pressure(&faults, host) {
                     Some(extension::fill_room(&task_storage))
                 } else {
@@ -106,11 +106,11 @@ fn check_bad_row(
 ) -> Option<Failure> {
     let is_commit = request.verb == Verb::Commit;
     // The fault applies to all hosts, so any host will do for the lookup.
-    let fault = faults.find(CLIENT, |kind| match kind {
+    let rejects_writes_only = faults.find(CLIENT, |kind| match kind {
         Kind::BadRow { is_rejected } => Some(is_rejected),
         _ => None,
     });
-    let Some(is_rejected) = fault else {
+    let Some(rejects_writes_only) = rejects_writes_only else {
         if is_commit && !request.keys.is_empty() {
             *last_key = request.keys.last().cloned();
         }
@@ -121,7 +121,7 @@ fn check_bad_row(
     if !request.keys.contains(bad_key) {
         return None;
     }
-    if !is_rejected {
+    if !rejects_writes_only {
         // Reads fail too, as for a row on a damaged page.
         return Some(Failure::Unavailable);
     }
@@ -135,7 +135,7 @@ fn has_back_pressure(faults: &ActiveFaults, host: Host) -> bool {
 /// Reports the moments that occur before the database gets a request.
 fn report_moments_before_request(faults: &ActiveFaults, host: Host, request: &Request) {
     let has_changes = !request.keys.is_empty() || request.carries.checkpoint;
-    // `result` is the result of a task that has ended.
+    // A request that carries a task's result means that the task has just ended.
     if request.carries.result {
         aim::reach(Moment::TaskEnd);
     } else if request.verb == Verb::Commit && has_changes {

@@ -40,9 +40,9 @@ impl DistantDriver {
 
 async fn round_trip<T>(one_way: Duration, request: impl Future<Output = T>) -> T {
     sleep(one_way).await;
-    let answer = request.await;
+    let response = request.await;
     sleep(one_way).await;
-    answer
+    response
 }
 
 impl Driver for DistantDriver {

@@ -26,7 +26,7 @@ pub fn search(seeds: Range<u64>, test: impl AsyncFn(&Cluster) -> Result<(), BoxE
     search::search(seeds, search::Goal::AnyFailure, test)
 }
 
-/// Like [`search()`], but shrinks the failure to the faults that it needs.
+/// Like [`search()`], but shrinks the failure to the faults needed to reproduce it.
 #[track_caller]
 pub fn search_and_shrink(
     seeds: Range<u64>,
@@ -35,8 +35,9 @@ pub fn search_and_shrink(
     search::search(seeds, search::Goal::SmallFailure, test)
 }
 
-/// Like [`search()`], but runs a seed on PostgreSQL if the closure that `prepare` returns has a template for
-/// it. A failure is shrunk if `shrinks` is set.
+/// Like [`search()`], but can run on PostgreSQL. `prepare` returns a closure that maps each seed to the
+/// template of its PostgreSQL database, or to `None` for the in-memory database. A failure is shrunk if
+/// `shrinks` is set.
 ///
 /// `prepare` is called once, in the parent process only. It can therefore start a server, which the returned
 /// closure keeps alive.
@@ -162,7 +163,7 @@ pub fn cut_off_database(cluster: &Cluster, replica: &str, hangs: bool) {
     cluster.begin_fault(replica, Kind::DatabaseDown { hangs });
 }
 
-/// Like [`cut_off_database`], but for the store of the leases.
+/// Like [`cut_off_database`], but for the lease store.
 pub fn cut_off_store(cluster: &Cluster, replica: &str, hangs: bool) {
     cluster.begin_fault(replica, Kind::StoreDown { hangs });
 }

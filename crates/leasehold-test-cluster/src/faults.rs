@@ -186,7 +186,7 @@ impl Kind {
 /// Where a fault comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// The seed has planned the fault, under this number.
+    /// The fault was generated from the seed. The number identifies it within the run.
     Seed(u32),
     /// The test has asked for the fault, so a new round does not end it. The number distinguishes equal
     /// faults.
@@ -237,7 +237,7 @@ impl ActiveFaults {
         self.find(host, millis).unwrap_or(0)
     }
 
-    /// Returns the latest fault of `host` for which `pick` has a value.
+    /// Applies `pick` to the faults of `host`, newest first, and returns the first `Some`.
     pub(crate) fn find<T>(&self, host: Host, pick: impl Fn(Kind) -> Option<T>) -> Option<T> {
         let entries = lock(&self.0);
         entries
@@ -321,8 +321,8 @@ impl Fault {
             _ => return Self { host: None, kind: Kind::BadRow { is_rejected: flag } },
         };
 
-        let hits_one = !kind.may_affect_all_hosts() || rng.random_bool(0.7);
-        Self { host: if hits_one { Some(host) } else { None }, kind }
+        let targets_one_host = !kind.may_affect_all_hosts() || rng.random_bool(0.7);
+        Self { host: if targets_one_host { Some(host) } else { None }, kind }
     }
 
     /// Draws a fault that keeps commits open so briefly that everything still works.
@@ -394,7 +394,7 @@ impl fmt::Display for Fault {
 }
 
 #[test]
-fn each_replica_of_the_largest_cluster_is_cut_off_from_another_host() {
+fn cut_link_targets_another_valid_host_at_max_cluster_size() {
     let rng = &mut <StdRng as rand::SeedableRng>::seed_from_u64(0);
     let cuts = (0..10_000).filter_map(|_| match Fault::any(rng, 200) {
         Fault { host: Some(host), kind: Kind::CutLinkTo(other) } => Some((host, other)),
@@ -405,7 +405,7 @@ fn each_replica_of_the_largest_cluster_is_cut_off_from_another_host() {
 }
 
 #[test]
-fn each_fault_has_its_name_in_the_list() {
+fn names_match_the_generated_kinds() {
     let rng = &mut <StdRng as rand::SeedableRng>::seed_from_u64(0);
     let names: std::collections::BTreeSet<_> = (0..2000).map(|_| Fault::any(rng, 3).kind.name()).collect();
     assert_eq!(names, Kind::NAMES.map(String::from).into());

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 /// The results of all seeds up to and including the first that failed.
 #[derive(Debug, Default, Clone, Serialize, Deserialize)]
 pub struct Findings {
-    /// How many faults have begun.
+    /// The total number of faults injected.
     pub faults: u64,
-    /// The report of the failure.
+    /// The report of the first failure, or `None` if every seed passed.
     pub failure: Option<String>,
     /// For each seed, a hash of all its log messages, requests to the database and bytes on the links, with
     /// their times.

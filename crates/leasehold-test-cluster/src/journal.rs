@@ -30,7 +30,7 @@ pub(crate) enum Source {
     Fault(Option<u32>),
     /// The test cluster, or the user's code.
     Test,
-    /// A library warns, or has acquired a lease. Such messages explain most failures.
+    /// A warning or error from a library, or the acquisition of a lease. Such messages explain most failures.
     Notable,
     /// Any other message of a library.
     Library,
@@ -147,7 +147,7 @@ impl Journal {
 }
 
 #[test]
-fn a_turn_that_logs_without_end_keeps_a_limited_number_of_lines() {
+fn limits_lines_per_turn() {
     let journal = Journal::default();
     let line = Line { at: Duration::ZERO, source: Source::Test, text: "again".into() };
     for _ in 0..2 * MAX_LINES_PER_TURN {

@@ -8,7 +8,7 @@
 //! # Map
 //! * [`run`]: runs a test with each of many seeds. [`exact_replay!`] makes each seed repeat exactly, and
 //!   shrinks failures.
-//! * [`Cluster`]: starts the replicas of one run, and gives them faults, at random or by your script.
+//! * [`Cluster`]: starts the replicas of one run, and injects random or scripted faults.
 //! * [`Replica`]: the node, the network and the storage of one process. [`abort`] ends that process from
 //!   within.
 
@@ -62,14 +62,18 @@ use std::{convert::Infallible, ops::Range};
 /// | `LEASEHOLD_PATIENCE=N` | A run hangs if its simulated time stands still for N real seconds. The default is 60. |
 ///
 /// # Panics
-/// At the first run that returns an error, hangs or takes more than an hour of simulated time, in which a
-/// node ends by itself, or in which any task, worker, handler or call of `spawn_blocking` panics. With
-/// [`exact_replay!`], also if any other thread panics, or if the run's process dies. The message has the
-/// seed, the faults in order, your own log messages and some of leasehold. Also if `seeds` is empty. For a
-/// panic that is part of your test, use [`resume_unwind`](std::panic::resume_unwind).
+/// If `seeds` is empty, or at the first run that fails. A run fails if:
 ///
-/// Without that macro, a run that hangs prints this message and ends the whole test binary, because nothing
-/// else ends its thread.
+/// * it returns an error, hangs, or takes more than an hour of simulated time;
+/// * a node stops unexpectedly;
+/// * a task, worker, handler or `spawn_blocking` closure panics;
+/// * with [`exact_replay!`], any other thread panics or the run's process dies.
+///
+/// The panic message contains the seed, the faults in order, your own log messages and some of leasehold's.
+/// For a panic that is part of your test, use [`resume_unwind`](std::panic::resume_unwind).
+///
+/// Without [`exact_replay!`], a run that hangs prints this message and ends the whole test binary, because
+/// nothing else ends its thread.
 #[track_caller]
 pub fn run(seeds: Range<u64>, test: impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync) -> u64 {
     let findings = search::search(seeds, search::Goal::SmallFailure, test);

@@ -1,4 +1,4 @@
-//! Collects the faults of a run and the `tracing` events of its replicas, in their order.
+//! Collects the faults of a run and the `tracing` events of its replicas, in the order they occur.
 
 use crate::{
     faults::{Host, host_name},
@@ -126,6 +126,7 @@ impl Subscriber for Recorder {
     }
 
     fn new_span(&self, _: &Attributes<'_>) -> Id {
+        // Spans are disabled, so any valid (non-zero) id will do.
         Id::from_u64(1)
     }
 

@@ -11,7 +11,7 @@ pub enum Moment {
     BeforeCommit,
     /// Changes are on their way to the database, and further ones must wait because too many are uncommitted.
     BackPressure,
-    /// The database has committed a call, and its owner does not know that yet.
+    /// The database has committed a call, but the replica that owns the entity does not know that yet.
     BeforeReply,
     /// The database has committed a checkpoint, and its owner does not know that yet.
     AfterSave,
@@ -23,7 +23,7 @@ pub enum Moment {
     JobEnd,
     /// The store has granted a lease, and its holder does not know that yet.
     Grant,
-    /// A holder has just been told that it can trust its lease.
+    /// A holder has just learned that its lease was renewed.
     Renewal,
     /// A leader has asked a candidate to take over. This begins a handoff, a planned change of leader.
     HandoffProposed,
@@ -42,7 +42,7 @@ pub enum Moment {
 }
 
 impl Moment {
-    /// The moments that exist on both SQLite and PostgreSQL.
+    /// All moments except [`Self::OpenCommit`], which only PostgreSQL has.
     pub(crate) const ALL: [Self; 15] = [
         Self::BeforeCommit,
         Self::BackPressure,

@@ -95,9 +95,9 @@ impl Links {
     fn firewall(&self, Endpoints { from, to }: Endpoints, state: ConnectionState) -> Verdict {
         let verdict = self.faults.find(to, |kind| {
             let Kind::Firewall { is_silent, stops_itself, breaks_connections } = kind else { return None };
-            let stops_host = from != to || stops_itself;
-            let stops_connection = state == ConnectionState::New || breaks_connections;
-            if !stops_host || !stops_connection {
+            let applies_to_source = from != to || stops_itself;
+            let applies_to_state = state == ConnectionState::New || breaks_connections;
+            if !applies_to_source || !applies_to_state {
                 return None;
             }
             Some(if is_silent { Verdict::Drop } else { Verdict::Reject })
@@ -263,12 +263,12 @@ impl AsyncWrite for SimulatedStream {
         {
             LOG.with_borrow_mut(|log| log.add_to_digest(bytes));
             let now = Instant::now();
-            let duration = links.transmission_time(*local, *peer, bytes.len());
+            let transmission_time = links.transmission_time(*local, *peer, bytes.len());
             // With limited bandwidth, the segment queues behind the earlier ones.
-            *busy_until = if duration.is_zero() {
+            *busy_until = if transmission_time.is_zero() {
                 now
             } else {
-                (now.max(*busy_until) + duration).min(now + MAX_BACKLOG)
+                (now.max(*busy_until) + transmission_time).min(now + MAX_BACKLOG)
             };
             let arrival = *busy_until + links.latency(*local, *peer);
             // Ignore a closed peer. The link may be cut, so the writer must learn of that only by reading.

@@ -22,7 +22,7 @@ pub(crate) enum Thread {
 #[derive(Clone)]
 struct Owner {
     journal: Weak<Journal>,
-    thread: Thread,
+    role: Thread,
 }
 
 thread_local! {
@@ -30,11 +30,12 @@ thread_local! {
     static OWNER: RefCell<Option<Owner>> = const { RefCell::new(None) };
 }
 
-/// The run that has this process to itself, if any. It gets the panics of threads without an owner.
+/// The run that has this process to itself, if any. Panics on threads without an [`Owner`] are attributed to
+/// it.
 static SOLE_RUN: Mutex<Weak<Journal>> = Mutex::new(Weak::new());
 
 /// Makes a panic of the calling thread fail the run of `journal`.
-pub(crate) fn record_this_thread(journal: &Arc<Journal>, thread: Thread) {
+pub(crate) fn record_this_thread(journal: &Arc<Journal>, role: Thread) {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let previous_hook = panic::take_hook();
@@ -43,7 +44,7 @@ pub(crate) fn record_this_thread(journal: &Arc<Journal>, thread: Thread) {
             previous_hook(panic);
         }));
     });
-    OWNER.set(Some(Owner { journal: Arc::downgrade(journal), thread }));
+    OWNER.set(Some(Owner { journal: Arc::downgrade(journal), role }));
 }
 
 /// Makes a panic of any thread of this process fail the run of `journal`, once that run has begun.
@@ -54,13 +55,13 @@ pub(crate) fn record_all_threads(journal: &Arc<Journal>) {
 fn on_panic(panic: &PanicHookInfo<'_>) {
     // Use `try_with`, because the thread-locals of an exiting thread may already be destroyed.
     let owner = OWNER.try_with(|owner| owner.borrow().clone()).ok().flatten();
-    let Owner { journal, thread } =
-        owner.unwrap_or_else(|| Owner { journal: lock(&SOLE_RUN).clone(), thread: Thread::Other });
+    let Owner { journal, role } =
+        owner.unwrap_or_else(|| Owner { journal: lock(&SOLE_RUN).clone(), role: Thread::Other });
     let Some(journal) = journal.upgrade() else { return };
     let host = host_name(journal.turn().unwrap_or_default().host);
     let text = panic.to_string().replacen('\n', " ", 1);
     // Only the first panic of a run is kept.
-    let _ = journal.panic.set(match thread {
+    let _ = journal.panic.set(match role {
         Thread::Main => format!("{host} {text}"),
         Thread::Other => format!("a thread {text} (in the turn of {host})"),
     });

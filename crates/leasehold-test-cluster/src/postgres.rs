@@ -101,10 +101,11 @@ pub(crate) fn open(
     };
 
     // The storage uses this driver only for the names of the tables. All requests go through `relay`.
-    let model = server.call_backend(async |backend| backend.driver(CLIENT).await)?;
+    let schema_driver = server.call_backend(async |backend| backend.driver(CLIENT).await)?;
     let server = Arc::new(Mutex::new(server));
     let relay_server = server.clone();
-    let storage = relayed(model, clock.clone(), move |job| Box::pin(relay(relay_server.clone(), job)));
+    let storage =
+        relayed(schema_driver, clock.clone(), move |job| Box::pin(relay(relay_server.clone(), job)));
     let sql = move |statements: &[&str]| {
         lock(&server).execute(statements).map_err(|error| StorageError::Database(format!("{error:?}")))
     };
@@ -137,7 +138,7 @@ fn start_backend(template: Template, seed: u64) -> Result<mpsc::Sender<Command>>
     Ok(command_tx)
 }
 
-/// Carries out a request, and lets the simulated time pass that a rival adds to it.
+/// Executes a request, then sleeps for the simulated delay that faults add to it.
 async fn relay(server: Arc<Mutex<Server>>, job: Job) {
     let duration = lock(&server).run(job).unwrap_or_else(|error| fail_run(&error));
     if !duration.is_zero() {
@@ -256,7 +257,7 @@ impl Server {
         self.apply_due_changes()?;
         let host = LOG.with_borrow(|log| log.host);
         let is_commit = job.verb == Verb::Commit;
-        self.reconnect(host, is_commit)?;
+        self.reconnect_if_needed(host, is_commit)?;
         // New owner rows would accept an earlier claim again, so the pending duplicates must not be sent.
         if job.resets_owners {
             self.duplicates.clear();
@@ -314,8 +315,8 @@ impl Server {
 
     /// Returns by how much a fault delays the answers to the queries of `host` for due work.
     fn search_delay(&self, host: Host) -> Duration {
-        let lateness = |kind| if let Kind::LateSearches { by } = kind { Some(by) } else { None };
-        self.faults.find(host, lateness).unwrap_or_default()
+        let delay_of = |kind| if let Kind::LateSearches { by } = kind { Some(by) } else { None };
+        self.faults.find(host, delay_of).unwrap_or_default()
     }
 
     /// Queues a commit to be sent again, if `host` has a `DuplicateCommits` fault.
@@ -342,7 +343,7 @@ impl Server {
 
     /// Replaces the driver of `host` if its process is new, or has given up an open commit. In the second
     /// case, a real driver would open a new connection.
-    fn reconnect(&mut self, host: Host, is_commit: bool) -> Result<()> {
+    fn reconnect_if_needed(&mut self, host: Host, is_commit: bool) -> Result<()> {
         let runtime = Handle::current().id();
         let has_restarted = self.runtimes.insert(host, runtime).is_some_and(|before| before != runtime);
         let blocking_commit =

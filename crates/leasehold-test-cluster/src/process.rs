@@ -1,6 +1,6 @@
 //! A simulated process: a runtime with a paused clock, which runs only when it is told to.
 //!
-//! A pause thus stops all its tasks, wherever they are, and a crash drops them all.
+//! To suspend all its tasks, the scheduler simply does not run it. To crash it, the scheduler drops it.
 
 use crate::{
     log::LOG,
@@ -55,9 +55,9 @@ impl<'a, T> Process<'a, T> {
     pub(crate) fn run(&mut self, from: Instant, until: Instant, interrupt: &Notify) -> Option<T> {
         self.runtime.block_on(async {
             // The clock is behind if the process was paused or interrupted, so catch up first.
-            let missed = from.saturating_duration_since(Instant::now());
-            if !missed.is_zero() {
-                advance(missed).await;
+            let lag = from.saturating_duration_since(Instant::now());
+            if !lag.is_zero() {
+                advance(lag).await;
             }
             // The main future comes last, because tokio does not wake a future that yields in the last poll
             // of `block_on`.

@@ -3,10 +3,7 @@
 //! Hash maps, `select!`, ids and jitter all draw on `getrandom`, and runtimes and h2 read `clock_gettime`.
 //! Only the thread of a run gets the substitutes. This is the crate's only `unsafe` code.
 
-#![allow(
-    unsafe_code,
-    reason = "the C library passes pointers, and is replaced only by symbols of its own names"
-)]
+#![allow(unsafe_code, reason = "interposing libc functions requires raw pointers and unmangled symbols")]
 
 use rand::{SeedableRng, rngs::StdRng};
 use std::{
@@ -60,7 +57,7 @@ thread_local! {
 /// A seed that fails is run again, and its report warns if the two runs differ.
 ///
 /// The process of a seed runs your test function again up to the call of `run`, which must be on the test's
-/// own thread. It ends within that call. So a run cannot leave results in your variables, and their
+/// own thread. The process exits inside that call. So a run cannot leave results in your variables, and their
 /// destructors do not run there: make a temporary folder or a container inside the run.
 ///
 /// The macro expands to nothing outside of `cfg(test)`, so it never affects your production binary. It also
@@ -74,7 +71,7 @@ macro_rules! exact_replay {
 
             #[unsafe(no_mangle)]
             unsafe extern "C" fn getrandom(buffer: *mut c_void, length: usize, flags: c_uint) -> isize {
-                // SAFETY: the caller has the contract of the function that this replaces.
+                // SAFETY: the caller upholds the contract of the function that this replaces.
                 unsafe { $crate::extension::getrandom(buffer, length, flags) }
             }
 
@@ -90,7 +87,7 @@ macro_rules! exact_replay {
 /// Returns whether this binary has invoked `exact_replay!`, by checking that std's clock can be overridden.
 pub(crate) fn is_available() -> bool {
     let previous_elapsed = ELAPSED.replace(Some(Duration::ZERO));
-    #[expect(clippy::disallowed_methods, reason = "it shows who answers")]
+    #[expect(clippy::disallowed_methods, reason = "probes whether std's clock is interposed")]
     let now = SystemTime::now();
     ELAPSED.set(previous_elapsed);
     now == SystemTime::UNIX_EPOCH + START_TIME
@@ -133,20 +130,21 @@ pub(crate) fn set_clock_offset(millis: i64) {
 struct Original {
     name: &'static CStr,
     /// Not a `OnceLock`, because `dlsym` may allocate, and an allocator may call the substitute again.
-    is_looked_up: AtomicBool,
+    lookup_started: AtomicBool,
     address: AtomicPtr<c_void>,
 }
 
 #[cfg(target_os = "linux")]
 impl Original {
     const fn new(name: &'static CStr) -> Self {
-        Self { name, is_looked_up: AtomicBool::new(false), address: AtomicPtr::new(std::ptr::null_mut()) }
+        Self { name, lookup_started: AtomicBool::new(false), address: AtomicPtr::new(std::ptr::null_mut()) }
     }
 
     /// Returns the function's address, or `None` during the lookup and in a statically linked binary.
     fn address(&self) -> Option<*mut c_void> {
         // Only the first caller does the lookup. The load saves all later callers an atomic write.
-        if !self.is_looked_up.load(Ordering::Relaxed) && !self.is_looked_up.swap(true, Ordering::Relaxed) {
+        if !self.lookup_started.load(Ordering::Relaxed) && !self.lookup_started.swap(true, Ordering::Relaxed)
+        {
             // SAFETY: `name` is NUL-terminated.
             let symbol = unsafe { libc::dlsym(libc::RTLD_NEXT, self.name.as_ptr()) };
             self.address.store(symbol, Ordering::Release);

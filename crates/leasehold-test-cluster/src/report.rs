@@ -93,8 +93,9 @@ impl Reporter {
             let _ = writeln!(report, "{warning}");
         }
 
-        let more = if visible_lines.len() < outcome.lines.len() { ", and shows the whole log" } else { "" };
-        fold_repetitions(&report) + &format!("This runs it alone{more}:\n{}", self.command(trial))
+        let full_log_hint =
+            if visible_lines.len() < outcome.lines.len() { ", and shows the whole log" } else { "" };
+        fold_repetitions(&report) + &format!("This runs it alone{full_log_hint}:\n{}", self.command(trial))
     }
 
     /// Returns the command that runs only this trial of only this test.
@@ -114,8 +115,8 @@ impl Reporter {
     }
 }
 
-/// Replaces many equal lines with one line and a count. An endless loop may have printed a line a million
-/// times.
+/// Replaces a long run of identical lines with one line and a count. An endless loop may have printed a line
+/// a million times.
 fn fold_repetitions(text: &str) -> String {
     let lines: Vec<_> = text.lines().collect();
     let mut folded = String::new();
@@ -158,7 +159,7 @@ fn select_lines(lines: &[Line], extent: Extent) -> Vec<&Line> {
 }
 
 #[test]
-fn many_equal_lines_become_one() {
+fn folds_repeated_lines() {
     let text = format!("a\na\n{}a\n", "b\n".repeat(1000));
     assert_eq!(fold_repetitions(&text), "a\na\nb (1000 times)\na\n");
 }

@@ -235,18 +235,18 @@ fn plan_open_commit(moment: Moment, rng: &mut StdRng) -> Vec<PlannedFault> {
     let TargetedFault { target, kind, length } = draw_targeted_fault(moment, rng);
     vec![
         PlannedFault::Timed { fault: open_commits, length: Some(Length::Fixed(MOMENT_TIMEOUT)) },
-        PlannedFault::at(moment, target, kind, length),
+        PlannedFault::at_moment(moment, target, kind, length),
     ]
 }
 
 /// Plans a random fault that begins at `moment`.
 fn plan_targeted_fault(moment: Moment, rng: &mut StdRng) -> Vec<PlannedFault> {
     let TargetedFault { target, kind, length } = draw_targeted_fault(moment, rng);
-    let mut faults = vec![PlannedFault::at(moment, target, kind, length)];
+    let mut faults = vec![PlannedFault::at_moment(moment, target, kind, length)];
     // A cut link alone does not delay a message, because its receiver also polls the database for it.
     if target == Target::LinkToPeer {
         let no_polling = Kind::DatabaseRefuses(Verb::SearchAlarms);
-        faults.push(PlannedFault::at(moment, Target::Peer, no_polling, length));
+        faults.push(PlannedFault::at_moment(moment, Target::Peer, no_polling, length));
     }
     faults
 }
@@ -258,8 +258,8 @@ fn plan_late_store_reply(moment: Moment, rng: &mut StdRng) -> Vec<PlannedFault> 
     let outage = Kind::StoreDown { hangs: rng.random() };
     let pause = Length::Ttls { ttl_index, factor: rng.random_range(0.1..0.8) };
     vec![
-        PlannedFault::at(moment, Target::Itself, Kind::Pause, pause),
-        PlannedFault::at(moment, Target::Itself, outage, Length::Ttls { ttl_index, factor: 2.0 }),
+        PlannedFault::at_moment(moment, Target::Itself, Kind::Pause, pause),
+        PlannedFault::at_moment(moment, Target::Itself, outage, Length::Ttls { ttl_index, factor: 2.0 }),
     ]
 }
 
@@ -270,12 +270,12 @@ fn plan_unanswered_commit(moment: Moment, rng: &mut StdRng) -> Vec<PlannedFault>
     let outage = Kind::StoreDown { hangs: rng.random() };
     let mute = Kind::MuteDatabase { hangs: false };
     vec![
-        PlannedFault::at(moment, Target::Itself, mute, length),
-        PlannedFault::at(moment, Target::Itself, outage, length),
+        PlannedFault::at_moment(moment, Target::Itself, mute, length),
+        PlannedFault::at_moment(moment, Target::Itself, outage, length),
     ]
 }
 
-/// Slows a leader's quiescing down with back-pressure, so that a delayed fault can hit any step of it.
+/// Uses back-pressure to prolong a leader's quiescing, so that a delayed fault can hit any of its steps.
 fn plan_back_pressure(moment: Moment, rng: &mut StdRng) -> Vec<PlannedFault> {
     let latency = random_millis(rng, 1000..=4000);
     let TargetedFault { target, kind, length } = draw_targeted_fault(moment, rng);
@@ -330,8 +330,8 @@ impl Length {
         if rng.random_bool(if kind == Kind::Pause { 0.7 } else { 0.25 }) {
             return Self::Ttls { ttl_index: rng.random::<u16>().into(), factor: rng.random_range(0.8..2.0) };
         }
-        let longest = if rng.random() { 500 } else { 5000 };
-        Self::Fixed(random_millis(rng, 20..=longest))
+        let max_millis = if rng.random() { 500 } else { 5000 };
+        Self::Fixed(random_millis(rng, 20..=max_millis))
     }
 
     fn duration(self, world: &World) -> Duration {
@@ -349,7 +349,7 @@ impl Length {
 
 impl PlannedFault {
     /// Plans a fault that begins as soon as `moment` is reached.
-    const fn at(moment: Moment, target: Target, kind: Kind, length: Length) -> Self {
+    const fn at_moment(moment: Moment, target: Target, kind: Kind, length: Length) -> Self {
         Self::AtMoment { moment, delay: Duration::ZERO, target, kind, length }
     }
 

@@ -242,8 +242,8 @@ fn repeat_and_shrink(mut failure: Failure, run: impl Fn(&Trial) -> Outcome) -> F
     Failure { trial, outcome, extent: Extent::SinceFirstFault, ..failure }
 }
 
-/// Leaves out all faults, then halves, quarters and so on, and keeps each change after which the run fails in
-/// the same way.
+/// Minimizes the faults by delta debugging: tries removing all of them, then each half, each quarter and so
+/// on. A removal is kept if the run still fails in the same way.
 fn shrink(mut trial: Trial, mut outcome: Outcome, run: impl Fn(&Trial) -> Outcome) -> (Trial, Outcome) {
     let original_signature = failure_signature(&outcome);
     let mut runs = 0;
@@ -282,7 +282,7 @@ fn failure_signature(outcome: &Outcome) -> Option<String> {
 }
 
 #[test]
-fn shrinking_keeps_the_faults_that_a_failure_needs_and_takes_no_other_failure_for_it() {
+fn shrinks_to_minimal_faults_with_the_same_failure() {
     let run = |trial: &Trial| {
         let injected = trial.kept.clone().unwrap_or_else(|| (0..30).collect());
         let failure = match (injected.contains(&4), injected.contains(&21)) {
@@ -292,20 +292,20 @@ fn shrinking_keeps_the_faults_that_a_failure_needs_and_takes_no_other_failure_fo
         };
         Outcome { injected, failure, ..Outcome::default() }
     };
-    let whole = Trial { seed: 7, kept: None, postgres: None };
-    assert_eq!(shrink(whole.clone(), run(&whole), run).0.to_string(), "7:4,21");
+    let original = Trial { seed: 7, kept: None, postgres: None };
+    assert_eq!(shrink(original.clone(), run(&original), run).0.to_string(), "7:4,21");
 }
 
 #[test]
-fn a_failure_that_passes_when_it_is_repeated_is_not_shrunk() {
+fn flaky_failure_is_not_shrunk() {
     let outcome =
         Outcome { injected: (0..30).collect(), failure: Some("by chance".into()), ..Outcome::default() };
-    let whole = Trial { seed: 7, kept: None, postgres: None };
+    let original = Trial { seed: 7, kept: None, postgres: None };
     let run = |trial: &Trial| {
-        assert_eq!(*trial, whole);
+        assert_eq!(*trial, original);
         Outcome::default()
     };
-    let failure = repeat_and_shrink(Failure::new(whole.clone(), outcome, Extent::Last), run);
+    let failure = repeat_and_shrink(Failure::new(original.clone(), outcome, Extent::Last), run);
     assert!(failure.warning.unwrap().contains("A second run has passed"));
 }
 
@@ -346,6 +346,7 @@ mod without_exact_replay {
     #[ignore = "takes long"]
     fn a_hang_ends_the_program_with_a_report() {
         let mut process = Process::spawn(Process::role(ROLE).env("LEASEHOLD_PATIENCE", "4")).unwrap();
+        // The test harness exits with 101 when a test fails.
         assert_eq!(process.blocking_exit(PATIENCE).code(), Some(101));
         for part in ["the last words", "client hangs"] {
             blocking_eventually(part, || process.printed().1.contains(part));

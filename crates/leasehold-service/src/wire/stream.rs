@@ -1,8 +1,8 @@
 //! The method `Calls`: one stream that carries many calls and their answers.
 //!
-//! Each gRPC message is a sequence of *items*: a tag of one byte, the call's number in 8 bytes, and a body
-//! after its length in 4 bytes. Numbers are big-endian. A message has what is ready when the connection asks
-//! for it, so no call waits for another.
+//! Each gRPC message is a sequence of *items*: a tag of one byte, the call's number in 8 bytes, the body's
+//! length in 4 bytes, and the body. Numbers are big-endian. A message contains whichever items are ready when
+//! the connection polls for it, so no call waits for another.
 //!
 //! # Events
 //! A *paced* subscription is a stream of the same items, in which each batch of events is sent in parts like
@@ -55,10 +55,10 @@ pub(crate) mod tag {
     pub(crate) const PART: u8 = 6;
     /// From the leader: the details of a status, as in a unary call.
     pub(crate) const FAILURE: u8 = 7;
-    /// From the leader: it shuts down, and has not delivered the calls that it has not answered.
+    /// From the leader: it is shutting down. Any call that is still unanswered was never delivered.
     pub(crate) const END: u8 = 8;
-    /// From the caller: the next item has only the first part of a request of this size, in 4 bytes. So it
-    /// can be refused unread.
+    /// From the caller: the total size, in 4 bytes, of the multi-part request that the next item begins. This
+    /// lets the leader reject the request without reading it.
     pub(crate) const SIZE: u8 = 9;
     /// From either side: a request for a receipt. The item's number is that of the mark, and not of a call.
     pub(crate) const MARK: u8 = 10;
@@ -76,8 +76,8 @@ pub(crate) struct Message {
 }
 
 impl Message {
-    pub(crate) fn push(&mut self, tag: u8, call: u64, body: &[u8]) {
-        self.begin(tag, call, body.len());
+    pub(crate) fn push(&mut self, tag: u8, number: u64, body: &[u8]) {
+        self.begin(tag, number, body.len());
         self.bytes.put_slice(body);
     }
 
@@ -105,13 +105,13 @@ impl Message {
 
     /// Writes the header of an item. The first item also leaves space for the gRPC prefix, which
     /// [`finish`](Self::finish) fills in.
-    fn begin(&mut self, tag: u8, call: u64, length: usize) {
+    fn begin(&mut self, tag: u8, number: u64, length: usize) {
         if self.bytes.is_empty() {
             self.bytes.reserve(INITIAL_CAPACITY);
             self.bytes.put_bytes(0, PREFIX);
         }
         self.bytes.put_u8(tag);
-        self.bytes.put_u64(call);
+        self.bytes.put_u64(number);
         self.bytes.put_u32(length as u32);
     }
 
@@ -236,7 +236,7 @@ pub(crate) fn body(
 }
 
 #[test]
-fn items_keep_their_format_and_one_that_is_cut_off_is_an_error() {
+fn encoding_is_stable_and_truncated_requests_are_rejected() {
     let (to, metadata) = (Bytes::from("{}"), Bytes::from(r#"{"k":"v"}"#));
     let head =
         Head { to, is_cast: false, wait: Duration::from_millis(258), trace: TraceContext::NONE, metadata };

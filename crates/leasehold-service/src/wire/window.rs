@@ -74,8 +74,8 @@ impl Window {
         Self { round_trip, earlier_round_trip: round_trip, ..Self::default() }
     }
 
-    /// Returns the shorter of the last two round trips, so that one receipt which has met a stall does not
-    /// raise it.
+    /// Returns the shorter of the last two round trips, so that a single delayed receipt does not inflate the
+    /// estimate.
     pub(super) fn usual_round_trip(&self) -> Duration {
         self.round_trip.min(self.earlier_round_trip)
     }
@@ -86,8 +86,8 @@ impl Window {
     }
 
     fn size_for(&self, streams: usize) -> usize {
-        let carried = self.bytes_per_second * (self.round_trip + TARGET_DELAY).as_secs_f64();
-        MIN_SIZE.saturating_add(carried as usize).min(MAX_SIZE.saturating_mul(streams))
+        let bandwidth_delay_product = self.bytes_per_second * (self.round_trip + TARGET_DELAY).as_secs_f64();
+        MIN_SIZE.saturating_add(bandwidth_delay_product as usize).min(MAX_SIZE.saturating_mul(streams))
     }
 
     /// Returns whether `streams` streams, which take turns, may send more. If not, a receipt is outstanding.
@@ -110,14 +110,15 @@ impl Window {
         self.marks.is_empty() && self.measured_at.is_none_or(|at| now - at >= MEASURE_EVERY)
     }
 
-    /// Returns a mark to send ahead of the next message, if one is due.
+    /// Starts a measurement of the idle link if one is due. Returns the number of the mark to send ahead of
+    /// the next message.
     pub(super) fn measure(&mut self, lane: u64, now: Instant) -> Option<u64> {
         if !self.is_measurement_due(now) {
             return None;
         }
         self.measured_at = Some(now);
         // This mark measures the idle link, so it has neither a message nor a load.
-        Some(self.mark(lane, 0, 0, now))
+        Some(self.push_mark(lane, 0, 0, now))
     }
 
     /// Counts a message of `bytes` as in flight. Returns the number of a mark to append to it, if enough
@@ -128,11 +129,11 @@ impl Window {
             return None;
         }
         let load = self.marks.iter().fold(bytes, |sum, mark| sum + mark.message_bytes);
-        Some(self.mark(lane, bytes, load, now))
+        Some(self.push_mark(lane, bytes, load, now))
     }
 
     /// Records a mark that covers all bytes since the previous one, and returns its number.
-    fn mark(&mut self, lane: u64, message_bytes: usize, load: usize, sent_at: Instant) -> u64 {
+    fn push_mark(&mut self, lane: u64, message_bytes: usize, load: usize, sent_at: Instant) -> u64 {
         self.last_mark += 1;
         let number = self.last_mark;
         let covered_bytes = std::mem::take(&mut self.unmarked_bytes);
@@ -172,7 +173,7 @@ impl Window {
             if queue_delay > TARGET_DELAY { rate } else { rate.max(self.bytes_per_second) };
     }
 
-    /// Expects no receipts for what a lane has sent so far.
+    /// Discards the outstanding marks of `lane`, so that the bytes they cover no longer count as in flight.
     pub(super) fn forget(&mut self, lane: u64) {
         self.marks.retain(|mark| mark.lane != lane);
     }

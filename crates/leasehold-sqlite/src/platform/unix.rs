@@ -76,9 +76,9 @@ pub(crate) fn open_beside(db: &Path, path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.read(true).write(true).mode(mode);
     match options.create_new(true).open(path) {
-        // The process's umask may have removed permissions that the database has on purpose.
         Ok(file) => {
             inherit_owner(db, path);
+            // Restore any permission bits that the umask has cleared.
             file.set_permissions(Permissions::from_mode(mode))?;
             Ok(file)
         }
@@ -132,8 +132,8 @@ fn apply_mode(file: &File, mode: u32) {
     }
 }
 
-pub(crate) fn mode(file: &Metadata) -> Option<u32> {
-    Some(file.mode())
+pub(crate) fn mode(metadata: &Metadata) -> Option<u32> {
+    Some(metadata.mode())
 }
 
 /// Identifies the file that has this name now.
@@ -175,7 +175,7 @@ pub(crate) fn is_write(kind: ModifyKind) -> bool {
     matches!(kind, ModifyKind::Data(_))
 }
 
-/// Tries the lock of a session file, which must have this inode.
+/// Probes the lock of a session file. Returns `Unknown` if its inode is not `inode`, as for a copy.
 pub(crate) fn probe_session(path: &Path, inode: u64) -> io::Result<SessionState> {
     // Neither block nor follow links, so that opening an unexpected file cannot hang.
     let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK;
@@ -205,6 +205,7 @@ pub(crate) fn disk(path: &Path) -> Option<Disk> {
     })
 }
 
+/// Classifies the filesystem that contains `path`.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 fn kind(path: &Path) -> DiskKind {
     let Ok(stat) = rustix::fs::statfs(path) else { return DiskKind::Ordinary };

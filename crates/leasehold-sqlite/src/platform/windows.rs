@@ -44,7 +44,7 @@ pub(crate) fn split_query(address: &str) -> (&str, &str) {
     }
 }
 
-/// Refuses the usual mistakes that would silently open another file, so that processes did not share leases.
+/// Rejects common mistakes that would silently open the wrong file and leave processes with separate leases.
 fn check_spelling(path: &str) -> Result<(), StoreErrorKind> {
     let is_variable = |part: &str| part.len() > 2 && part.starts_with('%') && part.ends_with('%');
     if path.split(['\\', '/']).any(is_variable) {
@@ -71,7 +71,7 @@ fn check_spelling(path: &str) -> Result<(), StoreErrorKind> {
 
 /// Percent-decodes the path of an address. In `sqlite:///C:/data`, the path begins at the drive.
 pub(crate) fn decode_path(path: &str) -> Result<PathBuf, StoreErrorKind> {
-    // A path that is copied from Explorer's properties has these invisible marks of direction.
+    // A path that is copied from Explorer's properties contains these invisible Unicode directional marks.
     let path = path.trim_matches(['\u{202a}', '\u{202c}']);
     check_spelling(path)?;
     let Ok(path) = String::from_utf8(percent_decode_str(path).collect()) else {
@@ -170,8 +170,8 @@ pub(crate) fn is_write(kind: ModifyKind) -> bool {
     kind == ModifyKind::Any
 }
 
-/// Always `Unknown`. Session files, whose locks reveal crashes on Unix, are never created on Windows. So this
-/// one was copied from another system, and proves nothing.
+/// Always `Unknown`. Session files, whose locks reveal crashes on Unix, are never created on Windows. Any
+/// that exists was therefore copied from another system, and proves nothing.
 pub(crate) fn probe_session(_: &Path, _inode: u64) -> io::Result<SessionState> {
     Ok(SessionState::Unknown)
 }

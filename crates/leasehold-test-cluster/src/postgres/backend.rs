@@ -27,8 +27,8 @@ const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// How a request interacts with other transactions.
 #[derive(Clone, Copy)]
 pub(super) struct LockPolicy {
-    /// Whether the request stops just before its end, if it has written an owner row. Such a row records
-    /// which replica owns a shard, and its table has the trigger.
+    /// Whether the request blocks at the gate just before it commits, if it has written an owner row. Such a
+    /// row records which replica owns a shard, and its table has the trigger.
     pub(super) stays_open: bool,
     pub(super) wait: LockWait,
 }
@@ -78,7 +78,7 @@ pub(super) struct Backend {
     /// The settings last sent to the database.
     settings: Settings,
     /// Holds the advisory lock that reserves this database for the run.
-    _lock: Client,
+    _reservation: Client,
     /// Holds a snapshot, which prevents the pruning of old rows. Pruning depends on the transactions of the
     /// whole server. It would change the positions of rows, which break ties in an index.
     _snapshot: Client,
@@ -107,11 +107,11 @@ impl Backend {
     /// Recreates the first database that no other run uses, and connects to it. Reusing the names also cleans
     /// up after killed runs.
     pub(super) async fn open(template: &Template, seed: u64) -> Result<Self> {
-        let lock = connect(&template.server).await?;
+        let reservation = connect(&template.server).await?;
         let first_free = "SELECT 'leasehold_run_' || n FROM generate_series(1, 10000) n WHERE pg_try_advisory_lock(n) LIMIT 1";
-        let name = select(&lock, first_free).await?.ok_or("too many runs use the server")?;
-        lock.batch_execute(&format!("DROP DATABASE IF EXISTS {name} (FORCE)")).await?;
-        lock.batch_execute(&format!("CREATE DATABASE {name} TEMPLATE {}", template.name)).await?;
+        let name = select(&reservation, first_free).await?.ok_or("too many runs use the server")?;
+        reservation.batch_execute(&format!("DROP DATABASE IF EXISTS {name} (FORCE)")).await?;
+        reservation.batch_execute(&format!("CREATE DATABASE {name} TEMPLATE {}", template.name)).await?;
 
         let url = template.url_of(&name);
         let control = connect(&url).await?;
@@ -131,7 +131,7 @@ impl Backend {
             drivers: BTreeMap::new(),
             open_commit: None,
             settings: Settings { time: SystemTime::UNIX_EPOCH, wait: LockWait::EndRivals },
-            _lock: lock,
+            _reservation: reservation,
             _snapshot: snapshot,
         })
     }
@@ -255,8 +255,8 @@ impl Backend {
             LockedTable::History => format!("history WHERE {key_filter}"),
             LockedTable::Owner => "owner WHERE kind <> 'checkpoint' ORDER BY kind, lease LIMIT 1".to_owned(),
         };
-        let lock = format!("BEGIN; SELECT 1 FROM leasehold_entity.{rows} FOR UPDATE SKIP LOCKED");
-        self.has_locked_rows = select(&self.locker, &lock).await?.is_some();
+        let sql = format!("BEGIN; SELECT 1 FROM leasehold_entity.{rows} FOR UPDATE SKIP LOCKED");
+        self.has_locked_rows = select(&self.locker, &sql).await?.is_some();
         if !self.has_locked_rows {
             self.locker.batch_execute("ROLLBACK").await?;
         }
@@ -277,7 +277,7 @@ impl Backend {
         self.unlock_rows().await
     }
 
-    /// Returns the number that the last statement selects.
+    /// Executes `sql` at the simulated `time`, and returns the number that its last statement selects.
     pub(super) async fn execute(&mut self, time: SystemTime, sql: &str) -> Result<Option<i64>> {
         self.apply_settings(Settings { time, wait: LockWait::EndRivals }).await?;
         Ok(select(&self.control, sql).await?.map(|number| number.parse()).transpose()?)

@@ -4,9 +4,9 @@ use super::{Result, backend::connect};
 use crate::trial::Template;
 
 impl Template {
-    /// Makes or replaces the database `name` on a throw-away server, whose superuser has the address `url`.
-    /// `tables` is the SQL that makes the empty tables of the entities. Each run that lasts long enough runs
-    /// the SQL `upgrade` at a time that its seed chooses.
+    /// Creates or replaces the database `name` on a disposable server. `url` must connect as a superuser.
+    /// `tables` is the SQL that creates the entity tables. `upgrade` is a SQL migration that each run applies
+    /// at a time derived from its seed, unless the run ends first.
     pub fn create(url: &str, name: &str, tables: &str, upgrade: Option<&str>) -> Result<Self> {
         let template = Self { server: url.into(), name: name.into(), has_upgrade: upgrade.is_some() };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
