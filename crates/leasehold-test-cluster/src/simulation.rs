@@ -32,7 +32,7 @@ const MAX_RUN_TIME: Duration = Duration::from_hours(1);
 /// at std's time and can only advance, so real time must never overtake the run.
 const HEAD_START: Duration = Duration::from_hours(24 * 365);
 
-/// A type-erased test, so that the search is compiled once, and not for each test.
+/// A type-erased test, so that the seed search is compiled once rather than per test.
 pub(crate) type Test<'t> = dyn Fn(Cluster) -> LocalBoxFuture<'t, Result<(), BoxError>> + Sync + 't;
 
 /// Runs a trial on this thread.
@@ -41,14 +41,15 @@ pub(crate) fn run(trial: &Trial, journal: &Arc<Journal>, test: &Test<'_>) -> Out
     panics::record_this_thread(journal, Thread::Main);
     // Record `tracing` events for the report, unless the test has installed its own subscriber.
     let has_subscriber = tracing::dispatcher::get_default(|current| !current.is::<NoSubscriber>());
-    let _recording = if has_subscriber { None } else { Some(tracing::subscriber::set_default(Recorder)) };
+    let _subscriber_guard =
+        if has_subscriber { None } else { Some(tracing::subscriber::set_default(Recorder)) };
 
     let wiring = Rc::new(Wiring::new(World::new(trial.clone())));
     let result = catch_unwind(AssertUnwindSafe(|| take_turns(&wiring, test)));
 
     let log = LOG.take();
     let failure = match result {
-        // A destructor or a blocking call may have panicked while the processes were ended.
+        // A destructor or a blocking call may have panicked while the processes were being torn down.
         Ok(Ok(())) => journal.panic.get().cloned(),
         Ok(Err(error)) => Some(error.to_string()),
         Err(panic) => Some(panic_text("the test", &*panic).to_string()),

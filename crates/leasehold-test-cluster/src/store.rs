@@ -11,11 +11,12 @@ const LOSS_PROBABILITY: f64 = 0.25;
 const LOSSY_DELAY: Duration = Duration::from_secs(3);
 /// How many copies of its two faults a slow store adds to the mix.
 ///
-/// On a slow store, every request draws a fault. If the store is also lossy, these 12 entries beside the 4
-/// lossy ones keep the share of the latter at [`LOSS_PROBABILITY`].
+/// On a slow store, every request draws a fault. If the store is also lossy, the mix has 12 slow and 4 lossy
+/// entries, so a lossy fault is still drawn with [`LOSS_PROBABILITY`].
 const SLOW_FAULT_WEIGHT: usize = 6;
 
-/// Writes the faults of one host into the plan of its store. An outage overrides the others.
+/// Writes the faults of one host into the plan of its store. An outage overrides all other faults. `seed`
+/// determines which requests are affected.
 pub(crate) fn apply_faults(plan: &Faults, kinds: &[Kind], seed: u64) {
     let mut mix = Mix { seed, chance: 0.0, faults: Vec::new() };
     let mut outage = None;

@@ -39,7 +39,7 @@ const REQUEST_FILE: &str = "request.json";
 /// This file exists once the process has reached its trial.
 const JOURNAL_FILE: &str = "journal.json";
 const OUTCOME_FILE: &str = "outcome.json";
-/// How many of the last bytes that a process prints are kept. A hung run may print without end.
+/// The limit on the retained tail of a child's output. A hung run may print indefinitely.
 const MAX_OUTPUT_BYTES: usize = 1 << 20;
 
 /// The parent's request. Set only in a child process.
@@ -160,18 +160,18 @@ impl Launcher {
         socket.set_read_timeout(Some(CHECK_INTERVAL))?;
 
         let time_limit = watchdog::hang_timeout();
-        let mut silence = Duration::ZERO;
-        let mut output = Output::default();
+        let mut silent_time = Duration::ZERO;
+        let mut output = OutputTail::default();
         let status = loop {
             match output.read_from(&mut socket) {
                 Ok(0) => break child.wait()?,
                 Ok(_) => {}
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    silence += CHECK_INTERVAL;
+                    silent_time += CHECK_INTERVAL;
                     // The watchdog starts only with the trial. The test's setup may legitimately be slow, so
                     // only warn.
-                    if silence == time_limit && !journal_path.exists() {
+                    if silent_time == time_limit && !journal_path.exists() {
                         self.reporter.announce(&format!(
                             "the process of a seed has not reached the call of `run` after {time_limit:?}. It runs the test function \
                              again, so it may wait for a lock or a port that the test holds."
@@ -194,12 +194,12 @@ impl Launcher {
 
 /// The last bytes that a process has printed.
 #[derive(Default)]
-struct Output {
+struct OutputTail {
     bytes: VecDeque<u8>,
     omitted_bytes: usize,
 }
 
-impl Output {
+impl OutputTail {
     fn read_from(&mut self, stream: &mut impl Read) -> io::Result<usize> {
         let mut buffer = [0; 8192];
         let length = stream.read(&mut buffer)?;
@@ -258,7 +258,7 @@ pub(crate) fn serve(test: &Test<'_>) -> Option<Findings> {
     unreachable!("the process has ended")
 }
 
-/// Runs a trial as its own process would, but in this one.
+/// Runs a trial in the current process, with the deterministic setup of a child but no watchdog.
 pub(crate) fn run_here(trial: &Trial, test: &Test<'_>) -> Outcome {
     on_new_thread(|| run_deterministically(trial, &Arc::default(), test))
 }
@@ -289,9 +289,9 @@ fn exit_with_parent(dir: PathBuf) {
 }
 
 #[test]
-fn only_the_end_of_a_long_output_is_kept() {
+fn long_output_keeps_only_its_tail() {
     let mut stream = io::repeat(b'x').take(3 * MAX_OUTPUT_BYTES as u64).chain(&b"the end"[..]);
-    let mut output = Output::default();
+    let mut output = OutputTail::default();
     while output.read_from(&mut stream).unwrap() > 0 {}
     let text = output.into_text();
     assert!(text.len() < 2 * MAX_OUTPUT_BYTES && text.contains("left out") && text.ends_with("the end"));

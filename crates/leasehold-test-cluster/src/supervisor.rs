@@ -23,7 +23,7 @@ pub(crate) struct Supervisor {
     not_before: Instant,
 }
 
-/// Why the main function of a process has returned.
+/// Why [`serve`] returned.
 enum Exit {
     /// The process was asked to shut down.
     Stopped,
@@ -69,9 +69,9 @@ impl Supervisor {
             return self.kill(world, scope);
         }
 
-        let stop_within =
+        let shutdown_timeout =
             faults.find(host, |kind| if let Kind::Shutdown { within } = kind { Some(within) } else { None });
-        let may_start = stop_within.is_none() && now >= self.not_before;
+        let may_start = shutdown_timeout.is_none() && now >= self.not_before;
         if self.running.is_none() && may_start {
             let (shutdown_tx, shutdown_rx) = oneshot::channel();
             let process = Process::new(serve(wiring.clone(), host, shutdown_rx));
@@ -83,7 +83,7 @@ impl Supervisor {
         if faults.has(host, |kind| kind == Kind::Pause) {
             return Ok(());
         }
-        if let Some(within) = stop_within
+        if let Some(within) = shutdown_timeout
             && let Some(shutdown_tx) = running.shutdown_tx.take()
         {
             let _ = shutdown_tx.send(within);
@@ -101,7 +101,8 @@ impl Supervisor {
         }
     }
 
-    /// Handles the return of the process's main function. An exit that no fault explains is an error.
+    /// Handles the exit of the process. Fails the run if the node died, or if startup failed before any
+    /// planned fault came due.
     fn on_exit(&mut self, world: &World, exit: Exit, now: Instant) -> Result<(), BoxError> {
         let host = self.host;
         match exit {
@@ -123,6 +124,7 @@ impl Supervisor {
         Ok(())
     }
 
+    /// Drops the process without a graceful shutdown. `scope` decides whether the store is notified.
     fn kill(&mut self, world: &World, scope: CrashScope) -> Result<(), BoxError> {
         let was_running = self.running.is_some();
         self.running = None;
@@ -134,7 +136,7 @@ impl Supervisor {
     }
 }
 
-/// The main function of a replica's process.
+/// The entry point of a replica's process. Starts the node, runs the user's `main`, and waits for shutdown.
 async fn serve(wiring: Rc<Wiring>, host: Host, shutdown_rx: oneshot::Receiver<Duration>) -> Exit {
     let node = match wiring.start_node(host).await {
         Ok(node) => node,

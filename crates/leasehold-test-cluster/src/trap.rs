@@ -24,7 +24,7 @@ pub(crate) enum Target {
     All,
 }
 
-/// A fault that waits for its moment.
+/// A pending fault, triggered when a process reaches `moment`.
 pub(crate) struct Trap {
     pub(crate) origin: Origin,
     pub(crate) moment: Moment,
@@ -40,7 +40,7 @@ pub(crate) struct Trap {
 #[derive(Default)]
 pub(crate) struct TrapState {
     pub(crate) traps: Vec<Trap>,
-    /// For how long the leases granted so far could be trusted, rounded up to seconds.
+    /// The validity periods of the leases granted so far, as seen by their holders and rounded up to seconds.
     pub(crate) ttls: BTreeSet<Duration>,
     /// The successor that was last proposed for each lease.
     pub(crate) successors: HashMap<String, Host>,

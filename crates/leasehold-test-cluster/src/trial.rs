@@ -24,10 +24,10 @@ pub(crate) struct Trial {
     pub(crate) postgres: Option<Template>,
 }
 
-/// A database on a PostgreSQL server, of which a run takes a copy in place of SQLite.
+/// A PostgreSQL template database. A run clones it and uses the clone instead of SQLite.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Template {
-    /// The address of a superuser, with the name of any database at its end.
+    /// A connection URL with superuser credentials. It must end in a database name, but any database will do.
     pub(crate) server: String,
     /// The name of the template database.
     pub(crate) name: String,
@@ -102,9 +102,9 @@ impl FromStr for Trial {
 }
 
 #[test]
-fn a_trial_is_read_as_it_is_printed_or_typed() {
-    for (typed, printed) in [("7", "7"), ("7:", "7:"), ("7:9,3", "7:3,9"), (" 7 : 3, 9\n", "7:3,9")] {
-        assert_eq!(typed.parse::<Trial>().unwrap().to_string(), printed);
+fn parses_and_formats_trials() {
+    for (input, formatted) in [("7", "7"), ("7:", "7:"), ("7:9,3", "7:3,9"), (" 7 : 3, 9\n", "7:3,9")] {
+        assert_eq!(input.parse::<Trial>().unwrap().to_string(), formatted);
     }
     assert!(["", "x", "7:x", "-1"].iter().all(|text| text.parse::<Trial>().is_err()));
 }

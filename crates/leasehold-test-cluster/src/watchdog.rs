@@ -107,7 +107,7 @@ impl Activity {
     }
 }
 
-/// For how long the present turn has computed or slept.
+/// How long the current turn has spent computing or sleeping.
 #[derive(Default)]
 struct Stall {
     length: Duration,
@@ -116,7 +116,8 @@ struct Stall {
 }
 
 impl Stall {
-    /// Adds the time since the last check. If the system reports no activity, the whole interval counts.
+    /// Adds the time since the last check. A thread that is awake is charged its CPU time. If it is asleep,
+    /// or its state is unavailable, the whole interval counts.
     fn add_sample(&mut self, activity: Option<Activity>) {
         self.length += match activity {
             Some(Activity { is_asleep: false, cpu_time }) => {
@@ -129,10 +130,11 @@ impl Stall {
 }
 
 #[test]
-fn the_wait_for_a_processor_is_no_stall() {
+fn stall_excludes_time_waiting_for_cpu() {
     let mut stall = Stall::default();
-    for look in 0..=1000 {
-        stall.add_sample(Some(Activity { is_asleep: false, cpu_time: CLOCK_TICK * (700 + look / 100) }));
+    // A runnable thread that has already used 700 ticks, and gets one more every 100 samples.
+    for sample in 0..=1000 {
+        stall.add_sample(Some(Activity { is_asleep: false, cpu_time: CLOCK_TICK * (700 + sample / 100) }));
     }
     assert_eq!(stall.length, 10 * CLOCK_TICK);
 }

@@ -47,7 +47,8 @@ impl Wiring {
         Self { world, clocked_parts: OnceCell::new() }
     }
 
-    /// Opens the database and connects the test's own process, which comes before all others.
+    /// Opens the database and connects the test's own process. Must be called before any other node is
+    /// started.
     pub(crate) async fn connect_client(&self) -> Result<Replica, BoxError> {
         let (storage, true_time, sql) = self.open_database().await?;
         let _ = self.world.sql.set(sql);
@@ -139,8 +140,8 @@ struct HostClock {
 
 impl WallClock for HostClock {
     fn time(&self) -> SystemTime {
-        let offset = self.faults.clock_offset(self.host);
-        let magnitude = Duration::from_millis(offset.unsigned_abs());
-        if offset > 0 { self.true_time.time() + magnitude } else { self.true_time.time() - magnitude }
+        let offset_ms = self.faults.clock_offset(self.host);
+        let magnitude = Duration::from_millis(offset_ms.unsigned_abs());
+        if offset_ms > 0 { self.true_time.time() + magnitude } else { self.true_time.time() - magnitude }
     }
 }

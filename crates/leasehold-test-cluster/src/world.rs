@@ -92,7 +92,7 @@ pub(crate) struct World {
     pub(crate) round_trips: RefCell<BTreeMap<Host, Duration>>,
     pub(crate) store_capacity: OnceCell<Arc<Capacity>>,
     /// For each host, the handle that injects faults into its requests to the store.
-    store_faults: RefCell<Vec<(Host, Faults)>>,
+    store_plans: RefCell<Vec<(Host, Faults)>>,
     /// Runs raw SQL on the database. Set once the database is open.
     pub(crate) sql: OnceCell<Sql>,
     /// The test's adjustments to each new node.
@@ -115,12 +115,13 @@ impl World {
             interrupt: Notify::new(),
             changes: watch::Sender::default(),
             has_aborted: Cell::new(false),
+            // Invert the seed to get a different stream from the one that plans the faults.
             rng: RefCell::new(StdRng::seed_from_u64(!seed)),
             store: MemoryStore::new(Arc::new(store_clock.clone())),
             store_clock,
             round_trips: RefCell::default(),
             store_capacity: OnceCell::new(),
-            store_faults: RefCell::default(),
+            store_plans: RefCell::default(),
             sql: OnceCell::new(),
             configure_node: OnceCell::new(),
         })
@@ -201,10 +202,11 @@ impl World {
 
     fn on_change(&self) {
         self.changes.send_replace(());
-        self.update_store_faults();
+        self.update_store_plans();
     }
 
-    /// Ends the running process. Returns false if that is the client.
+    /// Interrupts the running process and marks it for its supervisor to kill. Does nothing and returns
+    /// `false` if it is the test's own process.
     pub(crate) fn abort(&self) -> bool {
         let host = LOG.with_borrow(|log| log.host);
         if host == CLIENT {
@@ -228,15 +230,15 @@ impl World {
     /// Registers the fault plan of a new process's store. It replaces the plan of the host's previous
     /// process.
     pub(crate) fn set_store_plan(&self, host: Host, plan: Faults) {
-        self.store_faults.borrow_mut().retain(|(other, _)| *other != host);
-        self.store_faults.borrow_mut().push((host, plan));
-        self.update_store_faults();
+        self.store_plans.borrow_mut().retain(|(other, _)| *other != host);
+        self.store_plans.borrow_mut().push((host, plan));
+        self.update_store_plans();
     }
 
     /// Copies the active faults into the plan of each store. The network and the database look them up
     /// themselves.
-    fn update_store_faults(&self) {
-        for (host, plan) in &*self.store_faults.borrow() {
+    fn update_store_plans(&self) {
+        for (host, plan) in &*self.store_plans.borrow() {
             plan.heal();
             let seed = self.rng.borrow_mut().random();
             store::apply_faults(plan, &self.active_faults().kinds_of(*host), seed);

@@ -53,8 +53,8 @@ impl Certificates {
         format!("ca={ca}&cert={cert}&key={key}")
     }
 
-    /// Overwrites the files with a new authority and new certificates. They keep their owners and modes. A
-    /// server reads them when it restarts.
+    /// Overwrites the files with a new authority and new certificates. File ownership and permissions are
+    /// preserved. A server reads them when it restarts.
     pub fn replace(&self) {
         self.generate();
     }
@@ -72,14 +72,14 @@ impl Certificates {
         let server = ("server", &self.server_cert, &self.server_key);
         let client = (Self::CLIENT, &self.client_cert, &self.client_key);
         for (common_name, cert_path, key_path) in [server, client] {
-            let names = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
-            let pair = KeyPair::generate().expect("a key");
-            let mut params = CertificateParams::new(names).expect("names");
+            let subject_alt_names = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
+            let key_pair = KeyPair::generate().expect("a key");
+            let mut params = CertificateParams::new(subject_alt_names).expect("names");
             // The name must differ from the issuer's, or the certificate would look self-signed.
             params.distinguished_name.push(DnType::CommonName, common_name);
-            let certificate = params.signed_by(&pair, &authority).expect("a certificate");
+            let certificate = params.signed_by(&key_pair, &authority).expect("a certificate");
             fs::write(cert_path, certificate.pem()).expect("a file");
-            fs::write(key_path, pair.serialize_pem()).expect("a file");
+            fs::write(key_path, key_pair.serialize_pem()).expect("a file");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A paused clock for tests with several threads.
+//! A clock that lets other threads read the time of a paused runtime.
 
 use leasehold_core::{Clock, Moment, TokioClock};
 use tokio::runtime::Handle;
@@ -6,7 +6,7 @@ use tokio::runtime::Handle;
 /// The clock of one tokio runtime, paused or not, which any thread can read.
 ///
 /// A [`TokioClock`] shows the time of the runtime that reads it, and real time outside of one. Use this clock
-/// instead if workers or exporters run on other threads than the paused runtime.
+/// instead if workers or exporters run on threads outside the paused runtime.
 #[derive(Debug, Clone)]
 pub struct RuntimeClock {
     runtime: Handle,

@@ -1,5 +1,5 @@
-//! A real OTLP server for traces and metrics, with gRPC and HTTP on one port. It keeps everything that it
-//! receives.
+//! A real OTLP server for traces and metrics, with gRPC and HTTP on one port. It keeps every span, and the
+//! latest point of each metric series.
 
 mod record;
 
@@ -91,7 +91,8 @@ impl Collector {
         self.records.with(|records| records.raw.windows(text.len()).any(|part| part == text.as_bytes()))
     }
 
-    /// Waits until the spans satisfy a condition, and returns them. `what` names it in the panic message.
+    /// Blocks the thread until the spans satisfy `condition`, and returns them. `what` describes the
+    /// condition in the panic message.
     ///
     /// # Panics
     /// If the condition does not hold within [`PATIENCE`].

@@ -5,11 +5,13 @@ use leasehold_core::{AcquireRequest, Claim};
 
 #[doc(hidden)]
 impl Subject {
+    /// The former name of [`Subject::request`].
     #[deprecated = "use `request`"]
     pub fn bid(&self, name: &str, by: &str) -> AcquireRequest {
         self.request(name, by)
     }
 
+    /// The former name of [`Subject::release`].
     #[deprecated = "use `release`"]
     pub async fn let_go(&self, claim: &Claim) {
         self.release(claim).await;

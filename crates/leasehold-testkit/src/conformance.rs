@@ -41,7 +41,7 @@
 //! needs simulated time. [`run_all`] then fails. The other runners write `not run: CASE: REASON` to
 //! the standard error, which `cargo test` shows. Shared holds are optional: every runner reports the cases
 //! `sharers_…` in that way if the store refuses to share. A store on a
-//! [`Driver`](leasehold_core::driver::Driver) always has them.
+//! [`Driver`](leasehold_core::driver::Driver) always supports shared holds.
 //!
 //! The suite cannot check which failures the store's contents survive, or what happens when its server fails.
 //! Test that with the real server and the [`faults`](crate::faults).
@@ -157,7 +157,8 @@ macro_rules! registry {
 
 __leasehold_cases!([registry]);
 
-/// Runs one case on a runtime of its own. The tests of [`conformance!`](crate::conformance!) call this.
+/// Runs the case `name` on a new runtime, against the subject that `build` returns. The tests of
+/// [`conformance!`](crate::conformance!) call this.
 ///
 /// # Panics
 /// If the store breaks the case's rule, or hangs.
@@ -172,8 +173,8 @@ fn report_not_run(name: &str, reason: &str) {
     let _ = writeln!(std::io::stderr(), "not run: {name}: {reason}");
 }
 
-/// Runs the chosen cases in one test, one after another. `build` gets the number of the case, to give it a
-/// prefix of its own.
+/// Runs the cases that match `is_selected` sequentially in one test. `build` receives the index of the case,
+/// from which it can derive a unique key prefix.
 ///
 /// # Panics
 /// After all have run, with the names of those that failed.
@@ -194,8 +195,8 @@ pub fn run_each<F: Future<Output = Subject>>(
     assert!(failed.is_empty(), "{failed:?}");
 }
 
-/// Runs all cases in one test, several at a time, so that they can share a server. `build` gets the number of
-/// the case, to give it a prefix of its own.
+/// Runs all cases in one test, several at a time, so that they can share a server. `build` receives the index
+/// of the case, from which it can derive a unique key prefix.
 ///
 /// # Panics
 /// After all have ended, with the names of those that failed or could not run on their subject.
@@ -247,6 +248,7 @@ fn run_erased(name: &str, subject: LocalBoxFuture<'_, Subject>) -> Result<(), &'
         if let Some(reason) = case.skip_reason(&subject) {
             return Err(reason);
         }
+        // Shared holds are optional, so skipping these cases must not fail `run_all`.
         if name.starts_with("sharers_") && !sharing::is_supported(&subject).await {
             report_not_run(name, "the store does not support shared holds");
             return Ok(());

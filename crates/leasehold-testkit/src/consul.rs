@@ -83,7 +83,7 @@ impl Consul {
         self
     }
 
-    /// Starts the server, and waits until it serves.
+    /// Starts the server, and waits until it is ready for requests.
     ///
     /// # Errors
     /// [`StartError`] if the server did not start.
@@ -186,7 +186,7 @@ pub struct ConsulServer {
 }
 
 impl ConsulServer {
-    /// Returns the address of a store on this server.
+    /// Returns the store URL for this server, including any token and TLS parameters.
     #[must_use]
     pub fn url(&self) -> String {
         let token = self.token.as_ref().map(|token| format!(":{token}@")).unwrap_or_default();
@@ -203,7 +203,7 @@ impl ConsulServer {
         node_name(self.addr().port())
     }
 
-    /// Runs `consul` against the server as its administrator, and returns the output.
+    /// Runs the `consul` CLI as the administrator with the arguments `words`, and returns its trimmed stdout.
     ///
     /// # Panics
     /// If the command fails.
@@ -215,9 +215,9 @@ impl ConsulServer {
         text(&output.stdout)
     }
 
-    fn run_cli(&self, words: &[&str]) -> Output {
+    fn run_cli(&self, args: &[&str]) -> Output {
         let mut command = Command::new(program());
-        command.args(words).current_dir(self.dir());
+        command.args(args).current_dir(self.dir());
         if self.tls {
             let Certificates { ca, client_cert, client_key, .. } = self.certificates();
             command.env("CONSUL_HTTP_ADDR", format!("https://localhost:{}", self.addr().port()));

@@ -28,7 +28,7 @@ use std::{
 
 /// The name of the data directory.
 const DATA_DIR: &str = "data";
-/// How often an `etcdctl` command is run while etcd wrongly denies it.
+/// The maximum number of attempts of an `etcdctl` command that fails with a spurious "permission denied".
 const MAX_CTL_ATTEMPTS: usize = 10;
 
 /// A builder for an etcd server.
@@ -100,7 +100,7 @@ impl Etcd {
         self
     }
 
-    /// Starts the server, and waits until it serves.
+    /// Starts the server, and waits until it is ready for requests.
     ///
     /// # Errors
     /// [`StartError`] if the server did not start.
@@ -170,10 +170,10 @@ pub struct EtcdServer {
 }
 
 impl EtcdServer {
-    /// The user of a store, if [authentication](Etcd::password) is enabled.
+    /// The user name in [`url`](Self::url), if [authentication](Etcd::password) is enabled.
     pub const USER: &'static str = "app";
 
-    /// Returns the address of a store on this server.
+    /// Returns the store URL for this server, including any credentials and TLS parameters.
     #[must_use]
     pub fn url(&self) -> String {
         let login = self.password.as_ref().map(|password| format!("{}:{password}@", Self::USER));
@@ -185,7 +185,7 @@ impl EtcdServer {
         }
     }
 
-    /// Runs `etcdctl` against the server as its administrator, and returns the output.
+    /// Runs `etcdctl` as the administrator with the arguments `words`, and returns its trimmed stdout.
     ///
     /// # Panics
     /// If the command fails.

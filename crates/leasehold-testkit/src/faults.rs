@@ -1,9 +1,9 @@
 //! Fault injection between a program and its store.
 //!
-//! * [`FaultyStore`] wraps any store in this process. It delays or loses requests and answers, hangs, fails
-//!   or panics.
+//! * [`FaultyStore`] is an in-process wrapper for any store. It delays or loses requests and answers, hangs,
+//! fails or panics.
 //! * [`Proxy`] forwards real TCP connections. It delays, discards or truncates their bytes, or resets them,
-//!   also after a chosen command.
+//!   either immediately or when the client sends a given command.
 
 mod fault;
 mod ledgers;

@@ -1,10 +1,11 @@
 //! The contract of a fenced resource as tests, for authors of adapters.
 //!
 //! A fenced resource remembers the highest fencing token (*fence*) that it has accepted, and refuses lower
-//! ones. That record is its *mark*, of which there is one for each pair of resource and lease.
+//! ones. It tracks that token separately for each pair of resource and lease. A [`Mark`] is the key that
+//! identifies such a pair.
 //!
-//! Implement how a number is written and read behind your fence, write a function that returns a fresh
-//! resource, and pass it to [`fenced_resource!`](crate::fenced_resource!). Each case becomes a separate
+//! Implement [`Resource`] to write and read a number through your adapter, write a function that returns a
+//! fresh resource, and pass it to [`fenced_resource!`](crate::fenced_resource!). Each case becomes a separate
 //! `#[test]`:
 //!
 //! ```
@@ -44,15 +45,15 @@
 //! For a server that is slow to start, write `fenced_resource!(fresh, halfway, on start)`. It makes one test,
 //! which calls `start` once, and `fresh` for each case with an [`Arc`] of the server.
 //!
-//! The suite cannot check which failures a mark survives, or what is known after an answer was lost. Test
-//! that with the real server and the [`faults`](crate::faults).
+//! The suite cannot check which failures the stored token survives, or what is known after an answer was
+//! lost. Test that with the real server and the [`faults`](crate::faults).
 //!
 //! # What an adapter does
 //! 1. It gets the token from the writer with `mark.present`, which fails if the term is over or of another
 //!    lease, and returns how long the write may take.
-//! 2. It compares the token with the mark, raises the mark, and writes, all in one atomic step of the
-//!    resource.
-//! 3. If the write fails, it returns `Failed` only if certainly nothing was written, and `Unknown` otherwise.
+//! 2. It compares the token with the highest one stored for the mark, updates that, and writes, all in one
+//! atomic step of the resource. 3. If the write fails, it returns `Failed` only if certainly nothing was
+//! written, and `Unknown` otherwise.
 
 #[doc(hidden)]
 pub mod cases;
@@ -67,7 +68,7 @@ use std::{sync::Arc, time::Duration};
 
 /// The resource under test. It stores one number for each mark, and protects it with fencing tokens.
 pub trait Resource: Send + Sync + 'static {
-    /// Replaces the number behind `mark`, as your users would write it.
+    /// Stores `value` for `mark` under the fencing token of `writer`, the way a user of your adapter would.
     ///
     /// It is called concurrently. If your adapter needs a separate connection for each writer, open one here.
     fn write(
@@ -81,8 +82,8 @@ pub trait Resource: Send + Sync + 'static {
     fn read(&self, mark: &Mark) -> impl Future<Output = Option<u64>> + Send;
 }
 
-/// Creates a term of the mark's lease that is trusted for this long, on a stopped clock. [`GrantWriter::end`]
-/// ends it.
+/// Creates a term of the mark's lease with the token `fence` and `trusted_for` left to run. Its clock never
+/// advances, so call [`GrantWriter::end`] to end it.
 #[must_use]
 pub fn term(mark: &Mark, fence: Fence, trusted_for: Duration) -> GrantWriter {
     let replica = ReplicaId::new("writer").expect("a good name");

@@ -1,4 +1,4 @@
-//! The socket to which the process of a trial prints. Unlike a pipe, a socket can be read with a time limit.
+//! The socket that captures a child process's output. Unlike a pipe, a socket supports read timeouts.
 
 use std::{io, process::Stdio};
 
@@ -15,7 +15,7 @@ pub(super) fn output_socket() -> io::Result<(Socket, [Stdio; 2])> {
     Ok((reader, [writer.try_clone()?.into(), writer.into()]))
 }
 
-/// Only exact replay starts processes, and Windows does not have it.
+/// Always fails. Child processes are only needed for exact replay, which is unsupported on Windows.
 #[cfg(windows)]
 pub(super) fn output_socket() -> io::Result<(Socket, [Stdio; 2])> {
     Err(io::Error::new(io::ErrorKind::Unsupported, "exact replay needs Linux"))

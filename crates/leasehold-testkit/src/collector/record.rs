@@ -11,7 +11,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// Attributes or labels, their values as text.
+/// Span attributes or metric labels, with their values rendered as strings.
 pub type Attributes = BTreeMap<String, String>;
 
 /// A span. Identifiers are in hex, as in a `traceparent`.
@@ -46,7 +46,7 @@ pub struct Point {
     pub name: String,
     /// The unit of the metric.
     pub unit: String,
-    /// The labels.
+    /// The attributes that distinguish this series from others of the same metric.
     pub labels: Attributes,
     /// The value. For a histogram, this is the sum.
     pub value: f64,

@@ -1,5 +1,5 @@
-//! Conformance cases for acquiring a lease. It is atomic (rule 1), the counter of fencing tokens outlives
-//! each term (rule 2), and a repeated attempt gets the same answer (rule 4).
+//! Conformance cases for acquiring a lease. Acquisition is atomic (rule 1), the counter of fencing tokens
+//! outlives each term (rule 2), and a repeated attempt gets the same answer (rule 4).
 //!
 //! A *fence* is a fencing token. The *floor* of a request is the highest token that its sender has seen, and
 //! the store must issue a higher one. An *attempt* is identified by a random id, which retries keep.
@@ -53,7 +53,7 @@ pub(super) async fn rule_01_of_many_requests_at_once_exactly_one_is_granted(s: S
         for held in losers {
             assert_eq!((held.by, held.fence), (winner.replica.clone(), winner.fence));
         }
-        assert!(previous_winner.is_none_or(|previous_winner| winner.fence > previous_winner.fence), "I2");
+        assert!(previous_winner.is_none_or(|previous| winner.fence > previous.fence), "I2");
         s.release(&winner).await;
         previous_winner = Some(winner);
     }
@@ -119,9 +119,9 @@ pub(super) async fn rule_04_a_repeated_attempt_gets_the_same_answer_and_more_tim
     let answer = won(s.store.acquire(&request).await);
     s.age().await;
     let requested_at = BootClock.now();
-    let again = won(s.other.acquire(&request).await);
-    assert_eq!(again.claim, answer.claim, "the same fence, not a second one");
-    assert_eq!((&again.predecessor, &again.inherited), (&answer.predecessor, &Some(note)));
+    let retried = won(s.other.acquire(&request).await);
+    assert_eq!(retried.claim, answer.claim, "the same fence, not a second one");
+    assert_eq!((&retried.predecessor, &retried.inherited), (&answer.predecessor, &Some(note)));
     s.assert_renewed(&answer.claim, requested_at).await;
     s.age().await;
     assert_eq!(s.record("feed").await.claim(), Some(&answer.claim), "extended as by a renewal");
@@ -138,8 +138,8 @@ pub(super) async fn rule_04_an_attempt_is_spent_when_its_term_has_ended(s: Subje
     s.release(&won(s.store.acquire(&released).await).claim).await;
     let forced = s.request("forced", "a");
     let _ = won(s.store.acquire(&forced).await);
-    let by = replica("operator");
-    assert!(matches!(s.store.force_release(&forced.name, &by, "stuck").await, Force::Forced { .. }));
+    let operator = replica("operator");
+    assert!(matches!(s.store.force_release(&forced.name, &operator, "stuck").await, Force::Forced { .. }));
     let expired = s.short_request("expired", "a");
     let _ = won(s.store.acquire(&expired).await);
     s.expire("expired").await;

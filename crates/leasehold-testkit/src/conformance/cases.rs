@@ -2,12 +2,12 @@
 //!
 //! A case that is missing from the list causes a warning about dead code.
 
-/// Calls a macro with every case, after the given tokens.
+/// Invokes the macro `callback` with `args`, followed by the path of every case.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __leasehold_cases {
-    ([$($then:tt)*] $($given:tt)*) => {
-        $($then)*! { $($given)*
+    ([$($callback:tt)*] $($args:tt)*) => {
+        $($callback)*! { $($args)*
             acquire::rule_01_a_free_lease_is_granted_with_a_fence
             acquire::rule_01_of_many_requests_at_once_exactly_one_is_granted
             acquire::rule_01_the_floor_repairs_a_lost_counter
@@ -104,8 +104,8 @@ macro_rules! __leasehold_cases {
     };
 }
 
-/// Makes a `#[test]` of each case of the [suite](mod@crate::conformance), over the store that an
-/// `async fn() -> Subject` builds.
+/// Generates a `#[test]` for each case of the [suite](mod@crate::conformance). The argument is the path of an
+/// `async fn() -> Subject` that builds the store under test.
 #[macro_export]
 macro_rules! conformance {
     ($build:path) => {

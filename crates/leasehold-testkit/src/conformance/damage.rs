@@ -11,10 +11,10 @@ use leasehold_core::{
 };
 
 pub(super) async fn rule_08_a_damaged_record_is_an_error_and_stays_as_it_is(s: Subject) {
-    let damage = s.damage().expect("the runner has checked it");
+    let damage_record = s.damage().expect("the runner has checked it");
     let healthy = s.win("a healthy one", "a").await.claim;
     let claim = s.win("feed", "a").await.claim;
-    damage(lease("feed")).await;
+    damage_record(lease("feed")).await;
 
     // The second pass checks that no request of the first has overwritten the record.
     for store in [&s.store, &s.other] {
@@ -42,7 +42,7 @@ pub(super) async fn rule_08_a_damaged_record_is_an_error_and_stays_as_it_is(s: S
     assert!(matches!(renewed[..], [Renew::Renewed { .. }]), "{renewed:?}");
 }
 
-/// Asserts that a list has the record of `healthy`, and one error in place of the damaged record.
+/// Asserts that `list` returns the record of `healthy`, and one error in place of the damaged record.
 async fn assert_list_isolates_damage(store: &SharedStore, healthy: &Claim) {
     let listed = store.list("").await.expect("a damaged record does not hide the others");
     let claims: Vec<_> = listed.iter().flatten().map(LeaseRecord::claim).collect();

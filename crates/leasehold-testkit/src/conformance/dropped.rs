@@ -22,8 +22,8 @@ pub(super) async fn a_dropped_acquire_was_sent_or_never_asked(s: Subject) {
         let settled = won(s.other.acquire(&request).await).claim;
         assert!(last_fence.is_none_or(|last_fence| settled.fence > last_fence), "I2");
         last_fence = Some(settled.fence);
-        let again = won(s.store.acquire(&request).await).claim;
-        assert_eq!(again, settled, "the dropped request got no fence of its own after it was settled");
+        let retried = won(s.store.acquire(&request).await).claim;
+        assert_eq!(retried, settled, "the dropped request got no fence of its own after it was settled");
         s.release(&settled).await;
         completed
     })
@@ -62,7 +62,7 @@ pub(super) async fn a_dropped_release_was_sent_or_never_asked(s: Subject) {
 pub(super) async fn every_other_request_may_be_dropped_too(s: Subject) {
     let claim = s.win("feed", "a").await.claim;
     let feed = lease("feed");
-    let ops = replica("ops");
+    let operator = replica("ops");
     let file = resource("file");
     let candidate = candidacy("feed", "b", 0);
     let message = crate::steps::message("test");
@@ -85,16 +85,16 @@ pub(super) async fn every_other_request_may_be_dropped_too(s: Subject) {
     drop_at_every_await!(store.announce(&candidate, s.ttl));
     drop_at_every_await!(store.candidates(&feed));
     drop_at_every_await!(store.withdraw(&candidate));
-    drop_at_every_await!(store.send(&ops, &message));
-    drop_at_every_await!(store.inbox(&ops));
+    drop_at_every_await!(store.send(&operator, &message));
+    drop_at_every_await!(store.inbox(&operator));
     drop_at_every_await!(store.admit(&file, &feed, claim.fence));
     drop_at_every_await!(store.hold_gate(&file, &feed, claim.fence));
-    drop_at_every_await!(store.force_release(&unused_lease(), &ops, "no replica holds the lease"));
+    drop_at_every_await!(store.force_release(&unused_lease(), &operator, "no replica holds the lease"));
 
     drop_forced_releases(&s, &claim).await;
 }
 
-/// Drops a diagnosis at each of its first awaits, and asserts that `claim` stays in place.
+/// Cancels `diagnose` at each of its first few await points, and asserts that `claim` stays in place.
 async fn drop_diagnoses(s: &Subject, claim: &Claim) {
     // A diagnosis may make a hundred requests and starts over after each drop, so trying every await would
     // take too long.
@@ -113,10 +113,10 @@ async fn drop_diagnoses(s: &Subject, claim: &Claim) {
 /// Drops a forced release at each of its awaits. The lease must then be free, or still held by `claim`.
 async fn drop_forced_releases(s: &Subject, claim: &Claim) {
     let feed = lease("feed");
-    let ops = replica("ops");
+    let operator = replica("ops");
 
     Stepper::at_every_await(async |stepper| {
-        let completed = stepper.run(s.store.force_release(&feed, &ops, "test")).await.is_some();
+        let completed = stepper.run(s.store.force_release(&feed, &operator, "test")).await.is_some();
         match s.other.acquire(&s.request("feed", "b")).await {
             // The dropped forced release may still be in flight, and end this claim.
             Acquire::Granted(granted) => {

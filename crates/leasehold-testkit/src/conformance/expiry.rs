@@ -14,8 +14,10 @@ use leasehold_core::{Acquire, AcquireRequest, BootClock, Clock, EndReason, Lease
 use std::time::Duration;
 
 /// Checks that a claim and a candidacy expire in real time unless they are renewed, and that the claim lasts
-/// for its ttl. This complements a suite that ran on any other time than [`RealTime`](super::RealTime). It
-/// has only a lower bound on time, so a stall cannot fail it.
+/// for its ttl. This complements a suite that does not use [`RealTime`](super::RealTime). It asserts only a
+/// lower bound on the elapsed time, so it tolerates a slow machine.
+///
+/// `store` and `other` are two handles to the same store.
 ///
 /// # Panics
 /// If the claim ends early, or if either does not end.
@@ -30,7 +32,7 @@ pub async fn real_expiry<S: LeaseStore + Roster>(store: &S, other: &S) {
     })
     .await;
     let elapsed = BootClock.now().since(requested_at);
-    // The tolerance is needed because servers count in milliseconds, on another clock.
+    // Allow 1% of slack, because the server uses its own clock and rounds to milliseconds.
     assert!(elapsed >= ttl * 99 / 100, "I3: a claim for {ttl:?} ended after {elapsed:?}");
     assert!(takeover.claim.fence > old_claim.fence, "I2");
     assert_eq!(takeover.predecessor.end_reason(), EndReason::Expired);

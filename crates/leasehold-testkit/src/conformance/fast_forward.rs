@@ -14,10 +14,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MIN_TTL: Duration = Duration::from_millis(1);
 
 /// Lets time pass on a real server by shortening the ttl of its live entries. Claims can then have a ttl of
-/// minutes, so no stall of the machine ends one.
+/// minutes, so a stalled test machine does not expire them by accident.
 ///
-/// Values and versions stay as they are. An entry whose time is used up gets the shortest ttl, and the server
-/// ends it.
+/// Values and versions stay as they are. An entry with no time left gets a ttl of 1 ms, so that the server
+/// itself expires it.
 pub struct FastForward<D: Driver> {
     store: DriverStore<D>,
     other: DriverStore<D>,

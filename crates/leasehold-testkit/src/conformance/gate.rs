@@ -126,18 +126,18 @@ pub(super) async fn a_shared_gate_opens_for_a_higher_fence_when_all_have_left(s:
     let feed = lease("feed");
     let first = s.store.share_gate(&file, &feed, old).await.expect("a free gate");
     // A guard without `highest` comes from the default implementation, which admits one caller at a time.
-    let highest = first.highest();
+    let highest_rx = first.highest();
     let mut guards = vec![first];
-    if highest.is_some() {
+    if highest_rx.is_some() {
         for store in [&s.other, &s.store, &s.other] {
             let joined = tokio::time::timeout(s.patience, store.share_gate(&file, &feed, old)).await;
             guards.push(joined.expect("the same fence does not wait").expect("the same fence"));
         }
     }
     let mut waiting = std::pin::pin!(s.other.share_gate(&file, &feed, new));
-    if let Some(mut highest) = highest {
+    if let Some(mut highest_rx) = highest_rx {
         tokio::select! {
-            seen = highest.wait_for(|token| *token == new) => drop(seen.expect("its holder is told")),
+            seen = highest_rx.wait_for(|token| *token == new) => drop(seen.expect("its holder is told")),
             answer = &mut waiting => panic!("the gate was held: {answer:?}"),
         }
         let late = s.store.share_gate(&file, &feed, old).await;
@@ -157,8 +157,7 @@ async fn assert_open(s: &Subject, file: &ResourceName, lease_name: &LeaseName, t
     drop(tokio::time::timeout(s.patience, request).await.expect("an open gate").expect("its gate"));
 }
 
-/// Asserts that a request for a held gate still waits after a time in which an open gate would have admitted
-/// it.
+/// Asserts that a request for a held gate is still pending after [`BLOCKED_AFTER`].
 async fn assert_blocked(waiting: impl Future<Output = Result<GateGuard, Admit>>) {
     if let Ok(answer) = tokio::time::timeout(BLOCKED_AFTER, waiting).await {
         panic!("the gate was held: {answer:?}");
@@ -169,6 +168,7 @@ async fn assert_blocked(waiting: impl Future<Output = Result<GateGuard, Admit>>)
 async fn two_terms(s: &Subject, name: &str) -> [Fence; 2] {
     let first = s.win(name, "a").await.claim;
     s.release(&first).await;
+    // Leave an arbitrary gap between the tokens, since they need not be consecutive.
     let floor = Some(fence(first.fence.get() + 3));
     let second = super::won(s.store.acquire(&AcquireRequest { floor, ..s.request(name, "b") }).await).claim;
     [first.fence, second.fence]

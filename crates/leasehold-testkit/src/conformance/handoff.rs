@@ -16,8 +16,8 @@ use leasehold_core::{Claim, EndReason, LeaseState, Note, Release, ReleaseOptions
 use std::time::Duration;
 
 pub(super) async fn rule_05_until_the_window_ends_only_the_successor_is_granted(s: Subject) {
-    let old = s.win("feed", "a").await.claim;
-    let note = Note::new(old.fence, *b"half done").expect("small");
+    let old_claim = s.win("feed", "a").await.claim;
+    let note = Note::new(old_claim.fence, *b"half done").expect("small");
     let options = ReleaseOptions {
         successor: Some((replica("b"), s.ttl)),
         note: Some(note.clone()),
@@ -25,7 +25,7 @@ pub(super) async fn rule_05_until_the_window_ends_only_the_successor_is_granted(
         work: leasehold_core::WorkEnd::Finished,
         unused: false,
     };
-    s.part(&old, &options).await;
+    s.part(&old_claim, &options).await;
 
     let record = s.record("feed").await;
     match &record.state {
@@ -35,37 +35,40 @@ pub(super) async fn rule_05_until_the_window_ends_only_the_successor_is_granted(
         }
         other => panic!("{other:?}"),
     }
-    assert_eq!((record.counter, record.predecessor.end_reason()), (Some(old.fence), EndReason::HandedOff));
+    assert_eq!(
+        (record.counter, record.predecessor.end_reason()),
+        (Some(old_claim.fence), EndReason::HandedOff)
+    );
 
     for outsider in ["c", "a"] {
         let refused = expect_held(s.other.acquire(&s.request("feed", outsider)).await);
-        assert_eq!((refused.by, refused.fence), (replica("b"), old.fence));
+        assert_eq!((refused.by, refused.fence), (replica("b"), old_claim.fence));
         assert!(refused.reserved);
         assert!(!refused.remaining.is_zero() && refused.remaining <= s.ttl);
     }
 
     let granted = won(s.other.acquire(&s.request("feed", "b")).await);
-    assert!(granted.claim.fence > old.fence, "I2");
+    assert!(granted.claim.fence > old_claim.fence, "I2");
     assert_eq!(granted.inherited, Some(note));
     let ended = granted.predecessor.ended().expect("there was a term");
     assert_eq!(
         (granted.predecessor.end_reason(), ended.fence, &ended.replica),
-        (EndReason::HandedOff, old.fence, &old.replica)
+        (EndReason::HandedOff, old_claim.fence, &old_claim.replica)
     );
     assert_eq!(ended.trace, trace(5));
     assert_eq!(expect_held(s.store.acquire(&s.request("feed", "c")).await).fence, granted.claim.fence);
 }
 
-/// A successor that never comes must not block the lease for ever (I8).
+/// A successor that never acquires the lease must not block it forever (I8).
 pub(super) async fn rule_05_after_the_window_anyone_is_granted(s: Subject) {
-    let old = s.win("feed", "a").await.claim;
-    let note = Note::new(old.fence, *b"half done").expect("small");
+    let old_claim = s.win("feed", "a").await.claim;
+    let note = Note::new(old_claim.fence, *b"half done").expect("small");
     let options = ReleaseOptions {
         successor: Some((replica("b"), s.short_ttl)),
         note: Some(note.clone()),
         ..ReleaseOptions::default()
     };
-    s.part(&old, &options).await;
+    s.part(&old_claim, &options).await;
     s.expire("feed").await;
     assert_eq!(s.record("feed").await.state, LeaseState::Vacant);
     let granted = won(s.other.acquire(&s.request("feed", "c")).await);
@@ -74,9 +77,10 @@ pub(super) async fn rule_05_after_the_window_anyone_is_granted(s: Subject) {
 
 /// A replica whose id only resembles the successor's must not get the lease (case B59).
 pub(super) async fn rule_05_a_successor_is_known_by_its_exact_name(s: Subject) {
-    let old = s.win("feed", "a").await.claim;
+    let old_claim = s.win("feed", "a").await.claim;
     let successor = replica("dev");
-    s.part(&old, &ReleaseOptions { successor: Some((successor, s.ttl)), ..ReleaseOptions::default() }).await;
+    s.part(&old_claim, &ReleaseOptions { successor: Some((successor, s.ttl)), ..ReleaseOptions::default() })
+        .await;
     for similar_id in ["dev-server", "dev_", "Dev", "dev ", "de"] {
         assert!(
             expect_held(s.store.acquire(&s.request("feed", similar_id)).await).reserved,
@@ -87,17 +91,18 @@ pub(super) async fn rule_05_a_successor_is_known_by_its_exact_name(s: Subject) {
 }
 
 pub(super) async fn rule_05_a_repeated_release_does_not_disturb_the_reservation(s: Subject) {
-    let old: Claim = s.win("feed", "a").await.claim;
-    let note = Note::new(old.fence, *b"kept").expect("small");
+    let old_claim: Claim = s.win("feed", "a").await.claim;
+    let note = Note::new(old_claim.fence, *b"kept").expect("small");
     let successor = Some((replica("b"), s.ttl));
-    s.part(&old, &ReleaseOptions { successor, note: Some(note.clone()), ..ReleaseOptions::default() }).await;
+    s.part(&old_claim, &ReleaseOptions { successor, note: Some(note.clone()), ..ReleaseOptions::default() })
+        .await;
     // The release is repeated, as after a lost reply, but with other options.
     let other_successor = ReleaseOptions {
         successor: Some((replica("c"), Duration::from_secs(60))),
         ..ReleaseOptions::default()
     };
     for options in [ReleaseOptions::default(), other_successor] {
-        let answer = s.store.release(&old, &options).await;
+        let answer = s.store.release(&old_claim, &options).await;
         assert!(matches!(answer, Release::NotHolder(_)), "{answer:?}");
     }
     assert_eq!(won(s.store.acquire(&s.request("feed", "b")).await).inherited, Some(note));

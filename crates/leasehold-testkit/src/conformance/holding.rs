@@ -14,6 +14,7 @@ use leasehold_core::{
 
 pub(super) async fn rule_03_renewing_keeps_a_claim_alive(s: Subject) {
     let claim = s.win("feed", "a").await.claim;
+    // Repeat, to check that every renewal restarts the ttl.
     for _ in 0..4 {
         s.age().await;
         let requested_at = BootClock.now();
@@ -67,7 +68,7 @@ pub(super) async fn rule_03_a_late_renewal_leaves_the_next_holder_alone(s: Subje
     assert!(after.same_standing(&before) && after.remaining() <= before.remaining(), "{after:?}");
 }
 
-/// A release is not an error if nothing is left to release (case B65).
+/// Releasing a claim twice yields `NotHolder` rather than a store error (case B65).
 pub(super) async fn rule_03_a_repeated_release_says_that_it_was_over(s: Subject) {
     let claim = s.win("feed", "a").await.claim;
     s.release(&claim).await;

@@ -41,8 +41,8 @@ pub(super) async fn a_ledger_is_written_only_if_it_is_as_it_was_read(s: Subject)
         panic!("the first is written")
     };
     // A writer that expects no ledger gets the existing one.
-    let again = s.other.write_ledger(&name, None, &ledger(START + 1)).await;
-    assert_eq!(again, WriteLedger::Conflict(Some(first.clone())));
+    let duplicate_create = s.other.write_ledger(&name, None, &ledger(START + 1)).await;
+    assert_eq!(duplicate_create, WriteLedger::Conflict(Some(first.clone())));
     let second = s.other.write_ledger(&name, Some(&first), &ledger(START + 2)).await;
     let WriteLedger::Written(second) = second else { panic!("nobody was quicker: {second:?}") };
     let late = s.store.write_ledger(&name, Some(&first), &ledger(START + 3)).await;
@@ -115,10 +115,11 @@ pub(super) async fn the_ledgers_are_listed_by_prefix_and_are_no_leases(s: Subjec
 /// Writes the longest possible ledger: names of 200 bytes, and as many past runs as are kept.
 pub(super) async fn a_ledger_may_be_long(s: Subject) {
     let name = lease(&"n".repeat(200));
-    let mut long = ledger(START);
+    let mut long_ledger = ledger(START);
     for number in 1..=10 {
-        long.past.push_back(PastRun {
+        long_ledger.past.push_back(PastRun {
             slot: Slot::from_unix(START),
+            // Four-byte characters here, and quotes that need escaping below, maximise the encoded size.
             outcome: SlotOutcome::Failed("\u{1d11e}".repeat(40).into()),
             attempts: u32::MAX,
             replica: replica(&"\"".repeat(200)),
@@ -126,11 +127,11 @@ pub(super) async fn a_ledger_may_be_long(s: Subject) {
             ended: Slot::from_unix(START),
         });
     }
-    let written = s.store.write_ledger(&name, None, &long).await;
+    let written = s.store.write_ledger(&name, None, &long_ledger).await;
     assert!(matches!(written, WriteLedger::Written(_)), "{written:?}");
     let read = s.other.ledger(&name).await.expect("read").expect("it is there");
     assert!(!read.ledger.past.is_empty(), "what fits is kept");
-    assert_eq!(read.ledger.past[0], long.past[0]);
+    assert_eq!(read.ledger.past[0], long_ledger.past[0]);
 }
 
 /// A host whose clock is years ahead must not claim all the slots of those years.
@@ -141,8 +142,8 @@ pub(super) async fn slots_far_in_the_future_are_claimed_on_no_store_that_knows_t
         WriteLedger::Refused(error) => {
             assert!(matches!(error.kind(), StoreErrorKind::ClockAhead(_)), "{error}");
         }
-        // Only a store that can lose its latest writes must know the time, which it needs for its fencing
-        // tokens.
+        // A store without a clock may accept the write. A store that can lose writes in a failover derives
+        // its fencing tokens from a clock, so it must refuse.
         other => assert!(!s.store.capabilities().failover_may_lose, "{other:?}"),
     }
 }

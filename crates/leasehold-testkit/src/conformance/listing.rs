@@ -37,8 +37,8 @@ pub(super) async fn a_list_is_ordered_and_complete(s: Subject) {
 
 /// Pruning must keep a lease that is held, is reserved or has a note.
 pub(super) async fn rule_02_leases_that_nobody_uses_go_and_no_fence_comes_again(s: Subject) {
-    let old = s.win("order 1", "a").await.claim;
-    s.release(&old).await;
+    let prunable = s.win("order 1", "a").await.claim;
+    s.release(&prunable).await;
     s.win("held", "a").await;
     let with_successor =
         ReleaseOptions { successor: Some((replica("h"), s.ttl)), ..ReleaseOptions::default() };
@@ -56,12 +56,13 @@ pub(super) async fn rule_02_leases_that_nobody_uses_go_and_no_fence_comes_again(
     match s.other.prune(Duration::from_hours(1)).await {
         Ok(pruned) => {
             assert_eq!(pruned, []);
-            // A store with an inexact clock keeps unused leases for longer than a test can wait. So only a
-            // store that must know the time, because a failover may lose its writes, has to prune here.
+            // A store with an inexact clock keeps unused leases for longer than a test can wait. Pruning is
+            // therefore required only of stores that can lose writes in a failover, since those already rely
+            // on their clock for fencing tokens.
             let must_prune = s.store.capabilities().failover_may_lose;
             eventually("what nobody uses goes", async || {
                 let pruned = s.other.prune(Duration::ZERO).await.expect("prune");
-                assert!(pruned.iter().all(|name| *name == old.name), "{pruned:?}");
+                assert!(pruned.iter().all(|name| *name == prunable.name), "{pruned:?}");
                 !pruned.is_empty() || !must_prune
             })
             .await;
@@ -76,5 +77,5 @@ pub(super) async fn rule_02_leases_that_nobody_uses_go_and_no_fence_comes_again(
     let names: Vec<_> =
         listed.map(|record| record.name.to_string()).filter(|name| *name != "order 1").collect();
     assert_eq!(names, ["held", "noted", "reserved"]);
-    assert!(s.win("order 1", "b").await.claim.fence > old.fence);
+    assert!(s.win("order 1", "b").await.claim.fence > prunable.fence);
 }

@@ -62,8 +62,8 @@ pub(super) async fn a_message_is_read_once_and_by_its_addressee(s: Subject) {
 pub(super) async fn a_body_above_the_limit_is_refused(s: Subject) {
     let reader = replica("reader");
     let mut inbox = s.store.inbox(&reader).await.expect("inbox");
-    let large = Message { body: vec![0; MAX_MESSAGE_BYTES + 1].into(), ..message("too large") };
-    let error = s.store.send(&reader, &large).await.expect_err("a body above the limit");
+    let oversized = Message { body: vec![0; MAX_MESSAGE_BYTES + 1].into(), ..message("too large") };
+    let error = s.store.send(&reader, &oversized).await.expect_err("a body above the limit");
     assert!(matches!(error.kind(), StoreErrorKind::Config(_)), "{error}");
     s.store.send(&reader, &message("small")).await.expect("send");
     assert_eq!(&*receive(&s, &mut inbox).await.kind, "small", "what was refused was not sent");
@@ -99,6 +99,7 @@ pub(super) async fn an_old_message_is_gone(s: Subject) {
     assert_eq!(&*receive(&s, &mut inbox).await.kind, "new");
 }
 
+/// Builds a message with a non-empty trace context. The cases use `kind` to tell messages apart.
 fn message(kind: &str) -> Message {
     Message { trace: trace(9), ..crate::steps::message(kind) }
 }

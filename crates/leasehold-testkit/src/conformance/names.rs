@@ -72,10 +72,10 @@ const ODD_NAMES: &[&str] = &[
 pub(super) async fn rule_12_odd_names_are_distinct_leases(s: Subject) {
     // A name has at most 200 bytes. Two that differ only in the last byte catch a store that truncates keys.
     let long = "x".repeat(200);
-    let long_with_other_end = format!("{}y", "x".repeat(199));
+    let long_with_different_suffix = format!("{}y", "x".repeat(199));
     let long_non_ascii = "🦀".repeat(s.max_non_ascii_name_bytes / "🦀".len());
     let names: Vec<&str> =
-        ODD_NAMES.iter().copied().chain([&*long, &*long_with_other_end, &*long_non_ascii]).collect();
+        ODD_NAMES.iter().copied().chain([&*long, &*long_with_different_suffix, &*long_non_ascii]).collect();
     assert_distinct_leases(&s, &names).await;
 }
 
@@ -85,7 +85,7 @@ pub(super) async fn rule_12_names_that_collide_in_weak_hashes_are_distinct(s: Su
     assert_distinct_leases(&s, &["plumless", "buckeroo", "lease-55891", "lease-149086"]).await;
 }
 
-/// The replica `dev` must not count as the holder because the holder's id begins with `dev` (case B59).
+/// The replica `dev` must not be mistaken for a holder whose id merely starts with `dev` (case B59).
 pub(super) async fn rule_12_replicas_are_compared_exactly(s: Subject) {
     for holder in ["dev", "dev-server", "dev_", "Dev", "dev ", "'", "%"] {
         let granted = s.win("feed", holder).await;

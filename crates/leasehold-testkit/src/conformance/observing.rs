@@ -10,7 +10,7 @@ use std::{fmt, time::Duration};
 /// Advances a [`ManualClock`] as if the stores had been watching their entries all the time. An
 /// [`ObservedDriver`] reports an entry as expired only after it has observed that entry for the whole ttl.
 ///
-/// Give the stores and this value the same clock.
+/// The stores must use the clock that is passed to [`Observing::by`].
 pub struct Observing<D: Documents> {
     stores: Vec<DriverStore<ObservedDriver<D>>>,
     clock: ManualClock,
@@ -27,7 +27,7 @@ impl<D: Documents> Observing<D> {
     async fn observe_all(&self) {
         for store in &self.stores {
             for collection in Collection::ALL {
-                // Errors are left for the case itself to find.
+                // Ignore errors here; the test case sees them in its own requests.
                 drop(store.driver().list(collection, Selection::Prefix("")).await);
             }
         }

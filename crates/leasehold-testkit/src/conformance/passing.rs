@@ -3,9 +3,9 @@
 use leasehold_core::{BoxFuture, ManualClock};
 use std::{fmt, time::Duration};
 
-/// Moves the clock by which the store judges expiry.
+/// Advances the clock that the store uses to expire entries.
 pub trait Passing: fmt::Debug + Send + Sync + 'static {
-    /// Returns when at least this much time has passed by the store's clock.
+    /// Completes once at least `duration` has elapsed on the store's clock.
     fn pass(&self, duration: Duration) -> BoxFuture<'_, ()>;
 
     /// Returns whether [`pass`](Self::pass) waits in real time. A case that would have to wait long is then

@@ -67,8 +67,8 @@ pub(super) async fn rule_06_every_end_of_a_term_is_told_to_the_next(s: Subject) 
 pub(super) async fn rule_06_how_the_work_ended_is_told_to_the_next(s: Subject) {
     for work in [WorkEnd::Finished, WorkEnd::Failed, WorkEnd::Killed, WorkEnd::Unknown] {
         let successor = (work == WorkEnd::Killed).then(|| (replica("b"), s.ttl));
-        let worked = s.win("job", "a").await.claim;
-        s.part(&worked, &ReleaseOptions { work, successor, ..ReleaseOptions::default() }).await;
+        let claim = s.win("job", "a").await.claim;
+        s.part(&claim, &ReleaseOptions { work, successor, ..ReleaseOptions::default() }).await;
         assert_eq!(s.record("job").await.predecessor.work(), work);
         for _ in 0..2 {
             // A term whose work never began passes on how its predecessor's work ended.
@@ -132,7 +132,7 @@ pub(super) async fn rule_06_notes_of_every_size_arrive_as_they_were_given(s: Sub
 }
 
 /// A term whose work never began has not read its note, and passes it on (I9). That happens if its process is
-/// stopped just then, or its command is not found.
+/// stopped right after the grant, or the program that it should run is not found.
 pub(super) async fn rule_06_a_note_that_nobody_has_read_goes_to_the_term_after(s: Subject) {
     let first = s.win("job", "a").await.claim;
     let note = Note::new(first.fence, &b"state"[..]).expect("short enough");
@@ -170,18 +170,18 @@ pub(super) async fn rule_06_the_trace_of_the_last_step_is_kept(s: Subject) {
 
 pub(super) async fn rule_06_force_needs_somebody_and_a_short_reason(s: Subject) {
     let feed = lease("feed");
-    let ops = replica("ops");
-    assert_eq!(s.store.force_release(&feed, &ops, "never held").await, Force::Vacant);
+    let operator = replica("ops");
+    assert_eq!(s.store.force_release(&feed, &operator, "never held").await, Force::Vacant);
     let claim = s.win("feed", "a").await.claim;
-    let answer = s.store.force_release(&feed, &ops, &"x".repeat(MAX_REASON_BYTES + 1)).await;
+    let answer = s.store.force_release(&feed, &operator, &"x".repeat(MAX_REASON_BYTES + 1)).await;
     match answer {
         Force::Refused(error) => assert!(matches!(error.kind(), StoreErrorKind::Config(_)), "{error}"),
         other => panic!("a reason of 1,001 bytes was to be refused: {other:?}"),
     }
     assert_eq!(s.record("feed").await.claim(), Some(&claim), "refused means that nothing was changed");
     let reason = "é".repeat(MAX_REASON_BYTES / "é".len());
-    assert!(matches!(s.store.force_release(&feed, &ops, &reason).await, Force::Forced { .. }));
-    assert_eq!(s.store.force_release(&feed, &ops, "again").await, Force::Vacant);
+    assert!(matches!(s.store.force_release(&feed, &operator, &reason).await, Force::Forced { .. }));
+    assert_eq!(s.store.force_release(&feed, &operator, "again").await, Force::Vacant);
     match s.win("feed", "b").await.predecessor {
         Predecessor::Forced { reason: stored_reason, .. } => {
             assert_eq!(*stored_reason, *reason, "the second changed nothing");

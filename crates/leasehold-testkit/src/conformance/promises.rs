@@ -1,7 +1,8 @@
 //! Conformance cases for the capabilities that a store declares (rule 9), and for running out of fencing
 //! tokens (rule 10).
 //!
-//! The *floor* of a request makes the store issue a higher token, which lets a case jump to the last one.
+//! The *floor* of a request makes the store issue a higher token, which lets a case skip ahead to
+//! [`Fence::MAX`].
 //!
 //! The rules are listed in [`leasehold_core::store`].
 
@@ -26,7 +27,7 @@ pub(super) async fn rule_09_the_promises_make_sense(s: Subject) {
     );
     assert!(capabilities.wake_up < Duration::from_secs(60), "{:?}", capabilities.wake_up);
     assert!(!s.store.address().is_empty());
-    // A finding has a code for scripts, and a sentence for people.
+    // Each diagnostic finding has a machine-readable code and a human-readable sentence.
     for finding in s.store.diagnose().await.expect("diagnose") {
         assert!(!finding.code.is_empty() && finding.code.chars().all(is_label_char), "{finding:?}");
         assert!(finding.text.ends_with('.'), "a sentence: {finding:?}");

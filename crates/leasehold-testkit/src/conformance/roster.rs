@@ -15,7 +15,7 @@ use leasehold_core::Candidacy;
 pub(super) async fn candidates_are_ranked_by_priority_then_by_arrival(s: Subject) {
     let priorities = [("late", 0), ("later", 0), ("preferred", 5), ("last resort", -3)];
     let [late, later, preferred, last_resort] =
-        priorities.map(|(by, priority)| candidacy("feed", by, priority));
+        priorities.map(|(replica_id, priority)| candidacy("feed", replica_id, priority));
     for (n, candidate) in [&late, &last_resort, &later, &preferred].into_iter().enumerate() {
         let store = if n % 2 == 0 { &s.store } else { &s.other };
         store.announce(candidate, s.ttl).await.expect("announce");
@@ -26,7 +26,7 @@ pub(super) async fn candidates_are_ranked_by_priority_then_by_arrival(s: Subject
     s.store.announce(&late, s.ttl).await.expect("announce");
     s.store.announce(&later, s.ttl).await.expect("announce");
     assert_eq!(ranking(&s).await, order);
-    // A new priority counts at once.
+    // A change of priority takes effect immediately.
     let promoted = Candidacy { priority: 9, ..last_resort };
     s.other.announce(&promoted, s.ttl).await.expect("announce");
     assert_eq!(ranking(&s).await, [promoted, preferred, late, later]);
@@ -35,7 +35,7 @@ pub(super) async fn candidates_are_ranked_by_priority_then_by_arrival(s: Subject
 
 /// A candidacy that is not refreshed ends within its ttl, so a stopped node leaves none behind (I11).
 pub(super) async fn a_candidacy_ends_by_withdrawal_or_by_silence(s: Subject) {
-    let [first, second] = ["a", "b"].map(|by| candidacy("feed", by, 0));
+    let [first, second] = ["a", "b"].map(|replica_id| candidacy("feed", replica_id, 0));
     s.store.announce(&first, s.ttl).await.expect("announce");
     s.store.announce(&second, s.ttl).await.expect("announce");
     s.store.withdraw(&first).await.expect("withdraw");
@@ -70,7 +70,7 @@ pub(super) async fn a_candidacy_ends_by_withdrawal_or_by_silence(s: Subject) {
 }
 
 pub(super) async fn two_processes_with_one_replica_id_are_two_candidates(s: Subject) {
-    let [one, two] = ["same", "same"].map(|by| candidacy("feed", by, 0));
+    let [one, two] = ["same", "same"].map(|replica_id| candidacy("feed", replica_id, 0));
     s.store.announce(&one, s.ttl).await.expect("announce");
     s.other.announce(&two, s.ttl).await.expect("announce");
     assert_eq!(ranking(&s).await, [one.clone(), two.clone()]);

@@ -25,13 +25,13 @@ const NAME: &str = "repo";
 /// Returns whether the store supports shared holds. The probe has a ttl that every store refuses, so that
 /// nothing is written.
 pub(super) async fn is_supported(s: &Subject) -> bool {
-    let answer = share(&s.store, &request("a", Duration::ZERO)).await;
+    let answer = share(&s.store, &shared_request("a", Duration::ZERO)).await;
     !matches!(refused(answer), StoreErrorKind::Config(problem) if problem.contains("shared holds"))
 }
 
-/// Returns a request of the replica `by` for a shared hold.
-fn request(by: &str, ttl: Duration) -> AcquireRequest {
-    let request = crate::steps::request(NAME, by);
+/// Builds a request for a shared hold on [`NAME`].
+fn shared_request(replica_id: &str, ttl: Duration) -> AcquireRequest {
+    let request = crate::steps::request(NAME, replica_id);
     AcquireRequest { attempt: request.attempt.into_shared(), ttl, ..request }
 }
 
@@ -39,8 +39,9 @@ async fn share(store: &SharedStore, request: &AcquireRequest) -> Acquire {
     store.share(request, ShareMode::JoinOrBegin).await
 }
 
-async fn join(store: &SharedStore, by: &str, ttl: Duration) -> Claim {
-    won(share(store, &request(by, ttl)).await).claim
+/// Joins the shared term, or begins one if the lease is vacant. Panics unless the request is granted.
+async fn join(store: &SharedStore, replica_id: &str, ttl: Duration) -> Claim {
+    won(share(store, &shared_request(replica_id, ttl)).await).claim
 }
 
 /// Renews a claim. Returns `false` if the claim has ended.
@@ -56,27 +57,27 @@ async fn sharers(s: &Subject) -> Sharers {
     s.other.sharers(&lease(NAME)).await.expect("a readable lease").expect("a shared term")
 }
 
-async fn assert_writers_wait(s: &Subject, sharer: &Claim) {
+async fn assert_excludes_writers(s: &Subject, sharer: &Claim) {
     let held = expect_held(s.other.acquire(&s.request(NAME, "writer")).await);
     assert_eq!((held.by.as_str(), held.fence), ("(shared)", sharer.fence), "I29");
 }
 
 pub(super) async fn sharers_have_one_token_between_those_of_two_writers(s: Subject) {
     let before = s.win(NAME, "writer").await.claim;
-    assert_eq!(expect_held(share(&s.other, &request("a", s.ttl)).await).fence, before.fence);
+    assert_eq!(expect_held(share(&s.other, &shared_request("a", s.ttl)).await).fence, before.fence);
     s.release(&before).await;
     let a = join(&s.store, "a", s.ttl).await;
     let b = join(&s.other, "b", s.ttl).await;
     assert!(before.fence < a.fence && a.fence == b.fence, "I2");
     assert_eq!(sharers(&s).await.seats, [replica("a"), replica("b")]);
     for claim in [&a, &b] {
-        assert_writers_wait(&s, claim).await;
+        assert_excludes_writers(&s, claim).await;
         s.release(claim).await;
     }
     let after = s.win(NAME, "writer").await;
     assert!(after.claim.fence > a.fence, "I2");
     assert_eq!(after.predecessor.end_reason(), EndReason::Released);
-    assert_eq!(expect_held(share(&s.other, &request("c", s.ttl)).await).fence, after.claim.fence);
+    assert_eq!(expect_held(share(&s.other, &shared_request("c", s.ttl)).await).fence, after.claim.fence);
 }
 
 pub(super) async fn sharers_that_come_and_go_at_once_are_all_counted(s: Subject) {
@@ -106,7 +107,7 @@ pub(super) async fn sharers_give_the_term_its_longest_ttl_with_every_write(s: Su
     let longest = join(&s.other, "b", s.ttl).await;
     let term = s.record(NAME).await.claim().expect("a holder").clone();
     s.assert_renewed(&term, requested_at).await;
-    let short = request("c", s.short_ttl);
+    let short = shared_request("c", s.short_ttl);
     for write in [Write::Join, Write::RepeatedJoin, Write::Renewal, Write::Leave] {
         s.age().await;
         requested_at = BootClock.now();
@@ -124,7 +125,7 @@ pub(super) async fn sharers_give_the_term_its_longest_ttl_with_every_write(s: Su
 }
 
 pub(super) async fn sharers_may_repeat_a_join_and_a_release(s: Subject) {
-    let first = request("a", s.ttl);
+    let first = shared_request("a", s.ttl);
     let a = won(share(&s.store, &first).await).claim;
     let b = join(&s.other, "b", s.ttl).await;
     assert_eq!(won(share(&s.store, &first).await).claim, a);
@@ -137,7 +138,7 @@ pub(super) async fn sharers_may_repeat_a_join_and_a_release(s: Subject) {
 
 pub(super) async fn sharers_need_their_seat_and_their_token(s: Subject) {
     let a = join(&s.store, "a", s.ttl).await;
-    let never_joined = request("b", s.ttl).granted(a.fence);
+    let never_joined = shared_request("b", s.ttl).granted(a.fence);
     let other_term = Claim { fence: fence(a.fence.get() + 1), ..a.clone() };
     let whole_term = s.record(NAME).await.claim().expect("a holder").clone();
     for claim in [&never_joined, &other_term, &whole_term] {
@@ -156,7 +157,7 @@ pub(super) async fn sharers_lose_their_seats_by_expiry_and_by_force(s: Subject) 
     let crashed = join(&s.store, "a", s.short_ttl).await;
     s.expire(NAME).await;
     assert!(!try_renew(&s.store, &crashed, s.ttl).await);
-    let next = won(share(&s.other, &request("b", s.ttl)).await);
+    let next = won(share(&s.other, &shared_request("b", s.ttl)).await);
     assert!(next.claim.fence > crashed.fence, "I2");
     assert_eq!(
         (next.predecessor.end_reason(), next.predecessor.work()),
@@ -190,7 +191,7 @@ pub(super) async fn sharers_without_a_seat_keep_writers_out(s: Subject) {
     assert!(term.has_more);
     assert!(try_renew(&s.other, &unseated, s.ttl).await);
     s.release(&unseated).await;
-    assert_writers_wait(&s, &unseated).await;
+    assert_excludes_writers(&s, &unseated).await;
 }
 
 pub(super) async fn sharers_hand_on_the_note_and_the_failure_of_a_writer(s: Subject) {
@@ -198,8 +199,8 @@ pub(super) async fn sharers_hand_on_the_note_and_the_failure_of_a_writer(s: Subj
     let note = Note::new(writer.fence, *b"half done").ok();
     s.part(&writer, &ReleaseOptions { note: note.clone(), work: WorkEnd::Failed, ..Default::default() })
         .await;
-    let a = won(share(&s.store, &request("a", s.ttl)).await);
-    let b = won(share(&s.other, &request("b", s.ttl)).await);
+    let a = won(share(&s.store, &shared_request("a", s.ttl)).await);
+    let b = won(share(&s.other, &shared_request("b", s.ttl)).await);
     for granted in [a, b] {
         assert_eq!((granted.predecessor.work(), granted.inherited), (WorkEnd::Failed, None));
         assert!(try_renew(&s.other, &granted.claim, s.ttl).await);
@@ -213,12 +214,12 @@ pub(super) async fn sharers_hand_on_the_note_and_the_failure_of_a_writer(s: Subj
 /// A term is outranked if a higher token than its own is known, which a request states as its floor.
 pub(super) async fn sharers_do_not_join_an_outranked_term(s: Subject) {
     let a = join(&s.store, "a", s.ttl).await;
-    let with_floor = |floor| AcquireRequest { floor: Some(floor), ..request("b", s.ttl) };
+    let with_floor = |floor| AcquireRequest { floor: Some(floor), ..shared_request("b", s.ttl) };
     let b = won(share(&s.other, &with_floor(a.fence)).await).claim;
     let higher = fence(a.fence.get() + 1_000_000_000);
     assert_eq!(expect_held(share(&s.other, &with_floor(higher)).await).fence, a.fence);
     for claim in [&a, &b] {
-        assert_writers_wait(&s, claim).await;
+        assert_excludes_writers(&s, claim).await;
         assert_eq!(s.store.release_above(claim, &ReleaseOptions::default(), higher).await, Release::Released);
     }
     assert!(join(&s.other, "c", s.ttl).await.fence > higher);
@@ -226,10 +227,13 @@ pub(super) async fn sharers_do_not_join_an_outranked_term(s: Subject) {
 
 /// A sharer that overtakes a waiting writer must not prolong a shared term, or it could starve that writer.
 pub(super) async fn sharers_that_overtake_get_only_a_vacant_lease(s: Subject) {
-    let first = request("a", s.ttl);
+    let first = shared_request("a", s.ttl);
     let a = won(s.store.share(&first, ShareMode::BeginOnly).await).claim;
     assert_eq!(won(s.store.share(&first, ShareMode::BeginOnly).await).claim, a);
-    assert_eq!(expect_held(s.other.share(&request("b", s.ttl), ShareMode::BeginOnly).await).fence, a.fence);
+    assert_eq!(
+        expect_held(s.other.share(&shared_request("b", s.ttl), ShareMode::BeginOnly).await).fence,
+        a.fence
+    );
 }
 
 pub(super) async fn sharers_take_their_ttl_with_them_and_a_watcher_sees_the_earlier_expiry(s: Subject) {

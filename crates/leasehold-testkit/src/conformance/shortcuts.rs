@@ -59,8 +59,8 @@ pub(super) async fn a_release_with_the_next_request_is_the_same_as_both_apart(s:
 
     // After a lost answer, the caller learns the outcome by repeating the two requests separately.
     assert!(matches!(s.store.release(&first, &after_failure).await, Release::NotHolder(_)));
-    let again = won(s.store.acquire(&next).await);
-    assert_eq!((&again.claim, &again.inherited), (&second.claim, &second.inherited));
+    let retried = won(s.store.acquire(&next).await);
+    assert_eq!((&retried.claim, &retried.inherited), (&second.claim, &second.inherited));
 
     let unused = ReleaseOptions { unused: true, ..Default::default() };
     let third = release_and_acquire(&s, &second.claim, &unused, &s.request("feed", "a")).await;
@@ -82,6 +82,7 @@ pub(super) async fn the_next_request_brings_its_own_ttl(s: Subject) {
     let short = s.short_request("feed", "a");
     let second = release_and_acquire(&s, &first, &ReleaseOptions::default(), &short).await;
     assert!(second.remaining <= short.ttl);
+    // The bound is loose: it only has to rule out the previous claim's ttl of `s.ttl * 4`.
     assert!(s.other.inspect(&short.name).await.expect("inspect").remaining() <= s.ttl * 2);
     s.expire("feed").await;
     let predecessor = s.win("feed", "b").await.predecessor;

@@ -20,7 +20,7 @@ use std::{fmt, sync::Arc, time::Duration};
 const ROUNDING: Duration = Duration::from_millis(1_010);
 /// The extra wait for an expiry, because stores count in milliseconds and may round a ttl up.
 const EXPIRY_SLACK: Duration = Duration::from_millis(20);
-/// How many times longer the ordinary ttl is than the short one, at least, if the store allows it.
+/// The minimum ratio of the ordinary ttl to the short one, unless the store's maximum ttl caps it.
 const LONG_TTL_FACTOR: u32 = 10;
 const MAX_NAME_BYTES: usize = 200;
 
@@ -63,8 +63,8 @@ impl fmt::Debug for Subject {
 }
 
 impl Subject {
-    /// Creates a subject from two handles of one store, and a way to advance that store's time. Ordinary
-    /// claims get a ttl of one second.
+    /// Creates a subject from two handles of one store, and a way to advance that store's time. The initial
+    /// [`ttl`](Self::ttl) is one second, or the store's minimum if that is longer.
     #[must_use]
     pub fn new(store: SharedStore, other: SharedStore, time: impl Passing) -> Self {
         let ttl = Duration::from_secs(1).max(store.capabilities().min_ttl);
@@ -90,7 +90,7 @@ impl Subject {
         self
     }
 
-    /// Sets the ttl of ordinary claims.
+    /// Sets the initial [`ttl`](Self::ttl), which the suite lengthens before each case.
     #[must_use]
     pub fn with_ttl(mut self, ttl: Duration) -> Self {
         self.ttl = ttl;
@@ -186,7 +186,8 @@ impl Subject {
     }
 
     /// Lets most of the ordinary ttl pass, so that a claim survives two such steps only if it is renewed. In
-    /// real time, it is only enough for [`assert_renewed`](Self::assert_renewed) to see a renewal.
+    /// real time that would be too slow, so this waits just long enough for
+    /// [`assert_renewed`](Self::assert_renewed) to see a renewal.
     pub(super) async fn age(&self) {
         self.pass(if self.is_real() { 2 * ROUNDING } else { self.ttl * 6 / 10 }).await;
     }
@@ -223,7 +224,7 @@ impl Subject {
         AcquireRequest { ttl: self.ttl, ..crate::steps::request(name, by) }
     }
 
-    /// Acquires a lease that must be free.
+    /// Acquires the lease `name` for the replica `by`, and panics unless it is granted.
     pub async fn win(&self, name: &str, by: &str) -> Granted {
         won(self.store.acquire(&self.request(name, by)).await)
     }

@@ -9,7 +9,7 @@ use crate::fixtures::won;
 use leasehold_core::{Acquire, AcquireRequest, LeaseRecord, Renew, Renewal};
 use std::time::Duration;
 
-const MS: Duration = Duration::from_millis(1);
+const MILLISECOND: Duration = Duration::from_millis(1);
 
 /// Candidates must not end a claim, however often they ask and whatever their clocks show (case B08).
 pub(super) async fn rule_11_only_the_clock_of_the_store_ends_a_claim(s: Subject) {
@@ -45,7 +45,7 @@ pub(super) async fn rule_11_what_is_left_shrinks_and_never_exceeds_what_was_aske
     ];
     for remaining in reported {
         assert!(
-            !remaining.is_zero() && remaining <= s.ttl - elapsed + MS,
+            !remaining.is_zero() && remaining <= s.ttl - elapsed + MILLISECOND,
             "{reported:?} after {elapsed:?} of {:?}",
             s.ttl
         );
@@ -77,6 +77,7 @@ pub(super) async fn a_ttl_outside_the_bounds_is_refused_and_changes_nothing(s: S
         assert!(!granted.remaining.is_zero() && granted.remaining <= ttl, "{:?}", granted.remaining);
     }
     let remaining = s.record("longest").await.remaining();
+    // Allow a minute for the time that has elapsed since the grant.
     assert!(remaining <= max && remaining > max - Duration::from_secs(60), "{remaining:?}");
 }
 
@@ -94,14 +95,14 @@ pub(super) async fn a_renewal_outside_the_bounds_is_refused_and_changes_nothing(
 
 pub(super) async fn a_fraction_of_a_millisecond_is_never_lost(s: Subject) {
     // This stays below the ordinary ttl, which may be the longest that the store accepts.
-    let whole_millis = s.ttl - MS;
+    let whole_millis = s.ttl - MILLISECOND;
     let ttl = whole_millis + Duration::from_nanos(1);
     let granted = won(s.store.acquire(&AcquireRequest { ttl, ..s.request("feed", "a") }).await);
-    assert!(granted.remaining <= whole_millis + MS, "{:?}", granted.remaining);
+    assert!(granted.remaining <= whole_millis + MILLISECOND, "{:?}", granted.remaining);
     s.age().await;
     let answers = s.store.renew(&[Renewal { claim: granted.claim.clone(), ttl }]).await;
     assert!(matches!(answers[..], [Renew::Renewed { .. }]), "{answers:?}");
-    assert!(s.record("feed").await.remaining() <= whole_millis + MS);
+    assert!(s.record("feed").await.remaining() <= whole_millis + MILLISECOND);
 }
 
 /// Returns ttls just outside the store's bounds, and ones that a conversion may round to zero or overflow on.
@@ -114,7 +115,7 @@ fn invalid_ttls(s: &Subject) -> Vec<Duration> {
         Duration::from_nanos(1),
         Duration::from_micros(999),
         min - Duration::from_nanos(1),
-        max + MS,
+        max + MILLISECOND,
         years(1),
         years(300),
         Duration::from_secs(i32::MAX as u64),

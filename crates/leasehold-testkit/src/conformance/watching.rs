@@ -17,7 +17,7 @@ pub(super) async fn rule_07_the_present_states_come_first(s: Subject) {
     let released = s.win("released", "a").await.claim;
     s.release(&released).await;
     let mut watch = s.other.watch(Scope::All).await.expect("watch");
-    let mut seen = [next(&s, &mut watch).await, next(&s, &mut watch).await];
+    let mut seen = [next_state(&s, &mut watch).await, next_state(&s, &mut watch).await];
     seen.sort_by(|a, b| a.name.cmp(&b.name));
     assert_eq!(seen[0].claim(), Some(&claim));
     assert_eq!((seen[1].claim(), seen[1].counter), (None, Some(released.fence)));
@@ -62,7 +62,7 @@ pub(super) async fn rule_07_a_watch_sees_its_names_only(s: Subject) {
     let _ = s.win("feed/", "a").await;
     let _ = s.win("Feed", "a").await;
     let watched = s.win("feed", "a").await.claim;
-    let seen = next(&s, &mut watch).await;
+    let seen = next_state(&s, &mut watch).await;
     assert_eq!(seen.claim(), Some(&watched), "the first thing seen, since nothing else was to be");
     // The watch also covers its second name, which did not exist when the watch began.
     let other = s.win("other", "a").await.claim;
@@ -101,7 +101,7 @@ pub(super) async fn rule_07_a_live_watch_follows_names_that_come_and_go(s: Subje
 pub(super) async fn rule_07_a_dropped_wait_loses_nothing(s: Subject) {
     let mut watch = s.store.watch(Scope::Names(vec![lease("feed")])).await.expect("watch");
     for n in 0..4 {
-        // The wait is dropped while there is nothing to see, as a `select!` would drop it.
+        // Cancel `next` while it is pending, as `select!` would.
         while let Some(repeated) = Stepper::allowing(1).run(watch.next()).await {
             // A store that polls may report the vacancy again.
             assert!(
@@ -118,7 +118,7 @@ pub(super) async fn rule_07_a_dropped_wait_loses_nothing(s: Subject) {
     let _ = s.win("feed", "after").await;
 }
 
-async fn next(s: &Subject, watch: &mut Watch) -> LeaseRecord {
+async fn next_state(s: &Subject, watch: &mut Watch) -> LeaseRecord {
     wait_for_state(s, watch, |_| true).await
 }
 

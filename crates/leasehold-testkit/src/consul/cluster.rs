@@ -12,7 +12,7 @@ pub struct ConsulCluster {
 }
 
 impl ConsulCluster {
-    /// Starts a cluster, and waits until it serves.
+    /// Starts a cluster, and waits until it has elected a leader.
     ///
     /// # Errors
     /// [`StartError`] if a server did not start.
@@ -20,7 +20,7 @@ impl ConsulCluster {
         let ports = [free_port()?, free_port()?, free_port()?];
         let server =
             |port| Consul { gossip_ports: Some(GossipPorts { local: port, all: ports }), ..Consul::new() };
-        // The servers start concurrently, because none serves before the others run.
+        // The servers start concurrently, because none becomes ready until all three have joined.
         let servers = try_join_all(ports.map(|port| server(port).start())).await?;
         Ok(Self { servers })
     }

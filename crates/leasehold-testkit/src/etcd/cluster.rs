@@ -12,14 +12,15 @@ pub struct EtcdCluster {
 }
 
 impl EtcdCluster {
-    /// Starts a cluster, and waits until it serves.
+    /// Starts a cluster, and waits until every member is ready for requests.
     ///
     /// # Errors
     /// [`StartError`] if a member did not start.
     pub async fn start() -> Result<Self, StartError> {
         let ports = [free_port()?, free_port()?, free_port()?];
-        let peer_urls: Vec<_> = ports.iter().map(|port| format!("m{port}=http://127.0.0.1:{port}")).collect();
-        let initial_cluster = peer_urls.join(",");
+        let member_entries: Vec<_> =
+            ports.iter().map(|port| format!("m{port}=http://127.0.0.1:{port}")).collect();
+        let initial_cluster = member_entries.join(",");
         let member = |port: u16| {
             let membership = Membership {
                 name: format!("m{port}"),
@@ -28,7 +29,7 @@ impl EtcdCluster {
             };
             Etcd { membership: Some(membership), ..Etcd::new() }
         };
-        // The members start concurrently, because none serves before the others run.
+        // The members start concurrently, because none becomes ready without a quorum.
         let members = try_join_all(ports.map(|port| member(port).start())).await?;
         Ok(Self { members })
     }

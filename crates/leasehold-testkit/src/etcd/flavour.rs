@@ -5,7 +5,7 @@ use std::path::PathBuf;
 /// A version of etcd.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Flavour {
-    /// etcd 3.4, the oldest that leasehold works with.
+    /// etcd 3.4, the oldest supported version.
     Etcd34,
     /// etcd 3.5.
     #[default]
@@ -13,8 +13,9 @@ pub enum Flavour {
 }
 
 impl Flavour {
-    /// Returns the path of this version's `etcd` or `etcdctl`. `cargo xtask servers` puts them into
-    /// `target/tools`; another folder may be named in `LEASEHOLD_ETCD_3_4` and `LEASEHOLD_ETCD_3_5`.
+    /// Returns the path of the binary `name` (`etcd` or `etcdctl`) for this version. `cargo xtask servers`
+    /// installs both in `target/tools`. Set `LEASEHOLD_ETCD_3_4` or `LEASEHOLD_ETCD_3_5` to use another
+    /// directory.
     #[must_use]
     pub fn program(self, name: &str) -> PathBuf {
         let package = match self {

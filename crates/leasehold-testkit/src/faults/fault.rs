@@ -18,20 +18,20 @@ pub enum Fault {
     /// The store carries the request out, and the answer is lost: its outcome is unknown to the caller.
     LoseReply,
     /// The caller gets an unknown outcome at once, and the store carries the request out this much later, as
-    /// if it had been stuck in the network. This applies to acquire, renew and release. Requests of other
-    /// verbs are lost.
+    /// if it had been stuck in the network. This applies to acquire, renew and release. Any other request is
+    /// lost.
     Straggle(Duration),
     /// The request is lost, and the call never returns.
     Hang,
     /// The store carries the request out, and the call never returns.
     HangAfter,
-    /// The store refuses, and nothing is changed.
+    /// The request fails with this error and has no effect.
     Error(StoreErrorKind),
     /// The store's client panics before it sends anything.
     Panic,
     /// The store carries the request out, and multiplies the remaining time in its answer by this factor,
     /// like a clock that drifts or was set. This affects only acquire and renew.
     Skew(f64),
-    /// A watch or an inbox opens as usual, but never delivers anything. Other verbs are not affected.
+    /// A watch or an inbox opens as usual, but never delivers anything. Other requests are not affected.
     Deaf,
 }

@@ -1,4 +1,4 @@
-//! Injects faults into the requests for the ledgers of schedules.
+//! Injects faults into reads and writes of schedule ledgers.
 //!
 //! A ledger is the store's record of which runs of a schedule are open, finished or skipped.
 
@@ -30,8 +30,8 @@ impl Ledgers for FaultyStore {
             Failure::Refused(error) => WriteLedger::Refused(error),
         };
         Box::pin(async move {
-            // A write that removes an open run records the end of a job. The hook `Faults::on_job_end` can
-            // ask for exactly those writes to be lost.
+            // A write that removes an open run records the end of a job. The hook `Faults::on_job_end`
+            // decides whether to drop such a write.
             let ends_job = before.is_some_and(|before| next.runs.len() < before.ledger.runs.len());
             if ends_job && self.faults.loses_job_end() {
                 let error =

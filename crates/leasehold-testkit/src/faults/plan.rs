@@ -13,14 +13,15 @@ use std::{
 /// The faults that a [`FaultyStore`](super::FaultyStore) injects, and its request counts. Clones share one
 /// plan.
 ///
-/// For each request, the first of these that applies decides: the verb's script, the verb's permanent fault,
-/// the seeded mix. Otherwise there is no fault.
+/// For each request, the first of these that applies wins: the verb's *script* (the queue filled by
+/// [`next`](Self::next)), its permanent fault ([`always`](Self::always)), and the [`seeded`](Self::seeded)
+/// mix. Otherwise there is no fault.
 #[derive(Debug, Clone, Default)]
 pub struct Faults {
     plan: Arc<Mutex<Plan>>,
 }
 
-/// Faults drawn at random, the same for the same seed and the same order of requests.
+/// A set of faults to inject at random. The draws are deterministic for a given seed and request order.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Mix {
     /// The seed of the random draws.
@@ -120,7 +121,7 @@ impl Faults {
         hook.is_some_and(|is_lost| is_lost())
     }
 
-    /// Ends all faults. Requests that hang go on hanging.
+    /// Clears all faults, but keeps the counts and hooks. Requests that are already hanging are not resumed.
     pub fn heal(&self) {
         let mut plan = lock(&self.plan);
         plan.scripts.clear();

@@ -92,7 +92,7 @@ impl Proxy {
             trigger: Mutex::default(),
             counts: Counts::default(),
         });
-        let accept_task = tokio::spawn(listen(listener, shared.clone()));
+        let accept_task = tokio::spawn(accept_loop(listener, shared.clone()));
         Ok(Self { addr, shared, accept_task })
     }
 
@@ -123,7 +123,7 @@ impl Proxy {
     }
 
     /// Silences all open connections permanently and in both directions, while they stay open. New
-    /// connections work. A firewall that has lost its state has this effect.
+    /// connections work. This simulates a firewall that has lost its connection table.
     pub fn forget(&self) {
         self.update_settings(|settings| settings.forget_epoch += 1);
     }
@@ -195,7 +195,8 @@ impl Proxy {
         });
     }
 
-    /// Ends all faults. Held bytes are delivered, but discarded ones are not.
+    /// Clears all faults. Held bytes are delivered, but discarded ones are not, and connections silenced by
+    /// [`Proxy::forget`] stay silent.
     pub fn heal(&self) {
         *lock(&self.shared.trigger) = None;
         self.update_settings(Settings::heal);
@@ -241,7 +242,7 @@ impl Drop for Proxy {
     }
 }
 
-async fn listen(listener: TcpListener, shared: Arc<Shared>) {
+async fn accept_loop(listener: TcpListener, shared: Arc<Shared>) {
     // Aborting this task drops the set, which closes every connection.
     let mut tasks = JoinSet::new();
     loop {

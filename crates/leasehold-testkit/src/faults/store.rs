@@ -18,7 +18,7 @@ use std::{
 /// A wrapper that injects faults between any store and its caller. Delays use tokio's clock, so they also
 /// work with paused time.
 ///
-/// A lost answer becomes `Unknown` if the verb has that outcome, and an error otherwise.
+/// A lost answer becomes `Unknown` if the method's return type has such a variant, and an error otherwise.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -79,8 +79,9 @@ impl FaultyStore {
         Self::with_capabilities(store, capabilities)
     }
 
-    /// As [`new`](Self::new), for a store that declares other capabilities. With a long `wake_up`, a node
-    /// waits longer for others to take their turn, so that a stalled process changes no order.
+    /// Like [`new`](Self::new), but reports `capabilities` instead of those of `store`. For example, a longer
+    /// `wake_up` gives each waiter more time to claim a free lease, so a stalled process keeps its place in
+    /// the queue.
     #[must_use]
     pub fn with_capabilities(store: SharedStore, capabilities: Capabilities) -> (Arc<Self>, Faults) {
         let faults = Faults::default();
@@ -167,7 +168,7 @@ impl FaultyStore {
             .with_fault_or_straggler(Verb::Acquire, Some(&request.name), acquire, straggler, on_failure)
             .await;
         if let Some(answer) = &mut answer {
-            skew_answer(answer, &fault);
+            skew_acquire(answer, &fault);
         }
         answer
     }
@@ -229,7 +230,7 @@ fn acquire_as<'a>(
     }
 }
 
-fn skew_answer(answer: &mut Acquire, fault: &Fault) {
+fn skew_acquire(answer: &mut Acquire, fault: &Fault) {
     match answer {
         Acquire::Granted(granted) => skew(&mut granted.remaining, fault),
         Acquire::Held(held) => skew(&mut held.remaining, fault),
@@ -301,7 +302,7 @@ impl LeaseStore for FaultyStore {
             let Outcome { mut answer, fault } = self
                 .with_fault_or_straggler(Verb::Acquire, Some(&request.name), share, straggler, acquire_failed)
                 .await;
-            skew_answer(&mut answer, &fault);
+            skew_acquire(&mut answer, &fault);
             self.faults.delay_grant_if_hooked(Some(&answer)).await;
             answer
         })
@@ -398,7 +399,7 @@ impl LeaseStore for FaultyStore {
                 .with_fault_or_straggler(Verb::Release, Some(&claim.name), request, straggler, on_failure)
                 .await;
             if let Some((_, answer)) = &mut answers {
-                skew_answer(answer, &fault);
+                skew_acquire(answer, &fault);
             }
             answers
         })

@@ -57,7 +57,8 @@ pub async fn an_equal_or_a_higher_fence_is_accepted(resource: impl Resource) {
 /// A resource never accepts a lower token than it has accepted before (I1).
 pub async fn a_lower_fence_is_told_the_highest_and_changes_nothing(resource: impl Resource) {
     assert_accepted(&resource, &invoices(), 10).await;
-    // Compared as text, 9 would be above 10. A refusal must not lower the mark either.
+    // Compared as text, 9 would be above 10. The second 9 checks that the refusals have not lowered the
+    // stored token.
     for number in [9, 1, 9] {
         assert_stale(&resource, &invoices(), number, 10).await;
     }
@@ -191,10 +192,10 @@ pub async fn a_writer_that_is_dropped_at_any_await_overwrites_no_successor(resou
     let mut number = 0;
     Stepper::at_every_await(async |stepper| {
         number += 2;
-        let ended = stepper.run(resource.write(&invoices(), &fence(number - 1), FORBIDDEN_VALUE)).await;
+        let completed = stepper.run(resource.write(&invoices(), &fence(number - 1), FORBIDDEN_VALUE)).await;
         assert_accepted(&resource, &invoices(), number).await;
         assert_stale(&resource, &invoices(), number - 1, number).await;
-        ended.is_some()
+        completed.is_some()
     })
     .await;
 }
@@ -245,8 +246,8 @@ async fn interrupt_halfway(counter: impl Counter, interruption: Interruption) {
         }
     });
 
-    // An adapter may let the successor write now, or block it until the old writer is done. So a timeout is
-    // no failure.
+    // An adapter may let the successor write now, or block it until the old writer is done. A timeout here is
+    // therefore not a failure.
     let early_result = tokio::time::timeout(SUCCESSOR_HEAD_START, &mut successor).await;
     control.finish().await;
     let old_result = old_writer.await;

@@ -17,8 +17,8 @@ pub trait Counter: Resource {
         halfway: Halfway,
     ) -> impl Future<Output = Result<(), FencedError>> + Send;
 
-    /// Removes what excludes other writers while this one is halfway, such as its session or its gate. The
-    /// default is for resources that rely only on the writer's term, which the suite ends itself.
+    /// Revokes the lock or session with which the paused writer excludes others. The default does nothing,
+    /// which suits resources that rely only on the writer's term, which the suite ends itself.
     fn lose_guard(&self, _mark: &Mark) -> impl Future<Output = ()> + Send {
         async {}
     }
@@ -32,7 +32,7 @@ pub struct Halfway {
 }
 
 impl Halfway {
-    /// Waits until the test lets the write go on.
+    /// Signals that the write has reached this point, and waits until the test resumes it.
     pub async fn wait(&self) {
         self.reached.send_replace(());
         // An error means that the test has dropped its `Control`, which also resumes the write.

@@ -28,11 +28,11 @@ enum End {
     /// The sender closed it, or it failed by itself.
     Closed,
     /// The proxy closes both sides gracefully, so the bytes that it has forwarded still arrive.
-    Truncated,
+    GracefulClose,
     /// The proxy resets the client. The server sees an orderly close, so that it reads all earlier bytes.
-    Cut,
+    ResetClient,
     /// The proxy resets both sides.
-    Reset,
+    ResetBoth,
 }
 
 /// Serves one client until either side is done, or a fault breaks the connection.
@@ -53,7 +53,7 @@ pub(super) async fn serve(mut client: TcpStream, shared: Arc<Shared>) {
     }
 
     let Ok(mut server) = TcpStream::connect(shared.upstream).await else { return reset_on_close(&client) };
-    // Forwards small commands at once, as the clients of stores do.
+    // Disable Nagle's algorithm, so that the proxy does not delay small commands.
     let _ = client.set_nodelay(true);
     let _ = server.set_nodelay(true);
 
@@ -75,17 +75,17 @@ pub(super) async fn serve(mut client: TcpStream, shared: Arc<Shared>) {
 
         tokio::select! {
             end = run_both_directions(up, down) => end,
-            _ = settings.wait_for(|settings| settings.reset_epoch != reset_epoch) => End::Reset,
+            _ = settings.wait_for(|settings| settings.reset_epoch != reset_epoch) => End::ResetBoth,
         }
     };
 
     if !matches!(end, End::Closed) {
         Counts::add(&shared.counts.broken, 1);
     }
-    if matches!(end, End::Cut | End::Reset) {
+    if matches!(end, End::ResetClient | End::ResetBoth) {
         reset_on_close(&client);
     }
-    if matches!(end, End::Reset) {
+    if matches!(end, End::ResetBoth) {
         reset_on_close(&server);
     }
 }
@@ -154,9 +154,11 @@ impl Forwarder<'_> {
             let result = match self.way {
                 Way::Down if self.reply_fault.get().is_some() => {
                     Counts::add(&self.shared.counts.swallowed, chunk.len());
-                    let Some(ReplyFault::Replaced(answer)) = self.reply_fault.get() else { return End::Cut };
+                    let Some(ReplyFault::Replaced(answer)) = self.reply_fault.get() else {
+                        return End::ResetClient;
+                    };
                     let _ = to.write_all(answer).await;
-                    return End::Truncated;
+                    return End::GracefulClose;
                 }
                 Way::Down => self.forward(&chunk, &mut to).await,
                 Way::Up => {
@@ -200,7 +202,7 @@ impl Forwarder<'_> {
         while let Some(len) = self.shared.framing.first_command_len(pending) {
             let command: Vec<u8> = pending.drain(..len).collect();
             let mut is_cut = false;
-            match self.count_command(&command) {
+            match self.count_and_check_trigger(&command) {
                 Some(ReplyFault::Cut) => is_cut = true,
                 // Set before the command is sent, because its reply may come back at once.
                 Some(fault) => drop(self.reply_fault.set(fault)),
@@ -212,14 +214,14 @@ impl Forwarder<'_> {
                 return Ok(flow);
             }
             if is_cut {
-                return Ok(ControlFlow::Break(End::Cut));
+                return Ok(ControlFlow::Break(End::ResetClient));
             }
         }
         Ok(ControlFlow::Continue(()))
     }
 
     /// Counts a command. If it is the one that the trigger waits for, returns what to do with its reply.
-    fn count_command(&self, command: &[u8]) -> Option<ReplyFault> {
+    fn count_and_check_trigger(&self, command: &[u8]) -> Option<ReplyFault> {
         Counts::add(&self.shared.counts.commands, 1);
         let mut trigger = lock(&self.shared.trigger);
         let active_trigger = trigger.as_mut()?;
@@ -250,7 +252,7 @@ impl Forwarder<'_> {
                 settings.lane(way).clone()
             }
             // The proxy is gone.
-            Err(_) => return Ok(ControlFlow::Break(End::Reset)),
+            Err(_) => return Ok(ControlFlow::Break(End::ResetBoth)),
         };
 
         if lane.blackhole || self.is_silenced() {
@@ -266,6 +268,6 @@ impl Forwarder<'_> {
         // Cut exactly at the limit, so that a test can cut after every byte of a message, the last one
         // included.
         let is_at_limit = lane.truncate_after.is_some_and(|after| self.bytes_forwarded >= after);
-        if is_at_limit { Ok(ControlFlow::Break(End::Truncated)) } else { Ok(ControlFlow::Continue(())) }
+        if is_at_limit { Ok(ControlFlow::Break(End::GracefulClose)) } else { Ok(ControlFlow::Continue(())) }
     }
 }

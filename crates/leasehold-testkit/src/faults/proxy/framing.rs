@@ -67,14 +67,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_of_redis_are_whole_at_their_last_byte_and_not_before() {
-        let both = b"*2\r\n$3\r\nGET\r\n$5\r\n*1\r\n\n\r\nPING\r\n";
-        let first = both.len() - 6;
-        for len in 0..first {
-            assert_eq!(Framing::Resp.first_command_len(&both[..len]), None, "{len}");
+    fn resp_command_is_incomplete_until_last_byte() {
+        let two_commands = b"*2\r\n$3\r\nGET\r\n$5\r\n*1\r\n\n\r\nPING\r\n";
+        let second_len = b"PING\r\n".len();
+        let first_len = two_commands.len() - second_len;
+        for len in 0..first_len {
+            assert_eq!(Framing::Resp.first_command_len(&two_commands[..len]), None, "{len}");
         }
-        assert_eq!(Framing::Resp.first_command_len(both), Some(first), "its value looks like a command");
-        assert_eq!(Framing::Resp.first_command_len(&both[first..]), Some(6), "a command in a line");
+        assert_eq!(
+            Framing::Resp.first_command_len(two_commands),
+            Some(first_len),
+            "its value looks like a command"
+        );
+        assert_eq!(
+            Framing::Resp.first_command_len(&two_commands[first_len..]),
+            Some(second_len),
+            "a command in a line"
+        );
         assert_eq!(Framing::Resp.first_command_len(b"*1\r\n$99999999999999999999\r\n"), None);
     }
 }

@@ -35,7 +35,8 @@ impl<'a> DelayedReader<'a> {
         Self { socket, way, settings, buffer: vec![0; READ_BUFFER_BYTES], in_transit: VecDeque::new() }
     }
 
-    /// Returns the next chunk when it is due, or `None` at the end of the stream.
+    /// Returns the next chunk when it is due, or `None` at the end of the stream. A read error is treated as
+    /// the end of the stream.
     #[allow(
         clippy::disallowed_methods,
         reason = "it must be the clock of the timer, and no lease depends on it"
@@ -48,9 +49,9 @@ impl<'a> DelayedReader<'a> {
             if remaining.is_some_and(|remaining| remaining.is_zero()) {
                 return self.in_transit.pop_front()?.chunk;
             }
-            let has_ended = self.in_transit.back().is_some_and(|newest| newest.chunk.is_none());
+            let reached_eof = self.in_transit.back().is_some_and(|newest| newest.chunk.is_none());
             tokio::select! {
-                read = self.socket.read(&mut self.buffer), if !has_ended => {
+                read = self.socket.read(&mut self.buffer), if !reached_eof => {
                     let read_at = Instant::now();
                     let chunk = match read {
                         Ok(0) | Err(_) => None,

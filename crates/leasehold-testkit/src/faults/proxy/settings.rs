@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-/// Which way the bytes go.
+/// The direction of the traffic that a fault applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Direction {
     /// From the client to the server.
@@ -80,7 +80,8 @@ impl Settings {
         };
     }
 
-    /// Returns the answer for a new connection, if it is to be turned away.
+    /// Consumes one of the remaining rejections, if any, and returns the bytes to send to the rejected
+    /// client.
     pub(super) fn take_rejection(&mut self) -> Option<Vec<u8>> {
         self.rejections_left = self.rejections_left.checked_sub(1)?;
         Some(self.rejection.clone())
