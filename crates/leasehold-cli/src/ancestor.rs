@@ -17,9 +17,9 @@ use sha2::{Digest, Sha256};
 use std::{collections::BTreeMap, env};
 
 const OUTER_ENV_VAR: &str = "LEASEHOLD_OUTER";
-/// The maximum number of leases that are passed on. The nearest are kept, because a script may restart itself
-/// forever under new leases. The limit is above the 64 names that one hold may have.
-const MAX_LEASES: usize = 96;
+/// The maximum number of leases and gates passed on. The nearest are kept, because a script may restart
+/// itself forever under new leases. The limit is above the 64 leases that one invocation may hold.
+const MAX_LOCKS: usize = 96;
 
 /// How many bytes of the hash of its address identify a store.
 const STORE_ID_BYTES: usize = 8;
@@ -27,7 +27,7 @@ const STORE_ID_BYTES: usize = 8;
 /// A lease or gate that an ancestor held when it started its command. It may have been released since,
 /// because a daemon keeps its environment after the ancestor has exited.
 #[derive(PartialEq, Serialize, Deserialize)]
-struct AncestorLease {
+struct AncestorLock {
     /// The store, as hashed by [`store_id`].
     store: String,
     lease: String,
@@ -46,16 +46,16 @@ fn store_id(url: &str) -> String {
 }
 
 /// Returns the leases and gates of all ancestors, the nearest first.
-fn ancestor_leases() -> Vec<AncestorLease> {
+fn ancestor_locks() -> Vec<AncestorLock> {
     let mut entries = nearest_leases().unwrap_or_default();
-    let outer: Vec<AncestorLease> = json_env_var(OUTER_ENV_VAR).unwrap_or_default();
+    let outer: Vec<AncestorLock> = json_env_var(OUTER_ENV_VAR).unwrap_or_default();
     entries.extend(outer);
-    entries.truncate(MAX_LEASES);
+    entries.truncate(MAX_LOCKS);
     entries
 }
 
 /// Returns the leases of the nearest ancestor, or `None` if this process was not started under a lease.
-fn nearest_leases() -> Option<Vec<AncestorLease>> {
+fn nearest_leases() -> Option<Vec<AncestorLock>> {
     let store = store_id(&config::anchored(&env::var("LEASEHOLD_STORE").ok()?));
     let first_fence = env::var("LEASEHOLD_FENCE").ok()?.parse().ok()?;
     let replica = env::var("LEASEHOLD_REPLICA").unwrap_or_default();
@@ -63,7 +63,7 @@ fn nearest_leases() -> Option<Vec<AncestorLease>> {
     let mut fences: BTreeMap<String, u64> = json_env_var("LEASEHOLD_FENCES").unwrap_or_default();
     fences.insert(env::var("LEASEHOLD_NAME").ok()?, first_fence);
 
-    let entries = fences.into_iter().map(|(lease, fence)| AncestorLease {
+    let entries = fences.into_iter().map(|(lease, fence)| AncestorLock {
         store: store.clone(),
         lease,
         fence,
@@ -79,21 +79,21 @@ fn json_env_var<T: DeserializeOwned>(name: &str) -> Option<T> {
 }
 
 /// Sets `LEASEHOLD_OUTER` for a command, unless there are no entries.
-fn with_outer_env(spec: Order, entries: &[AncestorLease]) -> Order {
+fn with_outer_env(order: Order, entries: &[AncestorLock]) -> Order {
     match serde_json::to_string(entries) {
-        Ok(text) if !entries.is_empty() => spec.with(OUTER_ENV_VAR, text),
-        _ => spec,
+        Ok(text) if !entries.is_empty() => order.with(OUTER_ENV_VAR, text),
+        _ => order,
     }
 }
 
 /// Passes what the ancestors hold on to a command.
-pub(crate) fn with_outer_leases(spec: Order) -> Order {
-    with_outer_env(spec, &ancestor_leases())
+pub(crate) fn with_outer_leases(order: Order) -> Order {
+    with_outer_env(order, &ancestor_locks())
 }
 
 /// Like [`with_outer_leases`], for a command that runs behind a gate.
 pub(crate) fn with_outer_gate(
-    spec: Order,
+    order: Order,
     session: &Session,
     resource: &ResourceName,
     lease: &LeaseName,
@@ -101,19 +101,19 @@ pub(crate) fn with_outer_gate(
 ) -> Order {
     let store = store_id(&session.url);
     let gate = Some(resource.as_str().to_owned());
-    let mut entries = ancestor_leases();
+    let mut entries = ancestor_locks();
     let replica = session.replica.as_str().to_owned();
     entries.insert(
         0,
-        AncestorLease { store, lease: lease.as_str().to_owned(), fence: fence.get(), replica, gate },
+        AncestorLock { store, lease: lease.as_str().to_owned(), fence: fence.get(), replica, gate },
     );
-    with_outer_env(spec, &entries)
+    with_outer_env(order, &entries)
 }
 
 /// Returns the ancestors' entries for this lease and its gates, in this store.
-fn entries_for(session: &Session, name: &LeaseName) -> Vec<AncestorLease> {
+fn entries_for(session: &Session, name: &LeaseName) -> Vec<AncestorLock> {
     let store = store_id(&session.url);
-    ancestor_leases()
+    ancestor_locks()
         .into_iter()
         .filter(|entry| entry.store == store && entry.lease == name.as_str())
         .collect()
@@ -135,7 +135,8 @@ async fn ancestor_claim(session: &Session, name: &LeaseName) -> Option<Claim> {
     let claim = session.handle.inspect(name).await.ok()?.claim()?.clone();
     entries.retain(|entry| entry.gate.is_none() && entry.fence == claim.fence.get());
     if claim.replica.is_shared() {
-        // A shared term may go on after the ancestor has left it, so check that it is still a sharer.
+        // A shared lease keeps its fencing token when one holder leaves, so check that the ancestor is still
+        // among the holders.
         let sharers = session.handle.ask(Verb::Inspect, || session.store.sharers(name)).await.ok()??;
         entries.retain(|entry| {
             // `seats` lists the replicas that share the lease. If the list is truncated, assume that the
@@ -150,7 +151,7 @@ async fn ancestor_claim(session: &Session, name: &LeaseName) -> Option<Claim> {
 /// that asks for both at once acquires them in sorted order, and can deadlock with this one.
 pub(crate) async fn warn_of_lock_order(session: &Session, awaited: &LeaseName) {
     let store = store_id(&session.url);
-    for entry in ancestor_leases() {
+    for entry in ancestor_locks() {
         if entry.store == store
             && entry.lease.as_str() > awaited.as_str()
             && let Ok(outer) = LeaseName::new(entry.lease)
@@ -164,8 +165,8 @@ pub(crate) async fn warn_of_lock_order(session: &Session, awaited: &LeaseName) {
     }
 }
 
-/// Fails if ancestors hold all of `names`, because waiting for one of them would then never end. Several
-/// names are the permits (*places*) of a semaphore.
+/// Fails with `conflict_exit_code` if ancestors hold all of `names`, because waiting for one of them would
+/// then never end. Several names are the permits (*places*) of a semaphore.
 pub(crate) async fn refuse_deadlock(
     session: &Session,
     names: impl IntoIterator<Item = LeaseName>,

@@ -33,7 +33,7 @@ const STACK_SIZE: usize = 128 * 1024;
 
 static STDERR: OnceLock<BackgroundWriter> = OnceLock::new();
 
-/// Writes lines to one place. Cheap to clone; the clones share one queue.
+/// Writes lines to a file, a FIFO or standard error. Cheap to clone; the clones share one queue.
 #[derive(Debug, Clone)]
 pub struct BackgroundWriter {
     queue: SyncSender<Job>,
@@ -53,14 +53,14 @@ impl BackgroundWriter {
         STDERR.get_or_init(|| Self::start(Target { path: None, file: None, is_torn: false }))
     }
 
-    /// Flushes standard error, if it was used, for at most `within`.
-    pub fn flush_stderr(within: Duration) {
+    /// Flushes standard error, if it was used, for at most `timeout`.
+    pub fn flush_stderr(timeout: Duration) {
         if let Some(stderr) = STDERR.get() {
-            stderr.flush(within);
+            stderr.flush(timeout);
         }
     }
 
-    /// Appends to a file, which is made if it is missing, or to a FIFO, which need not have a reader yet.
+    /// Appends to a file, which is created if necessary, or to a FIFO, which need not have a reader yet.
     ///
     /// # Errors
     /// If `path` cannot be opened for appending. Later failures only drop lines.
@@ -83,7 +83,7 @@ impl BackgroundWriter {
         Self { queue, dropped }
     }
 
-    /// Sends one line, which must end with a newline, or drops it. Never waits.
+    /// Queues one newline-terminated line, or drops it if the queue is full. Never blocks.
     pub fn put(&self, line: Vec<u8>) {
         if self.queue.try_send(Job::Line(line)).is_err() {
             self.dropped.fetch_add(1, Ordering::Relaxed);
@@ -96,11 +96,11 @@ impl BackgroundWriter {
         self.dropped.load(Ordering::Relaxed)
     }
 
-    /// Waits at most `within` until all queued lines are written or dropped. It blocks, so use it only at
+    /// Waits at most `timeout` until all queued lines are written or dropped. It blocks, so use it only at
     /// exit. Returns `false` if the time ran out, or if the queue is full.
-    pub fn flush(&self, within: Duration) -> bool {
+    pub fn flush(&self, timeout: Duration) -> bool {
         let (done_tx, done_rx) = sync_channel(1);
-        self.queue.try_send(Job::Flush(done_tx)).is_ok() && done_rx.recv_timeout(within).is_ok()
+        self.queue.try_send(Job::Flush(done_tx)).is_ok() && done_rx.recv_timeout(timeout).is_ok()
     }
 }
 
@@ -190,45 +190,45 @@ mod tests {
     use super::*;
     use std::io::Read;
 
-    const SOON: Duration = Duration::from_secs(10);
+    const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
     #[test]
-    fn lines_are_appended_in_order_and_a_rotated_file_is_followed_by_a_new_one() {
+    fn appends_in_order_and_reopens_after_rotation() {
         let dir = tempfile::tempdir().unwrap();
         let [path, old] = ["events", "events.1"].map(|name| dir.path().join(name));
         std::fs::write(&path, "old\n").unwrap();
         let writer = BackgroundWriter::append(&path).unwrap();
         writer.put(b"one\n".to_vec());
         writer.put(b"more\n".to_vec());
-        assert!(writer.flush(SOON));
+        assert!(writer.flush(FLUSH_TIMEOUT));
         std::fs::rename(&path, &old).unwrap();
         writer.put(b"two\n".to_vec());
-        assert!(writer.flush(SOON));
+        assert!(writer.flush(FLUSH_TIMEOUT));
         assert_eq!(std::fs::read_to_string(&old).unwrap(), "old\none\nmore\n");
         assert_eq!((&*std::fs::read_to_string(&path).unwrap(), writer.dropped()), ("two\n", 0));
     }
 
     #[test]
-    fn a_fifo_without_a_reader_delays_nobody_and_a_later_reader_gets_the_later_lines() {
+    fn drops_lines_while_fifo_has_no_reader() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("fifo");
         leasehold_testkit::process::make_fifo(&path);
         let writer = BackgroundWriter::append(&path).unwrap();
         writer.put(b"nobody\n".to_vec());
-        assert!(writer.flush(SOON));
+        assert!(writer.flush(FLUSH_TIMEOUT));
         assert_eq!(writer.dropped(), 1);
 
         let flags = OFlags::RDONLY | OFlags::NONBLOCK;
         let mut reader = File::from(rustix::fs::open(&path, flags, Mode::empty()).unwrap());
         writer.put(b"somebody\n".to_vec());
-        assert!(writer.flush(SOON));
+        assert!(writer.flush(FLUSH_TIMEOUT));
         let mut read = [0; 64];
         let n = reader.read(&mut read).unwrap();
         assert_eq!(&read[..n], b"somebody\n");
 
         drop(reader);
         writer.put(b"gone\n".to_vec());
-        assert!(writer.flush(SOON));
+        assert!(writer.flush(FLUSH_TIMEOUT));
         assert_eq!(writer.dropped(), 2);
     }
 }

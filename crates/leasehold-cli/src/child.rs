@@ -77,7 +77,7 @@ pub struct Child {
     state: watch::Receiver<ProcessState>,
     keeper: Keeper,
     terminal: Option<Terminal>,
-    /// Set for the command of another user, which is kept from our terminal.
+    /// Set if the command runs as another user. A separate session denies it access to our terminal.
     has_own_session: bool,
     /// Ends the group if we are killed or paused.
     guard: GuardHandle,
@@ -87,10 +87,10 @@ pub struct Child {
     stops_seen: u64,
     /// The number of INTs so far. The second one becomes KILL.
     interrupts: u32,
-    /// Whether an INT has become KILL.
-    is_interrupted: bool,
+    /// Whether a repeated INT was escalated to KILL.
+    killed_by_interrupt: bool,
     /// Whether a TSTP was passed on since the command was last continued.
-    pause_asked: bool,
+    tstp_forwarded: bool,
 }
 
 /// What happened to a command.
@@ -107,15 +107,15 @@ pub enum ChildEvent {
 #[error("{text}")]
 pub struct SpawnError {
     text: String,
-    /// The error of the system.
+    /// The underlying OS error.
     pub source: io::Error,
 }
 
 /// What [`Child::suspend`] did about a stopped command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Suspended {
-    /// This process was stopped too, perhaps for long, and has been continued. The command is still stopped:
-    /// check the lease, then [`Child::resume`] or end it.
+    /// This process was stopped too, possibly for a long time, and has been continued. The command is still
+    /// stopped: check the lease, then [`Child::resume`] or end it.
     Woken,
     /// No shell would continue us, so we did not stop. The command stays stopped, and the lease is renewed,
     /// until it or this process gets CONT.
@@ -133,8 +133,8 @@ pub struct GroupEnd {
 
 impl Child {
     /// Starts a command on the thread of `keeper`. `until` gives the lease's deadline, on [`BootClock`]. If
-    /// that has passed, nothing is started, and the result is `None`. Dropping the future kills what was
-    /// started.
+    /// that has passed, nothing is started, and the result is `None`. `terminal` is lent to the command when
+    /// it tries to use it. Dropping the future kills anything already started.
     ///
     /// # Errors
     /// [`SpawnError`] if it could not be started; then nothing of it is left.
@@ -216,8 +216,8 @@ impl Child {
             relay,
             stops_seen: 0,
             interrupts: 0,
-            is_interrupted: false,
-            pause_asked: false,
+            killed_by_interrupt: false,
+            tstp_forwarded: false,
         })
     }
 
@@ -237,12 +237,12 @@ impl Child {
                 }
             }
 
-            let wait_limit = if self.pause_asked { STOP_TIMEOUT } else { Duration::MAX };
+            let wait_limit = if self.tstp_forwarded { STOP_TIMEOUT } else { Duration::MAX };
             match timeout(wait_limit, self.state.changed()).await {
                 Ok(Ok(())) => {}
                 // The reaper drops the sender early only when the whole program ends.
                 Ok(Err(_)) => std::future::pending().await,
-                Err(_) => self.repeat_pause().await,
+                Err(_) => self.retry_tstp().await,
             }
         }
     }
@@ -281,14 +281,14 @@ impl Child {
     /// Passes a signal on to the group. The second INT becomes KILL, so that pressing Ctrl-C twice ends any
     /// command.
     ///
-    /// A signal that asks to end also continues a stopped group, which could not handle it otherwise. CONT is
+    /// A termination signal also continues a stopped group, which could not handle it otherwise. CONT is
     /// not passed on, because only the caller knows whether the command may go on: see [`Self::resume`].
     pub fn pass(&mut self, signal: Signal) {
         match signal {
             Signal::CONT => {}
-            Signal::TSTP if self.ignores_pauses() => {}
+            Signal::TSTP if self.ignores_tstp() => {}
             Signal::INT if self.interrupts > 0 => {
-                self.is_interrupted = true;
+                self.killed_by_interrupt = true;
                 self.group.signal(Signal::KILL);
             }
             Signal::INT | Signal::TERM | Signal::HUP | Signal::QUIT => {
@@ -297,7 +297,7 @@ impl Child {
                 self.group.signal(Signal::CONT);
             }
             signal => {
-                self.pause_asked |= signal == Signal::TSTP;
+                self.tstp_forwarded |= signal == Signal::TSTP;
                 self.group.signal(signal);
             }
         }
@@ -325,9 +325,9 @@ impl Child {
         Suspended::Woken
     }
 
-    /// Returns whether TSTP is not passed on. At a terminal without job control, the stop would only be
-    /// undone. In another session, the kernel discards it.
-    fn ignores_pauses(&self) -> bool {
+    /// Returns whether TSTP is discarded instead of forwarded. At a terminal without job control, the stop
+    /// would only be undone. In another session, the kernel discards it.
+    fn ignores_tstp(&self) -> bool {
         self.has_own_session || self.terminal.as_ref().is_some_and(|terminal| !terminal.has_job_control())
     }
 
@@ -335,7 +335,7 @@ impl Child {
     ///
     /// A process that was stopped between vfork and exec keeps its parent waiting in the kernel, where the
     /// parent cannot stop. So the group is continued for a moment.
-    async fn repeat_pause(&self) {
+    async fn retry_tstp(&self) {
         let group = self.group.clone();
         if self.keeper.call(move || group.waits_in_vfork()).await {
             self.group.signal(Signal::CONT);
@@ -345,13 +345,14 @@ impl Child {
         }
     }
 
-    /// Continues a stopped command. If it had the terminal, and we have it now, it gets it back.
+    /// Continues a stopped command. Returns the terminal to it if it had it before and this process is in the
+    /// foreground.
     pub fn resume(&mut self) {
         let group = self.group.id();
         if let Some(terminal) = &mut self.terminal {
             terminal.lend_again(group);
         }
-        self.pause_asked = false;
+        self.tstp_forwarded = false;
         self.group.signal(Signal::CONT);
     }
 
@@ -364,7 +365,7 @@ impl Child {
             // CONT discards a pending TSTP, so it would undo a Ctrl-Z that came meanwhile. That is only
             // wanted without job control.
             Some(terminal) if wants_terminal => {
-                let must_stay_stopped = self.pause_asked && terminal.has_job_control();
+                let must_stay_stopped = self.tstp_forwarded && terminal.has_job_control();
                 !must_stay_stopped && terminal.lend(group)
             }
             // The kernel itself ignores Ctrl-Z for groups without a shell above them.
@@ -373,7 +374,7 @@ impl Child {
         };
         if should_continue {
             // CONT cancels the pending TSTP, which must not block the next request for the terminal.
-            self.pause_asked = false;
+            self.tstp_forwarded = false;
             self.group.signal(Signal::CONT);
         }
         should_continue
@@ -459,7 +460,7 @@ impl Child {
             }
         }
 
-        let kill = if self.is_interrupted {
+        let kill = if self.killed_by_interrupt {
             Some(Kill::SecondInterrupt)
         } else if !needs_kill {
             None
@@ -555,9 +556,9 @@ fn check_interval(left: Duration) -> Duration {
 mod tests {
     use super::*;
 
-    /// If a renewal comes more than one tick before the deadline, there is a reading in between.
+    /// If a renewal comes more than one tick before the deadline, it is noticed in time.
     #[test]
-    fn however_late_a_renewal_comes_there_is_a_reading_before_the_deadline() {
+    fn check_interval_does_not_overshoot_deadline() {
         let mut left = Duration::from_secs(3600);
         let mut readings = 0;
         while left > MIN_CHECK_INTERVAL * 2 {

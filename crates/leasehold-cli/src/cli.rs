@@ -1,7 +1,7 @@
 //! The command line, and the checks that need no store.
 //!
-//! [`parse`] exits with 64 where clap would use 2. Clap never quotes the store's URL, which may have a secret, because it is
-//! validated later.
+//! A [`Verb`] is a subcommand. For usage errors, [`parse`] returns status 64 (`EX_USAGE`) instead of clap's
+//! 2. The store URL may contain a secret, so it is validated after parsing, where clap cannot echo it.
 
 mod crontab;
 pub mod duration;
@@ -102,11 +102,11 @@ pub struct Common {
 /// A parsed command line.
 #[derive(Debug)]
 pub struct Parsed {
-    /// The verb and its options.
+    /// The subcommand and its options.
     pub cli: Cli,
-    /// Whether `--store` is an argument, which every user of the host can read.
+    /// Whether `--store` was given on the command line, where every user of the host can read it.
     pub store_in_arguments: bool,
-    /// Whether `--database` is an argument.
+    /// Whether `--database` was given on the command line.
     pub database_in_arguments: bool,
     /// Whether telemetry is asked for on the command line, and not by variables that may be meant for other programs.
     pub telemetry_in_arguments: bool,
@@ -200,7 +200,7 @@ fn is_exempt_from_password_check(id: &str) -> bool {
     NEVER_SHOWN.contains(&id) || CHECKED_ELSEWHERE.contains(&id) || FREE_TEXT.contains(&id)
 }
 
-/// Refuses an address with a password in place of a path, a prefix, a zone or any other word that messages quote.
+/// Rejects a URL with a password in any argument that messages may echo, such as a path or a time zone.
 fn refuse_passwords(command: &clap::Command, matches: &ArgMatches) -> Result<(), clap::Error> {
     for argument in command.get_arguments() {
         let id = argument.get_id().as_str();
@@ -217,19 +217,20 @@ fn refuse_passwords(command: &clap::Command, matches: &ArgMatches) -> Result<(),
         }
     }
 
-    if let Some((verb, verb_matches)) = matches.subcommand()
-        && let Some(subcommand) = command.find_subcommand(verb)
+    if let Some((name, sub_matches)) = matches.subcommand()
+        && let Some(subcommand) = command.find_subcommand(name)
     {
-        refuse_passwords(subcommand, verb_matches)?;
+        refuse_passwords(subcommand, sub_matches)?;
     }
     Ok(())
 }
 
-/// The most characters that an error quotes of an argument, or of the reason, which may quote it again.
+/// The maximum length, in characters, of an argument echoed in an error. It also applies to the error's
+/// source, which may repeat the argument.
 const MAX_QUOTED: usize = 400;
 
 /// Redacts and escapes the user's input, and cuts it to [`MAX_QUOTED`] characters.
-fn shorten(input: &str) -> String {
+fn sanitize(input: &str) -> String {
     // Redact first, because a password that is cut may not be recognized.
     let mut excerpt = escape::line(&crate::config::redacted(input));
     if let Some((end, _)) = excerpt.char_indices().nth(MAX_QUOTED) {
@@ -242,7 +243,7 @@ fn shorten(input: &str) -> String {
 fn render_error(mut error: clap::Error) -> String {
     for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand] {
         let Some(ContextValue::String(input)) = error.get(kind) else { continue };
-        let excerpt = shorten(input);
+        let excerpt = sanitize(input);
         if excerpt != *input {
             // Remove clap's tip, which would quote the original input.
             error.remove(ContextKind::Suggested);
@@ -253,7 +254,7 @@ fn render_error(mut error: clap::Error) -> String {
     let text = error.render().to_string();
     // The reason is searched for as clap has rendered it, without escape sequences.
     match error.source().map(|reason| StyledStr::from(reason.to_string()).to_string()) {
-        Some(reason) => text.replacen(&reason, &shorten(&reason), 1),
+        Some(reason) => text.replacen(&reason, &sanitize(&reason), 1),
         None => text,
     }
 }
@@ -263,8 +264,8 @@ pub(crate) fn redact_error(error: clap::Error) -> String {
     render_error(error).split_inclusive('\n').map(crate::config::redacted).collect()
 }
 
-/// Returns whether the option is on the command line. A global option may stand before or after the verb, and
-/// clap notes its source where it was read.
+/// Returns whether the option is on the command line. A global option may appear before or after the
+/// subcommand, and clap notes its source where it was read.
 fn is_given(matches: &ArgMatches, option: &str) -> bool {
     let is_at_this_level = matches.try_contains_id(option).unwrap_or(false)
         && matches.value_source(option) == Some(ValueSource::CommandLine);
@@ -281,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forgotten_duration_is_named() {
+    fn reports_missing_duration_value() {
         for (line, cause) in [
             ("run job --wait -- sh -c true", "a value is required for '--wait"),
             ("run job --ttl --wait 5s -- true", "a value is required for '--ttl"),
@@ -293,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn the_store_is_noticed_anywhere_before_the_dashes_and_the_rest_is_the_command() {
+    fn detects_store_option_only_before_double_dash() {
         let parsed = |line: &str| {
             try_parse(&Vec::from_iter(["leasehold"].into_iter().chain(line.split(' ')))).unwrap()
         };

@@ -1,14 +1,14 @@
-//! Shuts down a node that runs no more work.
+//! Shuts down a [`Node`] once all of its work has finished.
 //!
 //! The shutdown releases leases that an unanswered request may have acquired, and repeats unconfirmed
-//! releases. That is worth some seconds, because other replicas would wait for up to a ttl. It is cut short
-//! if the store does not answer at all.
+//! releases. That is worth a few seconds, because other replicas would otherwise wait for up to a ttl. It is
+//! cut short if the store does not answer at all.
 
 use leasehold::{LeaseName, Node, SharedStore, store::Retry};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// How long the node may take for those releases.
+/// How long the node may spend releasing leases during shutdown.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The shutdown is abandoned when the store has not answered for this long. This leaves the node enough time
 /// to look up whether an unanswered request has acquired a lease.
@@ -17,9 +17,11 @@ const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Shuts the node down, but gives up if its store stops answering. The store is probed by reading the lease
-/// `name`. `opened_in` is how long the store took to open: if it was slow, both timeouts are extended.
-pub(crate) async fn close(node: &Node, name: &LeaseName, opened_in: Duration) {
-    let extra = if opened_in > CLOSE_TIMEOUT { node.store().time_limit() } else { Duration::ZERO };
+/// `name`. `open_duration` is how long the store took to open: if it was slow, both timeouts are extended.
+pub(crate) async fn close(node: &Node, name: &LeaseName, open_duration: Duration) {
+    // A slow store gets one more request timeout to finish. The silence limit grows by only a fraction of
+    // that, so that an unresponsive store is still abandoned early.
+    let extra = if open_duration > CLOSE_TIMEOUT { node.store().time_limit() } else { Duration::ZERO };
     tokio::select! {
         biased;
         _ = node.shutdown(CLOSE_TIMEOUT + extra) => {}
@@ -54,25 +56,25 @@ mod tests {
     use leasehold_testkit::faults::{Fault, FaultyStore};
     use std::sync::Arc;
 
-    async fn ends_after(fault: Option<Fault>) -> Option<Duration> {
+    async fn time_to_give_up(fault: Option<Fault>) -> Option<Duration> {
         let (store, faults) = FaultyStore::new(Arc::new(MemoryStore::default()));
         if let Some(fault) = fault {
             faults.always(Verb::Inspect, fault);
         }
         let (store, name): (SharedStore, _) = (store, LeaseName::new("job").unwrap());
-        let begun = Instant::now();
-        let ended =
+        let start = Instant::now();
+        let result =
             tokio::time::timeout(Duration::from_secs(60), wait_for_silence(&store, &name, SILENCE_TIMEOUT))
                 .await;
-        ended.ok().map(|()| begun.elapsed())
+        result.ok().map(|()| start.elapsed())
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_store_that_answers_is_waited_for_and_a_silent_one_is_not() {
-        assert_eq!(ends_after(None).await, None);
-        assert_eq!(ends_after(Some(Fault::Error(StoreErrorKind::Denied))).await, None);
+    async fn gives_up_only_on_unresponsive_store() {
+        assert_eq!(time_to_give_up(None).await, None);
+        assert_eq!(time_to_give_up(Some(Fault::Error(StoreErrorKind::Denied))).await, None);
         for silent in [Fault::Hang, Fault::Error(StoreErrorKind::Unreachable)] {
-            let after = ends_after(Some(silent)).await.unwrap();
+            let after = time_to_give_up(Some(silent)).await.unwrap();
             assert!(after >= SILENCE_TIMEOUT && after < SILENCE_TIMEOUT + PROBE_INTERVAL * 2, "{after:?}");
         }
     }

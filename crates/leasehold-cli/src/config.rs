@@ -15,7 +15,7 @@ use std::{
 };
 
 /// Where the state of a host's services lives, for root and for processes without a home.
-const SYSTEM_STATE: &str = "/var/lib";
+const SYSTEM_STATE_DIR: &str = "/var/lib";
 
 /// Returns the URL of the default store: a SQLite file in the state directory of the user.
 ///
@@ -28,8 +28,8 @@ pub fn default_store() -> String {
     format!("sqlite:{}", percent_encode(&dir.join("leasehold/leases.db")))
 }
 
-/// Makes the paths in a store's URL absolute. The command gets it in `LEASEHOLD_STORE`, and may change its
-/// directory.
+/// Makes the paths in a store's URL absolute. The child process receives the URL in `LEASEHOLD_STORE`, and
+/// may change its working directory.
 #[must_use]
 pub fn anchored(url: &str) -> String {
     let Ok(cwd) = env::current_dir().map(|cwd| percent_encode(&cwd)) else { return url.to_owned() };
@@ -45,7 +45,8 @@ pub fn anchored(url: &str) -> String {
 fn anchor_parameter(pair: &str, cwd: &str) -> String {
     match pair.split_once('=') {
         // `system` is not a path: it selects the system's root certificates.
-        Some((name, path)) if names_a_file(name) && path != "system" && is_relative_file(path) => {
+        Some((name, path)) if is_path_parameter(name) && path != "system" && is_relative_file(path) => {
+            // A literal `@` could be mistaken for the end of the URL's credentials.
             format!("{name}={}/{path}", cwd.replace('@', "%40"))
         }
         _ => pair.to_owned(),
@@ -53,7 +54,7 @@ fn anchor_parameter(pair: &str, cwd: &str) -> String {
 }
 
 /// Returns whether a query parameter takes a path, judging by its name.
-fn names_a_file(parameter: &str) -> bool {
+fn is_path_parameter(parameter: &str) -> bool {
     matches!(parameter, "ca" | "kubeconfig")
         || ["file", "cert", "certs", "key"].iter().any(|end| parameter.ends_with(end))
 }
@@ -95,7 +96,7 @@ fn state_dir(is_root: bool, xdg: Option<OsString>, home: Option<OsString>) -> Pa
     match absolute(home) {
         // `HOME=/` is what a daemon without an account gets, and never a place to write.
         Some(home) if !is_root && home != Path::new("/") => home.join(".local/state"),
-        _ => PathBuf::from(SYSTEM_STATE),
+        _ => PathBuf::from(SYSTEM_STATE_DIR),
     }
 }
 
@@ -114,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_state_directory_is_that_of_the_user_or_of_the_host() {
+    fn state_dir_falls_back_from_xdg_to_home_to_system() {
         let dir = |root, xdg: Option<&str>, home: Option<&str>| {
             state_dir(root, xdg.map(Into::into), home.map(Into::into)).display().to_string()
         };
@@ -129,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_survives_being_part_of_a_url() {
+    fn encodes_and_anchors_paths() {
         assert_eq!(percent_encode(Path::new("/a b/50%/é?")), "/a%20b/50%25/%C3%A9%3F");
         assert_eq!(anchored("sqlite:/abs"), "sqlite:/abs");
         assert_eq!(anchored("sqlite:///abs"), "sqlite:///abs");

@@ -50,10 +50,10 @@ pub(crate) struct CommandRunner {
     /// The extra time to finish under `elect --drain`. Schedules do not set this, because they wait for their
     /// commands before they end a term.
     pub(crate) drain: Option<Drain>,
-    /// Whether the verb has the option `--drain`, so that a message may recommend it.
+    /// Whether the subcommand has the option `--drain`, so that a message may recommend it.
     pub(crate) offers_drain: bool,
     pub(crate) health: Option<HealthCheck>,
-    /// The longest that the command may take.
+    /// The command's time limit.
     pub(crate) at_most_for: Option<Duration>,
     /// Whether the command is the job of a schedule. Such jobs often come from cron, which leaves background
     /// processes alone, so they get a warning when theirs are ended.
@@ -66,6 +66,7 @@ pub(crate) struct CommandRunner {
     pub(crate) other_leases: Vec<LeaseName>,
     /// How the output of a slot's command is captured.
     pub(crate) output: Output,
+    /// Which signals are forwarded to the command.
     pub(crate) forwarding: Passing,
     pub(crate) reaper: Reaper,
     pub(crate) events: Events,
@@ -177,6 +178,7 @@ impl CommandRunner {
             start_permit = self.reaper.start_permit() => start_permit,
             _ = term.quiescing() => {
                 self.on_not_started(term);
+                // The term is ending before the command has started. Report it as if TERM had ended it.
                 return RunOutcome::Ended(ChildStatus::Signalled(Signal::TERM.as_raw()));
             }
         };
@@ -245,7 +247,7 @@ impl CommandRunner {
             Some(StopReason::Quiesce(_)) => RunOutcome::Ended(end.status),
             None => RunOutcome::Exited {
                 status: end.status,
-                on_request: was_requested(end.status, end.last_signal, child.had_terminal()),
+                on_request: is_requested_exit(end.status, end.last_signal, child.had_terminal()),
             },
         }
     }
@@ -258,9 +260,9 @@ impl CommandRunner {
         term: &Term,
         signals: &mut Signals,
     ) -> CommandEnd {
-        let must_end = self.must_end(term, drain);
+        let stop = self.wait_for_stop_reason(term, drain);
         let Supervised { why: stop_reason, passed: last_signal } =
-            supervise(child, signals, self.forwarding, || term.check().is_ok(), must_end).await;
+            supervise(child, signals, self.forwarding, || term.check().is_ok(), stop).await;
         let had_leftovers = stop_reason.is_none() && !child.is_gone();
         let group_end = self.end(child, stop_reason.as_ref(), drain, term, signals).await;
         CommandEnd { status: group_end.status, stop_reason, last_signal, had_leftovers }
@@ -308,7 +310,7 @@ impl CommandRunner {
     }
 
     /// Completes when the command must be ended.
-    async fn must_end(&self, term: &Term, drain: Option<&CommandDrain>) -> StopReason {
+    async fn wait_for_stop_reason(&self, term: &Term, drain: Option<&CommandDrain>) -> StopReason {
         tokio::select! {
             biased;
             within = term.quiescing() => StopReason::Quiesce(within),
@@ -319,7 +321,7 @@ impl CommandRunner {
                 say::note(format_args!("lease {}: {reason}; giving up the lease; {}", term.name(), unhealthy.advice()));
                 self.give_up(term, "health-cmd", reason)
             }
-            limit = time_limit(self.at_most_for) => {
+            limit = wait_for_time_limit(self.at_most_for) => {
                 let reason = format!("the command took longer than {}", humantime::format_duration(limit));
                 say::note(format_args!("lease {}: {reason}; giving up the lease", term.name()));
                 self.give_up(term, "at-most-for", reason)
@@ -368,12 +370,12 @@ impl CommandRunner {
     }
 
     /// Adds the term's environment variables to a command.
-    fn with_term_env(&self, term: &Term, notes: Option<&Notes>, mut spec: Order) -> Order {
-        // The address may have a password, which is not for other users.
-        if spec.other_user().is_none() {
-            spec = spec.with("LEASEHOLD_STORE", &*self.url);
+    fn with_term_env(&self, term: &Term, notes: Option<&Notes>, mut command: Order) -> Order {
+        // The URL may contain a password, which other users must not see.
+        if command.other_user().is_none() {
+            command = command.with("LEASEHOLD_STORE", &*self.url);
         }
-        spec = spec
+        command = command
             .with("LEASEHOLD_NAME", term.name().as_str())
             .with("LEASEHOLD_FENCE", term.fence().to_string())
             .with("LEASEHOLD_REPLICA", term.replica().as_str())
@@ -381,34 +383,36 @@ impl CommandRunner {
             .with("LEASEHOLD_PREDECESSOR_WORK", term.predecessor().work().as_str());
 
         if term.is_shared() {
-            spec = spec.with("LEASEHOLD_SHARED", "1");
+            command = command.with("LEASEHOLD_SHARED", "1");
         }
         if !self.other_leases.is_empty() {
             let fences = self.terms(term).map(|term| (term.name().as_str().to_owned(), term.fence().get()));
-            spec = spec.with("LEASEHOLD_FENCES", serde_json::json!(BTreeMap::from_iter(fences)).to_string());
+            command =
+                command.with("LEASEHOLD_FENCES", serde_json::json!(BTreeMap::from_iter(fences)).to_string());
         }
         if let Some(ShardPosition { index, count }) = self.shard {
-            spec =
-                spec.with("LEASEHOLD_SHARD", index.to_string()).with("LEASEHOLD_SHARDS", count.to_string());
+            command = command
+                .with("LEASEHOLD_SHARD", index.to_string())
+                .with("LEASEHOLD_SHARDS", count.to_string());
         }
         if self.reports_load {
-            spec = spec.with("LEASEHOLD_LOAD_OUT", load::path(notes));
+            command = command.with("LEASEHOLD_LOAD_OUT", load::path(notes));
         }
 
         // The command's spans belong to the trace of its term. If the term has none, the inherited one stays.
         if let Some(traceparent) = term.trace().traceparent() {
-            spec = spec
+            command = command
                 .with("TRACEPARENT", traceparent)
                 .with("TRACESTATE", term.trace().tracestate().unwrap_or_default());
         }
 
         if let Some(notes) = notes {
-            spec = spec.with("LEASEHOLD_NOTE_OUT", notes.outgoing());
+            command = command.with("LEASEHOLD_NOTE_OUT", notes.outgoing());
             if let Some(path) = notes.incoming() {
-                spec = spec.with("LEASEHOLD_NOTE_IN", path);
+                command = command.with("LEASEHOLD_NOTE_IN", path);
             }
         }
-        spec
+        command
     }
 }
 
@@ -419,7 +423,7 @@ async fn wait_to_be_dropped<T>() -> T {
 }
 
 /// Completes when a command has reached its time limit.
-async fn time_limit(at_most_for: Option<Duration>) -> Duration {
+async fn wait_for_time_limit(at_most_for: Option<Duration>) -> Duration {
     match at_most_for {
         Some(limit) => {
             tokio::time::sleep(limit).await;
@@ -430,7 +434,7 @@ async fn time_limit(at_most_for: Option<Duration>) -> Duration {
 }
 
 /// Returns whether the command was ended by a signal that we passed on, or that came from its terminal.
-fn was_requested(status: ChildStatus, passed: Option<Signal>, had_terminal: bool) -> bool {
+fn is_requested_exit(status: ChildStatus, passed: Option<Signal>, had_terminal: bool) -> bool {
     let ChildStatus::Signalled(number) = status else { return false };
     let from_terminal = [Signal::INT, Signal::QUIT, Signal::HUP].map(Signal::as_raw).contains(&number);
     passed.is_some_and(|signal| signal.as_raw() == number) || (had_terminal && from_terminal)

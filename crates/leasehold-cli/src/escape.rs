@@ -1,7 +1,7 @@
 //! Escapes control characters, so that a stored name or reason cannot move a terminal's cursor, add a line,
 //! or reverse the text's direction.
 //!
-//! The escapes are those of JSON, so a line of JSON keeps its value.
+//! JSON escape sequences are used, so escaping a line of JSON does not change what it parses to.
 
 use std::fmt::Write;
 
@@ -25,7 +25,7 @@ fn escape_except(text: &str, exceptions: &[char]) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
         match c {
-            _ if !is_control(c) || exceptions.contains(&c) => escaped.push(c),
+            _ if !needs_escape(c) || exceptions.contains(&c) => escaped.push(c),
             '\n' => escaped.push_str(r"\n"),
             _ => _ = write!(escaped, "\\u{:04x}", u32::from(c)),
         }
@@ -34,7 +34,7 @@ fn escape_except(text: &str, exceptions: &[char]) -> String {
 }
 
 /// Like `char::is_control`, but includes Unicode's `Bidi_Control` and its line and paragraph separators.
-fn is_control(c: char) -> bool {
+fn needs_escape(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

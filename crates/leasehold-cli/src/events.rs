@@ -1,6 +1,6 @@
-//! Events for programs: one JSON object a line, to a file, a FIFO or standard error.
+//! Writes machine-readable events, one JSON object per line, to a file, a FIFO or standard error.
 //!
-//! The names and fields are a contract. Writing them never holds up or ends a run, see
+//! The names and fields are a stable interface. Writing an event never blocks or fails the caller; see
 //! [`background_writer`](crate::background_writer).
 
 mod event;
@@ -27,9 +27,9 @@ pub struct Events {
     writer: Option<BackgroundWriter>,
     replica: ReplicaId,
     /// Renewals are written only at the log level `debug` or `trace`.
-    renewals: bool,
-    /// The status of the last command under each lease, which the library does not know.
-    statuses: Arc<Mutex<HashMap<LeaseName, CommandResult>>>,
+    includes_renewals: bool,
+    /// The outcome of the last command under each lease, which the library does not know.
+    outcomes: Arc<Mutex<HashMap<LeaseName, CommandOutcome>>>,
 }
 
 /// The file of `--events` cannot be opened.
@@ -86,13 +86,14 @@ impl<'a> EventRecord<'a> {
 
 /// The `outcome` and the `status` for [`Event::WorkerEnded`]. A command that was not started has no status.
 #[derive(Debug)]
-struct CommandResult {
+struct CommandOutcome {
     outcome: &'static str,
     exit_code: Option<u8>,
 }
 
 impl Events {
-    /// Opens what `--events` names: a path, `-` for standard error, or nothing.
+    /// Opens the destination of `--events`. A `path` of `-` means standard error, and `None` disables events.
+    /// Each event is tagged with `replica`. Renewals are included only if `log` is `debug` or `trace`.
     ///
     /// # Errors
     /// [`EventsError`] if the path cannot be opened now. Later failures only drop events.
@@ -105,29 +106,34 @@ impl Events {
                     .map_err(|errno| EventsError { path: path.display().to_string(), errno })?,
             ),
         };
-        Ok(Self { writer, replica: replica.clone(), renewals: log >= Level::Debug, statuses: Arc::default() })
+        Ok(Self {
+            writer,
+            replica: replica.clone(),
+            includes_renewals: log >= Level::Debug,
+            outcomes: Arc::default(),
+        })
     }
 
-    /// Writes an event of this replica that happens now.
+    /// Writes an event for `lease`, stamped with the current time.
     pub fn put(&self, lease: &LeaseName, fence: Option<Fence>, event: &Event) {
         let is_shared = false;
         self.write(Timestamp::now(), lease, fence, is_shared, event);
     }
 
-    /// Writes an event of a term that happens now.
+    /// Writes an event with the lease and fencing token of `term`, stamped with the current time.
     pub(crate) fn put_for_term(&self, term: &Term, event: &Event) {
         self.write(Timestamp::now(), term.name(), Some(term.fence()), term.is_shared(), event);
     }
 
-    /// Writes an event of the library.
+    /// Converts and writes a library event, unless it is filtered out or has no [`Event`] counterpart.
     pub fn observe(&self, observed: &leasehold::observe::Event) {
-        let is_filtered_out = matches!(observed.what, Happening::Renewed { .. }) && !self.renewals;
+        let is_filtered_out = matches!(observed.what, Happening::Renewed { .. }) && !self.includes_renewals;
         if self.writer.is_none() || is_filtered_out {
             return;
         }
         let Some(mut event) = Event::of(&observed.what) else { return };
         if let Event::WorkerEnded { outcome, status } = &mut event
-            && let Some(command) = lock(&self.statuses).remove(&observed.lease)
+            && let Some(command) = lock(&self.outcomes).remove(&observed.lease)
         {
             *status = command.exit_code;
             // The library's worker supervises the command, and finishes even if the command fails. Report the
@@ -153,8 +159,8 @@ impl Events {
         outcome: &'static str,
         status: Option<ChildStatus>,
     ) {
-        let result = CommandResult { outcome, exit_code: status.map(ChildStatus::code) };
-        lock(&self.statuses).insert(lease.clone(), result);
+        let entry = CommandOutcome { outcome, exit_code: status.map(ChildStatus::code) };
+        lock(&self.outcomes).insert(lease.clone(), entry);
     }
 
     /// Flushes the events, for at most `within`. Returns how many were dropped.
@@ -192,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_one_object_with_the_fields_of_the_contract() {
+    fn json_line_format_is_stable() {
         let at: Timestamp = "2026-03-01T12:00:00.1234Z".parse().unwrap();
         let lease = LeaseName::new("a \"b\" ü").unwrap();
         let replica = ReplicaId::new("r1").unwrap();

@@ -6,8 +6,8 @@ use std::io;
 
 /// How the program ends. [`code`](Self::code) is what a shell sees in `$?`.
 ///
-/// The numbers follow `sysexits.h` and the habits of shells, so that a command rarely uses one of ours by
-/// accident.
+/// The numbers follow `sysexits.h` and shell conventions, so they rarely collide with the child process's own
+/// exit codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Exit {
@@ -25,7 +25,7 @@ pub enum Exit {
     Unreachable,
     /// A fault of this program, or of the operating system under it: 70.
     Internal,
-    /// The store failed, and the requested change may have been made all the same: 69 too.
+    /// The store failed, and it is unknown whether the requested change was applied: 69.
     Unknown,
     /// The lease was not acquired, so the command was not started: 75, or `--conflict-exit-code`.
     NotAcquired(u8),
@@ -36,7 +36,7 @@ pub enum Exit {
     Stale,
     /// The lease was not handed over; the leader still leads: 78.
     Aborted,
-    /// The lease is free, was taken over, or its successor has not started: 79.
+    /// After a handoff, the lease is free, was taken over, or its successor has not started: 79.
     Vacated,
     /// The command exists and cannot be executed: 126.
     NotExecutable,
@@ -50,7 +50,8 @@ impl Exit {
     /// The default status of [`Self::Lost`].
     pub const LOST: u8 = 76;
 
-    /// Adjusts the status for a verb that runs until a signal ends it, where that signal counts as success.
+    /// Adjusts the status for a subcommand that runs until a signal ends it, where that signal counts as
+    /// success.
     pub(crate) const fn for_daemon(self) -> Self {
         match self {
             Self::Signalled(_) => Self::Done,
@@ -109,7 +110,7 @@ impl From<Exit> for std::process::ExitCode {
     }
 }
 
-/// The part of `--help` on exit statuses of `run`.
+/// The "Exit status" help section for `run`.
 pub(crate) const RUN_HELP: &str = "\
 Exit status:
   the command's own, or 128+n if signal n ended it. Those of leasehold itself:
@@ -121,7 +122,7 @@ Exit status:
   126  the command cannot be executed
   127  the command was not found";
 
-/// The part of `--help` on exit statuses of `elect`.
+/// The "Exit status" help section for `elect`.
 pub(crate) const ELECT_HELP: &str = "\
 Exit status:
     0  ended by a signal; the command has ended, and the lease was released unless a warning says otherwise
@@ -133,7 +134,7 @@ Exit status:
   126  the command cannot be executed
   127  the command was not found";
 
-/// The part of `--help` on exit statuses of `cron`.
+/// The "Exit status" help section for `cron`.
 pub(crate) const CRON_HELP: &str = "\
 Exit status:
     0  ended by INT or TERM; the running command has ended
@@ -143,7 +144,7 @@ Exit status:
   126  the command cannot be executed
   127  the command was not found";
 
-/// The part of `--help` on exit statuses of `slot`.
+/// The "Exit status" help section for `slot`.
 pub(crate) const SLOT_HELP: &str = "\
 Exit status:
     0  the command exited with 0, or another host has taken the slot
@@ -157,7 +158,7 @@ Exit status:
   126  the command cannot be executed
   127  the command was not found";
 
-/// The part of `--help` on exit statuses of `fence check`.
+/// The "Exit status" help section for `fence check`.
 pub(crate) const FENCE_CHECK_HELP: &str = "\
 Exit status:
     0  the token was accepted; with a command: the command's own status
@@ -170,7 +171,7 @@ Exit status:
   126  the command cannot be executed
   127  the command was not found";
 
-/// The part of `--help` on exit statuses of `handoff`.
+/// The "Exit status" help section for `handoff`.
 pub(crate) const HANDOFF_HELP: &str = "\
 Exit status:
     0  handed over
@@ -180,7 +181,7 @@ Exit status:
    78  aborted: the old leader still leads, or another replica than --to leads
    79  the lease is free, was taken over, or its successor has not started";
 
-/// The part of `--help` on exit statuses of the verbs that change the store.
+/// The "Exit status" help section for the subcommands that change the store.
 pub(crate) const CHANGE_HELP: &str = "\
 Exit status:
     0  done
@@ -188,7 +189,7 @@ Exit status:
    69  the store could not be reached; the message says if the change may have been made
    70  internal error";
 
-/// The part of `--help` on exit statuses of `schedule list`.
+/// The "Exit status" help section for `schedule list`.
 pub(crate) const LIST_HELP: &str = "\
 Exit status:
     0  done
@@ -197,7 +198,7 @@ Exit status:
    69  the store could not be reached, or a ledger could not be read
    70  internal error";
 
-/// The part of `--help` on exit statuses of the other verbs.
+/// The "Exit status" help section for the other subcommands.
 pub(crate) const DEFAULT_HELP: &str = "\
 Exit status:
     0  done

@@ -40,13 +40,13 @@ impl Account {
         self.uid == geteuid()
     }
 
-    /// Returns whether this process can start and end commands as this user.
+    /// Returns whether this process can spawn and kill commands as this user.
     #[must_use]
     pub fn is_usable(&self) -> bool {
         self.missing_privileges().is_none()
     }
 
-    /// Returns advice for the operator if this process cannot start and end commands as this user.
+    /// Returns advice for the operator if this process cannot spawn and kill commands as this user.
     pub(crate) fn missing_privileges(&self) -> Option<String> {
         if self.is_current() {
             return None;
@@ -55,15 +55,16 @@ impl Account {
         if geteuid().is_root() {
             use rustix::thread::{CapabilitySet, capabilities};
             // Root may have been stripped of capabilities. If they cannot be read, assume that it has all.
-            let held = capabilities(None).map_or_else(|_| CapabilitySet::all(), |sets| sets.effective);
-            // Without CAP_KILL we could not end the job, which would outlast its time limit and its lease.
+            let effective = capabilities(None).map_or_else(|_| CapabilitySet::all(), |sets| sets.effective);
+            // Without CAP_KILL we could not kill the command, which would outlast its time limit and its
+            // lease.
             let needed = CapabilitySet::SETUID | CapabilitySet::SETGID | CapabilitySet::KILL;
-            let lacking: Vec<_> =
-                (needed - held).iter_names().map(|(name, _)| format!("CAP_{name}")).collect();
-            if lacking.is_empty() {
+            let missing: Vec<_> =
+                (needed - effective).iter_names().map(|(name, _)| format!("CAP_{name}")).collect();
+            if missing.is_empty() {
                 return None;
             }
-            return Some(format!("give leasehold {}, or start it as that user", lacking.join(" and ")));
+            return Some(format!("give leasehold {}, or start it as that user", missing.join(" and ")));
         }
         Some("start leasehold as that user, or as root".to_owned())
     }

@@ -1,4 +1,4 @@
-//! Explains why a command was not started, where the error of the system would mislead.
+//! Explains why a command failed to spawn, in cases where the OS error alone is misleading.
 
 use rustix::io::Errno;
 use std::{
@@ -12,16 +12,16 @@ use std::{
 /// How much of a script is read to find its `#!` line.
 const MAX_SHEBANG_BYTES: u64 = 256;
 
-/// Returns the file of a program, which is looked up in `PATH` unless it has a slash.
+/// Resolves a program to an existing path. Searches `PATH` unless the name contains a slash.
 pub(crate) fn locate(program: &OsStr) -> Option<PathBuf> {
     if program.as_encoded_bytes().contains(&b'/') {
         return Some(PathBuf::from(program)).filter(|path| path.exists());
     }
     let search_path = env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
-    env::split_paths(&search_path).map(|folder| folder.join(program)).find(|path| path.is_file())
+    env::split_paths(&search_path).map(|dir| dir.join(program)).find(|path| path.is_file())
 }
 
-/// Returns the program as it may be shown: without the password of an address, or the value of a leading
+/// Formats a program name for messages, redacting any URL password and the value of a leading
 /// `NAME=VALUE`.
 pub(crate) fn display_program(program: &OsStr) -> String {
     let program = program.to_string_lossy();

@@ -1,5 +1,5 @@
-//! The limit of open descriptors. Each running job needs several of ours, and the usual soft limit is only
-//! 1,024.
+//! Manages `RLIMIT_NOFILE`. This process holds several file descriptors per running job, and the usual soft
+//! limit is only 1,024.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::sync::OnceLock;
@@ -13,8 +13,8 @@ pub(crate) fn raise_limit() {
     setrlimit(Resource::Nofile, Rlimit { current: original.maximum, ..original }).ok();
 }
 
-/// Gives a child the limit that this process began with, because `select` cannot use higher descriptors. This
-/// may run between fork and exec.
+/// Restores the original limit in a child, because programs that use select(2) cannot handle descriptors of
+/// `FD_SETSIZE` or higher. Safe to call between fork and exec.
 pub(super) fn restore_limit() {
     if let Some(original) = ORIGINAL.get() {
         setrlimit(Resource::Nofile, *original).ok();

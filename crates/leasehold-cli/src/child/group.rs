@@ -17,12 +17,12 @@ const DEAD: char = 'X';
 
 /// The group of a child.
 ///
-/// Once it was found empty it is never signalled again, because its id may be reused.
+/// Once observed to be empty, it is never signalled again, because its id may be reused.
 #[derive(Debug)]
 pub(super) struct Group {
     id: Pid,
     gone: AtomicBool,
-    /// Whether the warning that it cannot be signalled was logged.
+    /// Set after the first failure to signal the group, so that the warning is logged only once.
     has_warned: AtomicBool,
 }
 
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_name_cannot_pretend_to_be_a_state() {
+    fn parses_stat_with_parentheses_in_process_name() {
         assert_eq!(parse_state_and_group("7 (a) S 1 (b) c) Z 1 42 42 0 -1"), Some(('Z', 42)));
         assert_eq!(parse_state_and_group(""), None);
     }

@@ -54,25 +54,25 @@ pub struct Guard {
 }
 
 /// The argument that makes the program a guard.
-const ARGUMENT: &str = "__guard";
+const GUARD_ARG: &str = "__guard";
 
 /// A guard with this many unread bytes is paused, and gets no more deadlines. That leaves room for the empty
 /// line even in the smallest pipe. Without that line, it would later kill a group id that may have been
 /// reused.
-const MAX_UNREAD: u64 = 1024;
+const MAX_UNREAD_BYTES: u64 = 1024;
 
 /// Enough for the longest line: `until`, a space, the 20 digits of a `u64` and a newline.
 const MAX_LINE_BYTES: usize = 32;
 
 impl Guard {
-    /// Prepares to start a guard; the pipe's other end becomes its standard input.
+    /// Creates the pipes, and returns the handle together with the `Command` that spawns the guard.
     /// If this process is killed, the guard also removes `scratch`.
     pub(super) fn prepare(scratch: Option<&Path>) -> io::Result<(Self, Command)> {
         let (guard_stdin, input) = io::pipe()?;
         ioctl_fionbio(&input, true)?;
         let (report, guard_stdout) = io::pipe()?;
         let mut command = Command::new(this_program()?);
-        command.arg0("leasehold-guard").arg(ARGUMENT).args(scratch).env_clear();
+        command.arg0("leasehold-guard").arg(GUARD_ARG).args(scratch).env_clear();
         // The guard has its own group, so that signals to our group or the command's do not reach it.
         command.process_group(0).stdin(guard_stdin).stdout(guard_stdout).stderr(Stdio::null());
         Ok((Self { input: Arc::new(input), report: Arc::new(report) }, command))
@@ -80,7 +80,7 @@ impl Guard {
 
     /// Sends a deadline, and returns whether that succeeded. If not, the earlier one applies.
     pub(super) fn set_deadline(&self, until: Moment) -> bool {
-        ioctl_fionread(&*self.input).unwrap_or(0) < MAX_UNREAD
+        ioctl_fionread(&*self.input).unwrap_or(0) < MAX_UNREAD_BYTES
             && self.send(format_args!("until {}\n", until.as_nanos()))
     }
 
@@ -102,9 +102,9 @@ impl Guard {
     /// Returns whether the guard has exited or was killed.
     pub(super) fn is_gone(&self) -> bool {
         // The write end of a pipe reports POLLERR once its reader has closed it.
-        let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
+        let zero_timeout = Timespec { tv_sec: 0, tv_nsec: 0 };
         let mut input = [PollFd::new(&*self.input, PollFlags::empty())];
-        poll(&mut input, Some(&at_once)).is_ok() && input[0].revents().contains(PollFlags::ERR)
+        poll(&mut input, Some(&zero_timeout)).is_ok() && input[0].revents().contains(PollFlags::ERR)
     }
 
     /// Writes a line atomically, and returns whether that succeeded. If the guard is gone, this fails, and
@@ -123,18 +123,19 @@ impl Guard {
     /// Returns whether this process was started as a guard.
     #[must_use]
     pub fn is_requested(mut arguments: impl Iterator<Item = OsString>) -> bool {
-        arguments.nth(1).is_some_and(|word| word == ARGUMENT)
+        arguments.nth(1).is_some_and(|word| word == GUARD_ARG)
     }
 
     /// Runs this process as a guard.
     pub(crate) fn run() {
-        // `prepare` passes the directory after the program name and `ARGUMENT`.
+        // `prepare` passes the directory after the program name and `GUARD_ARG`.
         let scratch = std::env::args_os().nth(2).map(PathBuf::from);
         watchdog::run(scratch);
     }
 }
 
-/// Returns the program that runs, even if its file was replaced or removed since.
+/// Returns the path of the current executable. On Linux it works even if the file has been replaced or
+/// removed.
 fn this_program() -> io::Result<PathBuf> {
     if cfg!(target_os = "linux") { Ok("/proc/self/exe".into()) } else { std::env::current_exe() }
 }
@@ -144,9 +145,9 @@ mod tests {
     use super::*;
     use std::io::Read;
 
-    /// Only deadlines are dropped, which a paused guard could not keep anyway.
+    /// Only deadlines are dropped, which a paused guard could not enforce anyway.
     #[test]
-    fn a_guard_that_does_not_read_blocks_nothing_and_still_gets_its_dismissal() {
+    fn stalled_guard_does_not_block_sender_or_miss_dismissal() {
         let (mut other_end, input) = io::pipe().unwrap();
         ioctl_fionbio(&input, true).unwrap();
         let guard = Guard { input: Arc::new(input), report: Arc::new(io::pipe().unwrap().0) };

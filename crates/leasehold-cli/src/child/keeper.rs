@@ -26,34 +26,34 @@ pub struct Keeper {
 
 impl Keeper {
     /// Creates a keeper thread for a command under a lease. The lease is not released before the last job is
-    /// done. If the term is over, no job runs.
+    /// done. If `term`, the period for which the lease is held, has already ended, no job runs.
     #[must_use]
     pub fn of_term(term: &Term, reaper: &Reaper) -> Self {
-        let (keeper, work) = Self::new(reaper);
+        let (keeper, job_loop) = Self::new(reaper);
         // One poll is enough to start the thread. The term then waits for it, even without the future.
-        term.spawn_blocking(|_| work()).now_or_never();
+        term.spawn_blocking(|_| job_loop()).now_or_never();
         keeper
     }
 
     /// Creates a keeper thread for a command without a lease.
     #[must_use]
     pub fn without_term(reaper: &Reaper) -> Self {
-        let (keeper, work) = Self::new(reaper);
-        tokio::task::spawn_blocking(work);
+        let (keeper, job_loop) = Self::new(reaper);
+        tokio::task::spawn_blocking(job_loop);
         keeper
     }
 
-    /// Returns a keeper thread and its job loop, which the caller must run on a blocking thread.
+    /// Returns a handle and its job loop, which the caller must run on a blocking thread.
     fn new(reaper: &Reaper) -> (Self, impl FnOnce() + Send + use<>) {
         let (jobs, jobs_rx) = mpsc::channel::<Job>();
-        let registration = reaper.register_helper();
-        let work = move || {
+        let registration = reaper.register_keeper();
+        let job_loop = move || {
             for job in jobs_rx {
                 job();
             }
             drop(registration);
         };
-        (Self { jobs, reaper: reaper.clone() }, work)
+        (Self { jobs, reaper: reaper.clone() }, job_loop)
     }
 
     /// Queues a job that nobody waits for.
@@ -62,7 +62,7 @@ impl Keeper {
     }
 
     /// Runs a job, and waits for its result. If this future is dropped before the job begins, the job is
-    /// skipped.
+    /// skipped. A panic in the job propagates to the caller.
     pub(crate) async fn call<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
         let (result_tx, result_rx) = oneshot::channel();
         self.post(move || {

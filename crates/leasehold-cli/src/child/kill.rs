@@ -1,18 +1,18 @@
-//! Why a command's group got KILL.
+//! The reasons for escalating to SIGKILL when a command is shut down.
 
 use std::{fmt, time::Duration};
 
-/// Why a command's group got KILL. It is displayed as a sentence for people.
+/// Why a command's group was sent SIGKILL. `Display` gives a user-facing explanation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kill {
     /// The command itself was still running.
     Command {
-        /// The time that it had after TERM.
+        /// The grace period between TERM and KILL.
         grace: Duration,
     },
     /// The command had exited, but other members of its group had not.
     Leftovers {
-        /// The time that they had after TERM.
+        /// The grace period between TERM and KILL.
         grace: Duration,
     },
     /// The user has sent INT a second time.
@@ -20,7 +20,7 @@ pub enum Kill {
 }
 
 impl Kill {
-    /// Returns whether a longer grace might have prevented the KILL.
+    /// Returns whether a longer grace period might have prevented the KILL.
     #[must_use]
     pub const fn is_after_grace(self) -> bool {
         !matches!(self, Self::SecondInterrupt)
@@ -34,7 +34,7 @@ impl fmt::Display for Kill {
             Self::Leftovers { grace } => ("processes that the command has started were killed", grace),
             Self::SecondInterrupt => return f.write_str("the command was killed, because INT was repeated"),
         };
-        // Round down to milliseconds, because a shortened grace has nanoseconds.
+        // Truncate to milliseconds for display: a computed grace period has nanosecond precision.
         match Duration::new(grace.as_secs(), grace.subsec_millis() * 1_000_000) {
             Duration::ZERO => write!(f, "{what} at once"),
             grace => write!(f, "{what} after a grace of {}", humantime::format_duration(grace)),

@@ -25,17 +25,17 @@ pub type Variables = Arc<BTreeMap<Arc<str>, Arc<str>>>;
 pub struct Order {
     program: OsString,
     arguments: Vec<OsString>,
-    /// The variables that leasehold sets. They override `shared`.
-    own: Vec<(&'static str, OsString)>,
-    unset: Vec<&'static str>,
+    /// The variables that leasehold sets. They override `shared_env`.
+    env: Vec<(&'static str, OsString)>,
+    removed_env: Vec<&'static str>,
     /// The variables of a crontab, which its jobs share.
-    shared: Option<Variables>,
+    shared_env: Option<Variables>,
     /// The text that the command reads instead of our standard input.
     input: Option<Arc<str>>,
     /// Whether the command inherits our `LEASEHOLD_…` variables, which describe an outer lease.
-    inherits: bool,
+    inherits_lease_env: bool,
     /// Whether the command's standard input and output are the null device.
-    apart: bool,
+    is_detached: bool,
     /// Whether the command's standard output goes to our standard error.
     output_to_stderr: bool,
     /// A temporary directory that the guard removes if this process is killed.
@@ -52,12 +52,12 @@ impl Order {
         Self {
             program,
             arguments,
-            own: Vec::new(),
-            unset: Vec::new(),
-            shared: None,
+            env: Vec::new(),
+            removed_env: Vec::new(),
+            shared_env: None,
             input: None,
-            inherits: false,
-            apart: false,
+            inherits_lease_env: false,
+            is_detached: false,
             output_to_stderr: false,
             scratch: None,
             user: None,
@@ -72,23 +72,23 @@ impl Order {
         Some(Self::new(words.next()?, words.collect()))
     }
 
-    /// Sets an environment variable for the command, whatever was inherited under its name.
+    /// Sets an environment variable for the command, overriding any inherited value.
     #[must_use]
     pub fn with(mut self, name: &'static str, value: impl Into<OsString>) -> Self {
-        self.own.push((name, value.into()));
+        self.env.push((name, value.into()));
         self
     }
 
     /// Keeps the command from inheriting a variable.
     pub(crate) fn without_env(mut self, name: &'static str) -> Self {
-        self.unset.push(name);
+        self.removed_env.push(name);
         self
     }
 
     /// Adds shared environment variables. Values set by [`with`](Self::with) take precedence.
     #[must_use]
     pub fn with_variables(mut self, variables: Variables) -> Self {
-        self.shared = Some(variables);
+        self.shared_env = Some(variables);
         self
     }
 
@@ -103,8 +103,8 @@ impl Order {
         self.output_to_stderr = true;
     }
 
-    /// Runs the command as this user, in the user's home directory, as cron does. A user other than ours
-    /// inherits almost no variables.
+    /// Runs the command as this user, in the user's home directory, as cron does. If that is not the current
+    /// user, only `PATH`, `LANG` and `TZ` are inherited.
     #[must_use]
     pub fn with_user(mut self, user: Option<Arc<Account>>) -> Self {
         self.user = user;
@@ -143,7 +143,7 @@ impl Order {
         self.capture.tail.as_ref()
     }
 
-    /// Returns the user that the command runs as, if that is not ours.
+    /// Returns the user that the command runs as, unless that is the current user.
     pub(crate) fn other_user(&self) -> Option<&Arc<Account>> {
         self.user.as_ref().filter(|user| !user.is_current())
     }
@@ -151,7 +151,7 @@ impl Order {
     /// Returns the user's home directory, which the crontab's `HOME` overrides. `None` if no user is set.
     pub(super) fn home(&self) -> Option<&Path> {
         let user = self.user.as_ref()?;
-        let home_override = self.shared.as_ref().and_then(|shared| shared.get("HOME"));
+        let home_override = self.shared_env.as_ref().and_then(|shared| shared.get("HOME"));
         Some(home_override.map_or(user.home.as_path(), |home| Path::new(&**home)))
     }
 
@@ -170,7 +170,7 @@ impl Order {
             }
         }
 
-        let stdout = if self.apart {
+        let stdout = if self.is_detached {
             Destination::Null
         } else if self.output_to_stderr {
             Destination::Stderr
@@ -183,19 +183,19 @@ impl Order {
     /// Keeps the variables of the lease under which this program runs, for a command under the same lease.
     #[must_use]
     pub const fn inheriting(mut self) -> Self {
-        self.inherits = true;
+        self.inherits_lease_env = true;
         self
     }
 
-    /// Gives the command the null device as standard input and output, because ours belong to another
-    /// command.
+    /// Gives the command the null device as standard input and output, because another command is using those
+    /// of this process. Meant for health checks: no guard process is started either.
     #[must_use]
     pub const fn apart(mut self) -> Self {
-        self.apart = true;
+        self.is_detached = true;
         self
     }
 
-    /// Lets the guard remove this directory if we are killed.
+    /// Makes the [`Guard`](super::Guard) process remove `directory` if this process is killed.
     #[must_use]
     pub fn with_scratch(mut self, directory: &Path) -> Self {
         self.scratch = Some(directory.to_owned());
@@ -208,7 +208,7 @@ impl Order {
 
     /// Returns whether the command is [detached](Self::apart) from our standard input and output.
     pub(super) const fn is_detached(&self) -> bool {
-        self.apart
+        self.is_detached
     }
 
     /// Returns the program.
@@ -217,15 +217,15 @@ impl Order {
         &self.program
     }
 
-    /// Builds the command. Streams and environment are inherited, except for `LEASEHOLD_…`: the note or slot
-    /// of an outer lease must not be taken for that of this one.
+    /// Builds the command. Streams and environment are inherited, except for `LEASEHOLD_…`: the command must
+    /// not mistake an outer lease's variables for its own.
     pub(super) fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
         command.args(&self.arguments);
         if self.output_to_stderr {
             command.stdout(io::stderr());
         }
-        if self.apart {
+        if self.is_detached {
             command.stdin(Stdio::null()).stdout(Stdio::null());
         }
         if let Some(user) = &self.user
@@ -241,11 +241,11 @@ impl Order {
 
     /// Removes the variables of this process that the command must not inherit.
     fn filter_inherited_variables(&self, command: &mut Command) {
-        for name in &self.unset {
+        for name in &self.removed_env {
             command.env_remove(name);
         }
         for (name, _) in env::vars_os() {
-            if !self.inherits && name.as_encoded_bytes().starts_with(b"LEASEHOLD_") {
+            if !self.inherits_lease_env && name.as_encoded_bytes().starts_with(b"LEASEHOLD_") {
                 command.env_remove(name);
             }
         }
@@ -269,13 +269,13 @@ impl Order {
         {
             command.env("HOME", home).env("LOGNAME", &user.name).env("USER", &user.name);
         }
-        for (name, value) in &self.own {
+        for (name, value) in &self.env {
             command.env(name, value);
         }
     }
 
     fn shared_variables(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.shared.iter().flat_map(|shared| shared.iter()).map(|(name, value)| (&**name, &**value))
+        self.shared_env.iter().flat_map(|shared| shared.iter()).map(|(name, value)| (&**name, &**value))
     }
 }
 

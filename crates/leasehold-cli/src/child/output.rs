@@ -1,5 +1,5 @@
-//! Passes the output of a command on through pipes, to label its lines, to keep the end of its standard
-//! error, or to keep our streams from another user.
+//! Relays a command's output through pipes. This is needed to prefix its lines, to capture the tail of its
+//! standard error, or to deny another user direct access to this process's stdout and stderr.
 //!
 //! A thread for each command reads the pipes, and a thread for each of our two streams writes. Memory is
 //! bounded, and no file is used. A slow reader of our streams slows the command, as it would without the
@@ -35,10 +35,10 @@ const MAX_TAIL: usize = 1024;
 /// The raw bytes that are kept for that report, which removes colour codes.
 const RAW_TAIL: usize = 4 * MAX_TAIL;
 /// With this many bytes in a queue, running commands wait.
-const QUEUE_FULL: usize = 256 * 1024;
+const QUEUE_SOFT_LIMIT: usize = 256 * 1024;
 /// With this many bytes in a queue, even the last output of commands that have ended is dropped.
-const QUEUE_LIMIT: usize = 4 * 1024 * 1024;
-/// A pipe takes a write of this size in one piece, so the lines of other writers cannot get into it.
+const QUEUE_HARD_LIMIT: usize = 4 * 1024 * 1024;
+/// Linux's `PIPE_BUF`: pipe writes up to this size are not interleaved with those of other writers.
 const ATOMIC_WRITE: usize = 4096;
 /// How long a command waits at a time for a full queue.
 const WAIT_STEP: Duration = Duration::from_millis(50);
@@ -51,7 +51,7 @@ static STDERR: Sink = Sink::new(stdio::stderr(), "standard error");
 /// What to do with the output of a command. By default it writes to our streams itself.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Capture {
-    /// The beginning of each line of both streams.
+    /// The prefix for each line of stdout and stderr.
     pub(crate) label: Option<String>,
     /// Receives the end of standard error.
     pub(crate) tail: Option<Tail>,
@@ -222,7 +222,7 @@ struct Stream {
     sink: &'static Sink,
     label: Option<String>,
     tail: Option<Tail>,
-    /// A labelled line whose end has not come yet.
+    /// The current partial line. Used only when lines are labelled.
     line: Vec<u8>,
     has_ended: Arc<AtomicBool>,
 }
@@ -238,7 +238,7 @@ impl Stream {
                 false
             }
             Ok(length) => {
-                self.pass_on(&buffer[..length]);
+                self.forward(&buffer[..length]);
                 true
             }
         }
@@ -259,7 +259,7 @@ impl Stream {
         }
     }
 
-    fn pass_on(&mut self, bytes: &[u8]) {
+    fn forward(&mut self, bytes: &[u8]) {
         if let Some(tail) = &self.tail {
             tail.push(bytes);
         }
@@ -293,7 +293,7 @@ impl Stream {
     }
 }
 
-/// One of our own streams, with the output that waits for it.
+/// This process's stdout or stderr, with the output queued for it.
 struct Sink {
     fd: BorrowedFd<'static>,
     name: &'static str,
@@ -337,9 +337,9 @@ impl Sink {
         if bytes.is_empty() {
             return;
         }
-        let mut queue =
-            self.wait_while(|queue| queue.bytes.len() >= QUEUE_FULL && !has_ended.load(Ordering::Relaxed));
-        let limit = if queue.is_stalled { QUEUE_FULL } else { QUEUE_LIMIT };
+        let mut queue = self
+            .wait_while(|queue| queue.bytes.len() >= QUEUE_SOFT_LIMIT && !has_ended.load(Ordering::Relaxed));
+        let limit = if queue.is_stalled { QUEUE_SOFT_LIMIT } else { QUEUE_HARD_LIMIT };
         if queue.bytes.len() >= limit {
             queue.dropped += bytes.len();
         } else {
@@ -370,8 +370,8 @@ impl Sink {
             let chunk: Vec<u8> = queue.bytes.iter().copied().take(ATOMIC_WRITE).collect();
             drop(queue);
 
-            let whole_lines = chunk.iter().rposition(|byte| *byte == b'\n').map_or(chunk.len(), |at| at + 1);
-            let written = match write(self.fd, &chunk[..whole_lines]) {
+            let write_len = chunk.iter().rposition(|byte| *byte == b'\n').map_or(chunk.len(), |at| at + 1);
+            let written = match write(self.fd, &chunk[..write_len]) {
                 Ok(written) => written,
                 Err(Errno::INTR) => continue,
                 Err(Errno::AGAIN) => {
@@ -379,7 +379,7 @@ impl Sink {
                     continue;
                 }
                 // The reader is gone, or the disk is full. Discard the output, so that the job can go on.
-                Err(_) => whole_lines,
+                Err(_) => write_len,
             };
 
             let mut queue = lock(&self.queue);
@@ -400,7 +400,7 @@ impl Sink {
     }
 }
 
-/// Blocks until the queued output is written, or its reader is stalled. For the end of the program.
+/// Blocks until the queued output is written, or its reader is stalled. Called at exit.
 pub(crate) fn flush() {
     for sink in [&STDOUT, &STDERR] {
         // Wait only for the bytes that are queued now, because a daemon may go on writing.
@@ -430,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_hides_no_later_line() {
+    fn password_masking_stops_at_end_of_line() {
         for (written, kept) in [
             (
                 "connect(host=host, password=password)\nError: no",
@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_tail_keeps_its_end_in_whole_characters() {
+    fn truncates_tail_at_char_boundary() {
         let text = tail(("€".repeat(50_000) + "end\n").as_bytes(), 20).unwrap();
         assert_eq!(text, "€".repeat(340) + "end");
     }

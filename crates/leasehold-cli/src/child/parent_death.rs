@@ -1,12 +1,13 @@
 //! What a child does between fork and exec: it drops root's privileges if it runs as another user, asks for
-//! the parent-death signal, unblocks all signals, and sends its group to its guard.
+//! the parent-death signal, unblocks all signals, and sends its process group id to the [`Guard`], which
+//! kills the group if this process dies.
 //!
 //! This is the only `unsafe` code of the program. The closure runs in the fork of a process with threads,
 //! where only async-signal-safe calls are allowed. It makes system calls through libraries that neither
 //! allocate nor take a lock for them.
 //!
 //! The kernel ties the death signal to the *thread* that forked, not to its process. Therefore only a
-//! [`Keeper`](super::Keeper) spawns, whose thread outlives the child.
+//! [`Keeper`](super::Keeper) may spawn children, since its thread outlives the child.
 
 use super::{Account, Guard, Order, descriptors};
 use nix::sys::signal::{SigHandler, SigSet, Signal as NixSignal, signal};
@@ -25,23 +26,23 @@ use std::{
 /// Makes the child lead a new group, die with the thread that spawns it, start with no signal blocked, and
 /// register with `guard`.
 ///
-/// The child must register itself, because this process may be paused or killed when the program has already
-/// begun.
+/// The child must register itself, because this process may be paused or killed after the child has called
+/// exec, but before it could tell the guard.
 #[allow(unsafe_code, reason = "pre_exec has no safe equivalent; what the closure may do is stated above")]
-pub(super) fn prepare_child(command: &mut Command, guard: Option<Guard>, spec: &Order) {
+pub(super) fn prepare_child(command: &mut Command, guard: Option<Guard>, order: &Order) {
     let parent = getpid();
-    let user = spec.other_user().cloned();
-    let home = spec.home().and_then(|home| CString::new(home.as_os_str().as_bytes()).ok());
+    let user = order.other_user().cloned();
+    let home = order.home().and_then(|home| CString::new(home.as_os_str().as_bytes()).ok());
     // For another user, `setsid` creates the group. That call would fail in the leader of a group.
     if user.is_none() {
         command.process_group(0);
     }
-    // SAFETY: the closure only makes async-signal-safe system calls, see the module's text.
+    // SAFETY: the closure only makes async-signal-safe system calls, as the module docs explain.
     unsafe {
         command.pre_exec(move || {
             // The user is changed first, because that clears the parent-death signal.
             if let Some(user) = &user {
-                start_session_of(user, home.as_deref())?;
+                start_user_session(user, home.as_deref())?;
             }
             descriptors::restore_limit();
             die_with(parent)?;
@@ -56,7 +57,7 @@ pub(super) fn prepare_child(command: &mut Command, guard: Option<Guard>, spec: &
 }
 
 /// Drops root's descriptors, keyring and session, switches to the user, and enters its home if permitted.
-fn start_session_of(user: &Account, home: Option<&CStr>) -> io::Result<()> {
+fn start_user_session(user: &Account, home: Option<&CStr>) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     {
         // The descriptors close only at exec, because the guard's pipe and the pipe that reports a failed

@@ -1,10 +1,10 @@
 //! The one place that waits for processes.
 //!
 //! The program is the *subreaper* of all its descendants: it adopts a process whose parent has died, and so
-//! it can see when a group is empty. It also reaps what process 1 of a container must reap. A wait for any
-//! child would take the status of every child, so only the main thread does that, to which Linux gives the
-//! orphans. Commands are waited for by their ids. Other children of other threads, such as credential
-//! plugins, are left alone.
+//! it can see when a group is empty. This also makes it usable as PID 1 of a container. A plain `wait` would
+//! steal statuses that other code is waiting for, so it is restricted to the children of the main thread, to
+//! which Linux reparents orphans. Commands are waited for by their ids. Other children of other threads, such
+//! as credential plugins, are left alone.
 //!
 //! Each command has a [`Keeper`], the thread that runs its blocking calls, and a [`Guard`], the process
 //! that kills its group if this process dies.
@@ -33,13 +33,14 @@ use tokio::{
 const START_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the end of the program waits for keeper threads. After that, the guards kill any group that is
 /// left.
-const HELPER_TIMEOUT: Duration = Duration::from_secs(5);
+const KEEPER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first pause between two checks of whether a group is empty.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The longest such pause.
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Makes a wait report exits, stops and continuations, without blocking.
-const CHANGES: WaitOptions = WaitOptions::NOHANG.union(WaitOptions::UNTRACED).union(WaitOptions::CONTINUED);
+const WAIT_OPTIONS: WaitOptions =
+    WaitOptions::NOHANG.union(WaitOptions::UNTRACED).union(WaitOptions::CONTINUED);
 
 /// What is known of a process that we started.
 #[derive(Debug, Clone, Copy, Default)]
@@ -48,7 +49,7 @@ pub(super) struct ProcessState {
     pub(super) ended: Option<ChildStatus>,
     /// The signal that stopped the process, while it is stopped.
     pub(super) stopped: Option<i32>,
-    /// How often the process has stopped, so that no stop is reported twice.
+    /// How many times the process has stopped, so that no stop is reported twice.
     pub(super) stops: u64,
 }
 
@@ -66,8 +67,8 @@ struct Shared {
     reaped: Notify,
     /// Held for the start of a command.
     start_permit: tokio::sync::Mutex<()>,
-    /// Has a receiver for each keeper thread that is at work.
-    helpers: watch::Sender<()>,
+    /// Each running keeper thread holds a receiver, so `closed` completes once all have finished.
+    keepers: watch::Sender<()>,
 }
 
 #[derive(Debug, Default)]
@@ -130,8 +131,8 @@ impl Reaper {
 
     /// Registers a running keeper thread. [`settle`](Self::settle) waits until the returned
     /// receiver is dropped.
-    pub(super) fn register_helper(&self) -> watch::Receiver<()> {
-        self.shared.helpers.subscribe()
+    pub(super) fn register_keeper(&self) -> watch::Receiver<()> {
+        self.shared.keepers.subscribe()
     }
 
     /// Starts a process that leads a new group, and returns a receiver of its state. It blocks, and only
@@ -161,7 +162,7 @@ impl Reaper {
         let (state, receiver) = watch::channel(ProcessState::default());
         lock(&self.shared.registry).states.insert(pid, state);
         // The child's CHLD may have arrived before the child was registered.
-        self.shared.collect(|| waitpid(Some(pid), CHANGES));
+        self.shared.collect(|| waitpid(Some(pid), WAIT_OPTIONS));
         Ok((pid, receiver))
     }
 
@@ -182,13 +183,13 @@ impl Reaper {
         for group in groups {
             self.kill(&group, None).await;
         }
-        timeout(HELPER_TIMEOUT, self.shared.helpers.closed()).await.ok();
+        timeout(KEEPER_TIMEOUT, self.shared.keepers.closed()).await.ok();
         output::flush();
     }
 
-    /// Blocks until a group that was sent KILL is gone, but not longer than `at_most`.
-    pub(super) fn reap_killed(&self, group: &Group, at_most: Duration) {
-        let until = BootClock.now().after(at_most);
+    /// Blocks until a group that was sent KILL is gone, but not longer than `max_wait`.
+    pub(super) fn reap_killed(&self, group: &Group, max_wait: Duration) {
+        let until = BootClock.now().after(max_wait);
         while !self.reap(group) && BootClock.now() < until {
             std::thread::sleep(MIN_POLL_INTERVAL);
         }
@@ -197,7 +198,7 @@ impl Reaper {
     /// Reaps the members of a group that have exited. Returns whether it is empty.
     fn reap(&self, group: &Group) -> bool {
         if !group.is_gone() {
-            self.shared.collect(|| waitpgid(group.id(), CHANGES));
+            self.shared.collect(|| waitpgid(group.id(), WAIT_OPTIONS));
         }
         group.is_gone()
     }
@@ -248,9 +249,9 @@ impl StartPermit<'_> {
     /// [`START_TIMEOUT`].
     pub(crate) async fn run<T>(self, start: impl Future<Output = T>) -> T {
         let mut start = std::pin::pin!(start);
-        let in_time = timeout(START_TIMEOUT, &mut start).await;
+        let result = timeout(START_TIMEOUT, &mut start).await;
         drop(self.0);
-        match in_time {
+        match result {
             Ok(started) => started,
             Err(_) => start.await,
         }
@@ -263,12 +264,12 @@ impl Shared {
         // Only the main thread on Linux adopts orphans.
         if cfg!(target_os = "linux") && std::thread::current().name() == Some("main") {
             /// `__WNOTHREAD`, which rustix has no name for.
-            const OF_THIS_THREAD: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
-            self.collect(|| rustix::process::wait(CHANGES | OF_THIS_THREAD));
+            const WNOTHREAD: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
+            self.collect(|| rustix::process::wait(WAIT_OPTIONS | WNOTHREAD));
         }
         let pids: Vec<_> = lock(&self.registry).states.keys().copied().collect();
         for pid in pids {
-            self.collect(|| waitpid(Some(pid), CHANGES));
+            self.collect(|| waitpid(Some(pid), WAIT_OPTIONS));
         }
     }
 
@@ -278,7 +279,7 @@ impl Shared {
         let mut has_reaped = false;
         loop {
             match wait() {
-                Ok(Some((pid, wait_status))) => match ChildStatus::of(wait_status) {
+                Ok(Some((pid, wait_status))) => match ChildStatus::from_wait_status(wait_status) {
                     Some(exit_status) => {
                         has_reaped = true;
                         registry.record_exit(pid, exit_status);

@@ -36,7 +36,7 @@ impl fmt::Display for ChildStatus {
 }
 
 impl ChildStatus {
-    /// Returns what a shell would show: the status itself, or 128+n.
+    /// Returns the value that a shell would put in `$?`: the exit code, or 128 plus the signal number.
     #[must_use]
     pub const fn code(self) -> u8 {
         match self {
@@ -47,7 +47,7 @@ impl ChildStatus {
     }
 
     /// Converts a wait status. Returns `None` for a process that was only stopped or continued.
-    pub(super) fn of(status: WaitStatus) -> Option<Self> {
+    pub(super) fn from_wait_status(status: WaitStatus) -> Option<Self> {
         match (status.exit_status(), status.terminating_signal()) {
             // The kernel keeps only the low eight bits of the argument of exit(2).
             (Some(code), _) => Some(Self::Exited(code as u8)),

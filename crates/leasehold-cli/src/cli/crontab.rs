@@ -1,4 +1,6 @@
-//! The arguments of `crontab`, and the reference of its file.
+//! The arguments of `leasehold crontab`, and the help text for its file format.
+//!
+//! A *slot* is a time at which a job is due. A *promise* is its execution guarantee, such as at most once.
 
 use super::Draining;
 use leasehold::schedule::Slot;
@@ -54,7 +56,7 @@ pub struct Crontab {
     pub draining: Draining,
 }
 
-/// The reference of the file, for `--help`.
+/// The description of the file format, shown by `--help`.
 pub(super) const FILE_FORMAT: &str = r"Lines of a file (at most 64 KiB each, and 256 variables):
   M H DOM MON DOW COMMAND  a job. For seconds, write seven fields: the second first, and * for
                            the year last. The time may also be @daily and the like, or

@@ -1,12 +1,12 @@
-//! Durations as people write them: `300ms`, `10s`, `5m`, `1h30m`.
+//! Parsers for human-readable durations, such as `300ms`, `10s`, `5m`, `1h30m`.
 
 use leasehold::store::timing::{MAX_TTL, MIN_TTL};
 use std::time::Duration;
 
-/// The longest wait, grace or measurement. For no limit, leave the option out.
+/// The upper bound of [`span`]: one leap year.
 pub const MAX_SPAN: Duration = Duration::from_hours(24 * 366);
 
-/// The longest drain of `elect`. A handoff takes at most a day, and may need half of that to find a
+/// The upper bound of `elect --drain`. A handoff takes at most a day, and may need half of that to find a
 /// successor.
 const MAX_DRAIN: Duration = Duration::from_hours(12);
 
@@ -59,15 +59,16 @@ pub enum DurationError {
 /// Parses a time to live: [`MIN_TTL`] to [`MAX_TTL`].
 ///
 /// # Errors
-/// [`DurationError`] names the bound.
+/// If `text` is malformed or out of range.
 pub fn ttl(text: &str) -> Result<Duration, DurationError> {
     parse_in_range(text, MIN_TTL, MAX_TTL)
 }
 
-/// Parses a wait, a grace period or the length of a measurement: 1 ms to [`MAX_SPAN`].
+/// Parses a wait, a grace period or the length of a measurement: 1 ms to [`MAX_SPAN`]. Prints a warning if
+/// the unit `M` (months) is used.
 ///
 /// # Errors
-/// [`DurationError`] names the bound.
+/// If `text` is malformed or out of range.
 pub fn span(text: &str) -> Result<Duration, DurationError> {
     let duration = parse_in_range(text, Duration::from_millis(1), MAX_SPAN)?;
     if text.contains('M') {
@@ -76,10 +77,11 @@ pub fn span(text: &str) -> Result<Duration, DurationError> {
     Ok(duration)
 }
 
-/// Parses a [`span`] that times a job. It refuses `M`, because months are hardly ever meant.
+/// Parses a [`span`] for a job's interval or timeout. Rejects `M`, which is usually a typo for minutes. If
+/// months or years are spelled otherwise, warns that they have a fixed length.
 ///
 /// # Errors
-/// [`DurationError`] names the bound, or the unit.
+/// If `text` is malformed, is out of range, or uses the unit `M`.
 pub fn of_job(text: &str) -> Result<Duration, DurationError> {
     if text.contains('M') {
         return Err(DurationError::Months);
@@ -103,10 +105,10 @@ pub(super) fn of_job_or_zero(text: &str) -> Result<Duration, DurationError> {
     }
 }
 
-/// Parses the drain of `elect`: 1 ms to 12 h.
+/// Parses the value of `elect --drain`: 1 ms to 12 h.
 ///
 /// # Errors
-/// [`DurationError`] names the bound.
+/// If `text` is malformed or out of range.
 pub fn drain(text: &str) -> Result<Duration, DurationError> {
     parse_in_range(text, Duration::from_millis(1), MAX_DRAIN)
 }
@@ -114,7 +116,7 @@ pub fn drain(text: &str) -> Result<Duration, DurationError> {
 /// Parses how long histories are kept: 1 s to 100 years, as for `keep_history`.
 ///
 /// # Errors
-/// [`DurationError`] names the bound. The unit `m` is refused, because minutes in place of months would
+/// If `text` is malformed or out of range. The unit `m` is refused, because minutes in place of months would
 /// delete a history.
 pub fn retention(text: &str) -> Result<Duration, DurationError> {
     if units(text).any(|unit| unit == "m") {
@@ -155,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_people_write_is_read() {
+    fn parses_common_formats() {
         for (text, ms) in
             [("300ms", 300), ("10s", 10_000), ("5m", 300_000), ("1h30m", 5_400_000), ("1 h", 3_600_000)]
         {
@@ -167,9 +169,9 @@ mod tests {
 
     /// Zero and huge durations are refused without a panic, and the error names the bound.
     #[test]
-    fn what_cannot_be_meant_is_refused_with_the_bound() {
+    fn rejects_malformed_and_out_of_range_values() {
         let unreadable = "write a number and a unit";
-        for (texts, says) in [
+        for (texts, expected) in [
             ("0|0s|0ms|00|0h0m", "must not be zero; the minimum is 50ms"),
             ("-1s|-10| -5m", "must not be negative"),
             ("10", "did you mean 10s"),
@@ -180,7 +182,7 @@ mod tests {
         ] {
             for text in texts.split('|') {
                 assert!(
-                    ttl(text).is_err_and(|error| error.to_string().contains(says)),
+                    ttl(text).is_err_and(|error| error.to_string().contains(expected)),
                     "{text:?}: {:?}",
                     ttl(text)
                 );

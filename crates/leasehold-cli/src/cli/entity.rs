@@ -1,7 +1,8 @@
 //! The arguments of `leasehold entity`, whose subcommands inspect and repair entities and checkpoints.
 //!
 //! An *entity* is a virtual actor whose state is a row in the database, and a *kind* is all entities of one
-//! type. A *checkpoint* is a value that the holder of a lease saves there. The doc comments of the arguments
+//! type. A *checkpoint* is a value that the holder of a lease saves there. A *turn* is one run of an entity's
+//! handler, and a *term* is one uninterrupted period of holding a lease. The doc comments of the arguments
 //! are the text of `--help`.
 
 use super::{
@@ -12,7 +13,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use leasehold::LeaseName;
 use std::time::Duration;
 
-/// The part of `--help` on exit statuses.
+/// The "Exit status" section of `--help`.
 pub(super) const STATUSES: &str = "\
 Exit status:
     0  done
@@ -31,7 +32,7 @@ pub struct Database {
 
 /// `entity`
 #[derive(Debug, Args)]
-#[command(mut_subcommands = |verb| verb.after_help(STATUSES))]
+#[command(mut_subcommands = |subcommand| subcommand.after_help(STATUSES))]
 pub struct Entity {
     /// What to do.
     #[command(subcommand)]

@@ -1,4 +1,4 @@
-//! The health check of a command. Its options have the names and meanings of Docker's.
+//! The `--health-*` options, which are modelled on those of `docker run`.
 
 use super::duration;
 use std::time::Duration;
@@ -29,8 +29,8 @@ pub struct HealthOptions {
 }
 
 impl HealthOptions {
-    /// Returns a warning if options were given that have no effect. That is not an error, because a crontab
-    /// may set them for all its jobs.
+    /// Returns a warning if other `--health-*` options were given without `--health-cmd`. That is not an
+    /// error, because a crontab may set them for all its jobs.
     #[must_use]
     pub fn unused(&self) -> Option<&'static str> {
         let has_settings = self.health_interval.is_some()

@@ -47,10 +47,10 @@ impl Holding {
         self.grace.unwrap_or_else(|| MAX_DEFAULT_GRACE.min(self.ttl / 5))
     }
 
-    /// Returns the durations, checked against each other.
+    /// Builds a validated [`Timing`] from the ttl and the grace period.
     ///
     /// # Errors
-    /// [`TimingError`] names the durations that contradict each other.
+    /// If the ttl is out of range, or the grace period is too long for it.
     pub fn timing(&self) -> Result<Timing, TimingError> {
         Timing::new(self.ttl)?.with_grace(self.grace())
     }
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_grace_fits_every_ttl_and_one_that_was_asked_for_is_kept() {
+    fn grace_scales_with_ttl_unless_set_explicitly() {
         for (ttl, grace_ms) in [("50ms", 10), ("300ms", 60), ("1s", 200), ("10s", 2000), ("24h", 2000)] {
             let holding = holding(&["--ttl", ttl]);
             assert_eq!(holding.timing().map(|t| t.grace()), Ok(Duration::from_millis(grace_ms)), "{ttl}");

@@ -1,4 +1,6 @@
-//! The options that label or keep the output of a scheduled job.
+//! The options that prefix a scheduled job's output or store the tail of its standard error.
+//!
+//! They are shared by all subcommands that run a job for a *slot*, a time at which its schedule is due.
 
 /// Options of all verbs that run slots.
 #[derive(Debug, Clone, Copy, Default, clap::Args)]

@@ -1,7 +1,9 @@
 //! The arguments of `leasehold schedule` and its subcommands.
 //!
-//! A *slot* is one time at which a schedule is due, and the *ledger* is the store's record of which slots
-//! were run. The doc comments in this file are the text of `--help`.
+//! A *slot* is a point in time at which a schedule is due, and the *ledger* is the store's record of which
+//! slots were run. The doc comments in this file are the text of `--help`.
+//!
+//! [`ByHand`] holds the arguments of a manual run. [`Named`] holds those that `history` and `remove` share.
 
 use super::{Holding, Losing, Output, duration};
 use crate::exit;

@@ -1,4 +1,4 @@
-//! The options that set when a scheduled command runs, and how often it is attempted.
+//! The options that set when a scheduled command runs, and how it is retried.
 //!
 //! A *slot* is one time at which a schedule is due. The *promise* is the execution guarantee for each slot.
 
@@ -11,12 +11,12 @@ const DEFAULT_CATCH_UP_MAX: u32 = 100;
 /// The default of `--catch-up-window`.
 const DEFAULT_CATCH_UP_WINDOW: Duration = Duration::from_hours(7 * 24);
 
-/// How often a slot is run.
+/// The execution guarantee for a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Promise {
-    /// Once or never.
+    /// The command is never retried, even after a crash.
     AtMostOnce,
-    /// Once or more often.
+    /// The command is retried after a crash or a failure.
     AtLeastOnce,
 }
 
@@ -53,7 +53,7 @@ pub struct Promised {
 }
 
 impl Promised {
-    /// Returns the promise with its attempts, if it is at-least-once.
+    /// Returns the retry policy, or `None` for at-most-once.
     #[must_use]
     pub fn repeated(&self) -> Option<AtLeastOnce> {
         match self.promise {
@@ -185,7 +185,7 @@ impl When {
         self.tz.as_deref().unwrap_or("UTC")
     }
 
-    /// Returns what to do with missed slots, with its limits.
+    /// Returns the policy for missed slots, applying the default catch-up limits.
     #[must_use]
     pub fn missed(&self) -> Missed {
         match self.missed {

@@ -1,14 +1,14 @@
-//! The options by which the commands below `entity` select work.
+//! The options that select the work on which an `entity` subcommand acts.
 //!
-//! *Work* is what is stored for an entity to handle: its messages, timers, tasks and alarm. A *kind* is all
-//! entities of one type.
+//! An *entity* is a persistent virtual actor, identified by a key. Its *work* is what it has yet to handle:
+//! its messages, timers, tasks and alarm. A *kind* is all entities of one type.
 
 use super::duration;
 use clap::Args;
 use std::time::Duration;
 
 /// The clap ids of all fields of [`Filter`], for the rules on conflicting arguments in [`Repair`].
-const FILTERS: [&str; 9] =
+const FILTER_ARG_IDS: [&str; 9] =
     ["key", "prefix", "trigger", "variant", "name", "error", "older_than", "newer_than", "group"];
 
 /// The number of hexadecimal digits in the id of a group of failures.
@@ -52,11 +52,11 @@ pub struct Repair {
     /// The kind.
     pub kind: String,
     /// The ids, as `dead-letters` and `show` print them.
-    #[arg(value_name = "ID", conflicts_with = "all", conflicts_with_all = FILTERS)]
-    #[arg(required_unless_present = "all", required_unless_present_any = FILTERS)]
+    #[arg(value_name = "ID", conflicts_with = "all", conflicts_with_all = FILTER_ARG_IDS)]
+    #[arg(required_unless_present = "all", required_unless_present_any = FILTER_ARG_IDS)]
     pub ids: Vec<i64>,
     /// All work of the kind to which this command applies.
-    #[arg(long, conflicts_with_all = FILTERS)]
+    #[arg(long, conflicts_with_all = FILTER_ARG_IDS)]
     pub all: bool,
     /// A part of that work.
     #[command(flatten)]

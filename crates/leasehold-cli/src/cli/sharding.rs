@@ -1,4 +1,7 @@
-//! The options of `elect --shards`, which spreads a command over the replicas.
+//! The options of `elect --shards`, which runs one instance of a command per shard.
+//!
+//! Each shard has its own lease. Together they form a *group*, whose *members* are the participating
+//! replicas. A *note* is data that a shard's holder leaves for its successor.
 
 use super::duration;
 use std::time::Duration;

@@ -1,4 +1,6 @@
-//! The options of `run` for shared holds and several names.
+//! The options of `run` for holding a lease in shared mode, and for holding several leases at once.
+//!
+//! A *note* is data that an exclusive holder leaves for its successor.
 
 use leasehold::{Lease, LeaseName};
 use std::collections::BTreeSet;
@@ -27,7 +29,7 @@ pub struct Sharing {
 }
 
 impl Sharing {
-    /// Returns the names of `--and` and `--and-shared`, each once.
+    /// Returns the leases named by `--and` and `--and-shared`, without duplicates.
     pub(crate) fn others(&self) -> BTreeSet<LeaseName> {
         self.and.iter().chain(&self.and_shared).cloned().collect()
     }

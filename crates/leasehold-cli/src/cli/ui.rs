@@ -5,7 +5,7 @@ use clap::Args;
 use std::{net::SocketAddr, str::FromStr, time::Duration};
 use url::Url;
 
-/// The part of `--help` on exit statuses.
+/// The "Exit status" section of `--help`.
 pub(super) const STATUSES: &str = "\
 Exit status:
     0  ended by INT or TERM
@@ -38,7 +38,7 @@ fn parse_loopback_address(text: &str) -> Result<SocketAddr, &'static str> {
     }
 }
 
-/// The address of a trace in a viewer, with a placeholder for its id.
+/// A URL template for linking to a trace viewer. It contains the placeholder `{trace_id}`.
 #[derive(Debug, Clone)]
 pub struct TraceUrl(String);
 

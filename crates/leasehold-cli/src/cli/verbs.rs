@@ -28,7 +28,7 @@ pub enum Verb {
     ///
     /// leasehold cannot end processes that leave the group: a daemon, `setsid`, `docker run -d`, `systemctl start`. They
     /// keep running without the lease, so run them in the foreground.
-    #[command(after_help = exit::RUN_HELP, after_long_help = format!("{ENVIRONMENT}\n{ENVIRONMENT_OF_RUN}\n\n{}", exit::RUN_HELP))]
+    #[command(after_help = exit::RUN_HELP, after_long_help = format!("{ENV_HELP}\n{RUN_ENV_HELP}\n\n{}", exit::RUN_HELP))]
     Run(Run),
     /// Run a command whenever this replica is the leader, until a signal ends it.
     ///
@@ -124,7 +124,7 @@ pub enum Verb {
 }
 
 impl Verb {
-    /// Returns the address of the entities' database, if the command has one.
+    /// Returns the address of the entities' database, if the subcommand was given one.
     #[must_use]
     pub fn database(&self) -> Option<&str> {
         match self {
@@ -135,7 +135,7 @@ impl Verb {
         }
     }
 
-    /// Returns whether other replicas send messages to this run.
+    /// Returns whether the subcommand receives messages from other replicas, and so needs its own replica id.
     #[must_use]
     pub const fn takes_messages(&self) -> bool {
         matches!(
@@ -149,7 +149,8 @@ impl Verb {
         )
     }
 
-    /// Returns whether the command holds a lease for long, so that server settings can endanger it.
+    /// Returns whether the subcommand is expected to hold a lease long enough for unsafe settings of the
+    /// store to matter. `run --try` is treated as short-lived.
     #[must_use]
     pub const fn holds_leases(&self) -> bool {
         match self {
@@ -163,12 +164,13 @@ impl Verb {
         }
     }
 
-    /// Returns whether the verb runs until it is stopped.
+    /// Returns whether the subcommand runs until it is stopped.
     pub(crate) const fn is_daemon(&self) -> bool {
         matches!(self, Self::Elect(_) | Self::Cron(_) | Self::Crontab(_) | Self::Ui(_))
     }
 
-    /// Returns the name of the span for the whole run, for commands that do one thing and exit.
+    /// Returns the name of the tracing span that covers the whole invocation. Only some one-shot subcommands
+    /// have one.
     #[must_use]
     pub const fn span(&self) -> Option<&'static str> {
         match self {
@@ -428,8 +430,8 @@ pub struct Doctor {
     pub at: Database,
 }
 
-/// The environment of the command of a lease.
-const ENVIRONMENT: &str = "\
+/// The section of `--help` that lists the child process's environment variables.
+const ENV_HELP: &str = "\
 Environment of the command:
   LEASEHOLD_NAME         the lease
   LEASEHOLD_FENCE        the fencing token of this term: send it with every write
@@ -446,24 +448,23 @@ Environment of the command:
   TRACEPARENT            with --otlp: the trace in which the lease was acquired
   TRACESTATE             the vendors' data of that trace";
 
-/// The additional variables for the command of `run`.
-const ENVIRONMENT_OF_RUN: &str =
+/// The additional variables that `run` sets.
+const RUN_ENV_HELP: &str =
     "  LEASEHOLD_SHARED       1 if the lease in LEASEHOLD_NAME is shared; otherwise not set
   LEASEHOLD_FENCES       with --and or --and-shared: a JSON object with the token of each lease";
 
-/// The additional variables for the command of a slot.
-const ENVIRONMENT_OF_SLOTS: &str =
-    "  LEASEHOLD_SLOT         the slot, as 2026-03-01T02:00:00Z, even if it runs late
+/// The additional variables for scheduled jobs.
+const SLOT_ENV_HELP: &str = "  LEASEHOLD_SLOT         the slot, as 2026-03-01T02:00:00Z, even if it runs late
   LEASEHOLD_SLOT_SINCE   the last slot that succeeded (at-most-once: that began), or the start
                          of the schedule
   LEASEHOLD_ATTEMPT      the number of this attempt to run the slot, from 1";
 
 fn long_help(statuses: &str) -> String {
-    format!("{ENVIRONMENT}\n\n{statuses}")
+    format!("{ENV_HELP}\n\n{statuses}")
 }
 
 fn long_help_for_slots(statuses: &str) -> String {
-    format!("{ENVIRONMENT}\n{ENVIRONMENT_OF_SLOTS}\n\n{statuses}")
+    format!("{ENV_HELP}\n{SLOT_ENV_HELP}\n\n{statuses}")
 }
 
 /// The longest `--reason` of `pause` and `release`.

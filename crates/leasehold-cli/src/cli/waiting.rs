@@ -1,4 +1,5 @@
-//! Waiting for a lease, and the exit statuses if it was not acquired or was lost.
+//! The options that control waiting for a lease, and that override the exit status when it cannot be acquired
+//! ([`Waiting`]) or is lost ([`Losing`]).
 
 use super::duration;
 use crate::exit::Exit;

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 /// A query parameter is secret if its name contains one of these words.
 const SECRET_PARAMETERS: [&str; 5] = ["pass", "secret", "token", "auth", "key"];
 
-/// Returns a URL without its password and without secret parameters.
+/// Returns `url` with its password and the values of secret parameters replaced by `***`.
 ///
 /// It accepts any text, since URLs in errors are often malformed. Everything between the first colon after
 /// `://` and the last `@` counts as the password. This may hide too much, but never shows part of a password
@@ -31,6 +31,7 @@ fn mask_userinfo_password(url: &str) -> Cow<'_, str> {
     }
 }
 
+/// Returns whether Redis clients accept `scheme`. They use `unix` for Unix sockets.
 fn is_redis_scheme(scheme: &str) -> bool {
     let scheme = scheme.to_ascii_lowercase();
     ["redis", "valkey", "unix"].iter().any(|name| scheme.contains(name))
@@ -80,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_no_secret_is_shown_as_it_is() {
+    fn leaves_urls_without_secrets_unchanged() {
         for url in [
             "memory:",
             "sqlite:/var/lib/x.db",

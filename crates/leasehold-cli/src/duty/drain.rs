@@ -1,7 +1,9 @@
-//! `elect --drain`: the time that commands get to finish after TERM, when their term ends on purpose.
+//! `elect --drain`: the time that commands get to finish after TERM, when their lease is given up
+//! voluntarily.
 //!
-//! A drain comes before the usual end, which is TERM, the grace and KILL. The lease is renewed meanwhile. The
-//! guard process knows nothing of a drain, and still kills the command at the lease's deadline.
+//! A drain comes before the usual stop sequence of TERM, grace period and KILL. The lease is renewed
+//! meanwhile. The guard process knows nothing of a drain, and still kills the command at the lease's
+//! deadline.
 //!
 //! `leasehold handoff` runs in another process, and must allow for the leader's drain. So each replica
 //! announces the length of its drain in a *roster*, a list in the store whose entries expire.
@@ -15,13 +17,13 @@ use sha2::{Digest, Sha256};
 use std::time::Duration;
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 
-/// How long a process that was told to stop looks for successors before it drains anyway. The library would
-/// take up to half of the whole time for that.
+/// How long a process that was told to stop looks for successors before it drains anyway. Otherwise
+/// [`Node::shutdown`] could spend up to half of its timeout on the search.
 const SUCCESSOR_SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the announcement of a drain lasts without a refresh. It is long, because an outdated one does no
 /// harm.
 const ANNOUNCEMENT_TTL: Duration = Duration::from_mins(1);
-/// The pause after a first announcement that failed. It is short, because a handoff may be asked for at any
+/// The delay before retrying a failed announcement. It is short, because a handoff may be asked for at any
 /// time.
 const ANNOUNCEMENT_RETRY: Duration = Duration::from_secs(1);
 /// How many bytes of the hash of a replica's id are in the name of its roster.
@@ -101,11 +103,11 @@ impl Drain {
         Ok(Duration::from_secs(seconds.unwrap_or(0)))
     }
 
-    /// Begins to shut the node down, and waits until its commands have ended, or another signal asks to end.
-    /// `stop_time` is the time that a command needs after its drain.
+    /// Begins to shut the node down, and waits until its commands have exited, the drain times out, or a
+    /// second termination signal arrives. `stop_time` is the time that a command needs after its drain.
     ///
-    /// The caller then shuts the node down with its usual limit, so that a store that is down does not get
-    /// the drain's time.
+    /// The caller then shuts the node down with its usual limit, so that an unreachable store cannot delay
+    /// the exit for the whole drain period.
     pub(crate) async fn run(&self, node: &Node, stop_time: Duration, signals: &mut Signals) {
         self.stage.send_replace(Stage::Searching);
         let has_running_commands = !self.stage.is_closed();
@@ -147,19 +149,19 @@ impl CommandDrain {
         self.wait_for_stage(Stage::Draining).await;
     }
 
-    /// Completes when the process waits no longer.
+    /// Completes when the drain is over, whether or not the command has exited.
     pub(super) async fn wait_for_end(&self) {
         self.wait_for_stage(Stage::Over).await;
     }
 
     async fn wait_for_stage(&self, stage: Stage) {
         // This cannot fail, because the command's runner has a sender.
-        self.stage.clone().wait_for(|present| *present >= stage).await.ok();
+        self.stage.clone().wait_for(|current| *current >= stage).await.ok();
     }
 }
 
 /// Returns the roster `drain~HASH` of a replica. This is a stored format. The id is hashed, because it may be
-/// as long as a name.
+/// as long as the longest valid lease name.
 fn roster_name(replica: &ReplicaId) -> LeaseName {
     let hash: String = Sha256::digest(replica.as_str())[..ROSTER_HASH_BYTES]
         .iter()

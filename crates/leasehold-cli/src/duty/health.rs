@@ -1,7 +1,7 @@
 //! `--health-cmd`: a periodic check that a command still works.
 //!
-//! A process that hangs would keep its lease for ever, because its wrapper renews it. Only a check that knows
-//! the work can notice that.
+//! A process that hangs would keep its lease for ever, because its wrapper renews it. Only an
+//! application-specific check can detect that.
 
 use super::CommandRunner;
 use crate::{
@@ -14,10 +14,10 @@ use leasehold::{Term, store::Timing};
 use std::{path::Path, sync::LazyLock, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 
-/// A health command, and when its failures end the command.
+/// A health check command, with its timing and failure threshold.
 #[derive(Debug, Clone)]
 pub(crate) struct HealthCheck {
-    spec: Order,
+    command: Order,
     interval: Duration,
     timeout: Duration,
     /// The number of consecutive failures that end the command.
@@ -32,7 +32,7 @@ impl HealthCheck {
     pub(crate) fn new(options: &HealthOptions, timing: &Timing) -> Result<Option<Self>, Exit> {
         let Some(script) = &options.health_cmd else { return Ok(None) };
         Ok(Some(Self {
-            spec: health_command(script)?,
+            command: health_command(script)?,
             interval: options.health_interval.unwrap_or_else(|| timing.renew_every()),
             timeout: options.health_timeout.unwrap_or_else(|| timing.renew_every()),
             retries: options.health_retries.unwrap_or(1),
@@ -42,7 +42,7 @@ impl HealthCheck {
 
     /// Sets a variable for the health command.
     pub(super) fn with_env(self, name: &'static str, value: &str) -> Self {
-        Self { spec: self.spec.with(name, value), ..self }
+        Self { command: self.command.with(name, value), ..self }
     }
 }
 
@@ -75,7 +75,7 @@ impl Unhealthy {
 /// Why one check has failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum HealthFailure {
-    /// The check failed.
+    /// The check exited with a non-zero status, or was killed by a signal.
     #[error("the health command ended with status {}", .0.code())]
     Failed(ChildStatus),
     /// The check did not end in time.
@@ -96,11 +96,11 @@ fn health_command(script: &str) -> Result<Order, Exit> {
     }
     let needs_shell = script.contains(['|', '&', ';', '<', '>', '(', '$', '`', '*', '\n']);
     let words = if needs_shell { None } else { shlex::split(script) };
-    let spec = words.and_then(|words| Order::of_words(words.into_iter().map(Into::into)));
-    if let Some(spec) = spec
-        && locate(spec.program()).is_some()
+    let command = words.and_then(|words| Order::of_words(words.into_iter().map(Into::into)));
+    if let Some(command) = command
+        && locate(command.program()).is_some()
     {
-        return Ok(spec.apart());
+        return Ok(command.apart());
     }
     say::note(format_args!(
         "there is no {SHELL} here, so --health-cmd must be a program that exists, with plain arguments"
@@ -109,12 +109,13 @@ fn health_command(script: &str) -> Result<Order, Exit> {
 }
 
 impl CommandRunner {
-    /// Runs the check again and again, and completes only when it has failed too often.
+    /// Runs the check periodically, and completes after `retries` consecutive failures. Never completes if no
+    /// check is configured.
     pub(super) async fn watch_health(&self, term: &Term) -> Unhealthy {
         let Some(health) = &self.health else { return std::future::pending().await };
-        let spec = health.spec.clone().with_user(self.command.other_user().cloned());
+        let command = health.command.clone().with_user(self.command.other_user().cloned());
         let mut checker = Checker {
-            spec: self.with_term_env(term, None, spec),
+            command: self.with_term_env(term, None, command),
             timeout: health.timeout,
             term,
             keeper: Keeper::of_term(term, &self.reaper),
@@ -150,7 +151,7 @@ impl CommandRunner {
 
 /// Runs the checks of one term.
 struct Checker<'a> {
-    spec: Order,
+    command: Order,
     timeout: Duration,
     term: &'a Term,
     /// A separate thread for blocking calls, so that a check whose start hangs does not delay the end of the
@@ -164,7 +165,7 @@ impl Checker<'_> {
     /// Runs the health command once, and kills whatever is left of its process group.
     async fn check(&mut self) -> Result<(), HealthFailure> {
         let grant = self.term.grant();
-        let start = Child::spawn(&self.keeper, self.spec.clone(), None, || grant.trusted_until());
+        let start = Child::spawn(&self.keeper, self.command.clone(), None, || grant.trusted_until());
         let spawn_result =
             timeout(self.timeout, start).await.map_err(|_| HealthFailure::Hung(self.timeout))?;
         let Some(mut child) = spawn_result.map_err(HealthFailure::NotStarted)? else {

@@ -18,7 +18,7 @@ use std::{
 use tokio::{task::spawn_blocking, time::sleep};
 
 /// How often the file is read. The shard group samples loads every 5 s.
-const READ_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Only the end of the file is read, because a command may append to it.
 const TAIL_BYTES: u64 = 4096;
 /// NUL ends a line too, because a file that was truncated under an open descriptor begins with zeros.
@@ -29,7 +29,7 @@ const TIMESTAMP_TOLERANCE_SECS: f64 = 3600.0;
 /// The load that was read from the file.
 struct Report {
     load: f64,
-    /// Why the command has probably meant another number.
+    /// Set if `load` is probably not the value that the command meant to report.
     warning: Option<&'static str>,
 }
 
@@ -54,7 +54,7 @@ impl CommandRunner {
         let mut has_warned_of_value = false;
         let mut has_warned_of_error = false;
         loop {
-            sleep(READ_EVERY).await;
+            sleep(POLL_INTERVAL).await;
             let load_file = path(notes);
             // The file is not read on the keeper thread, which must stay free to end the command.
             match spawn_blocking(move || read(&load_file)).await {
@@ -147,15 +147,15 @@ fn resembles_timestamp(number: f64, time: Duration) -> bool {
         .any(|per_second| (number / per_second - time.as_secs_f64()).abs() < TIMESTAMP_TOLERANCE_SECS)
 }
 
-/// Returns the last line that is not blank. A line without an end counts only if it is alone, because a
-/// buffered writer stops in the middle of a number.
+/// Returns the last line that is not blank. An unterminated line is used only if there is no other, because a
+/// buffered writer may flush in the middle of a number.
 fn last_line(text: &str) -> Option<&str> {
     let (complete, unfinished) = text.rsplit_once(LINE_ENDS).unwrap_or(("", text));
     complete.rsplit(LINE_ENDS).chain([unfinished]).find(|line| !line.trim().is_empty())
 }
 
-/// Reads the first word, so that the output of `wc -l FILE` works. It refuses what may be a separator of
-/// thousands.
+/// Reads the first word, so that the output of `wc -l FILE` works. Returns `None` unless it is a finite,
+/// non-negative number with no apparent thousands separator.
 fn parse(line: &str) -> Option<f64> {
     let is_three_digits = |text: &str| text.len() == 3 && text.bytes().all(|byte| byte.is_ascii_digit());
     let mut words = line.split_whitespace();
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_is_read_as_tools_write_it() {
+    fn parses_common_number_formats() {
         let appended = "7\n".repeat(10_000) + "12.5\n";
         let forms = ["12.5", " +12.50 \r\n\n", "\u{feff}12.5", "1.25E+01", "12,5", "\"12.5\"\n", "12.5%"];
         for text in forms.into_iter().chain(["12.5\tqueue.txt\n", "7\n12.5\n1", "\0\x0012.5", &appended]) {
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_a_time_and_utf_16_are_noticed() {
+    fn detects_si_prefixes_timestamps_and_utf16() {
         let warning = |text: &str| read_bytes(text).unwrap().unwrap().warning.unwrap_or_default();
         for text in ["1.2 MB/s", "900 kB/s", "1.5 k", "3 GiB", "7 Mbps"] {
             assert!(warning(text).contains("prefix"), "{text}");
@@ -212,15 +212,15 @@ mod tests {
             assert_eq!(warning(text), "", "{text}");
         }
         for text in ["125", "\u{feff}125\r\n"] {
-            for spec in [u16::to_le_bytes, u16::to_be_bytes] {
-                let bytes: Vec<_> = text.encode_utf16().flat_map(spec).collect();
+            for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+                let bytes: Vec<_> = text.encode_utf16().flat_map(to_bytes).collect();
                 assert!(read_bytes(bytes).is_err_and(|error| error.to_string().contains("UTF-16")));
             }
         }
     }
 
     #[test]
-    fn an_empty_file_says_nothing_and_a_doubtful_number_is_refused() {
+    fn ignores_empty_file_and_rejects_invalid_numbers() {
         for text in ["", " \n"] {
             assert_eq!(read_text(text).unwrap(), None);
         }

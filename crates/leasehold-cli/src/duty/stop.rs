@@ -14,7 +14,7 @@ use leasehold::Term;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The most time that is kept for KILL and for reaping, however long the command may take.
+/// The upper bound on the time that [`usable_time`] reserves for killing and reaping.
 const MAX_KILL_TIME: Duration = Duration::from_secs(2);
 /// The longest wait between two checks of the term's deadline. The timer does not count the time of a
 /// suspend.
@@ -28,7 +28,7 @@ pub(super) enum StopReason {
     GaveUp(String),
 }
 
-/// The grace of a command, and what would give it more time.
+/// A grace period, with the advice to print if the command exceeds it.
 #[derive(Clone, Copy)]
 struct Grace {
     length: Duration,
@@ -64,8 +64,8 @@ impl CommandRunner {
         group_end
     }
 
-    /// Lets the command drain, if it may. Returns the grace that follows, so that the group is gone `within`
-    /// that time.
+    /// Lets the command drain, if a drain is configured and there is time for it. Returns the grace period to
+    /// apply afterwards. `within` is the total time available for draining, grace period and kill.
     async fn quiesce(
         &self,
         child: &mut Child,
@@ -114,10 +114,10 @@ impl CommandRunner {
     }
 }
 
-/// Completes when at most `rest` is left until the term's deadline.
-async fn wait_until_remaining(rest: Duration, term: &Term) {
+/// Completes when at most `threshold` is left until the term's deadline.
+async fn wait_until_remaining(threshold: Duration, term: &Term) {
     loop {
-        let spare = term.remaining().saturating_sub(rest);
+        let spare = term.remaining().saturating_sub(threshold);
         if spare.is_zero() {
             return;
         }
@@ -125,7 +125,8 @@ async fn wait_until_remaining(rest: Duration, term: &Term) {
     }
 }
 
-/// Returns the part of `within` that the command may use. The rest is kept for KILL and for reaping.
+/// Returns the part of `within` that the command may use. A tenth, up to [`MAX_KILL_TIME`], is reserved for
+/// killing and reaping.
 fn usable_time(within: Duration) -> Duration {
     within - (within / 10).min(MAX_KILL_TIME)
 }

@@ -7,16 +7,16 @@ use leasehold::{Predecessor, observe::Happening, schedule::SlotOutcome, store::h
 use serde::Serialize;
 use std::{borrow::Cow, time::Duration};
 
-/// One event, named `event` in JSON. Times are in milliseconds.
+/// An event. In JSON, the `event` field holds the name of the variant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Event {
-    /// The replica wants the lease.
+    /// The replica has started to compete for the lease.
     Campaigning,
     /// The replica holds the lease.
     Acquired {
-        /// How the term before ended.
+        /// How the previous term ended.
         predecessor: Past,
         /// From the beginning of the campaign to the grant. Only the holder reports it.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -44,7 +44,7 @@ pub enum Event {
         /// The remaining time that the store reported.
         remaining_ms: u64,
     },
-    /// The lease is no longer held, not by the holder's choice.
+    /// The lease was lost involuntarily.
     Lost {
         /// Why the lease was lost.
         cause: String,
@@ -69,7 +69,7 @@ pub enum Event {
         /// How long it was waited for.
         waited_ms: u64,
     },
-    /// The lease was given back.
+    /// The lease was released.
     Released {
         /// The replica for which the lease is reserved.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -105,7 +105,7 @@ pub enum Event {
         /// The reason that was given.
         reason: String,
     },
-    /// Leadership changes again and again.
+    /// Leadership is changing unusually often.
     Flapping {
         /// How many terms began in the window.
         changes: usize,
@@ -126,7 +126,7 @@ pub enum Event {
         /// Why they were skipped, with the same values as for a single slot.
         outcome: &'static str,
     },
-    /// A slot of a schedule was run, or was not.
+    /// A slot of a schedule was attempted or skipped.
     Slot {
         /// The slot, in RFC 3339.
         slot: String,
@@ -179,8 +179,8 @@ impl From<News> for Event {
 
 impl Event {
     /// Converts an event of the library. `None` if this program does not know it.
-    pub(crate) fn of(what: &Happening) -> Option<Self> {
-        Some(match what {
+    pub(crate) fn of(happening: &Happening) -> Option<Self> {
+        Some(match happening {
             Happening::Campaigning => Self::Campaigning,
             Happening::Acquired { predecessor, waited, trusted } => Self::Acquired {
                 predecessor: predecessor.into(),

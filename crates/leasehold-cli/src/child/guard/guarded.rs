@@ -33,7 +33,8 @@ impl GuardHandle {
         lock(&self.guard).as_ref().is_some_and(|guard| guard.set_deadline(until))
     }
 
-    /// Returns whether the group needs another guard, because its own was killed or could not be started.
+    /// Returns whether the group needs a new guard, because the previous one was killed or could not be
+    /// started.
     pub(in crate::child) fn is_missing(&self, group: &Group) -> bool {
         if group.is_gone() {
             return false;
@@ -45,7 +46,8 @@ impl GuardHandle {
         }
     }
 
-    /// Tries to start another guard, which has no deadline yet. Blocks.
+    /// Tries to start a new guard for `group`, leaving the handle empty on failure. The caller must then send
+    /// the deadline again. This call blocks.
     pub(in crate::child) fn replace(&self, reaper: &Reaper, group: &Group) {
         let result = reaper.start_guard(self.scratch.as_deref());
         let mut guard = lock(&self.guard);

@@ -1,4 +1,4 @@
-//! The guard process: it reads deadlines, and kills the group when the latest has passed.
+//! The guard process: it reads deadlines, and kills the group when the last one received has passed.
 //!
 //! Its parent holds a lease for a command, and sends the command's process group and each new deadline on
 //! standard input. The group is also killed if the parent dies. The [parent module](super) has the protocol.
@@ -29,13 +29,13 @@ struct Watchdog {
     /// group.
     partial_line: Vec<u8>,
     group: Option<Pid>,
-    until: Option<Moment>,
-    end: Option<End>,
+    deadline: Option<Moment>,
+    exit_reason: Option<ExitReason>,
 }
 
 /// Why the guard stops reading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End {
+enum ExitReason {
     /// The group is gone.
     Dismissed,
     /// The pipe was closed without the empty line.
@@ -44,7 +44,7 @@ enum End {
 
 /// Guards the group that is named on standard input. Removes the directory `scratch` if the parent dies.
 pub(super) fn run(scratch: Option<PathBuf>) {
-    // The guard must outlive its parent, so it ignores the signals that end the parent.
+    // The guard must outlive its parent, so it blocks all signals.
     SigSet::all().thread_block().ok();
     let mut watchdog = Watchdog::default();
     if let Some(group) = watchdog.watch() {
@@ -53,7 +53,7 @@ pub(super) fn run(scratch: Option<PathBuf>) {
         kill(&Group::new(group));
     }
     if let Some(scratch) = scratch
-        && watchdog.end == Some(End::ParentGone)
+        && watchdog.exit_reason == Some(ExitReason::ParentGone)
     {
         // No process is left to report a failure to.
         std::fs::remove_dir_all(scratch).ok();
@@ -77,9 +77,9 @@ impl Watchdog {
         loop {
             let wait = self.poll_timeout(BootClock.now());
             let has_read = self.poll_input(wait);
-            match self.end {
-                Some(End::Dismissed) => return None,
-                Some(End::ParentGone) => return self.group,
+            match self.exit_reason {
+                Some(ExitReason::Dismissed) => return None,
+                Some(ExitReason::ParentGone) => return self.group,
                 None => {}
             }
             // Kill only if the pipe has no newer deadline, because the guard itself may have been paused.
@@ -93,7 +93,7 @@ impl Watchdog {
     /// deadline.
     fn poll_timeout(&self, now: Moment) -> Option<Duration> {
         self.group?;
-        Some(self.until?.since(now).min(MAX_WAIT))
+        Some(self.deadline?.since(now).min(MAX_WAIT))
     }
 
     /// Waits at most `wait` for input, and reads it. Returns whether there was any.
@@ -113,7 +113,7 @@ impl Watchdog {
         match read(stdin(), &mut buffer) {
             Ok(length) if length > 0 => self.feed(&buffer[..length]),
             Err(Errno::INTR | Errno::AGAIN) => {}
-            Ok(_) | Err(_) => self.end = Some(End::ParentGone),
+            Ok(_) | Err(_) => self.exit_reason = Some(ExitReason::ParentGone),
         }
         true
     }
@@ -134,7 +134,7 @@ impl Watchdog {
     fn apply(&mut self, line: &[u8]) {
         let Ok(line) = std::str::from_utf8(line) else { return };
         match line.split_once(' ') {
-            None if line.is_empty() => self.end = Some(End::Dismissed),
+            None if line.is_empty() => self.exit_reason = Some(ExitReason::Dismissed),
             Some(("group", id)) => {
                 // Group 1 would mean all processes; see kill(2).
                 if let Ok(id) = id.parse::<i32>()
@@ -145,7 +145,7 @@ impl Watchdog {
             }
             Some(("until", nanos)) => {
                 if let Ok(nanos) = nanos.parse() {
-                    self.until = Some(Moment::from_nanos(nanos));
+                    self.deadline = Some(Moment::from_nanos(nanos));
                 }
             }
             _ => {}
@@ -157,50 +157,60 @@ impl Watchdog {
 mod tests {
     use super::*;
 
-    fn after(words: &[&str]) -> Watchdog {
+    fn watchdog_with_input(chunks: &[&str]) -> Watchdog {
         let mut watchdog = Watchdog::default();
-        words.iter().for_each(|word| watchdog.feed(word.as_bytes()));
+        chunks.iter().for_each(|chunk| watchdog.feed(chunk.as_bytes()));
         watchdog
     }
 
     const NOW: Moment = Moment::from_nanos(1_000_000_000);
 
     #[test]
-    fn the_latest_deadline_counts() {
-        let watchdog = after(&["until 1100000000\ngroup 7\n"]);
+    fn uses_last_deadline_received() {
+        let watchdog = watchdog_with_input(&["until 1100000000\ngroup 7\n"]);
         assert_eq!(watchdog.poll_timeout(NOW), Some(Duration::from_millis(100)));
-        let watchdog = after(&["until 1100000000\ngroup 7\nun", "til 12000", "00000\n"]);
+        let watchdog = watchdog_with_input(&["until 1100000000\ngroup 7\nun", "til 12000", "00000\n"]);
         assert_eq!(watchdog.poll_timeout(NOW), Some(Duration::from_millis(200)));
-        let watchdog = after(&["until 1200000000\ngroup 7\n", "until 0\n"]);
+        let watchdog = watchdog_with_input(&["until 1200000000\ngroup 7\n", "until 0\n"]);
         assert_eq!(watchdog.poll_timeout(NOW), Some(Duration::ZERO), "a term can be over before its time");
     }
 
     #[test]
     fn without_a_group_or_a_deadline_it_only_waits_for_input() {
-        assert_eq!(after(&["until 5\n"]).poll_timeout(NOW), None, "nobody to be killed yet");
-        assert_eq!(after(&["group 7\n"]).poll_timeout(NOW), None, "as for a command without a lease");
+        assert_eq!(watchdog_with_input(&["until 5\n"]).poll_timeout(NOW), None, "nobody to be killed yet");
+        assert_eq!(
+            watchdog_with_input(&["group 7\n"]).poll_timeout(NOW),
+            None,
+            "as for a command without a lease"
+        );
     }
 
     #[test]
-    fn the_clock_is_read_once_a_second_since_waits_do_not_count_suspend() {
-        assert_eq!(after(&["group 7\nuntil 999999999999999999\n"]).poll_timeout(NOW), Some(MAX_WAIT));
+    fn poll_timeout_is_capped() {
+        assert_eq!(
+            watchdog_with_input(&["group 7\nuntil 999999999999999999\n"]).poll_timeout(NOW),
+            Some(MAX_WAIT)
+        );
     }
 
     #[test]
-    fn half_a_line_and_a_strange_line_change_nothing() {
-        let mut watchdog = after(&[
+    fn ignores_partial_and_malformed_lines() {
+        let mut watchdog = watchdog_with_input(&[
             "group 71\nuntil 1100000000\n",
             "until soon\nuntil -1\nuntil 99999999999999999999999\ngroup 0\ngroup 1\ngroup -9\ngroup\nwhat\n",
             "until 9 9\n \ngroup 7",
         ]);
         assert_eq!(watchdog.group, Pid::from_raw(71));
-        assert_eq!((watchdog.poll_timeout(NOW), watchdog.end), (Some(Duration::from_millis(100)), None));
+        assert_eq!(
+            (watchdog.poll_timeout(NOW), watchdog.exit_reason),
+            (Some(Duration::from_millis(100)), None)
+        );
         watchdog.feed(b"\xff\xfe\n");
         assert_eq!(watchdog.group, Pid::from_raw(71), "half a number, and then no text");
     }
 
     #[test]
     fn an_empty_line_ends_the_watchdog() {
-        assert_eq!(after(&["group 7\n", "\n"]).end, Some(End::Dismissed));
+        assert_eq!(watchdog_with_input(&["group 7\n", "\n"]).exit_reason, Some(ExitReason::Dismissed));
     }
 }
