@@ -14,8 +14,8 @@ pub(crate) async fn findings(bucket: &Bucket, config: &Config) -> Result<Vec<Fin
             findings.push(new_finding(Severity::Danger, "not-atomic", &text));
         }
         Err(error) if *error.kind() == StoreErrorKind::Denied => {
-            let text = "This user may not write, so conditional writes were not tested. Ask again as a \
-                        user that holds leases.";
+            let text = "This user may not write, so conditional writes were not tested. Run the check again \
+                        as a user that holds leases.";
             findings.push(new_finding(Severity::Info, "conditions-untested", text));
         }
         Err(error) => return Err(error),

@@ -108,7 +108,7 @@ impl Backend {
 
     /// Uses up the budget of uncommitted changes, for the test cluster. Each party can then have only one
     /// small change uncommitted.
-    pub(crate) fn fill_room(&self) -> budget::Reservation {
+    pub(crate) fn exhaust_budget(&self) -> budget::Reservation {
         self.uncommitted.charge(budget::Party::new(budget::NO_OWNER, WorkClass::Call, 0), UNCOMMITTED_BYTES)
     }
 }

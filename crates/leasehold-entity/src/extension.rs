@@ -103,7 +103,7 @@ pub fn intercept(storage: &Storage, decide: impl Fn(&Request) -> Fate + Send + S
 /// shards would.
 #[must_use]
 pub fn fill_room(storage: &Storage) -> Box<dyn Send> {
-    Box::new(storage.backend.fill_room())
+    Box::new(storage.backend.exhaust_budget())
 }
 
 struct InterceptedDatabase {

@@ -85,7 +85,7 @@ impl Prefetch {
             {
                 return grant;
             }
-            by_ttl.changed().await.expect("this has the sender");
+            by_ttl.changed().await.expect("self owns the sender");
         }
     }
 }

@@ -65,7 +65,7 @@ pub(crate) struct Server {
 }
 
 /// A connection that receives notifications.
-pub(crate) struct Listening {
+pub(crate) struct Listener {
     pub(crate) connection: Arc<Connection>,
     /// The received notifications. The channel closes when the connection ends.
     pub(crate) notifications: mpsc::Receiver<Notification>,
@@ -75,7 +75,7 @@ pub(crate) struct Listening {
     _idle_sender: Option<mpsc::Sender<Notification>>,
 }
 
-impl Listening {
+impl Listener {
     /// Wraps a pooled connection, which receives no notifications. The caller must poll.
     pub(crate) fn without_notifications(connection: Arc<Connection>) -> Self {
         let (notifications_tx, notifications) = mpsc::channel(1);
@@ -201,7 +201,7 @@ impl Server {
     }
 
     /// Opens a connection for notifications.
-    pub(crate) async fn listen(self: &Arc<Self>) -> Result<Listening, Fault> {
+    pub(crate) async fn listen(self: &Arc<Self>) -> Result<Listener, Fault> {
         let (notifications_tx, notifications) = mpsc::channel(MAX_UNREAD_NOTIFICATIONS);
         let connection = self.connect(Some(notifications_tx)).await?;
         let is_session = connection.is_direct() || self.is_one_session(&connection).await?;
@@ -209,7 +209,7 @@ impl Server {
             // The diagnosis at startup has already warned about this.
             tracing::debug!(store = %self.config.address(), "{POOLER_NOTICE}");
         }
-        Ok(Listening { connection, notifications, is_session, _idle_sender: None })
+        Ok(Listener { connection, notifications, is_session, _idle_sender: None })
     }
 
     /// Whether all statements of a connection reach one session. This opens a second connection for a moment.

@@ -6,7 +6,7 @@
 //! server, a failover, `pg_terminate_backend` or a cut cable also ends the connection. It is then opened
 //! again at once, with the same lock. Until then, the server refuses to extend the entry.
 
-use crate::{entry::random, pool::Pool, pooler::POOLER_NOTICE, server::Listening};
+use crate::{entry::random, pool::Pool, pooler::POOLER_NOTICE, server::Listener};
 use leasehold_core::{
     StoreErrorKind,
     driver::{DriverError, link},
@@ -114,12 +114,12 @@ async fn keep_connected(
     let mut previous = None;
     loop {
         match connect(&pool, key).await {
-            Ok(mut listening) => {
+            Ok(mut listener) => {
                 drop(previous.take());
                 backoff.reset();
                 status_tx.send_replace(Some(Ok(())));
-                wait_for_end(&pool, &mut listening, &check_requested).await;
-                previous = Some(listening);
+                wait_for_end(&pool, &mut listener, &check_requested).await;
+                previous = Some(listener);
             }
             Err(error) => {
                 // Writes that wait for the session have not been sent yet, so their outcome is certain.
@@ -135,9 +135,9 @@ async fn keep_connected(
 
 /// Connects, and takes the lock. If the server has not noticed the end of an earlier connection of ours, that
 /// connection is terminated. The lock then passes to this one, and is never free in between.
-async fn connect(pool: &Pool, key: i64) -> Result<Listening, DriverError> {
-    let listening = pool.server.listen().await?;
-    if !listening.is_session {
+async fn connect(pool: &Pool, key: i64) -> Result<Listener, DriverError> {
+    let listener = pool.server.listen().await?;
+    if !listener.is_session {
         return Err(StoreErrorKind::Config(POOLER_NOTICE.into()).into());
     }
 
@@ -145,10 +145,10 @@ async fn connect(pool: &Pool, key: i64) -> Result<Listening, DriverError> {
     let [a, b, c, d, e, f, g, h] = key.to_be_bytes();
     let high = u32::from_be_bytes([a, b, c, d]);
     let low = u32::from_be_bytes([e, f, g, h]);
-    let pid = listening.connection.backend().pid;
+    let pid = listener.connection.backend().pid;
 
     let lock_sql = format!("SELECT pg_catalog.pg_advisory_lock({key})");
-    let connection = listening.connection.clone();
+    let connection = listener.connection.clone();
     let mut lock_request = pin!(connection.execute(&lock_sql));
     loop {
         tokio::select! {
@@ -162,13 +162,13 @@ async fn connect(pool: &Pool, key: i64) -> Result<Listening, DriverError> {
             tracing::debug!(error = %error.kind(), "could not look for an earlier session of this process");
         }
     }
-    Ok(listening)
+    Ok(listener)
 }
 
 /// Returns when the session has ended, or its server is no longer the primary.
 async fn wait_for_end(
     pool: &Pool,
-    Listening { connection, notifications, .. }: &mut Listening,
+    Listener { connection, notifications, .. }: &mut Listener,
     check_requested: &Notify,
 ) {
     loop {

@@ -14,7 +14,7 @@ use crate::{
     entry::request_index,
     error::Fault,
     pool::Pool,
-    server::{Listening, Server},
+    server::{Listener, Server},
     statements::{Effect, Statement},
 };
 use leasehold_core::{
@@ -39,7 +39,7 @@ const QUEUE_USAGE_LIMIT: f64 = 0.5;
 /// A subscription to the changes of a [`PostgresDriver`](crate::PostgresDriver).
 pub struct PostgresSubscription {
     server: Arc<Server>,
-    listening: Listening,
+    listener: Listener,
     topics: BTreeSet<Topic>,
     /// The channels that the connection listens to.
     channels: BTreeSet<i32>,
@@ -58,16 +58,16 @@ pub struct PostgresSubscription {
 impl PostgresSubscription {
     pub(crate) async fn open(pool: &Pool) -> Result<Self, DriverError> {
         let server = &pool.server;
-        let listening = match server.config.connections {
+        let listener = match server.config.connections {
             // If the store may open only one connection, none is left for notifications.
-            1 => Listening::without_notifications(pool.renewal_slot().connection(server).await?),
+            1 => Listener::without_notifications(pool.renewal_slot().connection(server).await?),
             _ => server.listen().await?,
         };
         let mut poll_interval = interval(server.config.session_poll);
         poll_interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Ok(Self {
             server: server.clone(),
-            listening,
+            listener,
             topics: BTreeSet::new(),
             channels: BTreeSet::new(),
             locked_channels: BTreeSet::new(),
@@ -81,7 +81,7 @@ impl PostgresSubscription {
 
     /// Whether a change may happen without a notification.
     fn may_miss_changes(&self) -> bool {
-        !self.listening.is_session || self.locked_channels != self.channels
+        !self.listener.is_session || self.locked_channels != self.channels
     }
 
     /// Calls the advisory lock or unlock `function` on each channel. Returns the channels for which it
@@ -98,7 +98,7 @@ impl PostgresSubscription {
             prepared_index: None,
             effect: Effect::Idempotent,
         };
-        let rows = self.listening.connection.query(&statement, &[&channels]).await?;
+        let rows = self.listener.connection.query(&statement, &[&channels]).await?;
         let indexes = rows.iter().map(request_index).collect::<Result<Vec<_>, _>>()?;
         Ok(indexes.into_iter().filter_map(|index| channels.get(index).copied()).collect())
     }
@@ -139,12 +139,12 @@ impl PostgresSubscription {
             // notification. Taking the lock first ensures that the subscriber's next read sees that change.
             self.channels.extend(&new_channels);
             self.lock_missing().await?;
-            self.listening.connection.execute(&commands("LISTEN", &new_channels)).await?;
+            self.listener.connection.execute(&commands("LISTEN", &new_channels)).await?;
         }
 
         let stale_channels: Vec<i32> = self.channels.difference(&needed_channels).copied().collect();
         if !stale_channels.is_empty() {
-            self.listening.connection.execute(&commands("UNLISTEN", &stale_channels)).await?;
+            self.listener.connection.execute(&commands("UNLISTEN", &stale_channels)).await?;
             let locked_channels: Vec<i32> = stale_channels
                 .iter()
                 .filter(|number| self.locked_channels.contains(number))
@@ -173,7 +173,7 @@ impl PostgresSubscription {
     /// Spawns a query for a watched session that has ended.
     fn start_poll(&mut self) {
         let server = self.server.clone();
-        let connection = self.listening.connection.clone();
+        let connection = self.listener.connection.clone();
         let sessions = self.sessions.clone();
         self.poll_task.spawn(async move {
             let rows = connection.query(&server.statements.ended_sessions, &[&sessions]).await?;
@@ -192,7 +192,7 @@ impl Subscription for PostgresSubscription {
             _ => None,
         };
         self.sessions = self.topics.iter().filter_map(session_key).collect();
-        if self.listening.is_session {
+        if self.listener.is_session {
             self.sync_channels().await?;
         }
         Ok(())
@@ -204,7 +204,7 @@ impl Subscription for PostgresSubscription {
                 return Ok(Event::Missed);
             }
             tokio::select! {
-                notification = self.listening.notifications.recv() => {
+                notification = self.listener.notifications.recv() => {
                     let Some(notification) = notification else { return Err(StoreErrorKind::Unreachable.into()) };
                     let event = channel::decode(notification.payload());
                     if let Some(event) = event.and_then(|event| self.filter_event(event)) {
@@ -224,10 +224,10 @@ impl Subscription for PostgresSubscription {
     }
 
     async fn check(&mut self) -> Result<(), DriverError> {
-        let rows = self.listening.connection.query(&self.server.statements.check, &[]).await?;
+        let rows = self.listener.connection.query(&self.server.statements.check, &[]).await?;
         let usage: f64 = rows.first().map_or(Ok(0.0), |row| row.try_get(0)).map_err(Fault::from)?;
         let may_have_missed = self.may_miss_changes();
-        if may_have_missed && self.listening.is_session {
+        if may_have_missed && self.listener.is_session {
             self.lock_missing().await?;
         }
 

@@ -344,7 +344,7 @@ impl Client {
             Ok(answer) if !is_outdated => return Ok(Some(answer)),
             Ok(_) if history.was_outdated => return Err(failover_error()),
             Ok(_) => true,
-            Err(error) if is_dropped(&error) && !history.is_repeated => true,
+            Err(error) if is_dropped_in_flight(&error) && !history.is_repeated => true,
             Err(error) => match self.to_driver_error(&error, request, history.is_repeated) {
                 error if is_outdated && !history.was_outdated => error.is_unknown(),
                 error => return Err(error),
@@ -568,7 +568,7 @@ impl Client {
 }
 
 /// Whether a connection ended while a request was in progress.
-fn is_dropped(error: &RedisError) -> bool {
+fn is_dropped_in_flight(error: &RedisError) -> bool {
     error.is_connection_dropped() && !error.is_connection_refusal()
 }
 

@@ -125,7 +125,7 @@ struct EventReader {
 pub(crate) struct Caller {
     peer: Option<Peer>,
     /// Whether the connection has already been counted as evidence that this process is reachable.
-    is_used: AtomicBool,
+    has_proved_reachability: AtomicBool,
     /// The connection's share of the budget for unwritten replies. `None` for a caller in this process.
     replies: Option<Arc<Budget>>,
     /// Each lease's share of `replies`.
@@ -136,7 +136,7 @@ impl Caller {
     fn new(certificate: Option<Vec<u8>>, replies: Option<Arc<Budget>>) -> Self {
         Self {
             peer: certificate.map(Peer::new),
-            is_used: false.into(),
+            has_proved_reachability: false.into(),
             replies,
             lease_shares: Mutex::default(),
         }
@@ -321,7 +321,7 @@ impl Server {
     }
 
     /// Registers `callback` for the hints of `group`, until its last `Arc` is dropped.
-    pub(crate) fn listen(&self, group: &LeaseName, callback: &Arc<HintCallback>) {
+    pub(crate) fn register_hint_callback(&self, group: &LeaseName, callback: &Arc<HintCallback>) {
         let mut hint_callbacks = lock(&self.hint_callbacks);
         hint_callbacks.retain(|(_, callback)| callback.strong_count() > 0);
         hint_callbacks.push((group.clone(), Arc::downgrade(callback)));

@@ -81,7 +81,7 @@ pub(crate) const LARGEST_BATCH: usize = LARGEST_MESSAGE + 2 * BATCH_BYTES;
 /// The most bytes that the keys of a hint may have, as JSON.
 pub(crate) const HINT_BYTES: usize = 16 << 10;
 /// How many streams one connection may have.
-pub(crate) const STREAMS: u32 = 8192;
+pub(crate) const MAX_STREAMS: u32 = 8192;
 /// The bytes of one stream that may be in flight, in each direction.
 pub(crate) const STREAM_WINDOW: u32 = 256 << 10;
 /// A silent peer is pinged after this time, and has as long again to send anything.

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 pub(crate) struct DistantDriver {
     pub(crate) driver: MemoryDriver,
     /// The latency in each direction.
-    pub(crate) one_way: Duration,
+    pub(crate) one_way_latency: Duration,
     /// The throughput limit that the replicas share, if there is one.
     pub(crate) capacity: Option<Arc<Capacity>>,
 }
@@ -34,14 +34,14 @@ impl DistantDriver {
             }
             request.await
         };
-        round_trip(self.one_way, response).await
+        round_trip(self.one_way_latency, response).await
     }
 }
 
-async fn round_trip<T>(one_way: Duration, request: impl Future<Output = T>) -> T {
-    sleep(one_way).await;
+async fn round_trip<T>(one_way_latency: Duration, request: impl Future<Output = T>) -> T {
+    sleep(one_way_latency).await;
     let response = request.await;
-    sleep(one_way).await;
+    sleep(one_way_latency).await;
     response
 }
 
@@ -78,7 +78,7 @@ impl Driver for DistantDriver {
 
     async fn subscribe(&self) -> Result<DistantSubscription, DriverError> {
         let events = self.request(self.driver.subscribe()).await?;
-        Ok(DistantSubscription { events, one_way: self.one_way, in_transit: VecDeque::new() })
+        Ok(DistantSubscription { events, one_way_latency: self.one_way_latency, in_transit: VecDeque::new() })
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
@@ -89,14 +89,14 @@ impl Driver for DistantDriver {
 /// A subscription whose events arrive after the one-way latency.
 pub(crate) struct DistantSubscription {
     events: MemorySubscription,
-    one_way: Duration,
+    one_way_latency: Duration,
     /// The events in transit, each with its arrival time.
     in_transit: VecDeque<(Instant, Event)>,
 }
 
 impl Subscription for DistantSubscription {
     async fn update(&mut self, add: &[Topic], remove: &[Topic]) -> Result<(), DriverError> {
-        round_trip(self.one_way, self.events.update(add, remove)).await
+        round_trip(self.one_way_latency, self.events.update(add, remove)).await
     }
 
     async fn next(&mut self) -> Result<Event, DriverError> {
@@ -113,7 +113,7 @@ impl Subscription for DistantSubscription {
                     }
                 },
             };
-            self.in_transit.push_back((Instant::now() + self.one_way, event));
+            self.in_transit.push_back((Instant::now() + self.one_way_latency, event));
         }
     }
 }

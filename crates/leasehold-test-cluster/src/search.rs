@@ -182,7 +182,7 @@ fn run_in_shared_process(trial: &Trial, extent: Extent, reporter: &Reporter, tes
 fn trial_from_env() -> Option<Trial> {
     let text = std::env::var(SEED_VARIABLE).ok().filter(|text| !text.trim().is_empty())?;
     let Ok(trial) = text.parse::<Trial>() else {
-        panic!("{SEED_VARIABLE} is {text:?}, which is no number, and not like 7:3,9")
+        panic!("{SEED_VARIABLE} is {text:?}; expected a seed, or a seed with fault numbers such as 7:3,9")
     };
     Some(trial)
 }

@@ -106,8 +106,8 @@ impl Wiring {
         if round_trip.is_none() && capacity.is_none() {
             return Arc::new(store.peer());
         }
-        let one_way = round_trip.unwrap_or_default() / 2;
-        Arc::new(DriverStore::on(DistantDriver { driver: store.driver().clone(), one_way, capacity }))
+        let one_way_latency = round_trip.unwrap_or_default() / 2;
+        Arc::new(DriverStore::on(DistantDriver { driver: store.driver().clone(), one_way_latency, capacity }))
     }
 
     /// Opens the database of the run. Returns its storage, its clock, and a function that runs raw SQL on it.

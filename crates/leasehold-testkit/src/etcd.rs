@@ -199,7 +199,7 @@ impl EtcdServer {
         let is_authorized =
             |output: &Output| !text(&output.stderr).ends_with("etcdserver: permission denied");
         let mut attempts = std::iter::repeat_with(run).take(MAX_CTL_ATTEMPTS);
-        let output = attempts.find(is_authorized).expect("etcd knows its administrator");
+        let output = attempts.find(is_authorized).expect("etcd denied the administrator on every attempt");
         assert!(output.status.success(), "etcdctl {words:?} on {}: {}", self.addr(), text(&output.stderr));
         text(&output.stdout)
     }

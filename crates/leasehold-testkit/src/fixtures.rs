@@ -20,6 +20,6 @@ pub fn replica(id: &str) -> ReplicaId {
 pub fn won(answer: Acquire) -> Granted {
     match answer {
         Acquire::Granted(granted) => granted,
-        other => panic!("it was to be granted: {other:?}"),
+        other => panic!("expected a grant, got {other:?}"),
     }
 }

@@ -26,7 +26,7 @@ pub async fn in_front_of(upstream: SocketAddr) -> Result<Server, StartError> {
              bind 127.0.0.1:{port} proto h2\n \
              server leader {upstream} proto h2\n"
         );
-        fs::write(&path, config).expect("its directory takes its configuration");
+        fs::write(&path, config).expect("failed to write the configuration");
         // `-db` keeps HAProxy in the foreground, so that it remains a child of the test.
         vec!["-db".into(), "-f".into(), path.into_os_string()]
     };

@@ -216,7 +216,7 @@ pub async fn retry_acquire(store: &impl LeaseStore, request: &AcquireRequest) ->
     retry(async || match store.acquire(request).await {
         Acquire::Granted(granted) => Ok(granted.claim),
         Acquire::Unknown(error) | Acquire::Refused(error) => Err(error),
-        Acquire::Held(held) => panic!("the lease was to be free: {held:?}"),
+        Acquire::Held(held) => panic!("expected the lease to be free: {held:?}"),
     })
     .await
 }

@@ -171,7 +171,7 @@ impl Process {
     /// # Errors
     /// If stdin is not piped, or has been closed.
     pub fn write_line(&mut self, line: &str) -> io::Result<()> {
-        let input = self.child.stdin.as_mut().ok_or_else(|| io::Error::other("its input is no open pipe"))?;
+        let input = self.child.stdin.as_mut().ok_or_else(|| io::Error::other("stdin is not an open pipe"))?;
         input.write_all(format!("{line}\n").as_bytes())
     }
 

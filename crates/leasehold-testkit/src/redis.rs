@@ -136,7 +136,7 @@ impl Redis {
         let path = dir.join("redis.conf");
         if !path.exists() {
             let config_text = self.config_text(dir, port);
-            fs::write(&path, config_text).expect("the server's directory takes its configuration");
+            fs::write(&path, config_text).expect("failed to write the configuration");
         }
         let mut args = vec![path.into_os_string()];
         if self.is_sentinel {

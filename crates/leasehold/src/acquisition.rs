@@ -71,7 +71,7 @@ impl Win {
             waited: now.since(options.begun),
             trusted: trusted_until.since(now),
         };
-        ctx.events.emit_of(&claim, acquired, options.is_quiet);
+        ctx.events.emit_for_claim(&claim, acquired, options.is_quiet);
 
         let mut state = ClaimState::new(GrantWriter::new(claim, trusted_until, ctx.clock.clone()), ctx.now());
         state.store = Some(Arc::downgrade(ctx.store.shared()));

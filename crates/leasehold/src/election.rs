@@ -466,7 +466,7 @@ impl ElectionState {
 
         // The new campaign has its own subscription.
         self.lease_watch = None;
-        self.args.last_end.forget();
+        self.args.last_end.reset();
         self.args.position.send_replace(Position::Campaigning);
     }
 
@@ -636,7 +636,7 @@ impl ElectionState {
         self.health_check = None;
         self.succession.on_term_ending();
         self.succession.on_not_started("its term ended first".into());
-        self.args.last_end.forget();
+        self.args.last_end.reset();
         self.args.last_end.add(report.as_deref().map_or(Stopped::Unconfirmed, TermReport::stopped));
 
         self.lifecycle.on_term_ended();
@@ -748,5 +748,5 @@ impl Drop for ElectionState {
 /// Creates an alarm that sends `msg()` to the election when it fires.
 fn message_alarm<T: Copy + Ord>(election: &ActorRef<ElectionMsg>, msg: fn() -> ElectionMsg) -> Alarm<T> {
     let election = election.clone();
-    Alarm::calling(move || drop(election.cast(msg())))
+    Alarm::with_callback(move || drop(election.cast(msg())))
 }

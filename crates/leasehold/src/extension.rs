@@ -71,7 +71,7 @@ pub fn interrupted(term: &Term) {
 /// first call has an effect.
 pub fn set_end_reason(term: &Term, by: &str, reason: &str) {
     if let Some(leadership) = term.work.leadership() {
-        leadership.set_own_end(by, reason);
+        leadership.set_worker_stop_reason(by, reason);
     }
 }
 

@@ -44,7 +44,7 @@ const STALLED_AFTER: Duration = Duration::from_secs(1);
 const MAX_HANDOFFS: usize = 32;
 /// How long a joining replica waits for another to connect to it before it takes work anyway. The wait needs
 /// a limit, because replicas of release 0.1.4 may never try to connect.
-pub(crate) const NEW_FOR: Duration = Duration::from_secs(20);
+pub(crate) const JOIN_GRACE_PERIOD: Duration = Duration::from_secs(20);
 
 /// Tries to connect to another replica.
 type Dial = dyn Fn(&ReplicaId) -> BoxFuture<'static, Result<(), Arc<str>>> + Send + Sync;

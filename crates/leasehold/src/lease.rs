@@ -503,7 +503,7 @@ impl Lease {
 
     /// Like [`hold`](Self::hold), but passes a [`StopHandle`] to `on_start`, and does not keep the node
     /// alive.
-    pub(crate) async fn hold_as<R, F, Fut>(
+    pub(crate) async fn hold_with_stop_handle<R, F, Fut>(
         self,
         work: F,
         on_start: impl FnOnce(&StopHandle) + Send,
@@ -582,7 +582,7 @@ impl Lease {
             priority: self.options.priority,
             timing: settings.timing,
             crash_witness: self.options.crash_witness,
-            time_for_answer: deadline::time_for_answer(ctx, &options),
+            min_response_timeout: deadline::response_timeout(ctx, &options),
             wait: self.wait.limit(),
         };
 

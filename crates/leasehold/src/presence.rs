@@ -228,11 +228,11 @@ impl Marker {
 
 /// How a [`RosterEntry`] is refreshed.
 pub(crate) struct Refresh {
-    /// The initial ttl of the entry. It doubles after each successful announcement, up to `longest`.
+    /// The initial ttl of the entry. It doubles after each successful announcement, up to `max_ttl`.
     pub(crate) ttl: Duration,
-    pub(crate) longest: Duration,
+    pub(crate) max_ttl: Duration,
     /// How often the entry is announced within its ttl.
-    pub(crate) times: u32,
+    pub(crate) refreshes_per_ttl: u32,
     /// A marker to announce along with the entry.
     pub(crate) marker: Option<Marker>,
 }
@@ -240,7 +240,7 @@ pub(crate) struct Refresh {
 impl Refresh {
     /// Returns the usual policy: a ttl that does not grow, and no marker.
     pub(crate) const fn with_fixed_ttl(ttl: Duration) -> Self {
-        Self { ttl, longest: ttl, times: REFRESHES_PER_TTL, marker: None }
+        Self { ttl, max_ttl: ttl, refreshes_per_ttl: REFRESHES_PER_TTL, marker: None }
     }
 }
 
@@ -266,7 +266,7 @@ impl RosterEntry {
 
     /// Spawns a task that announces `candidacy` after `delay`, and then refreshes it according to `refresh`.
     pub(crate) fn keep(ctx: &Context, candidacy: Candidacy, mut delay: Duration, refresh: Refresh) -> Self {
-        let Refresh { mut ttl, longest, times, marker } = refresh;
+        let Refresh { mut ttl, max_ttl, refreshes_per_ttl, marker } = refresh;
         let (candidacy_tx, mut candidacy_rx) = watch::channel(candidacy);
         let store = ctx.store.clone();
         let root = ctx.root.clone();
@@ -288,12 +288,12 @@ impl RosterEntry {
                 // The request is never cancelled, because it could then arrive after the withdrawal.
                 match store.announce(&entries).await {
                     Ok(()) => {
-                        delay = ttl / times;
-                        ttl = longest.min(ttl * 2);
+                        delay = ttl / refreshes_per_ttl;
+                        ttl = max_ttl.min(ttl * 2);
                     }
                     Err(error) => {
                         telemetry::roster_request_failed(&entry.name, &error);
-                        delay = MAX_RETRY_DELAY.min(ttl / times);
+                        delay = MAX_RETRY_DELAY.min(ttl / refreshes_per_ttl);
                     }
                 }
             }

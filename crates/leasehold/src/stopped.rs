@@ -30,7 +30,7 @@ pub(crate) struct WorstEnd(Arc<Mutex<Option<Stopped>>>);
 
 impl WorstEnd {
     /// Resets the value, so that terms that ended earlier no longer count.
-    pub(crate) fn forget(&self) {
+    pub(crate) fn reset(&self) {
         *lock(&self.0) = None;
     }
 

@@ -4,7 +4,7 @@
 use super::{
     mismatch::{Confidence, Finding, MAX_MISMATCHES, Mismatches},
     reading::{
-        dropped_of_message, dropped_of_state, first_text, is_plain_enum, needs_upgrade, read_message,
+        dropped_of_message, dropped_of_state, first_string, is_plain_enum, needs_upgrade, read_message,
         read_state, shown_variant, unregistered_task,
     },
     refused::ParsedRow,
@@ -319,7 +319,7 @@ async fn sample_rows(database: &dyn Database, comparer: &Comparer) -> Result<Vec
     let class_of = |row: &WaitingRow| {
         let variant = match &row.task {
             Some(_) => None,
-            None if is_plain_enum => first_text(row.body.as_bytes()),
+            None if is_plain_enum => first_string(row.body.as_bytes()),
             // An enum with a tag has it as its first field.
             None => row.body.split(',').next(),
         };

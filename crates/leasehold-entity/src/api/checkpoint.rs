@@ -417,7 +417,7 @@ impl Checkpoint {
         let lineage = self.lineage.clone().unwrap_or_else(|| self.owner.lineage());
         let change = state.clone().map_or(RowChange::Delete, RowChange::Set);
         let writes = Writes { state: change, mail, ..Writes::default() };
-        self.owner.commit_in(reservation, &lineage, writes).await?;
+        self.owner.commit_reserved(reservation, &lineage, writes).await?;
         self.saved = state;
         Ok(())
     }

@@ -8,7 +8,7 @@ use leasehold_service::{Reason, extension::decode};
 use serde::{Serialize, de::DeserializeOwned};
 
 /// The initial capacity of a buffer for JSON whose length is unknown, as in `serde_json::to_vec`.
-pub(crate) const FIRST_CAPACITY: usize = 128;
+pub(crate) const INITIAL_CAPACITY: usize = 128;
 
 /// Parses JSON. The error quotes nothing of the input, so it is safe to log.
 pub(crate) fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
@@ -39,7 +39,7 @@ pub(crate) fn round_trip_if_changed<T: Serialize + DeserializeOwned>(
     value: &T,
     previous: Option<&[u8]>,
 ) -> Result<Option<(Bytes, T)>, String> {
-    let mut json = Vec::with_capacity(previous.map_or(FIRST_CAPACITY, <[u8]>::len));
+    let mut json = Vec::with_capacity(previous.map_or(INITIAL_CAPACITY, <[u8]>::len));
     serde_json::to_writer(&mut json, value)
         .map_err(|why| format!("the {what} cannot be written as JSON: {why}"))?;
     // A `Some` that is written as `null` would silently come back as `None`, so such options are counted

@@ -66,13 +66,13 @@ pub(super) fn unregistered_task(kind: &str) -> String {
 /// Returns the name of a message's variant for the log, even if this program lacks it. Returns `None` for a
 /// message from SQL, which could have a user's value in that position.
 pub(super) fn shown_variant<E: Entity>(version: Option<i64>, body: &[u8]) -> Option<&str> {
-    let variant = first_text(body).filter(|text| is_like_name(text))?;
+    let variant = first_string(body).filter(|text| is_like_name(text))?;
     let is_from_program = version.is_some();
     if is_from_program && is_plain_enum::<E::Protocol>() { Some(variant) } else { None }
 }
 
 /// Returns the first string in `json`. For an externally tagged enum, that is the name of the variant.
-pub(super) fn first_text(json: &[u8]) -> Option<&str> {
+pub(super) fn first_string(json: &[u8]) -> Option<&str> {
     str::from_utf8(json.split(|byte| *byte == b'"').nth(1)?).ok()
 }
 

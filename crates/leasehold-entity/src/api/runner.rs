@@ -7,7 +7,7 @@
 
 use super::{
     bulk::is_sent_to_all,
-    json::{FIRST_CAPACITY, check_size, round_trip_if_changed},
+    json::{INITIAL_CAPACITY, check_size, round_trip_if_changed},
     mismatch::{Comparison, Finding, Mismatches},
     outbox::{Outbox, result_body},
     reading::{
@@ -233,7 +233,7 @@ impl<E: Entity> LoadedState<E> {
         if self.is_exact {
             return stored.map(|stored| stored.json.clone());
         }
-        let mut json = Vec::with_capacity(stored.map_or(FIRST_CAPACITY, |stored| stored.json.len()));
+        let mut json = Vec::with_capacity(stored.map_or(INITIAL_CAPACITY, |stored| stored.json.len()));
         serde_json::to_writer(&mut json, &self.entity).ok()?;
         Some(json.into())
     }
@@ -325,7 +325,7 @@ fn parse_trigger<'a, E: Entity>(
 
 /// Runs one turn: reads the request and the state, calls the handler, and returns what is to be committed.
 async fn run_turn<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outcome, Failure> {
-    let Input { owner, lineage, mut stored, value, is_compared, trigger } = input;
+    let Input { owner, lineage, mut stored, value, skips_field_check, trigger } = input;
     let is_broadcast = matches!(trigger, Trigger::Row(row) if is_sent_to_all(row));
     if is_broadcast && stored.is_none() {
         // The entity was deleted after `send_to_all` had listed it. Skip the handler, so that it stays
@@ -337,7 +337,7 @@ async fn run_turn<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<
         .map_err(|why| unreadable(Unreadable::State, why))?;
     let mut baseline = Baseline { json: loaded.json(stored.as_ref()), row: PreviousRow::default() };
     let mut entity = loaded.entity;
-    let needs_comparison = !is_compared || is_broadcast;
+    let needs_comparison = !skips_field_check || is_broadcast;
     if needs_comparison && let Some(stored) = &stored {
         let is_outdated = baseline.compare(stored, &entity, &setup.mismatches)?;
         // Only `send_to_all` forces an outdated row to be rewritten. Any other turn that changes nothing

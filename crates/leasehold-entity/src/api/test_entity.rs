@@ -305,8 +305,14 @@ impl<E: Entity> TestEntity<E> {
     /// Runs the handler, and applies its outcome if it succeeds. Returns the JSON of the reply.
     async fn turn(&mut self, trigger: Trigger<'_>) -> Result<Bytes, CallError> {
         let stored = self.stored.clone();
-        let input =
-            Input { owner: None, lineage: &self.lineage, stored, value: None, is_compared: true, trigger };
+        let input = Input {
+            owner: None,
+            lineage: &self.lineage,
+            stored,
+            value: None,
+            skips_field_check: true,
+            trigger,
+        };
         let result = self.runner.run(input).await;
         match result {
             Ok(outcome) => Ok(self.commit(trigger, outcome)),

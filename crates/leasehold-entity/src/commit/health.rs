@@ -257,7 +257,7 @@ impl Check {
 
     /// Records a failure that affects all replicas, such as a full disk. It is logged, but does not make this
     /// replica unfit.
-    pub(crate) fn record_shared(&self, why: &str) {
+    pub(crate) fn record_shared_failure(&self, why: &str) {
         if let Some(state) = lock(&self.health.checks).get_mut(&self.number) {
             state.fail(why.to_owned(), OutageScope::AllReplicas);
         }

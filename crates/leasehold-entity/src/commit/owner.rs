@@ -116,12 +116,12 @@ impl Owner {
         writes: Writes,
     ) -> Result<(), StorageError> {
         let reservation = self.reserve(lineage.class, writes.bytes()).await;
-        self.commit_in(reservation, lineage, writes).await
+        self.commit_reserved(reservation, lineage, writes).await
     }
 
     /// Like [`commit`](Self::commit), for a caller that has reserved its memory. Its first poll submits the
     /// change.
-    pub(crate) async fn commit_in(
+    pub(crate) async fn commit_reserved(
         self: &Arc<Self>,
         reservation: Reservation,
         lineage: &Arc<Lineage>,

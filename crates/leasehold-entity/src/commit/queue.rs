@@ -510,7 +510,7 @@ impl<'a, T: Item> Queue<'a, T> {
     /// the replica unfit.
     fn report_failure(&self, cause: Cause, why: &str) {
         match cause {
-            Cause::Full => self.check.record_shared(why),
+            Cause::Full => self.check.record_shared_failure(why),
             Cause::Row => {}
             Cause::Outage => self.check.record_failure(why),
             Cause::Unknown if self.is_widespread() => self.check.record_failure(why),

@@ -196,7 +196,7 @@ impl Postgres {
             Ok(_) => Ok(()),
             Err(CallFailure { fault: Fault { kind: FaultKind::Unknown, why }, .. }) => {
                 Err(StorageError::Database(format!(
-                    "it is unknown whether the tables were installed, and the server may still be at it; repeating this is harmless: {why}"
+                    "it is unknown whether the tables were installed, and the installation may still be running; it is safe to retry: {why}"
                 )))
             }
             Err(failure) => Err(failure.into()),
@@ -513,7 +513,7 @@ impl Database for Postgres {
             let row = rows.first().ok_or_else(|| schema_fault("no row"))?;
             Ok(Corrected {
                 changed: get::<i64>(row, 0)?.unsigned_abs(),
-                too_late: get::<i64>(row, 1)?.unsigned_abs(),
+                kept_longer: get::<i64>(row, 1)?.unsigned_abs(),
                 last: get::<Option<String>>(row, 2)?.zip(get(row, 3)?),
             })
         })

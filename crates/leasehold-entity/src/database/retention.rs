@@ -47,7 +47,7 @@ pub(crate) struct Corrected {
     /// How many entries were given a new expiry.
     pub(crate) changed: u64,
     /// How many visited entries still expire later than they should.
-    pub(crate) too_late: u64,
+    pub(crate) kept_longer: u64,
     /// The last entry that the step has visited. `None` if the pass is over.
     pub(crate) last: Option<EntryPosition>,
 }

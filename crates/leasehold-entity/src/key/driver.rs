@@ -209,10 +209,10 @@ impl Driver {
     ) -> Result<FinishedTurn, Reason> {
         let common = &self.keys.common;
         let Shard { kind, owner, .. } = self.shard();
-        let mut is_compared = false;
+        let mut skips_field_check = false;
         let (stored, value) = self.update(|active| {
             active.has_had_turn = true;
-            is_compared = active.machine.is_compared();
+            skips_field_check = active.machine.skips_field_check();
             active.machine.begin()
         });
         let state_bytes = stored.as_ref().map_or(0, |state| state.json.len());
@@ -225,7 +225,7 @@ impl Driver {
             lineage: &self.lineage,
             stored,
             value,
-            is_compared,
+            skips_field_check,
             trigger,
         });
         let mut steps = Steps::new(handler, kind.settings.turn_timeout);

@@ -56,7 +56,7 @@ pub(crate) struct Input<'a> {
     pub(crate) value: Option<Value>,
     /// Whether the turn can skip the search of `stored` for fields that the user's type lacks, because an
     /// earlier turn has found none to preserve.
-    pub(crate) is_compared: bool,
+    pub(crate) skips_field_check: bool,
     pub(crate) trigger: Trigger<'a>,
 }
 

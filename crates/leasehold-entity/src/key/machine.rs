@@ -70,7 +70,7 @@ pub(super) struct Key<C> {
     value: Option<Value>,
     /// Whether a turn has searched `state` for fields that the user's type lacks, and has found none to
     /// preserve. Later turns then skip that search.
-    is_compared: bool,
+    skips_field_check: bool,
     keeps_history: bool,
     /// The head of the history, with the entries of all submitted turns. `None` while it is unknown.
     head: Option<Box<Head>>,
@@ -140,7 +140,7 @@ enum RejectionState {
 /// What is kept of a key without work.
 pub(super) struct IdleKey {
     pub(super) state: State,
-    is_compared: bool,
+    skips_field_check: bool,
     head: Option<Box<Head>>,
 }
 
@@ -241,8 +241,8 @@ impl<C: QueuedCall> Key<C> {
         (state, self.value.take())
     }
 
-    pub(super) const fn is_compared(&self) -> bool {
-        self.is_compared
+    pub(super) const fn skips_field_check(&self) -> bool {
+        self.skips_field_check
     }
 
     /// Applies a turn. The caller must pass the submission to the batcher at once, and call
@@ -268,7 +268,7 @@ impl<C: QueuedCall> Key<C> {
             (Work::Row(_), _) => Origin::Row,
         };
         if let Ending::Done(outcome) = &ending {
-            self.is_compared = !outcome.has_blanks;
+            self.skips_field_check = !outcome.has_blanks;
         }
         let may_await_repair = matches!(
             ending,
@@ -501,7 +501,7 @@ impl<C: QueuedCall> Key<C> {
             name,
             state: KnownState::Unread,
             value: None,
-            is_compared: false,
+            skips_field_check: false,
             keeps_history,
             head: None,
             state_allowance: FIRST_ALLOWANCE,
@@ -653,7 +653,7 @@ impl<C: QueuedCall> Key<C> {
     /// Takes a committed state from the cache.
     pub(super) fn load(&mut self, idle: IdleKey, value: Option<Value>) {
         self.set_committed_state(Some(idle.state), value);
-        self.is_compared = idle.is_compared;
+        self.skips_field_check = idle.skips_field_check;
         self.head = idle.head;
     }
 
@@ -671,7 +671,7 @@ impl<C: QueuedCall> Key<C> {
         if self.is_rejected() {
             return None;
         }
-        Some((IdleKey { state, is_compared: self.is_compared, head }, value))
+        Some((IdleKey { state, skips_field_check: self.skips_field_check, head }, value))
     }
 
     /// Returns the reads that a turn still needs, each with its allowance.
@@ -757,7 +757,7 @@ impl<C: QueuedCall> Key<C> {
         assert!(!self.knows_state(), "a committed state would replace a later one");
         self.state = KnownState::from(state);
         self.value = value;
-        self.is_compared = false;
+        self.skips_field_check = false;
     }
 
     /// Records that a receipt exceeded its allowance. It is read again when its call has its turn, and has

@@ -137,7 +137,7 @@ impl Kind {
         match &retirement {
             _ if before == retirement => {}
             Some(reason @ Reason::Layout(_)) => {
-                tracing::info!(target: TARGET, %reason, "this replica sends its callers on");
+                tracing::info!(target: TARGET, %reason, "this replica redirects its callers");
             }
             Some(error) => {
                 tracing::error!(target: TARGET, %error, "this replica refuses all calls to these entities");

@@ -33,7 +33,7 @@ pub enum ClaimError {
     #[error("a ttl of {0:?} is out of range: 1 ms to {max:?}", max = super::MAX_CLAIM_TTL)]
     Ttl(Duration),
     /// The server refused, or cannot be reached. [`is_unknown`](Self::is_unknown) tells which.
-    #[error("claiming rows failed: {cause}; {outcome}", cause = said(.0), outcome = outcome(.0))]
+    #[error("a row claim operation failed: {cause}; {outcome}", cause = said(.0), outcome = outcome(.0))]
     Postgres(tokio_postgres::Error),
 }
 

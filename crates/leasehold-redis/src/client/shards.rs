@@ -8,7 +8,7 @@
 //! short-lived process otherwise sends, and some services bill by the command. So a connection is probed only
 //! when a request first depends on the result.
 
-use super::{Client, Connection, ConnectionFailure, is_dropped};
+use super::{Client, Connection, ConnectionFailure, is_dropped_in_flight};
 use crate::{
     error::{failure, is_connection_lost, is_cross_slot},
     script::READ_SECOND_KEY,
@@ -111,7 +111,7 @@ impl Client {
 
             match or_doubt(doubt_after, probe, || self.doubt_connection(generation)).await {
                 // A connection that the server closed while it was idle fails only now, so retry once.
-                Ok(Err(error)) if is_dropped(&error) && !has_retried => has_retried = true,
+                Ok(Err(error)) if is_dropped_in_flight(&error) && !has_retried => has_retried = true,
                 Ok(result) => return result.map_err(|error| failure(&error).with_unknown(false)),
                 Err(_) => return Err(DriverError::refused(StoreErrorKind::Unreachable)),
             }

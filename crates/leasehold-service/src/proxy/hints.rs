@@ -104,7 +104,7 @@ impl Hints {
     ) -> Listening {
         let wake: Arc<HintCallback> = Arc::new(wake);
         if let Some(server) = &self.client.local {
-            server.listen(group, &wake);
+            server.register_hint_callback(group, &wake);
         }
         Listening { _callback: wake }
     }

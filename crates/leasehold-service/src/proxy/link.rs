@@ -358,14 +358,14 @@ impl Reader {
             never = retire => never,
         };
         if let Err(status) = result {
-            self.calls.break_off(&reason_from_status(&self.origin, &status));
+            self.calls.abort(&reason_from_status(&self.origin, &status));
         }
     }
 }
 
 impl Drop for Reader {
     fn drop(&mut self) {
-        self.calls.break_off(&Reason::Unreachable(format!("{}: the answer broke off", self.origin)));
+        self.calls.abort(&Reason::Unreachable(format!("{}: the answer broke off", self.origin)));
     }
 }
 

@@ -137,7 +137,9 @@ impl Pool {
             return Ok(permit);
         }
         let result = timeout(OPEN_TIMEOUT, Box::pin(self.open(kind))).await;
-        result.unwrap_or_else(|_| Err(unreachable_error(&self.url, "a further connection is not answered")))
+        result.unwrap_or_else(|_| {
+            Err(unreachable_error(&self.url, "timed out opening an additional connection"))
+        })
     }
 
     /// Reserves a stream on an existing connection, and drops extra connections that are closed or no longer
@@ -260,7 +262,7 @@ impl Connection {
             self.max_streams.store(driver.current_max_send_streams(), Relaxed);
         }
         let streams = self.streams.load(Relaxed);
-        let max_streams = self.max_streams.load(Relaxed).min(wire::STREAMS as usize);
+        let max_streams = self.max_streams.load(Relaxed).min(wire::MAX_STREAMS as usize);
         if streams >= max_streams {
             return None;
         }

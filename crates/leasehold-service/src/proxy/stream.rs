@@ -159,7 +159,7 @@ impl Stream {
     }
 
     /// Fails all pending calls. Those that were sent may have been delivered.
-    pub(super) fn break_off(&self, reason: &Reason) {
+    pub(super) fn abort(&self, reason: &Reason) {
         self.fail_pending(|payload| payload.abandon(reason.clone()));
     }
 

@@ -93,8 +93,8 @@ fn invalid_header(key: &str) -> CallError {
 /// Each connection counts only once, because it may stay open while a fault keeps new ones out.
 fn record_reachability(server: &Server, caller: &Caller, to: &Recipient) {
     let is_self_check = to.lease.as_str() == wire::OWN_REACHABILITY_CHECK;
-    if to.process == server.process && !caller.is_used.load(Relaxed) && !is_self_check {
-        caller.is_used.store(true, Relaxed);
+    if to.process == server.process && !caller.has_proved_reachability.load(Relaxed) && !is_self_check {
+        caller.has_proved_reachability.store(true, Relaxed);
         server.witnesses.on_connection();
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     TARGET, Transport,
     transport::{Io, Listener},
     wire::{
-        KEEP_ALIVE, STREAM_WINDOW, STREAMS,
+        KEEP_ALIVE, MAX_STREAMS, STREAM_WINDOW,
         liveness::{IdleTimeoutIo, PING_TIMEOUT},
     },
 };
@@ -30,7 +30,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 /// The HTTP/2 window of a connection. h2 charges an unread frame up to 256 bytes, and closes the connection
 /// if that exceeds half of its window. This allows four such frames for each stream.
-const CONNECTION_WINDOW: u32 = STREAMS * 4 * 256 * 2;
+const CONNECTION_WINDOW: u32 = MAX_STREAMS * 4 * 256 * 2;
 /// How many spare connections there may be at a time. Few are enough, because most end with their first
 /// request.
 const MAX_SPARE_CONNECTIONS: usize = 64;
@@ -106,11 +106,11 @@ fn http2_builder() -> http2::Builder<TokioExecutor> {
         .keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(PING_TIMEOUT)
         .auto_date_header(false)
-        .max_concurrent_streams(STREAMS)
+        .max_concurrent_streams(MAX_STREAMS)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .initial_stream_window_size(STREAM_WINDOW)
         // Cancelled calls and unread refusals are normal, and must not cost the other calls their connection.
-        .max_pending_accept_reset_streams(STREAMS as usize)
+        .max_pending_accept_reset_streams(MAX_STREAMS as usize)
         .max_local_error_reset_streams(None);
     builder
 }

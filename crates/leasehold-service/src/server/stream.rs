@@ -41,7 +41,7 @@ use tokio::{sync::oneshot, task::unconstrained, time::Instant};
 
 /// While this many answers are unwritten, no more calls are read. This bounds the refusals, which are not
 /// charged to a memory budget.
-const MAX_UNWRITTEN: usize = wire::STREAMS as usize;
+const MAX_UNWRITTEN: usize = wire::MAX_STREAMS as usize;
 /// The deadline that the outbox assumes for a refusal, whose request may not even have been decoded.
 const REFUSAL_TIMEOUT: Duration = crate::limits::DEFAULT_TIMEOUT;
 /// How many recipients a stream remembers. The caller chooses them, so there must be a limit.
@@ -299,7 +299,7 @@ impl Reader {
             .insert(number, PartialRequest { json: Vec::with_capacity(size), size, complete_tx });
         self.on_part(number, first);
         complete_rx.map(|result| {
-            result.map_err(|_| Reason::Malformed("the request is longer than it has said".into()))
+            result.map_err(|_| Reason::Malformed("the request exceeds its announced size".into()))
         })
     }
 

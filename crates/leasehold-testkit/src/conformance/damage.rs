@@ -58,6 +58,6 @@ fn assert_corrupt(error: &StoreError) {
         StoreErrorKind::Corrupt { key, problem } => {
             assert!(!key.is_empty() && !problem.is_empty(), "the key and the problem are named: {error}");
         }
-        other => panic!("it was to be called corrupt: {other:?}"),
+        other => panic!("expected a Corrupt error: {other:?}"),
     }
 }

@@ -260,7 +260,7 @@ impl Subject {
         let other_record = other_record.expect("inspect by the other handle");
         assert!(
             record.same_standing(&other_record),
-            "two handles, two stories: {record:?} and {other_record:?}"
+            "the two handles disagree: {record:?} and {other_record:?}"
         );
         record
     }

@@ -285,7 +285,7 @@ impl LeaseStore for FaultyStore {
         Box::pin(async move {
             let answer = self.acquire_with_fault(request, AcquireMethod::Ordinary).await;
             self.faults.delay_grant_if_hooked(answer.as_ref()).await;
-            answer.expect("only a new lease is deferred")
+            answer.expect("only acquire_new may decline a request")
         })
     }
 

@@ -13,7 +13,11 @@ use std::{collections::BTreeSet, ops::Range, time::Duration};
 #[must_use]
 pub fn check(history: &[Event], bound: Duration, until: u64) -> Vec<Violation> {
     let Some(healed) = history.iter().find(|event| event.what == What::Healed) else {
-        return vec![Violation::new("I10", "nothing was healed, so nothing can be said", [] as [&Event; 0])];
+        return vec![Violation::new(
+            "I10",
+            "cannot check progress: the history has no Healed event",
+            [] as [&Event; 0],
+        )];
     };
     let mut violations = Vec::new();
     for events in by_lease(history).into_values() {

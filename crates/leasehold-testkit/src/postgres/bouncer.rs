@@ -83,7 +83,7 @@ impl PgBouncer {
             self.mode,
             self.lines.join("\n")
         );
-        fs::write(&path, text).expect("the pooler's directory takes its configuration");
+        fs::write(&path, text).expect("failed to write the configuration");
         unprivileged::set_owner_and_mode(&path, 0o600).expect("a file that we just wrote");
         vec![path.into_os_string()]
     }

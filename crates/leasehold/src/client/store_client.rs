@@ -130,7 +130,7 @@ pub(crate) struct StoreClientArgs {
 struct Shared {
     store: StoreHandle,
     /// The same store with a short timeout, for requests that are repeated.
-    retried_store: StoreHandle,
+    short_timeout_store: StoreHandle,
     floors: Floors,
     clock: Arc<dyn Clock>,
     events: Events,

@@ -13,7 +13,7 @@ use crate::{
         watcher::LeaseWatch,
     },
     context::Context,
-    health::{Health, NEW_FOR, Witnesses},
+    health::{Health, JOIN_GRACE_PERIOD, Witnesses},
     queue,
     support::{alarm::Alarm, reply::Callback},
 };
@@ -111,7 +111,7 @@ impl Candidate {
             is_new_attempt: false,
             lease_watch: None,
             rank: Rank::default(),
-            alarm: Alarm::calling(move || mailbox.call(CampaignMsg::Wake)),
+            alarm: Alarm::with_callback(move || mailbox.call(CampaignMsg::Wake)),
             delayed_request: None,
         };
         let _ = candidate.perform(actions);
@@ -259,7 +259,7 @@ impl Candidate {
     fn head_start_alarm(&self, is_unfit: bool) -> Alarm {
         let Acquisition { ctx, options, .. } = &self.acquisition;
         let mailbox = self.mailbox.clone();
-        let mut alarm = Alarm::calling(move || mailbox.call(CampaignMsg::HeadStartOver));
+        let mut alarm = Alarm::with_callback(move || mailbox.call(CampaignMsg::HeadStartOver));
         let length = MIN_HEAD_START.max(ctx.stride() * HEAD_START_STRIDES);
 
         let keeps_warm = self.fitness.is_warm.is_some();
@@ -291,11 +291,11 @@ impl Candidate {
     }
 
     /// Returns whether this replica should let others go first. A replica that has just joined its peers
-    /// counts as unfit until one of them has reached it, for at most [`NEW_FOR`].
+    /// counts as unfit until one of them has reached it, for at most [`JOIN_GRACE_PERIOD`].
     fn is_unfit(&self) -> bool {
         let Acquisition { ctx, options, .. } = &self.acquisition;
         let health = &self.fitness.health;
-        let is_new = self.lease_watch.is_some() && ctx.now().since(options.begun) < NEW_FOR;
+        let is_new = self.lease_watch.is_some() && ctx.now().since(options.begun) < JOIN_GRACE_PERIOD;
         if !health.is_fit() {
             return true;
         }

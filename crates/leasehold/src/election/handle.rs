@@ -316,7 +316,7 @@ impl Election {
     pub async fn stop(mut self, within: Duration) -> Stopped {
         self.is_stopping = true;
         let departure = self.new_departure(within, "stopped by its owner");
-        let deadline = self.latest_end(&departure.plan);
+        let deadline = self.stop_deadline(&departure.plan);
         let _ = self.actor.cast(ElectionMsg::Leave(departure));
         match timeout_at(deadline, self.actor.wait(None)).await {
             Ok(_) => self.last_end(),
@@ -331,7 +331,7 @@ impl Election {
     }
 
     /// Returns the latest time at which the election ends under `plan`, unless its worker blocks its thread.
-    pub(crate) fn latest_end(&self, plan: &StopPlan) -> Instant {
+    pub(crate) fn stop_deadline(&self, plan: &StopPlan) -> Instant {
         // `max_teardown_time` is the sum of four timeouts. Allow a day for each, so that the addition cannot
         // overflow.
         plan.work_until + self.max_teardown_time.min(MAX_TTL * 4)

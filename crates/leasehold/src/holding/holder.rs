@@ -100,7 +100,7 @@ impl Actor for LeaseHolder {
     ) -> Result<HeldTerm, ActorProcessingErr> {
         let mailbox = Callback::new(move |msg| drop(me.cast(msg)));
         let alarm_mailbox = mailbox.clone();
-        let alarm = Alarm::calling(move || alarm_mailbox.call(HolderMsg::Wake));
+        let alarm = Alarm::with_callback(move || alarm_mailbox.call(HolderMsg::Wake));
         let mut term = HeldTerm::new(mailbox, alarm, args);
         term.health = Some(self.health.clone());
         term.observers.warns_of_cold_start = self.has_warm_up;

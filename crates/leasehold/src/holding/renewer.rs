@@ -113,7 +113,7 @@ impl Actor for Renewer {
         args.term.work.children.supervised_by(me.get_cell());
         let mailbox = Callback::new(move |msg| drop(me.cast(msg)));
         let alarm_mailbox = mailbox.clone();
-        let alarm = Alarm::calling(move || alarm_mailbox.call(RenewerMsg::CheckTrust));
+        let alarm = Alarm::with_callback(move || alarm_mailbox.call(RenewerMsg::CheckTrust));
         Ok(RenewerState::new(mailbox, alarm, args))
     }
 
@@ -207,7 +207,7 @@ impl RenewerState {
         });
         Self {
             id: TenureId::fresh(),
-            _probe_guard: args.ctx.probe.during(args.timing),
+            _probe_guard: args.ctx.probe.track_lease(args.timing),
             args,
             me,
             alarm,
@@ -277,7 +277,7 @@ impl RenewerState {
             timing: *timing,
             term: term.clone(),
             last_seen: LastSeen { requires_progress: max_silence.is_some(), probe: ctx.probe.clone() },
-            renewed: *sent,
+            last_renewed_at: *sent,
             on_event,
         };
         let request = StoreClientMsg::StartRenewing { job: Box::new(job), actions: initial_actions };
@@ -327,7 +327,7 @@ impl RenewerState {
                     let event =
                         Happening::ClockAnomaly { asked: anomaly.asked, remaining: anomaly.remaining };
                     let is_quiet = false;
-                    ctx.events.emit_of(claim, event, is_quiet);
+                    ctx.events.emit_for_claim(claim, event, is_quiet);
                 }
                 Action::End(cause) => {
                     // End the grant first, so that all checks fail before the tasks are aborted. The error

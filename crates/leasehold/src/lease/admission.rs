@@ -136,7 +136,7 @@ impl BackloggedHold {
     /// The first stage ends at the caller's own deadline. Even a very short wait should get a free lease from
     /// a slow store, so each further stage extends the wait to a longer minimum.
     async fn wait_for_admission(&mut self) -> WaitOutcome {
-        for min_wait in [Duration::ZERO, QUICK_ANSWER, ANSWER_WITHIN, self.limits.time_for_answer] {
+        for min_wait in [Duration::ZERO, QUICK_ANSWER, ANSWER_WITHIN, self.limits.min_response_timeout] {
             if let Some(outcome) = self.wait_until(self.limits.deadline(min_wait)).await {
                 return outcome;
             }
@@ -196,7 +196,7 @@ struct TimeLimits {
     /// The time limit that the caller has set.
     patience: Patience,
     /// How long the store may take to answer one request.
-    time_for_answer: Duration,
+    min_response_timeout: Duration,
 }
 
 impl TimeLimits {
@@ -204,7 +204,7 @@ impl TimeLimits {
         Self {
             begun: hold.options.begun,
             patience: hold.options.patience,
-            time_for_answer: hold.demand.time_for_answer,
+            min_response_timeout: hold.demand.min_response_timeout,
         }
     }
 
@@ -220,7 +220,7 @@ impl TimeLimits {
 
     /// Returns whether even the longest extension of the wait is over.
     fn have_expired(&self, now: Moment) -> bool {
-        self.deadline(self.time_for_answer).is_some_and(|deadline| now >= deadline)
+        self.deadline(self.min_response_timeout).is_some_and(|deadline| now >= deadline)
     }
 }
 

@@ -23,21 +23,21 @@ pub(super) struct Deadline {
     begun: Moment,
     /// The limit that the caller has set: a single try, a point in time, or none.
     patience: Patience,
-    /// The store's response timeout. See [`time_for_answer`].
-    pub(super) time_for_answer: Duration,
+    /// The store's response timeout. See [`response_timeout`].
+    pub(super) response_timeout: Duration,
     /// Whether the deadline may be extended past the caller's limit while the store keeps answering.
     pub(super) awaits_answers: bool,
 }
 
 impl Deadline {
     pub(super) fn new(ctx: &Context, options: &AcquireOptions) -> Self {
-        let time_for_answer = time_for_answer(ctx, options);
+        let response_timeout = response_timeout(ctx, options);
         let awaits_answers = match options.patience {
-            Patience::Until(end) => end.since(options.begun) < time_for_answer,
+            Patience::Until(end) => end.since(options.begun) < response_timeout,
             Patience::Try => true,
             Patience::Forever => false,
         };
-        Self { begun: options.begun, patience: options.patience, time_for_answer, awaits_answers }
+        Self { begun: options.begun, patience: options.patience, response_timeout, awaits_answers }
     }
 
     /// Returns the end of the caller's wait, or `None` for `try_once` or an unlimited wait.
@@ -51,7 +51,7 @@ impl Deadline {
         if !self.awaits_answers {
             return self.end_of_wait();
         }
-        let first_answer_due = self.begun.after(self.time_for_answer);
+        let first_answer_due = self.begun.after(self.response_timeout);
         let minimum = self.end_of_wait().map_or(first_answer_due, |end| end.max(first_answer_due));
         if now < minimum {
             return Some(minimum);
@@ -65,7 +65,7 @@ impl Deadline {
         // requests would keep extending the wait for one that hangs.
         let since = asked_at.map_or(answered_at, |at| at.min(answered_at)).max(self.begun);
         let factor = if self.patience == Patience::Try { TRY_TIMEOUT_FACTOR } else { 1 };
-        Some(minimum.max(since.after(self.time_for_answer * factor)))
+        Some(minimum.max(since.after(self.response_timeout * factor)))
     }
 
     /// Returns whether this is a `try_once` call and the store has answered. From then on, only the request's
@@ -83,6 +83,6 @@ impl Deadline {
 
 /// Returns the response timeout, after which the store counts as unresponsive: half of the store's request
 /// timeout or of the ttl, whichever is shorter, but at least [`ANSWER_WITHIN`].
-pub(super) fn time_for_answer(ctx: &Context, options: &AcquireOptions) -> Duration {
+pub(super) fn response_timeout(ctx: &Context, options: &AcquireOptions) -> Duration {
     ANSWER_WITHIN.max(ctx.store.time_limit().min(options.timing.ttl()) / 2)
 }

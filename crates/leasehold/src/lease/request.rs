@@ -9,7 +9,7 @@
 
 use super::{
     contention::ContentionProbe,
-    deadline::{Deadline, time_for_answer},
+    deadline::{Deadline, response_timeout},
     inbox::{Inbox, Msg, earliest},
 };
 use crate::{
@@ -135,8 +135,8 @@ impl Request {
     pub(super) fn hand_over(self, ticket: &Ticket) {
         let Acquisition { ctx, options, campaign, .. } = &self.acquisition;
         let is_unanswered = self.answer_rx.as_ref().is_some_and(oneshot::Receiver::is_empty);
-        let appears_hung =
-            is_unanswered && ctx.now().since(self.sent_at.max(self.asked_at)) > time_for_answer(ctx, options);
+        let appears_hung = is_unanswered
+            && ctx.now().since(self.sent_at.max(self.asked_at)) > response_timeout(ctx, options);
         if campaign.is_unsettled() && !appears_hung {
             ticket.hand_over(Box::new(self));
         }
@@ -280,7 +280,7 @@ impl Request {
     fn resend_contended_join(&mut self, answer: &mut Acquire) -> bool {
         let Acquisition { ctx, options, campaign, .. } = &self.acquisition;
         let is_recent = |seen_at: Moment| {
-            seen_at > self.sent_at && ctx.now().since(seen_at) < time_for_answer(ctx, options)
+            seen_at > self.sent_at && ctx.now().since(seen_at) < response_timeout(ctx, options)
         };
         if let Acquire::Unknown(error) = answer
             && matches!(error.kind(), StoreErrorKind::TimedOut(_))

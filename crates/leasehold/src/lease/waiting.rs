@@ -406,7 +406,7 @@ impl<'a> Waiting<'a> {
         let done = self.inbox.callback(Msg::Places).reply(|records| records);
         let places = self.choice.places.clone();
         let _ = self.inbox.ctx.messenger.cast(MessengerMsg::ReadPlaces { places, done });
-        let within = self.deadline.time_for_answer;
+        let within = self.deadline.response_timeout;
         let reply = self.wait_for_reply(within, |msg| matches!(msg, Msg::Places(_))).await?;
         let Some(Msg::Places(records)) = reply else { return Ok(()) };
         self.answered_at = Some(self.inbox.ctx.now());
@@ -459,7 +459,7 @@ impl<'a> Waiting<'a> {
         let done = self.inbox.callback(Msg::Roster).reply(|roster| roster);
         let name = self.choice.roster.clone();
         let _ = self.inbox.ctx.messenger.cast(MessengerMsg::Candidates { name, done });
-        let within = self.deadline.time_for_answer;
+        let within = self.deadline.response_timeout;
         let reply = self.wait_for_reply(within, |msg| matches!(msg, Msg::Roster(_))).await?;
 
         let is_ahead = |entry: &Candidacy| entry.priority >= self.priority && is_exclusive_waiter(entry);

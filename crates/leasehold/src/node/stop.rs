@@ -39,7 +39,7 @@ pub(super) async fn stop(parts: ShutdownParts, within: Duration) -> Stopped {
     if parts.is_first {
         // Releases that were unconfirmed before the shutdown do not count: they have expired, or the store
         // client still retries them. A second, concurrent shutdown must not reset the result of the first.
-        parts.ctx.worst_end.forget();
+        parts.ctx.worst_end.reset();
     }
 
     let plan = StopPlan::of_shutdown(now, within);
@@ -90,7 +90,7 @@ async fn stop_gracefully(parts: &ShutdownParts, plan: StopPlan) {
 
     if timeout_at(plan.hold_until, parts.ctx.wait_until_drained()).await.is_err() {
         tracing::warn!(
-            "the server has not ended in time, so its holds are refused now; end its loops and streams by `stopping`"
+            "the application's server did not drain in time, so its holds are now refused; end its loops and streams when `stopping` resolves"
         );
     }
     // Each hold keeps a receiver of this channel until it has ended.

@@ -445,7 +445,7 @@ impl Events {
     }
 
     /// Emits an event of the term that `claim` identifies. If `is_quiet`, it is logged at level debug.
-    pub(crate) fn emit_of(&self, claim: &Claim, what: Happening, is_quiet: bool) {
+    pub(crate) fn emit_for_claim(&self, claim: &Claim, what: Happening, is_quiet: bool) {
         let is_shared = claim.attempt.is_shared();
         self.publish_maybe_quietly(
             &Event { is_shared, ..self.event(&claim.name, Some(claim.fence), what) },

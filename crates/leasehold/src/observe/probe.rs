@@ -249,7 +249,7 @@ impl Probe {
 
     /// Registers a held lease with this `timing`, and keeps the probe running until the returned guard is
     /// dropped.
-    pub(crate) fn during(&self, timing: Timing) -> ProbeGuard {
+    pub(crate) fn track_lease(&self, timing: Timing) -> ProbeGuard {
         let mut leases = self.lock();
         let held = leases.by_ttl.entry(timing.ttl()).or_insert(LeaseCount { timing, count: 0 });
         held.count += 1;

@@ -397,7 +397,7 @@ impl Runner {
     fn wake_by(&self, queue: &mut Queue, at: Moment) {
         let alarm = queue.waiting.alarm.get_or_insert_with(|| {
             let runner = self.clone();
-            Alarm::calling(move || runner.step(|queue, _| queue.waiting.alarm = None))
+            Alarm::with_callback(move || runner.step(|queue, _| queue.waiting.alarm = None))
         });
         if alarm.at().is_none_or(|scheduled_at| at < scheduled_at) {
             self.ctx.set_alarm(alarm, at);

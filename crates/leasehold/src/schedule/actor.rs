@@ -161,7 +161,7 @@ impl Actor for ScheduleActor {
             is_ahead: false,
             is_outdated: false,
             is_backing_off: false,
-            alarm: Alarm::calling(move || drop(me.cast(ScheduleMsg::Wake))),
+            alarm: Alarm::with_callback(move || drop(me.cast(ScheduleMsg::Wake))),
             _leader_task: leader_task,
             stop_request: None,
         })

@@ -103,7 +103,7 @@ impl Lane {
 
             let hold_result = tokio::select! {
                 biased;
-                hold_result = lease.hold_as(work, on_start) => hold_result.map(|finished| finished.output),
+                hold_result = lease.hold_with_stop_handle(work, on_start) => hold_result.map(|finished| finished.output),
                 true = cancelled_before_work, if should_queue => Ok(None),
             };
             let end = match hold_result {

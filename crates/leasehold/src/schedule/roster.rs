@@ -64,7 +64,7 @@ pub(super) fn enter(settings: &Settings, has_displaced: bool) -> Option<RosterEn
     let can_displace = has_displaced || settings.definition().revision > 0;
     let marker = if can_displace { Some(Marker) } else { None };
     let ttl = if has_displaced { FIRST_TTL } else { MAX_TTL };
-    let refresh = Refresh { ttl, longest: MAX_TTL, times: REFRESHES_PER_TTL, marker };
+    let refresh = Refresh { ttl, max_ttl: MAX_TTL, refreshes_per_ttl: REFRESHES_PER_TTL, marker };
     Some(RosterEntry::keep(&settings.ctx, entry, Duration::ZERO, refresh))
 }
 

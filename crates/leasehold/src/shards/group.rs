@@ -269,7 +269,7 @@ impl Actor for GroupActor {
             leaving: None,
             members_changed,
             group_hold,
-            alarm: Alarm::calling(move || drop(me.cast(GroupMsg::Reconcile))),
+            alarm: Alarm::with_callback(move || drop(me.cast(GroupMsg::Reconcile))),
             _sources: sources,
         }))
     }
@@ -477,7 +477,7 @@ impl Group {
                     self.settings.report.send_modify(|report| report.failure = Some(error));
                 }
             }
-            ShardEvent::Moved(moved) => {
+            ShardEvent::MoveEnded(moved) => {
                 shard.on_move_ended(moved.is_ok(), now);
                 self.on_move_ended(name, moved, now);
             }

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     election::{ElectionBuilder, Pacer, WarmUp, WarmUpObserver, WarmUpPool},
-    health::{Health, NEW_FOR},
+    health::{Health, JOIN_GRACE_PERIOD},
     lease_options::LeaseOptions,
     node::Node,
     presence::Share,
@@ -270,7 +270,8 @@ impl GroupOptions {
 
         // Enter the roster. A replica that joins a running service takes no shards until another process has
         // connected to it, and one that replaces a lease takes none until it holds that lease.
-        let needs_connection_until = Instant::now() + if is_idle { Duration::ZERO } else { NEW_FOR };
+        let needs_connection_until =
+            Instant::now() + if is_idle { Duration::ZERO } else { JOIN_GRACE_PERIOD };
         let first_weight = if replaces_lease { 0 } else { weight };
         let starts_in_quarantine = is_quarantined || (!is_idle && health.is_unproven());
         let share = Share::new(first_weight, starts_in_quarantine);

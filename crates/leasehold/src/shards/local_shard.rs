@@ -193,7 +193,7 @@ async fn run(
                 Position::Stopped => return election.last_end(),
                 position => report(ShardEvent::Position(position)),
             },
-            result = &mut handoff => report(ShardEvent::Moved(result)),
+            result = &mut handoff => report(ShardEvent::MoveEnded(result)),
             () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
                 return Stopped::Killed;
             }
@@ -203,7 +203,7 @@ async fn run(
                 }
                 Some(Command::Forward(msg)) => {
                     if let ElectionMsg::Leave(departure) = &msg {
-                        let end = election.latest_end(&departure.plan);
+                        let end = election.stop_deadline(&departure.plan);
                         deadline = Some(deadline.map_or(end, |earlier| earlier.min(end)));
                     }
                     // An election that has failed has no actor any more.

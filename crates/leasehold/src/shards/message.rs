@@ -71,7 +71,7 @@ pub(super) enum ShardEvent {
     /// The election has a new state, such as leading.
     Position(Position),
     /// A move has ended.
-    Moved(Result<(), MoveError>),
+    MoveEnded(Result<(), MoveError>),
     /// The election has ended. This is its last event.
     Stopped(Stopped),
 }

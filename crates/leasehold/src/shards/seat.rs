@@ -245,7 +245,7 @@ pub(super) async fn warn_of_holder(store: StoreHandle, names: Names, me: Replica
         return;
     }
     if replaces_lease {
-        tracing::warn!(group = %names.group, %holder, "the shards wait until this replica gives up the lease of the group's name");
+        tracing::warn!(group = %names.group, %holder, "the shards wait until the holder releases the lease with the group's name");
         return;
     }
     // A member of release 0.1.7 may hold the lease for the group. This replica does not, so a holder with its
@@ -255,7 +255,7 @@ pub(super) async fn warn_of_holder(store: StoreHandle, names: Names, me: Replica
     if !is_member || *holder == me {
         tracing::warn!(
             group = %names.group, %holder,
-            "this replica holds a lease with the name of the group, and works beside its shards; if the shards replace that lease, \
+            "a lease with the group's name is held, and its holder runs alongside the shards; if the shards replace that lease, \
              set `replacing_lease`, or `--replacing-lease`"
         );
     }

@@ -58,7 +58,7 @@ impl CrashHistory {
 
     /// Clears the history, because this process leaves cleanly. The entries are withdrawn in the background,
     /// while the shards are handed over.
-    pub(super) fn end(self) {
+    pub(super) fn clear(self) {
         let store = self.node.store_handle().clone();
         let crashes = self.crashes;
         drop(self.own_entry);

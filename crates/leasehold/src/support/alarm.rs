@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 /// clock, so the setters also take the delay until the deadline.
 ///
 /// A default alarm only stores the deadline, and its owner sleeps until [`at`](Self::at), which saves a task.
-/// An alarm made by [`calling`](Self::calling) spawns a timer task.
+/// An alarm made by [`with_callback`](Self::with_callback) spawns a timer task.
 #[derive(Debug)]
 pub(crate) struct Alarm<T: Copy + Ord = Moment> {
     at: Option<T>,
@@ -31,7 +31,7 @@ impl Default for Alarm {
 impl<T: Copy + Ord> Alarm<T> {
     /// Creates an alarm that calls `callback` at the deadline. Actors need this, because only a message can
     /// wake them.
-    pub(crate) fn calling(callback: impl Fn() + Send + Sync + 'static) -> Self {
+    pub(crate) fn with_callback(callback: impl Fn() + Send + Sync + 'static) -> Self {
         Self { at: None, callback: Some(Callback::new(move |()| callback())), timer: None }
     }
 

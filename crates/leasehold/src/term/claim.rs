@@ -115,7 +115,7 @@ impl ClaimState {
         latency.last.min(latency.previous)
     }
 
-    pub(crate) fn set_latency(&self, round_trip: Duration) {
+    pub(crate) fn record_latency(&self, round_trip: Duration) {
         let mut latency = lock(&self.latency);
         *latency = Latency { last: round_trip, previous: latency.last };
     }

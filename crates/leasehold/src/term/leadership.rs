@@ -157,7 +157,7 @@ impl Leadership {
     }
 
     /// Records why the worker ends the term by itself. Only the first call has an effect.
-    pub(crate) fn set_own_end(&self, by: &str, reason: &str) {
+    pub(crate) fn set_worker_stop_reason(&self, by: &str, reason: &str) {
         self.worker_stop_reason.get_or_init(|| WorkerStopReason { by: by.into(), reason: reason.into() });
     }
 

@@ -59,7 +59,7 @@ pub(super) fn correct(db: &Connection, step: &ExpiryStep, now: i64) -> Result<Co
             corrected.changed += 1;
         } else if expires_at > new_expiry.max(now) {
             // The entry expires too late, but this pass only extends.
-            corrected.too_late += 1;
+            corrected.kept_longer += 1;
         }
         corrected.last = Some((key, sequence));
     }

@@ -122,7 +122,7 @@ impl Admin {
                     Direction::Shorten => total.shortened += corrected.changed,
                 }
                 if shortening == Shortening::Forbidden {
-                    total.kept_longer += corrected.too_late;
+                    total.kept_longer += corrected.kept_longer;
                 }
                 on_step(total);
                 position = corrected.last;

@@ -80,7 +80,7 @@ impl InFlight {
         let (urgent_tx, urgent_rx) = urgent::channel(me.clone());
         let renewals = Renewals::new(urgent_tx.clone(), &args);
         let shared = Shared {
-            retried_store: args.store.with_min_limit(MIN_TIMEOUT),
+            short_timeout_store: args.store.with_min_limit(MIN_TIMEOUT),
             store: args.store,
             floors: args.floors,
             clock: args.clock,
@@ -221,7 +221,7 @@ impl InFlight {
         while let Ok(msg) = self.urgent_rx.try_recv() {
             match msg {
                 Urgent::RenewalsDue => self.renewals.wake(),
-                Urgent::Renewed(answers) => self.renewals.on_answers(answers),
+                Urgent::RenewalsAnswered(answers) => self.renewals.on_answers(answers),
             }
             self.send_renewals();
         }
@@ -262,7 +262,7 @@ impl InFlight {
                     .into_iter()
                     .zip(answers)
                     .map(|((id, sent), answer)| RenewalAnswer { id, sent, answer });
-                urgent_tx.send(Urgent::Renewed(results.collect()));
+                urgent_tx.send(Urgent::RenewalsAnswered(results.collect()));
             }
             .instrument(span),
         );
@@ -276,7 +276,7 @@ impl InFlight {
     /// of `claim`.
     pub(super) fn on_outranked(&mut self, claim: Claim) {
         let Some(floor) = self.shared.floors.get(&claim.name) else { return };
-        let store = self.shared.retried_store.clone();
+        let store = self.shared.short_timeout_store.clone();
         self.spawn(async move { settle::raise_counter(&store, &claim, floor).await });
     }
 
@@ -302,7 +302,7 @@ impl InFlight {
     }
 
     pub(super) fn inspect_anew(&mut self, name: LeaseName, done: Reply<Result<SharedRecord, StoreError>>) {
-        let store = self.shared.retried_store.clone();
+        let store = self.shared.short_timeout_store.clone();
         self.spawn(async move { done.send(store.inspect_shared(&name).await) });
     }
 

@@ -114,7 +114,7 @@ impl OverdueRelease {
 
     /// Retries the release of a claim that should have expired. Returns `Continue` only after a transient
     /// error.
-    pub(super) async fn repeat_after_ttl(&self, store: &StoreHandle) -> ControlFlow<()> {
+    pub(super) async fn retry_after_ttl(&self, store: &StoreHandle) -> ControlFlow<()> {
         // A successor has stopped waiting by now, so a reservation would only keep the others out.
         let options = ReleaseOptions { successor: None, ..self.options.clone() };
         match store.release(&self.claim, &options, self.floor, Duration::MAX).await {
@@ -134,7 +134,7 @@ impl OverdueRelease {
         if *answer == Release::Released {
             let successor = self.options.successor.as_ref().map(|(successor, _)| successor.clone());
             let is_quiet = false;
-            events.emit_of(&self.claim, Happening::Released { successor }, is_quiet);
+            events.emit_for_claim(&self.claim, Happening::Released { successor }, is_quiet);
         }
     }
 

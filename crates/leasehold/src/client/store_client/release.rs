@@ -113,7 +113,7 @@ impl<'a> ReleaseTask<'a> {
         let time_left = within.saturating_sub(self.started_at.elapsed());
         // The future is large, so it is pinned and not copied into its wrapper.
         let release = pin!(settle::release(
-            &self.shared.retried_store,
+            &self.shared.short_timeout_store,
             claim,
             options,
             self.floor,
@@ -128,7 +128,7 @@ impl<'a> ReleaseTask<'a> {
     pub(super) async fn send_with(&mut self, next: &AcquireRequest) -> (Release, Option<Acquire>) {
         let ReleaseRequest { claim, options, within, .. } = &self.request;
         let answers = match self.floor {
-            None => self.shared.retried_store.release_and_acquire(claim, options, next, *within).await,
+            None => self.shared.short_timeout_store.release_and_acquire(claim, options, next, *within).await,
             // The combined request cannot raise the store's counter, so the release is sent alone.
             Some(_) => None,
         };
@@ -159,7 +159,7 @@ impl<'a> ReleaseTask<'a> {
         done.send(answer);
 
         // The rare steps are boxed, because a task reserves memory for its largest future.
-        let store = &shared.retried_store;
+        let store = &shared.short_timeout_store;
         if let Some(error) = failure {
             let mut overdue =
                 OverdueRelease { claim: claim.clone(), options, floor, error, until: started_at + ttl };
@@ -169,7 +169,7 @@ impl<'a> ReleaseTask<'a> {
                 // Make the node's shutdown report the unconfirmed release.
                 shared.worst_end.add(Stopped::Unconfirmed);
                 if overdue.error.retry() == Retry::Soon {
-                    let release = || overdue.repeat_after_ttl(store);
+                    let release = || overdue.retry_after_ttl(store);
                     Box::pin(shared.leftover_claims.repeat(store, shared.is_closing.subscribe(), release))
                         .await;
                 }

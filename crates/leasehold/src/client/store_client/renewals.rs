@@ -50,7 +50,7 @@ pub(crate) struct RenewalJob {
     /// Determines when the worker last made progress.
     pub(crate) last_seen: LastSeen,
     /// When the last successful request was sent.
-    pub(crate) renewed: Moment,
+    pub(crate) last_renewed_at: Moment,
     pub(crate) on_event: Callback<RenewalEvent>,
 }
 
@@ -166,7 +166,7 @@ impl Renewals {
             claims: HashMap::new(),
             agenda: Agenda::default(),
             last_sequence: 0,
-            alarm: Alarm::calling(move || urgent.send(Urgent::RenewalsDue)),
+            alarm: Alarm::with_callback(move || urgent.send(Urgent::RenewalsDue)),
         }
     }
 
@@ -332,7 +332,7 @@ impl TrackedClaim {
 }
 
 impl RenewalJob {
-    /// Reports a renewal's answer to the traces and the meters, and updates `renewed`.
+    /// Reports a renewal's answer to the traces and the meters, and updates `last_renewed_at`.
     fn record_answer(
         &mut self,
         now: Moment,
@@ -345,15 +345,15 @@ impl RenewalJob {
         // Measure the gap between successful renewals. A late answer to an earlier request is skipped,
         // because it extends nothing.
         let mut gap = None;
-        if is_renewed && sent > self.renewed {
-            gap = Some(sent.since(self.renewed));
-            self.renewed = sent;
+        if is_renewed && sent > self.last_renewed_at {
+            gap = Some(sent.since(self.last_renewed_at));
+            self.last_renewed_at = sent;
         }
         let took = now.since(sent);
         let ttl = self.timing.ttl();
         let claim = self.term.claim.grant.claim();
         if gap.is_some() {
-            self.term.claim.set_latency(took);
+            self.term.claim.record_latency(took);
         }
         // Trace only the renewals that failed, or took longer than the usual renewal interval of a third of
         // the ttl.

@@ -31,7 +31,7 @@ pub(super) async fn run(
     ttl: Duration,
     state: AttemptState,
 ) {
-    let store = &shared.retried_store;
+    let store = &shared.short_timeout_store;
     let absence = match state {
         AttemptState::Unanswered(answer_rx) => {
             let answer_timeout = ANSWER_MARGIN + store.admission().latency() * 2;

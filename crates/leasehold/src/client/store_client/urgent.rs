@@ -13,7 +13,7 @@ pub(super) enum Urgent {
     /// Renewals may be due.
     RenewalsDue,
     /// The store has answered a batch of renewals, successfully or not.
-    Renewed(Vec<RenewalAnswer>),
+    RenewalsAnswered(Vec<RenewalAnswer>),
 }
 
 /// The store's answer to the renewal of one lease.

@@ -99,7 +99,7 @@ impl HeldTerm {
         let HolderArgs { ctx, settings, term, standings, owner, sent, remaining } = args;
         let machine = settings.term_end(term.claim.grant.claim(), Duration::ZERO, EndKind::Leave);
         let acquired_at = ctx.now();
-        term.claim.set_latency(acquired_at.since(sent));
+        term.claim.record_latency(acquired_at.since(sent));
         term.work.children.traced_by(ctx.traces.linked_to(term.start_trace().clone()));
         let holder = me.clone();
         term.work.children.on_failure(move |message| holder.call(HolderMsg::TaskPanicked { message }));
@@ -212,7 +212,7 @@ impl HeldTerm {
             Happening::Quiescing { .. } | Happening::WorkerEnded { .. } | Happening::Released { .. }
         );
         let is_quiet = (is_routine && self.settings.is_quiet) || self.is_cancellation(&event);
-        self.ctx.events.emit_of(self.claim(), event, is_quiet);
+        self.ctx.events.emit_for_claim(self.claim(), event, is_quiet);
     }
 
     /// Returns whether `event` only reports that the caller of a hold has cancelled its work. This is not

@@ -201,7 +201,7 @@ impl Group {
     /// Begins to leave the group. A repeated call can only shorten the deadlines.
     pub(super) fn leave(&mut self, trigger: &str, stop_plan: StopPlan, now: Instant) {
         if let Some(crash_history) = self.crash_history.take() {
-            crash_history.end();
+            crash_history.clear();
         }
         let departure = self.departure(trigger, stop_plan);
         for shard in self.local_shards.values() {
