@@ -131,7 +131,7 @@ impl Events {
         if self.writer.is_none() || is_filtered_out {
             return;
         }
-        let Some(mut event) = Event::of(&observed.what) else { return };
+        let Some(mut event) = Event::from_happening(&observed.what) else { return };
         if let Event::WorkerEnded { outcome, status } = &mut event
             && let Some(command) = lock(&self.outcomes).remove(&observed.lease)
         {

@@ -109,7 +109,7 @@ impl Session {
 
     /// Opens or creates the store, and waits at most `max_wait` for it to come up; `None` is no limit. A
     /// termination signal ends the wait.
-    pub(crate) async fn wait_for(
+    pub(crate) async fn open_when_available(
         common: Common,
         max_wait: Option<Duration>,
         signals: &mut Signals,

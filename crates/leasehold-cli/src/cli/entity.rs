@@ -14,7 +14,7 @@ use leasehold::LeaseName;
 use std::time::Duration;
 
 /// The "Exit status" section of `--help`.
-pub(super) const STATUSES: &str = "\
+pub(super) const EXIT_STATUS_HELP: &str = "\
 Exit status:
     0  done
    64  wrong usage; or there is no such kind, id, group or checkpoint
@@ -32,7 +32,7 @@ pub struct Database {
 
 /// `entity`
 #[derive(Debug, Args)]
-#[command(mut_subcommands = |subcommand| subcommand.after_help(STATUSES))]
+#[command(mut_subcommands = |subcommand| subcommand.after_help(EXIT_STATUS_HELP))]
 pub struct Entity {
     /// What to do.
     #[command(subcommand)]
@@ -57,7 +57,7 @@ pub enum EntityVerb {
         /// Only keys that begin with this text.
         #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
         prefix: Option<String>,
-        /// Begin behind this key, such as the last one of a page.
+        /// Start after this key, such as the last one of a page.
         #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
         after: Option<String>,
         /// Print at most N keys [default: all].

@@ -6,7 +6,7 @@ use std::{net::SocketAddr, str::FromStr, time::Duration};
 use url::Url;
 
 /// The "Exit status" section of `--help`.
-pub(super) const STATUSES: &str = "\
+pub(super) const EXIT_STATUS_HELP: &str = "\
 Exit status:
     0  ended by INT or TERM
    64  wrong usage, or the port cannot be used; a store or database that is down is shown on the page
@@ -47,7 +47,7 @@ impl TraceUrl {
 
     /// Returns the URL of a trace. Returns `None` unless the id is hexadecimal, so that stored text cannot
     /// redirect the link.
-    pub(crate) fn of(&self, trace_id: &str) -> Option<String> {
+    pub(crate) fn for_trace(&self, trace_id: &str) -> Option<String> {
         if !trace_id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return None;
         }

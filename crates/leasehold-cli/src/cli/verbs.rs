@@ -79,7 +79,7 @@ pub enum Verb {
     ///
     /// It shows the leases, groups and schedules of the store, and the entities of the database. Either may be left out. It
     /// changes and creates nothing: for a repair, it shows the command to copy.
-    #[command(after_help = super::ui::STATUSES)]
+    #[command(after_help = super::ui::EXIT_STATUS_HELP)]
     Ui(Ui),
     /// Ask the leader to hand over to another replica, and print each step.
     ///
@@ -104,7 +104,7 @@ pub enum Verb {
     /// Show entities and their histories, find and repair stuck work, send messages, erase entities, and reset checkpoints.
     ///
     /// These commands work on the database, whether or not replicas run. None of them creates or upgrades its tables.
-    #[command(after_help = super::entity::STATUSES)]
+    #[command(after_help = super::entity::EXIT_STATUS_HELP)]
     Entity(Entity),
     /// Measure round trips, clock and runtime lag, report server settings that endanger leases, and recommend a ttl.
     ///

@@ -153,7 +153,7 @@ impl Drop for KillReport<'_> {
         let Some(term) = self.term else { return };
         let (name, why) = match term.check() {
             Err(lost) if !lost.cause.is_voluntary() => (lost.name, "the lease was lost"),
-            _ => (term.name().clone(), "its time to stop was over"),
+            _ => (term.name().clone(), "it did not stop in time"),
         };
         say::note(format_args!("lease {name}: the command was killed, because {why}"));
     }

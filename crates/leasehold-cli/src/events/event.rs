@@ -179,7 +179,7 @@ impl From<News> for Event {
 
 impl Event {
     /// Converts an event of the library. `None` if this program does not know it.
-    pub(crate) fn of(happening: &Happening) -> Option<Self> {
+    pub(crate) fn from_happening(happening: &Happening) -> Option<Self> {
         Some(match happening {
             Happening::Campaigning => Self::Campaigning,
             Happening::Acquired { predecessor, waited, trusted } => Self::Acquired {

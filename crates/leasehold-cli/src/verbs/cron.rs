@@ -35,7 +35,7 @@ pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Res
     let timing = validate_timing(&cron.holding)?;
     validate_options(&cron)?;
     let (reaper, mut signals) = reaper_and_signals()?;
-    let session = Session::wait_for(common, None, &mut signals).await.map_err(Exit::for_daemon)?;
+    let session = Session::open_when_available(common, None, &mut signals).await.map_err(Exit::for_daemon)?;
     require_shared_store(&session)?;
     let node = session.node(observed).await?;
 

@@ -187,7 +187,8 @@ async fn serve(crontab: Crontab, jobs: Vec<Job>, common: Common, observed: &Obse
     // Waiting for the store consumes signals. Use a second listener for that, so that a request to reload
     // stays queued in `signals`.
     let mut startup_signals = Signals::listen().map_err(|_| Exit::Internal)?;
-    let session = Session::wait_for(common, None, &mut startup_signals).await.map_err(Exit::for_daemon)?;
+    let session =
+        Session::open_when_available(common, None, &mut startup_signals).await.map_err(Exit::for_daemon)?;
     require_shared_store(&session)?;
     let node = session.node(observed).await?;
 

@@ -58,7 +58,8 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
         None if waiting.try_once => Some(Duration::ZERO),
         limit => limit,
     };
-    let session = Session::wait_for(common, store_wait, &mut signals).await.map_err(Exit::for_daemon)?;
+    let session =
+        Session::open_when_available(common, store_wait, &mut signals).await.map_err(Exit::for_daemon)?;
     if !waiting.try_once {
         ancestor::refuse_deadlock(&session, [holding.name.clone()], waiting.conflict_exit_code).await?;
     }

@@ -47,7 +47,7 @@ impl From<Error> for Exit {
 
 pub(super) async fn entity(Entity { verb, at, json }: Entity, common: Common) -> Result<Exit, Exit> {
     let is_write = may_write(&verb);
-    let missing = || usage("name the database of the entities with --database or LEASEHOLD_DATABASE");
+    let missing = || usage_error("name the database of the entities with --database or LEASEHOLD_DATABASE");
     let url = at.database.filter(|url| !url.is_empty()).ok_or_else(missing)?;
     let url = if is_write { url } else { session::allow_read_only(&url) };
     let command = async {
@@ -205,7 +205,7 @@ impl EntityCommands {
 
     async fn show_checkpoint(&self, args: &Checkpoint) -> Result<(), Exit> {
         let stored = self.admin.checkpoint(&args.lease, args.name.as_deref()).await?;
-        let stored = stored.ok_or_else(|| usage("this checkpoint has no value"))?;
+        let stored = stored.ok_or_else(|| usage_error("this checkpoint has no value"))?;
         print(&self.format_checkpoint(args, &stored))
     }
 
@@ -219,7 +219,7 @@ impl EntityCommands {
         let json = read_input(value)?;
         let name = args.name.as_deref();
         let old = self.admin.checkpoint(&args.lease, name).await?.map(|old| old.version);
-        let missing = || usage("this checkpoint has no value: check it, or give --value-version");
+        let missing = || usage_error("this checkpoint has no value: check it, or give --value-version");
         let stored = Stored { version: value_version.or(old).ok_or_else(missing)?, json };
         self.admin.reset(&args.lease, name, &stored).await?;
         print_change(&self.format_checkpoint(args, &stored))
@@ -233,7 +233,7 @@ impl EntityCommands {
     fn format_checkpoint(&self, args: &Checkpoint, Stored { version, json }: &Stored) -> String {
         let fields = json!({ "lease": args.lease, "name": args.name, "version": version });
         if self.json {
-            render::object(&fields, [render::stored("value", json)]) + "\n"
+            render::object(&fields, [render::raw_json_field("value", json)]) + "\n"
         } else {
             format!("version  {version}\nvalue    {}\n", escape::line(json))
         }
@@ -294,18 +294,18 @@ fn read_input(argument: Option<String>) -> Result<String, Exit> {
     let text = match argument.filter(|text| text != "-") {
         Some(text) => text,
         None => std::io::read_to_string(std::io::stdin().take(MAX_INPUT_BYTES))
-            .map_err(|error| usage(&format!("cannot read standard input: {error}")))?,
+            .map_err(|error| usage_error(&format!("cannot read standard input: {error}")))?,
     };
 
     // The message names the limit of a stored value. `MAX_INPUT_BYTES` is higher, and only bounds the read.
     if text.len() as u64 >= MAX_INPUT_BYTES {
-        return Err(usage("the JSON has more than 256 KiB"));
+        return Err(usage_error("the JSON has more than 256 KiB"));
     }
     // Editors on Windows begin a file with a byte order mark.
     Ok(text.trim_start_matches('\u{feff}').trim_ascii().to_owned())
 }
 
-fn usage(why: &str) -> Exit {
+fn usage_error(why: &str) -> Exit {
     say::note(why);
     Exit::Usage
 }

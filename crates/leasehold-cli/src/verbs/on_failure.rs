@@ -19,7 +19,7 @@ use tokio::time::timeout;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const SHELL: &str = "/bin/sh";
 
-/// The command, with the environment and the user of its job.
+/// The `--on-failure` command. It inherits the environment and the user of the scheduled job.
 #[derive(Clone)]
 pub(super) struct OnFailure {
     name: LeaseName,
@@ -39,9 +39,10 @@ impl OnFailure {
         Self { name: name.clone(), command, reaper: job.reaper.clone() }
     }
 
+    /// Runs the command for `failure`. If the command itself fails, that is only reported on standard error.
     pub(super) async fn run(self, failure: Failure) {
         let Some(command) = with_failure(self.command, failure) else { return };
-        if let Err(problem) = run_to_end(command, &self.reaper).await {
+        if let Err(problem) = run_with_timeout(command, &self.reaper).await {
             say::note(format_args!("schedule {}: the --on-failure command {problem}", self.name));
         }
     }
@@ -78,7 +79,7 @@ fn with_failure(command: Order, failure: Failure) -> Option<Order> {
     }
 }
 
-/// Sets the variables that all kinds of failure have.
+/// Sets the variables that are common to all kinds of failure.
 fn with_summary(command: Order, slot: Slot, kind: &str, reason: &str) -> Order {
     command
         .with("LEASEHOLD_SLOT", slot.to_string())
@@ -88,7 +89,7 @@ fn with_summary(command: Order, slot: Slot, kind: &str, reason: &str) -> Order {
 
 /// Runs the command for at most [`TIMEOUT`], and kills whatever it leaves behind. The error completes the
 /// sentence "the command …".
-async fn run_to_end(command: Order, reaper: &Reaper) -> Result<(), String> {
+async fn run_with_timeout(command: Order, reaper: &Reaper) -> Result<(), String> {
     let keeper = Keeper::without_term(reaper);
 
     // If this process is paused and cannot enforce the timeout, a separate guard process kills the command at
@@ -122,7 +123,7 @@ async fn run_to_end(command: Order, reaper: &Reaper) -> Result<(), String> {
     }
 }
 
-/// Returns why a slot did not succeed, for people.
+/// Returns a human-readable reason why a slot did not succeed, or `None` if it did.
 pub(super) fn failure_reason(outcome: &SlotOutcome) -> Option<String> {
     let why = match outcome {
         SlotOutcome::Done => return None,

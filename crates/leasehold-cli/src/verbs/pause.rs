@@ -43,16 +43,16 @@ pub(super) async fn resume(resume: Resume, common: Common) -> Result<Exit, Exit>
     };
     // Resuming skips the slots that fell due during the pause, and no host will report them, so do that here.
     // The latest ones have a report each, and any older ones are summarized as a range.
-    let (reports, range) = change_ledger(&session, &resume.name, "resumed", unpause).await?;
+    let (reports, older_slots) = change_ledger(&session, &resume.name, "resumed", unpause).await?;
     if let Some(last) = reports.last() {
-        let count = reports.len() as u64 + range.map_or(0, |range| range.count);
+        let count = reports.len() as u64 + older_slots.map_or(0, |range| range.count);
         say::note(format_args!("slots skipped because of the pause: {count}, up to {}", last.slot));
     }
 
     let skip_events =
-        range.map(Happening::SlotsSkipped).into_iter().chain(reports.into_iter().map(Happening::Slot));
+        older_slots.map(Happening::SlotsSkipped).into_iter().chain(reports.into_iter().map(Happening::Slot));
     for happening in skip_events {
-        if let Some(event) = Event::of(&happening) {
+        if let Some(event) = Event::from_happening(&happening) {
             session.events.put(&resume.name, None, &event);
         }
     }
@@ -60,7 +60,8 @@ pub(super) async fn resume(resume: Resume, common: Common) -> Result<Exit, Exit>
     Ok(Exit::Done)
 }
 
-/// Applies `modify` to the ledger of an existing schedule. `action` names the change in an error message.
+/// Applies `modify` to the ledger of an existing schedule. `modify` also receives the current time, and its
+/// output is returned. `action` completes "schedule NAME was …" in an error message.
 async fn change_ledger<A>(
     session: &Session,
     name: &LeaseName,

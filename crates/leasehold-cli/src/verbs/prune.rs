@@ -22,40 +22,40 @@ pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
         options.retired = Some(session.resolve_name(prefix).await?);
     }
 
-    // Each request has the store's time limit. The prune as a whole has none.
-    let mut steps = session.store.prune_pages(&options);
+    // The store's timeout applies to each request, not to the operation as a whole.
+    let mut pages = session.store.prune_pages(&options);
     let progress = Progress::new();
     let mut examined = 0;
     let mut removed = 0;
     let mut exit = Exit::Done;
-    let mut marks = 0;
+    let mut removed_marks = 0;
     let mut in_use = 0;
-    while let Some(step) =
-        progress.next(&mut steps, &format!("{examined} examined, {removed} {action_label}")).await
+    while let Some(page) =
+        progress.next(&mut pages, &format!("{examined} examined, {removed} {action_label}")).await
     {
-        let step = step.map_err(|error| {
+        let page = page.map_err(|error| {
             // An error before the first page comes from the listing, which removes nothing.
             let may_have_removed = examined > 0 && !prune.dry_run;
             if may_have_removed { report_partial_prune(&error, removed) } else { report_store_error(&error) }
         })?;
 
-        examined += step.examined;
-        removed += step.leases.len();
-        marks += step.marks;
-        in_use += step.in_use;
-        for error in &step.unreadable {
+        examined += page.examined;
+        removed += page.leases.len();
+        removed_marks += page.marks;
+        in_use += page.in_use;
+        for error in &page.unreadable {
             exit = report_store_error(error);
         }
 
-        let names: String = step.leases.iter().map(|name| format!("{name}\n")).collect();
+        let names: String = page.leases.iter().map(|name| format!("{name}\n")).collect();
         // Keep pruning if the pipe was merely closed, as in `prune | head`.
         if let Err(write_error @ Unwritten::Failed(_)) = say::out(&names) {
             return Err(write_error.exit());
         }
     }
 
-    if marks > 0 {
-        say::to_a_person(format_args!("fence marks {action_label}: {marks}"));
+    if removed_marks > 0 {
+        say::to_a_person(format_args!("fence marks {action_label}: {removed_marks}"));
     }
     if prune.dry_run {
         say::to_a_person("this was a dry run: nothing was removed");

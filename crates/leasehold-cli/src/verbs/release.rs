@@ -18,6 +18,7 @@ pub(super) async fn release(release: Release, common: Common) -> Result<Exit, Ex
     let session = Session::open(common).await?;
     let Release { name, reason, .. } = release;
     let name = session.resolve_name(&name).await?;
+    // `Force` has its own error variants, so the request is wrapped in `Ok` to fit `ask`.
     let force = || async { Ok(session.store.force_release(&name, &session.replica, &reason).await) };
     let report_failure =
         |error: StoreError| report_change_error(&error, format_args!("the term of lease {name} was ended"));
@@ -49,9 +50,10 @@ async fn report_vacant(name: &LeaseName, session: &Session) -> Exit {
     let hint = match session.handle.inspect(name).await.map(|record| record.state) {
         Ok(LeaseState::Reserved { successor, remaining }) => {
             // Round up to whole seconds, because the message states an upper bound.
-            let left = humantime::format_duration(Duration::from_secs(remaining.as_secs() + 1));
+            let time_left = humantime::format_duration(Duration::from_secs(remaining.as_secs() + 1));
             format!(
-                "; it is reserved for replica {successor}, to which it was handed over, for at most {left}"
+                "; it is reserved for replica {successor}, to which it was handed over, for at most \
+                 {time_left}"
             )
         }
         _ => match Composite::find(name, session).await {

@@ -17,9 +17,9 @@ use leasehold::{
 
 /// Resumes the paused shards that `name` refers to. Returns whether it is the name of a group or a shard.
 pub(super) async fn resume(name: &LeaseName, session: &Session) -> Result<bool, Exit> {
-    // `name` is either a group, or a shard of a group whose name is a prefix of it. Try each reading in turn.
-    for candidate in [name.as_str()].into_iter().chain(Group::possible_owners(name)) {
-        let Ok(group) = LeaseName::from_stored(candidate) else { continue };
+    // `name` is either a group, or a shard of a group whose name is a prefix of it. Try each in turn.
+    for group_name in [name.as_str()].into_iter().chain(Group::possible_owners(name)) {
+        let Ok(group) = LeaseName::from_stored(group_name) else { continue };
         let read = Box::pin(named::read_group(group.as_str(), &session.store));
         let Some((_, records)) = session.request(Verb::List, read).await? else { continue };
         let is_whole_group = group == *name;
@@ -45,6 +45,7 @@ pub(super) async fn resume(name: &LeaseName, session: &Session) -> Result<bool, 
 
 /// Resumes those of `shards` that are paused, and prints a line for each.
 async fn end_pauses(group: &LeaseName, shards: &[LeaseRecord], session: &Session) -> Result<(), Exit> {
+    // `Suspects` is the group's record of crashes and pauses for each shard.
     let suspects =
         Suspects::read(&session.handle, group).await.map_err(|error| report_store_error(&error))?;
     let paused: Vec<_> =

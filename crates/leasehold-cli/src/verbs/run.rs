@@ -1,4 +1,4 @@
-//! `run`: hold the lease while a command runs, then end with its status.
+//! `run`: holds a lease while a command runs, then exits with the command's status.
 //!
 //! With `--limit`, the name is a semaphore, and the command holds one of its *places*, the leases
 //! `NAME/place/N`. With `--shared`, it holds the lease together with other *sharers*, as under a read lock.
@@ -33,8 +33,8 @@ use std::{
     time::Duration,
 };
 
-/// The library's limit on the names of one hold. It is checked here too, because wrong usage must not wait
-/// for a store.
+/// The library's limit on how many leases can be held together. It is checked here too, so that the usage
+/// error is reported without waiting for the store.
 const MAX_NAMES: usize = 64;
 /// How long a wait for a lease lasts before it is reported.
 const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(2);
@@ -57,7 +57,7 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
     let mut command_signals = Signals::listen().map_err(|_| Exit::Internal)?;
     let store_wait = Some(waiting.wait.unwrap_or_default());
     let open_start = tokio::time::Instant::now();
-    let session = Session::wait_for(common, store_wait, &mut signals).await?;
+    let session = Session::open_when_available(common, store_wait, &mut signals).await?;
     let open_duration = open_start.elapsed();
 
     refuse_nested_hold(&session, &holding.name, &names, limit, &sharing, &waiting).await?;
@@ -103,13 +103,13 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
             None => configured!(sharing.apply(node.lease(&holding.name))).hold(|term| work(None, term)).await,
         }
     };
-    let reports = async {
+    let wait_notices = async {
         report_wait(&session, &awaited_leases, &has_started).await;
         if limit.is_none() {
             report_nested_wait(&session, &awaited_leases, &has_started).await;
         }
     };
-    let result = until_shutdown(hold, &mut signals, &has_started, reports).await;
+    let result = hold_unless_signalled(hold, &mut signals, &has_started, wait_notices).await;
 
     // Releases a lease that an aborted request may have acquired. If that takes too long, the lease expires.
     closing::close(&node, &holding.name, open_duration).await;
@@ -163,7 +163,7 @@ fn place_lease(semaphore: &LeaseName, place: u32) -> Option<LeaseName> {
     LeaseName::new(format!("{semaphore}/place/{place}")).ok()
 }
 
-/// Reports that no place was free. That is expected with `--try`, so only a terminal is told then.
+/// Reports that no place was free. With `--try` that is expected, so it is printed only on a terminal.
 fn report_full_semaphore(name: &LeaseName, defeat: &Defeat) {
     match defeat {
         Defeat::Busy(_) => say::to_a_person(format_args!("all places of semaphore {name} are taken")),
@@ -173,17 +173,19 @@ fn report_full_semaphore(name: &LeaseName, defeat: &Defeat) {
     }
 }
 
-/// Waits for the lease and the command. A termination signal ends the wait for the lease; later signals go to
-/// the command.
-async fn until_shutdown<T>(
+/// Drives `hold`, which acquires the lease and runs the command.
+///
+/// Until the command has started, this also polls `wait_notices`, and a termination signal cancels `hold` and
+/// is returned as the error. Later signals are ignored here, because the command's runner handles them.
+async fn hold_unless_signalled<T>(
     hold: impl Future<Output = T>,
     signals: &mut Signals,
     has_started: &AtomicBool,
-    reports: impl Future<Output = ()>,
+    wait_notices: impl Future<Output = ()>,
 ) -> Result<T, Signal> {
     let mut hold = Box::pin(hold);
-    tokio::pin!(reports);
-    let mut is_unreported = true;
+    tokio::pin!(wait_notices);
+    let mut notices_pending = true;
     loop {
         tokio::select! {
             biased;
@@ -194,7 +196,9 @@ async fn until_shutdown<T>(
                 signal if signals.asks_to_end(signal) => return Err(signal),
                 _ => {}
             },
-            () = &mut reports, if is_unreported && !has_started.load(Ordering::Relaxed) => is_unreported = false,
+            () = &mut wait_notices, if notices_pending && !has_started.load(Ordering::Relaxed) => {
+                notices_pending = false;
+            }
         }
     }
 }
@@ -230,13 +234,13 @@ async fn blocking_claim(session: &Session, names: &[LeaseName]) -> Option<Claim>
     let (last, earlier) = names.split_last()?;
     for name in earlier {
         let claim = session.store.inspect(name).await.ok()?.claim()?.clone();
-        let is_ours = if claim.replica.is_shared() {
+        let is_acquired = if claim.replica.is_shared() {
             let sharers = session.store.sharers(name).await.ok().flatten()?;
             sharers.seats.contains(&session.replica)
         } else {
             claim.replica == session.replica
         };
-        if !is_ours {
+        if !is_acquired {
             return Some(claim);
         }
     }
@@ -280,7 +284,8 @@ fn exit_status(
     }
 }
 
-/// Reports why the lease was not acquired, or was lost.
+/// Reports why the lease was not acquired, or was lost, and returns the exit status (`lost` in the latter
+/// case).
 pub(super) fn report_hold_error(error: &HoldError, conflict_exit_code: u8, lost: Exit) -> Exit {
     let not_acquired = Exit::NotAcquired(conflict_exit_code);
     let exit = match error {

@@ -43,8 +43,8 @@ pub(super) async fn perform(verb: Schedule, common: Common, observed: &Observed)
     }
 }
 
-/// Returns whether `text` is a cron expression and not a name. Names may have spaces too, so the beginning
-/// decides.
+/// Returns whether `text` is a cron expression and not a name. Names may have spaces too, so this checks how
+/// the text starts.
 fn is_expression(text: &str) -> bool {
     let text = text.trim();
     ["@", "*", "CRON_TZ=", "TZ=", "cron("].iter().any(|start| text.starts_with(start))
@@ -88,7 +88,7 @@ async fn next(next: Next, common: Common) -> Result<Exit, Exit> {
     Ok(say::answer(&slots.map(line).collect::<String>(), Exit::Done))
 }
 
-/// Runs slots by hand. `spec` replaces the command, for a job of a crontab.
+/// Runs slots manually. For a crontab job, `spec` is the command to run instead of the one in `manual_run`.
 pub(super) async fn run(
     manual_run: ByHand,
     spec: Option<Order>,
@@ -139,8 +139,8 @@ pub(super) async fn run(
     let attempts = 1;
     let rows: Vec<_> =
         runs.iter().map(|(slot, outcome)| Row::from_outcome(*slot, outcome, attempts)).collect();
-    let answer = |exit| if manual_run.json { say::answer(&json(&rows), exit) } else { exit };
-    let (timetable, exits) = result.map_err(answer)?;
+    let print_rows = |exit| if manual_run.json { say::answer(&json(&rows), exit) } else { exit };
+    let (timetable, exits) = result.map_err(print_rows)?;
     if runs.is_empty() {
         let hint = match first_slot.and_then(|from| timetable.next(from)) {
             Some(next) => format!("the next one is {next}"),
@@ -151,7 +151,7 @@ pub(super) async fn run(
         )));
     }
 
-    Ok(answer(exit_status(&runs, exits)))
+    Ok(print_rows(exit_status(&runs, exits)))
 }
 
 /// Returns success if all runs have succeeded. Otherwise returns the status of the last command that failed,
@@ -183,12 +183,14 @@ async fn run_and_record(
     result
 }
 
+/// Removes a schedule. With `--json`, a failed write also prints whether it may have taken effect.
 async fn remove(args: Named, common: Common) -> Result<Exit, Exit> {
     let report_failure = |exit: Exit| match exit.may_have_happened() {
-        Some(may) if args.json => say::answer(
-            &json(&[serde_json::json!({ "schedule": args.name.to_string(), "may_have_happened": may })]),
-            exit,
-        ),
+        Some(may_have_happened) if args.json => {
+            let name = args.name.to_string();
+            let row = serde_json::json!({ "schedule": name, "may_have_happened": may_have_happened });
+            say::answer(&json(&[row]), exit)
+        }
         _ => exit,
     };
     remove_ledger(&args, common).await.map_err(report_failure)

@@ -27,7 +27,7 @@ use std::{
 };
 use tokio::sync::mpsc;
 
-/// The time for KILL and for reaping, after the command's grace.
+/// How long to allow for killing and reaping a command once its grace period has expired.
 pub(super) const REAP_TIMEOUT: Duration = Duration::from_secs(2);
 /// As in a shell, a command that is killed by signal N has the status 128 + N.
 const SIGNAL_STATUS_BASE: i32 = 128;
@@ -41,7 +41,7 @@ pub(super) struct SlotCommand {
     ends_tx: mpsc::UnboundedSender<CommandEnd>,
 }
 
-/// How a command ended.
+/// What the subcommand needs to know about a [`RunOutcome`] to decide whether and how to exit.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum CommandEnd {
     /// The command exited. The slot may be retried.
@@ -63,7 +63,7 @@ impl SlotCommand {
         (Self { runner, running: Arc::default(), ends_tx }, ends_rx)
     }
 
-    /// Keeps our standard output free for an answer that programs read.
+    /// Redirects the command's standard output to standard error, to keep it out of `--json` output.
     pub(super) const fn send_output_to_stderr(&mut self) {
         self.runner.command.send_output_to_stderr();
     }
@@ -73,7 +73,7 @@ impl SlotCommand {
         self.runner.command.digest()
     }
 
-    /// Returns whether a command is running, so that signals are passed to it.
+    /// Returns whether a command is running.
     pub(super) fn is_running(&self) -> bool {
         self.running.load(Ordering::Relaxed) > 0
     }
@@ -97,7 +97,7 @@ impl SlotCommand {
     /// Runs one attempt of a slot.
     pub(super) async fn run(self, run: Run) -> Result<(), BoxError> {
         let mut signals = Signals::listen()?;
-        let _running = RunningGuard::begin(self.running.clone());
+        let _running = RunningGuard::new(self.running.clone());
         let runner = self.runner.clone().for_slot(&run);
         let outcome = runner.run(run.term(), &mut signals).await;
         if let Some(tail) = runner.stderr_tail() {
@@ -155,7 +155,7 @@ fn signal_of(code: u8) -> Signal {
 struct RunningGuard(Arc<AtomicUsize>);
 
 impl RunningGuard {
-    fn begin(running: Arc<AtomicUsize>) -> Self {
+    fn new(running: Arc<AtomicUsize>) -> Self {
         running.fetch_add(1, Ordering::Relaxed);
         Self(running)
     }
@@ -176,7 +176,7 @@ pub(super) fn with_lease_options<P: Promise>(
     schedule.ttl(timing.ttl()).grace(timing.grace()).crash_witness(holding.crash_witness)
 }
 
-/// Refuses a store in the memory of this process.
+/// Fails with a usage error if the store is in-memory, and so invisible to other processes.
 pub(super) fn require_shared_store(session: &Session) -> Result<(), Exit> {
     if session.store.capabilities().reach != Reach::Process {
         return Ok(());

@@ -1,4 +1,4 @@
-//! `slot`: run a command for one slot, unless another host has.
+//! `slot`: runs a command for one slot, unless another host has already claimed it.
 //!
 //! A *slot* is one time at which a job is due. An external scheduler starts this subcommand on every host,
 //! and the schedule's record in the store, its *ledger*, decides which host runs the slot.
@@ -34,34 +34,37 @@ use tokio::sync::mpsc::UnboundedReceiver;
 /// How long to wait for an unreachable store. A slot is lost if no host reaches the store.
 const STORE_WAIT: Duration = Duration::from_secs(60);
 
-pub(super) async fn slot(slot: Slot, common: Common, observed: &Observed) -> Result<Exit, Exit> {
-    if let Some(warning) = slot.promised.unused() {
+pub(super) async fn slot(args: Slot, common: Common, observed: &Observed) -> Result<Exit, Exit> {
+    if let Some(warning) = args.promised.unused() {
         say::note(warning);
     }
 
-    let name = &slot.holding.name;
-    let run_with_promise = async |timing: &Timing, node: &Node, command| match slot.promised.repeated() {
-        None => run_slot(node.schedule(name, AtMostOnce), &slot, timing, command).await,
-        Some(promise) => run_slot(node.schedule(name, promise), &slot, timing, command).await,
+    let name = &args.holding.name;
+    let run_with_promise = async |timing: &Timing, node: &Node, command| match args.promised.repeated() {
+        None => run_slot(node.schedule(name, AtMostOnce), &args, timing, command).await,
+        Some(promise) => run_slot(node.schedule(name, promise), &args, timing, command).await,
     };
     let one_shot = OneShot {
-        holding: &slot.holding,
-        command: &slot.command,
-        at_most_for: slot.promised.at_most_for,
-        lost: &slot.lost,
+        holding: &args.holding,
+        command: &args.command,
+        at_most_for: args.promised.at_most_for,
+        lost: &args.lost,
         is_manual: false,
-        output: slot.output,
+        output: args.output,
         spec: None,
     };
     let (outcome, exits) = perform(one_shot, common, observed, run_with_promise).await?;
-    Ok(exit_status(&slot, outcome, exits.last().copied().unwrap_or(Exit::Done)))
+    Ok(exit_status(&args, outcome, exits.last().copied().unwrap_or(Exit::Done)))
 }
 
 /// The settings of a process that runs some slots and then exits: `slot`, `schedule run` or `crontab --run`.
 pub(super) struct OneShot<'a> {
+    /// The schedule's name and its lease options.
     pub(super) holding: &'a Holding,
     pub(super) command: &'a [OsString],
+    /// The time limit for each run of the command.
     pub(super) at_most_for: Option<Duration>,
+    /// Sets the exit status for a lost lease.
     pub(super) lost: &'a Losing,
     /// A manual run needs an existing schedule, and does not wait for the store.
     pub(super) is_manual: bool,
@@ -83,9 +86,9 @@ pub(super) async fn perform<T>(
     let session = open_session(&one_shot, common, &mut signals).await?;
 
     let node = session.node(observed).await?;
-    let words = one_shot.command.to_vec();
+    let argv = one_shot.command.to_vec();
     let mut runner =
-        command_runner(one_shot.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
+        command_runner(one_shot.holding, &timing, argv, &session, &reaper, Passing::AllButEnds, observed)?;
     runner.output = one_shot.output;
     runner.command = one_shot.spec.map_or(runner.command, ancestor::with_outer_leases);
     let stop_timeout = runner.grace + REAP_TIMEOUT;
@@ -96,7 +99,7 @@ pub(super) async fn perform<T>(
     let result = tokio::select! {
         biased;
         result = &mut run_future => Ok(result),
-        exit = until_shutdown(&mut signals, &mut ends_rx, &command, &mut exits) => Err(exit),
+        exit = wait_for_early_exit(&mut signals, &mut ends_rx, &command, &mut exits) => Err(exit),
     };
 
     // Shutting the node down ends the command, and records its outcome in the ledger.
@@ -135,7 +138,7 @@ async fn open_session(
             signal = signals.next_end() => return Err(Exit::Signalled(signal.as_raw())),
         }
     } else {
-        Session::wait_for(common, Some(STORE_WAIT), signals).await?
+        Session::open_when_available(common, Some(STORE_WAIT), signals).await?
     };
 
     let name = &one_shot.holding.name;
@@ -156,20 +159,20 @@ async fn open_session(
 /// Applies the options, and runs the slot. Returns `None` if another replica has taken it or a later slot.
 async fn run_slot<P: Promise<Done = ()>>(
     schedule: ScheduleBuilder<P>,
-    slot: &Slot,
+    args: &Slot,
     timing: &Timing,
     command: SlotCommand,
 ) -> Result<Option<SlotOutcome>, ScheduleError> {
-    let mut schedule = with_lease_options(schedule, &slot.holding, timing);
-    if let Some(wait) = slot.wait {
+    let mut schedule = with_lease_options(schedule, &args.holding, timing);
+    if let Some(wait) = args.wait {
         schedule = schedule.wait(wait);
     }
-    let schedule = command.configure(schedule, &slot.holding.name, &slot.promised);
-    schedule.run_slot(slot.at, move |run| command.clone().run(run)).await
+    let schedule = command.configure(schedule, &args.holding.name, &args.promised);
+    schedule.run_slot(args.at, move |run| command.clone().run(run)).await
 }
 
 /// Waits for a reason to exit before the slot is decided, and collects the status of each attempt.
-async fn until_shutdown(
+async fn wait_for_early_exit(
     signals: &mut Signals,
     ends_rx: &mut UnboundedReceiver<CommandEnd>,
     command: &SlotCommand,
@@ -190,9 +193,9 @@ async fn until_shutdown(
 
 /// Returns the exit status for the slot's outcome. `last_exit` is that of the last attempt, or `Exit::Done`
 /// if no command has exited by itself.
-fn exit_status(slot: &Slot, outcome: Option<SlotOutcome>, last_exit: Exit) -> Exit {
-    let name = &slot.holding.name;
-    let at = slot.at;
+fn exit_status(args: &Slot, outcome: Option<SlotOutcome>, last_exit: Exit) -> Exit {
+    let name = &args.holding.name;
+    let at = args.at;
     match outcome {
         None => {
             say::to_a_person(format_args!(
@@ -211,7 +214,7 @@ fn exit_status(slot: &Slot, outcome: Option<SlotOutcome>, last_exit: Exit) -> Ex
             say::note(format_args!("slot {at} of schedule {name} has failed: {why}"));
             Exit::Child(crate::child::ChildStatus::Exited(1))
         }
-        Some(_) if matches!(last_exit, Exit::Lost(_)) => Exit::Lost(slot.lost.lost_exit_code),
+        Some(_) if matches!(last_exit, Exit::Lost(_)) => Exit::Lost(args.lost.lost_exit_code),
         Some(_) => last_exit,
     }
 }

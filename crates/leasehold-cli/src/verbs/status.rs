@@ -94,7 +94,7 @@ pub(super) async fn status(list: List, common: Common) -> Result<Exit, Exit> {
     Ok(report.finish())
 }
 
-/// Formats the rows as JSON, one object a line. Serializing them cannot fail.
+/// Formats the rows as JSON, one object per line. Serializing them cannot fail.
 pub(super) fn json(rows: &[impl Serialize]) -> String {
     rows.iter().filter_map(|row| serde_json::to_string(row).ok()).map(|row| row + "\n").collect()
 }
@@ -139,7 +139,7 @@ impl Row {
         row
     }
 
-    /// Returns the state for people. For programs, a shared lease is `held` like any other.
+    /// Returns the state to display. In JSON, a shared lease is `held` like any other.
     pub(crate) const fn shown_state(&self) -> &'static str {
         if self.shared.is_some() { "shared" } else { self.state }
     }
@@ -156,6 +156,7 @@ impl Waiter {
         Self { replica: candidacy.replica.to_string(), priority: candidacy.priority, shared }
     }
 
+    /// Returns the replica's id, marked if it is waiting for shared access.
     pub(crate) fn text(&self) -> String {
         if self.shared { format!("{} (shared)", self.replica) } else { self.replica.clone() }
     }

@@ -19,7 +19,8 @@ pub(super) fn of(when: &When) -> Result<Timetable, String> {
     }
 }
 
-/// Parses a cron expression. It refuses a zone that would have no effect.
+/// Parses a cron expression in `zone`, or in UTC by default. Fails if `zone` would have no effect, because
+/// the expression names a different zone or is an interval.
 pub(super) fn of_expression(expression: &str, zone: Option<&str>) -> Result<Timetable, String> {
     let timetable = Timetable::cron(expression, zone.unwrap_or("UTC")).map_err(|error| error.to_string())?;
     match zone {
@@ -33,10 +34,13 @@ pub(super) fn of_expression(expression: &str, zone: Option<&str>) -> Result<Time
 /// Returns whether the timetable uses `zone`. A cron timetable is displayed as `EXPRESSION in ZONE`, and an
 /// interval has no zone.
 fn is_in_zone(timetable: &Timetable, zone: &str) -> bool {
-    timetable.to_string().rsplit_once(" in ").is_some_and(|(_, own_zone)| own_zone.eq_ignore_ascii_case(zone))
+    timetable
+        .to_string()
+        .rsplit_once(" in ")
+        .is_some_and(|(_, actual_zone)| actual_zone.eq_ignore_ascii_case(zone))
 }
 
-/// Returns a warning if the zone is UTC only by default, and the host's own cron would use another.
+/// Returns a warning if the timetable defaults to UTC while the host, and so its cron, uses another zone.
 pub(super) fn default_zone_warning(when: &When, timetable: &Timetable) -> Option<String> {
     let expression = when.schedule.as_ref()?;
     let has_explicit_zone = when.tz.is_some() || expression.contains("TZ=");

@@ -1,7 +1,7 @@
 //! `ui`: a read-only console for a browser.
 //!
 //! `server` answers requests with `pages`, which read from `sources` and are made of the parts in `html`.
-//! Each page is read anew and rendered whole. The script in the browser only fetches it again.
+//! Every request reads fresh data and renders a complete page, which a script in the browser polls.
 
 mod command;
 mod group_search;
@@ -25,7 +25,7 @@ use sources::Sources;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 
-/// What all requests share.
+/// The state shared by all request handlers.
 struct Console {
     sources: Sources,
     trace_url: Option<TraceUrl>,
@@ -42,7 +42,8 @@ pub(super) async fn ui(Ui { listen, trace_url, timeout, at }: Ui, common: Common
 
     let mut signals = Signals::listen()
         .map_err(|error| fail(Exit::Internal, format!("cannot install signal handlers: {error}")))?;
-    let bind_result = TcpListener::bind(listen).await.and_then(|bound| Ok((bound.local_addr()?, bound)));
+    let bind_result =
+        TcpListener::bind(listen).await.and_then(|listener| Ok((listener.local_addr()?, listener)));
     let (address, listener) = bind_result.map_err(|error| {
         fail(Exit::Usage, format!("cannot listen on {listen}: {error}; choose another port with --listen"))
     })?;

@@ -1,4 +1,4 @@
-//! `watch`: a line per event of any lease, until interrupted.
+//! `watch`: prints a line for each event of the named leases, or of all leases, until interrupted.
 //!
 //! Lines come from three sources: the store's watch, which delivers states of leases; timers, because stores
 //! do not report an expiry; and messages from leaders about the steps of their handoffs.
@@ -30,9 +30,9 @@ use tracker::Tracker;
 const READER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a name that is not in use is checked for being a group or a semaphore.
 const UNUSED_NAME_POLL: Duration = Duration::from_secs(2);
-/// How long after its expected expiry a lease is read.
+/// The delay between a lease's expected expiry and the read that confirms it.
 const EXPIRY_MARGIN: Duration = Duration::from_millis(5);
-/// How long after a failed read of an expired lease it is read again.
+/// The delay before retrying a failed read of a lease that is due to expire.
 const READ_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
@@ -50,7 +50,7 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
     let is_selected = |lease: &LeaseName| {
         names.is_empty() || names.iter().any(|name| name == lease || Composite::has_member(name, lease))
     };
-    let mut composite = pin!(until_composite(&names, &session).fuse());
+    let mut composite_found = pin!(wait_for_composite(&names, &session).fuse());
     let mut events = session.handle.watch(scope).await.map_err(|error| report_store_error(&error))?;
     let mut steps = Steps::open(&session).await;
     let mut leases = WatchedLeases::default();
@@ -82,7 +82,7 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
             },
             // A group or a semaphore consists of many leases, and no store can watch a prefix. So watch all
             // leases, and filter them above. States that the new watch repeats print nothing.
-            () = &mut composite => {
+            () = &mut composite_found => {
                 events = session.handle.watch(Scope::All).await.map_err(|error| report_store_error(&error))?;
                 continue;
             }
@@ -126,7 +126,7 @@ async fn wait_for_closed_stdout() {
 }
 
 /// Returns when one of the names is a group or a semaphore. A name that is not in use yet may become one.
-async fn until_composite(names: &[LeaseName], session: &Session) {
+async fn wait_for_composite(names: &[LeaseName], session: &Session) {
     let mut undecided = names.to_vec();
     while !undecided.is_empty() {
         for name in std::mem::take(&mut undecided) {

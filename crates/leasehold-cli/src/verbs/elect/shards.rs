@@ -34,7 +34,7 @@ pub(super) async fn elect(
     Layout::new(&holding.name, count).map_err(report_shards_error)?;
     crate::child::descriptors::raise_limit();
     let (reaper, mut signals) = reaper_and_signals()?;
-    let session = Session::wait_for(common, None, &mut signals).await.map_err(Exit::for_daemon)?;
+    let session = Session::open_when_available(common, None, &mut signals).await.map_err(Exit::for_daemon)?;
 
     let node = session.node(observed).await?;
     let runner = command_runner(&holding, &timing, command, &session, &reaper, Passing::Notices, observed)?;

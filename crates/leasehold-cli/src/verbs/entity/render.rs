@@ -21,7 +21,7 @@ pub(super) fn object<'a>(fields: &Value, more: impl IntoIterator<Item = (&'a str
 
 /// Turns stored JSON into a single-line `(name, raw JSON)` field for [`object`]. Text that is not valid JSON
 /// becomes a string in the field `damaged`.
-pub(super) fn stored<'a>(name: &'a str, json: &str) -> (&'a str, String) {
+pub(super) fn raw_json_field<'a>(name: &'a str, json: &str) -> (&'a str, String) {
     match serde_json::from_str::<IgnoredAny>(json) {
         // In valid JSON, these characters occur only between tokens, so replacing them is safe.
         Ok(_) => (name, json.replace(['\n', '\r', '\t'], " ")),
@@ -35,7 +35,7 @@ pub(super) fn key(key: &str) -> String {
 }
 
 pub(super) fn message_json(message: &Message) -> String {
-    object(&json!(message), [stored("body", &message.body)])
+    object(&json!(message), [raw_json_field("body", &message.body)])
 }
 
 /// Formats a message, timer, task or alarm as one line.
@@ -86,7 +86,7 @@ pub(super) fn entry_json(entry: &HistoryRow) -> String {
         "sequence": sequence, "committed_at_ms": at_ms, "trigger": trigger, "variant": variant, "sender_kind": sender_kind,
         "sender_key": sender_key, "trace_id": trace_id,
     });
-    object(&fields, [stored("recorded", values.as_deref().unwrap_or("[]"))])
+    object(&fields, [raw_json_field("recorded", values.as_deref().unwrap_or("[]"))])
 }
 
 /// Formats an entry of an entity's history as one line.
@@ -119,7 +119,10 @@ pub(super) fn entity_json(entity: &Entity, causes: &[Group], owner: Option<&str>
     let lists = ROW_LISTS.iter().zip(rows).map(|((name, _), rows)| {
         (*name, format!("[{}]", rows.iter().take(limit).map(message_json).collect::<Vec<_>>().join(",")))
     });
-    object(&fields, lists.chain([stored("state", state.as_ref().map_or("null", |state| &state.json))])) + "\n"
+    object(
+        &fields,
+        lists.chain([raw_json_field("state", state.as_ref().map_or("null", |state| &state.json))]),
+    ) + "\n"
 }
 
 /// Formats an entity with at most `limit` rows of each list. `causes` are its failures grouped by cause, and

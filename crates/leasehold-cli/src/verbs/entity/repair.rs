@@ -3,7 +3,9 @@
 //! A *dead letter* is work that is kept but no longer attempted. `set-aside` turns work into dead letters,
 //! and `revive` turns them back. `retry` skips the backoff after a failure, and `drop` deletes work.
 
-use super::{EntityCommands, ROWS_PER_PAGE, print, print_change, render, selection::to_admin_filter, usage};
+use super::{
+    EntityCommands, ROWS_PER_PAGE, print, print_change, render, selection::to_admin_filter, usage_error,
+};
 use crate::{
     cli::{OrderedRepair, Repair},
     exit::Exit,
@@ -118,7 +120,8 @@ impl EntityCommands {
                 action == Action::Retry && !self.admin.act(&selection, Action::List, 1).await?.is_empty();
             let hint =
                 if is_dead_letter { "; it is a dead letter, so use `leasehold entity revive`" } else { "" };
-            result = Err(usage(&format!("the kind `{kind}` has no {} {id}{hint}", expected_target(action))));
+            result =
+                Err(usage_error(&format!("the kind `{kind}` has no {} {id}{hint}", expected_target(action))));
         }
         self.report_totals(&totals, options)?;
         result

@@ -17,7 +17,7 @@ pub(super) struct Report {
     #[serde(flatten)]
     pub(super) news: News,
     pub(super) outcome: Verdict,
-    /// If the store failed: whether the leader may have got the request.
+    /// Whether the leader may have received the request. Set only if the store failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) may_have_happened: Option<bool>,
 }
@@ -43,7 +43,7 @@ pub(super) enum Verdict {
     HandedOver,
     /// The successor holds the lease, but its worker is not known to have started.
     Unconfirmed,
-    /// There is a new term, but not by the requested handoff.
+    /// A new term has begun, but not as a result of the requested handoff.
     TakenOver,
     /// The old leader still leads.
     Kept,
@@ -54,7 +54,8 @@ pub(super) enum Verdict {
 }
 
 impl Verdict {
-    /// Returns what the lease record shows about a request that was sent to the holder of `old_claim`.
+    /// Infers the outcome from the lease record. The holder of `old_claim` was asked to hand the lease
+    /// to the successor that `to` selects.
     pub(super) fn of(record: &LeaseRecord, old_claim: &Claim, to: &To) -> Self {
         let Some(claim) = record.claim() else { return Self::Vacated };
         if claim == old_claim {
@@ -82,6 +83,8 @@ impl Verdict {
         }
     }
 
+    /// Returns the exit status. `Exit::Vacated` covers every case in which the old term has ended but the
+    /// requested successor is not known to be running.
     pub(super) const fn exit(self) -> Exit {
         match self {
             Self::HandedOver => Exit::Done,

@@ -108,7 +108,7 @@ impl Row {
             replica: Some(run.replica.to_string()),
             ended: Some(run.ended),
             manual: run.is_manual(),
-            failed_attempts: ledger.failed_attempts(run).into_iter().map(Attempt::of).collect(),
+            failed_attempts: ledger.failed_attempts(run).into_iter().map(Attempt::new).collect(),
             ..Self::from_outcome(run.slot, &run.outcome, run.attempts)
         }
     }
@@ -131,7 +131,8 @@ impl Row {
         Self { outcome, retry_at: run.retry_at, ..row }
     }
 
-    /// Adds the replica of an attempt in progress, which only its lease knows.
+    /// Adds the replica of an attempt in progress, which is recorded in the lease and not in the ledger. Also
+    /// sets `why` if that replica has lost the lease. Leaves the row unchanged if the lease cannot be read.
     async fn with_holder(mut self, run: &OpenRun, name: &LeaseName, store: &StoreHandle) -> Self {
         if run.retry_at.is_some() {
             return self;
@@ -177,7 +178,7 @@ impl Row {
 }
 
 impl Attempt {
-    fn of(FailedAttempt { run, output, .. }: FailedAttempt) -> Self {
+    fn new(FailedAttempt { run, output, .. }: FailedAttempt) -> Self {
         Self {
             attempt: run.attempts,
             outcome: run.outcome.as_str(),
@@ -204,7 +205,7 @@ impl Attempt {
 /// One line of the table.
 pub(crate) struct Line<'a> {
     pub(crate) cells: [String; HEADINGS.len()],
-    /// The end of the attempt's standard error, if it was kept.
+    /// The last lines of the attempt's standard error, if it was kept.
     pub(crate) stderr: Option<&'a str>,
 }
 

@@ -49,7 +49,7 @@ struct Row {
 pub(super) async fn list(args: ListSchedules, common: Common) -> Result<Exit, Exit> {
     let session = Session::open_to_read(common).await?;
     let prefix = session.resolve_names(args.starting_with.as_slice()).await?.pop();
-    // Each request has the store's time limit. The listing as a whole has none.
+    // The store's timeout applies to each request, not to the listing as a whole.
     let ledgers = session.store.ledgers(prefix.as_ref().map_or("", LeaseName::as_str)).await;
     let ledgers = ledgers.map_err(|error| report_store_error(&error))?;
     // A mistyped prefix or address must not look healthy.
@@ -134,10 +134,11 @@ fn state(ledger: &Ledger, now: Slot) -> &'static str {
     states.into_iter().find_map(|(applies, state)| applies.then_some(state)).unwrap_or("ok")
 }
 
+/// Returns the table cells of one schedule, in the order of [`HEADINGS`].
 pub(crate) fn cells(name: &LeaseName, ledger: &Ledger, now: Slot) -> [String; HEADINGS.len()] {
     let timetable = &ledger.definition.timetable;
-    let is_served = ledger.paused.is_none() && ledger.retired_at().is_none();
-    let next = if is_served { timetable.next(now.max(ledger.through)) } else { None };
+    let is_active = ledger.paused.is_none() && ledger.retired_at().is_none();
+    let next = if is_active { timetable.next(now.max(ledger.through)) } else { None };
     [
         escape::line(&leasehold::store::name::masked(name.as_str())),
         state(ledger, now).to_owned(),
@@ -177,25 +178,27 @@ fn fit_table(mut lines: Vec<[String; HEADINGS.len()]>) -> String {
     table::render(HEADINGS, lines.into_iter())
 }
 
-/// Shortens names to `width` columns. Those that would look alike show where they begin to differ, or else
-/// stay whole.
+/// Shortens names to `width` columns. Names that would become identical are cut to show where they first
+/// differ. If they still collide, they are left at full length.
 fn shorten_names(names: &[&str], width: usize) -> Vec<String> {
     // Cut out the middle first, because generated names differ at their ends.
     let mut short: Vec<_> = names.iter().map(|name| shorten(name, width, width / 2)).collect();
     for group in duplicate_positions(&short) {
         let first = names[group[0]];
-        let shared = |at: &usize| first.bytes().zip(names[*at].bytes()).take_while(|(a, b)| a == b).count();
-        let common_prefix_len = group.iter().map(shared).min().unwrap_or(0);
+        let prefix_len =
+            |index: &usize| first.bytes().zip(names[*index].bytes()).take_while(|(a, b)| a == b).count();
+        let common_prefix_len = group.iter().map(prefix_len).min().unwrap_or(0);
+        // Give a third of the width to the start of the name, and the rest to the part that differs.
         let head_width = width / 3;
         let rest_width = width - head_width;
-        let from = first.floor_char_boundary(common_prefix_len.saturating_sub(CONTEXT_BYTES));
-        for at in group {
-            short[at] =
-                shorten(names[at], head_width, 0) + &shorten(&names[at][from..], rest_width, rest_width / 3);
+        let rest_start = first.floor_char_boundary(common_prefix_len.saturating_sub(CONTEXT_BYTES));
+        for index in group {
+            short[index] = shorten(names[index], head_width, 0)
+                + &shorten(&names[index][rest_start..], rest_width, rest_width / 3);
         }
     }
-    for at in duplicate_positions(&short).into_iter().flatten() {
-        names[at].clone_into(&mut short[at]);
+    for index in duplicate_positions(&short).into_iter().flatten() {
+        names[index].clone_into(&mut short[index]);
     }
     short
 }
@@ -203,8 +206,8 @@ fn shorten_names(names: &[&str], width: usize) -> Vec<String> {
 /// Returns the positions of each text that occurs more than once.
 fn duplicate_positions(texts: &[String]) -> Vec<Vec<usize>> {
     let mut positions = HashMap::<_, Vec<_>>::new();
-    for (at, text) in texts.iter().enumerate() {
-        positions.entry(text).or_default().push(at);
+    for (index, text) in texts.iter().enumerate() {
+        positions.entry(text).or_default().push(index);
     }
     positions.into_values().filter(|group| group.len() > 1).collect()
 }

@@ -32,7 +32,7 @@ struct Listing<'a> {
     groups: BTreeMap<String, GroupLeases>,
     /// Leases that are named like parts of a group. They are kept until the end, because the lease that marks
     /// the group may be on any page.
-    parts: Vec<LeaseRecord>,
+    unassigned: Vec<LeaseRecord>,
     semaphores: BTreeMap<String, Vec<LeaseRecord>>,
 }
 
@@ -50,18 +50,18 @@ pub(super) async fn read(session: &Session, report: &mut Report) -> Result<(), E
         rosters: Rosters::default(),
         unprinted: Vec::new(),
         groups: BTreeMap::new(),
-        parts: Vec::new(),
+        unassigned: Vec::new(),
         semaphores: BTreeMap::new(),
     };
 
-    // Each request has the store's time limit. The listing as a whole has none.
+    // The store's timeout applies to each request, not to the listing as a whole.
     let mut pages = session.store.list_pages("");
     let progress = Progress::new();
     let mut lease_count = 0;
     while let Some(page) = progress.next(&mut pages, &format!("{lease_count} leases read")).await {
         for record in page.map_err(|error| report_store_error(&error))? {
             lease_count += 1;
-            if let Some(record) = listing.report.skip_damaged(record) {
+            if let Some(record) = listing.report.ok_or_report(record) {
                 listing.add(record);
             }
         }
@@ -72,7 +72,7 @@ pub(super) async fn read(session: &Session, report: &mut Report) -> Result<(), E
     listing.finish().await?;
 
     for (name, ledger) in session.store.ledgers("").await.map_err(|error| report_store_error(&error))? {
-        let row = report.skip_damaged(ledger).map(|ledger| schedules::Row::of(&name, &ledger));
+        let row = report.ok_or_report(ledger).map(|ledger| schedules::Row::of(&name, &ledger));
         report.schedules.extend(row);
     }
     Ok(())
@@ -85,7 +85,7 @@ impl Listing<'_> {
         } else if let Some(group) = Group::from_marker(&record) {
             self.groups.insert(group.name.clone(), GroupLeases { group, shards: Vec::new() });
         } else if Group::possible_owners(&record.name).next().is_some() {
-            self.parts.push(record);
+            self.unassigned.push(record);
         } else {
             self.add_ungrouped(record);
         }
@@ -113,7 +113,7 @@ impl Listing<'_> {
         Ok(())
     }
 
-    /// Prints the pending leases in the order of their names, with their waiters and sharers.
+    /// Prints the leases in `unprinted`, sorted by name, with their waiters and sharers.
     async fn print(&mut self) -> Result<(), Exit> {
         let mut unprinted = std::mem::take(&mut self.unprinted);
         unprinted.sort_by(|a, b| a.name.cmp(&b.name));
@@ -127,9 +127,9 @@ impl Listing<'_> {
         Ok(())
     }
 
-    /// Moves each lease of `parts` to its group, or treats it as ungrouped if there is no such group.
-    fn assign_parts(&mut self) {
-        for record in std::mem::take(&mut self.parts) {
+    /// Moves each lease of `unassigned` to its group, or treats it as ungrouped if there is no such group.
+    fn assign_to_groups(&mut self) {
+        for record in std::mem::take(&mut self.unassigned) {
             let owns = |name: &&str| {
                 self.groups.get(*name).is_some_and(|GroupLeases { group, .. }| {
                     group.has(&record) || group.is_layout_lease(&record)
@@ -152,12 +152,12 @@ impl Listing<'_> {
 
     /// Prints the remaining leases, and adds the groups and semaphores to the report.
     async fn finish(mut self) -> Result<(), Exit> {
-        self.assign_parts();
+        self.assign_to_groups();
         self.print().await?;
 
-        let members = self.groups.values().map(|GroupLeases { group, .. }| group.roster.clone());
-        let waiters = self.semaphores.keys().filter_map(|name| semaphores::roster(name));
-        self.read_rosters(members.chain(waiters).collect()).await?;
+        let group_rosters = self.groups.values().map(|GroupLeases { group, .. }| group.roster.clone());
+        let semaphore_rosters = self.semaphores.keys().filter_map(|name| semaphores::roster(name));
+        self.read_rosters(group_rosters.chain(semaphore_rosters).collect()).await?;
         for GroupLeases { group, shards } in self.groups.values() {
             let roster = self.rosters.of(&group.roster);
             self.report.groups.push(group.read_row(shards, roster, &self.session.handle).await);

@@ -18,8 +18,8 @@ use leasehold::{
 use serde::Serialize;
 use std::{collections::BTreeMap, fmt, time::Duration};
 
-/// How many shards a line of the table names.
-const MAX_NAMED_SHARDS: usize = 16;
+/// The maximum number of shards listed in a table line, and of paused shards listed for a group.
+const MAX_LISTED_SHARDS: usize = 16;
 /// The message for a member that lacks `balance_by_load` while others have it.
 pub(crate) const LACKS_SETTING: &str = "lacks balance-by-load, so the group balances by count";
 
@@ -28,8 +28,9 @@ pub(crate) struct Group {
     pub(crate) name: String,
     /// The number of shards, or `None` for named partitions.
     pub(super) count: Option<u32>,
+    /// The name under which the store keeps the group's roster.
     pub(crate) roster: LeaseName,
-    /// What the names of its shards' leases begin with.
+    /// The common prefix of its shards' lease names.
     pub(crate) prefix: String,
 }
 
@@ -75,8 +76,8 @@ pub(crate) struct Member {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) weight: Option<u16>,
     pub(crate) shards: Vec<Shard>,
-    /// Why it is in quarantine, if it says so. An active member has a cause while its quarantine is
-    /// suspended.
+    /// Why it is in quarantine, if it has published a cause. An active member has a cause while its
+    /// quarantine is suspended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cause: Option<String>,
     /// Whether it is in quarantine only because no other replica has reached it yet.
@@ -97,7 +98,7 @@ impl Member {
     }
 }
 
-/// A load, rounded to the three digits that the store keeps.
+/// A load, rounded to the three significant digits that the store keeps.
 #[derive(Debug, Clone, Copy, Serialize)]
 pub(crate) struct Load(f64);
 
@@ -109,8 +110,8 @@ impl Load {
 
 impl fmt::Display for Load {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_short = self.0 == 0.0 || (1e-4..1e12).contains(&self.0);
-        if is_short { self.0.fmt(f) } else { write!(f, "{:e}", self.0) }
+        let fits_without_exponent = self.0 == 0.0 || (1e-4..1e12).contains(&self.0);
+        if fits_without_exponent { self.0.fmt(f) } else { write!(f, "{:e}", self.0) }
     }
 }
 
@@ -179,11 +180,11 @@ impl Group {
     }
 
     /// Builds the row from the leases of the shards and the roster, without reading from the store.
-    pub(crate) fn row(&self, records: &[LeaseRecord], members: &[Candidacy]) -> Row {
-        let mut replicas = members_by_replica(members);
+    pub(crate) fn row(&self, records: &[LeaseRecord], roster: &[Candidacy]) -> Row {
+        let mut replicas = members_by_replica(roster);
 
         let mut holders: BTreeMap<_, _> =
-            (0..self.count.unwrap_or(0)).map(|at| (Shard::Index(at), None)).collect();
+            (0..self.count.unwrap_or(0)).map(|index| (Shard::Index(index), None)).collect();
         for record in records {
             // The store does not know the names of partitions. One that was released, and did not fail, was
             // probably removed.
@@ -219,15 +220,15 @@ impl Group {
         }
     }
 
-    /// Returns the row with the causes of quarantines, pauses and loads. What cannot be read is left out,
-    /// because the row is true without it.
+    /// Builds the row, and adds quarantine causes, pauses and loads from the store. These are optional,
+    /// so read errors are ignored.
     pub(crate) async fn read_row(
         &self,
         records: &[LeaseRecord],
-        members: &[Candidacy],
+        roster: &[Candidacy],
         store: &StoreHandle,
     ) -> Row {
-        let mut row = self.row(records, members);
+        let mut row = self.row(records, roster);
         row.read_causes(store).await;
 
         if !row.vacant.is_empty()
@@ -237,10 +238,10 @@ impl Group {
             row.paused = self.paused_shards(records, &suspects);
         }
 
-        if !members.is_empty()
+        if !roster.is_empty()
             && let Ok(name) = LeaseName::from_stored(self.name.as_str())
             && let Ok(published) = PublishedLoads::read(store, &name).await
-            && members.iter().any(|entry| published.has_setting(entry.id))
+            && roster.iter().any(|entry| published.has_setting(entry.id))
         {
             self.add_loads(&mut row, records, &published);
         }
@@ -279,9 +280,9 @@ impl Group {
 }
 
 /// Returns the members in a roster, without their shards.
-fn members_by_replica(members: &[Candidacy]) -> BTreeMap<ReplicaId, Member> {
+fn members_by_replica(roster: &[Candidacy]) -> BTreeMap<ReplicaId, Member> {
     let mut replicas = BTreeMap::new();
-    for entry in members {
+    for entry in roster {
         // The roster also has entries that are not members.
         let (state, weight) = match Share::of(entry) {
             Some(Share::Active(weight)) => ("active", weight),
@@ -336,9 +337,9 @@ impl Row {
             Some(load) => format!("{shard} ({load})"),
             None => shard.to_string(),
         };
-        let mut labels: Vec<_> = shards.iter().take(MAX_NAMED_SHARDS).map(label).collect();
-        if shards.len() > MAX_NAMED_SHARDS {
-            labels.push(format!("… ({} more; --json lists all)", shards.len() - MAX_NAMED_SHARDS));
+        let mut labels: Vec<_> = shards.iter().take(MAX_LISTED_SHARDS).map(label).collect();
+        if shards.len() > MAX_LISTED_SHARDS {
+            labels.push(format!("… ({} more; --json lists all)", shards.len() - MAX_LISTED_SHARDS));
         }
         [
             self.group.clone(),
@@ -381,15 +382,15 @@ pub(super) fn text(rows: &[Row]) -> String {
 fn problems(row: &Row) -> Vec<String> {
     let Row { group, replicas, paused, .. } = row;
     let mut lines = Vec::new();
-    for pause in paused.iter().take(MAX_NAMED_SHARDS) {
+    for pause in paused.iter().take(MAX_LISTED_SHARDS) {
         lines.push(format!(
             "shard {} of {group} is paused {}; see `leasehold resume`",
             pause.shard,
             pause.explanation()
         ));
     }
-    if paused.len() > MAX_NAMED_SHARDS {
-        let omitted = paused.len() - MAX_NAMED_SHARDS;
+    if paused.len() > MAX_LISTED_SHARDS {
+        let omitted = paused.len() - MAX_LISTED_SHARDS;
         lines.push(format!("{omitted} more shards of {group} are paused; --json lists all"));
     }
 

@@ -17,10 +17,10 @@ use leasehold::{
 };
 use std::fmt::{self, Display};
 
-/// Leases of which every group has at least one.
+/// The name suffixes that are probed to detect a group. Every group has at least one of these leases.
 const GROUP_LEASES: [&str; 3] = ["layout/named", "shard/0", "layout"];
-/// Callers take the lowest free places, so a semaphore in use has one of the first few.
-const FIRST_PLACES: u32 = 4;
+/// How many places are probed to detect a semaphore. Holders take the lowest free place, so a few are enough.
+const PROBED_PLACES: u32 = 4;
 /// The size of the first batch in which shards are probed. Later batches grow with the number found.
 const MIN_SHARD_BATCH: usize = 16;
 const MAX_SHARD_BATCH: usize = 512;
@@ -40,12 +40,12 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
             read_places(name, store),
         );
         let candidates = candidates.map_err(|error| report_store_error(&error))?;
-        let group = report.skip_damaged(group).flatten();
-        let places: Vec<_> = places.into_iter().filter_map(|place| report.skip_damaged(place)).collect();
+        let group = report.ok_or_report(group).flatten();
+        let places: Vec<_> = places.into_iter().filter_map(|place| report.ok_or_report(place)).collect();
         let is_composite = group.is_some() || !places.is_empty();
 
         if let Some((group, shards)) = group {
-            let shards: Vec<_> = shards.into_iter().filter_map(|shard| report.skip_damaged(shard)).collect();
+            let shards: Vec<_> = shards.into_iter().filter_map(|shard| report.ok_or_report(shard)).collect();
             let roster = session.request(Verb::Candidates, store.candidates(&group.roster)).await?;
             report.groups.push(group.read_row(&shards, &roster, &session.handle).await);
         }
@@ -56,7 +56,7 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
             report.semaphores.push(semaphores::Row::of(name.as_str(), &places, &waiters));
         }
         // For a group or a semaphore, show the plain lease of the same name only if it was ever held.
-        if let Some(record) = report.skip_damaged(record)
+        if let Some(record) = report.ok_or_report(record)
             && (!is_composite || record.counter.is_some())
         {
             warn_of_unknown_shard(&record, session).await;
@@ -68,7 +68,7 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
             Err(error) if is_inaccessible(&error) => ledger_from_listing(name, store).await,
             read => read.map(|stored| stored.map(|stored| (*stored.ledger).clone())),
         };
-        let row = report.skip_damaged(ledger).flatten().map(|ledger| schedules::Row::of(name, &ledger));
+        let row = report.ok_or_report(ledger).flatten().map(|ledger| schedules::Row::of(name, &ledger));
         report.schedules.extend(row);
     }
 
@@ -109,7 +109,7 @@ impl Composite {
         matches!(self, Self::Semaphore(_, held) if held.is_empty())
     }
 
-    /// Returns whether a lease is a shard, a partition or a place of this name.
+    /// Returns whether `lease` is named like a shard, a partition or a place of `name`.
     pub(crate) fn has_member(name: &LeaseName, lease: &LeaseName) -> bool {
         let part = lease.as_str().strip_prefix(name.as_str()).unwrap_or_default();
         let is_numbered = |kind| part.strip_prefix(kind).is_some_and(|index| index.parse::<u32>().is_ok());
@@ -152,12 +152,13 @@ async fn warn_of_unknown_shard(record: &LeaseRecord, session: &Session) {
     }
 }
 
-/// Returns whether the user has no right to the name, or the server refuses it.
+/// Returns whether the store denied access to the name, or rejected it as invalid.
 const fn is_inaccessible(error: &StoreError) -> bool {
     matches!(error.kind(), StoreErrorKind::Denied | StoreErrorKind::Config(_))
 }
 
-/// Reads the leases `NAME/PART`, and keeps those that exist.
+/// Reads the leases `NAME/PART`, and returns those that were ever held, along with any read errors.
+/// Inaccessible leases are treated as missing.
 async fn read_children(name: &str, parts: impl IntoIterator<Item: Display>, store: &SharedStore) -> Records {
     let names: Vec<_> =
         parts.into_iter().flat_map(|part| LeaseName::from_stored(format!("{name}/{part}"))).collect();
@@ -174,9 +175,9 @@ async fn read_children(name: &str, parts: impl IntoIterator<Item: Display>, stor
 /// Reads the places of the semaphore `name` that were ever held. Empty if there is no such semaphore.
 async fn read_places(name: &LeaseName, store: &SharedStore) -> Records {
     let name = format!("{}/place", name.as_str());
-    let mut places = read_children(&name, 0..FIRST_PLACES, store).await;
+    let mut places = read_children(&name, 0..PROBED_PLACES, store).await;
     if places.iter().any(Result::is_ok) {
-        places.extend(read_children(&name, FIRST_PLACES..Semaphore::MAX_LIMIT, store).await);
+        places.extend(read_children(&name, PROBED_PLACES..Semaphore::MAX_LIMIT, store).await);
     }
     places
 }
@@ -198,8 +199,8 @@ pub(crate) async fn read_group(
     }
 
     if find_group(&markers).is_none() {
-        // The marker's name contains the shard count. To avoid a listing, guess the count from the number of
-        // shard leases, which is right once every shard has had a leader.
+        // A group is identified by a marker lease whose name contains the shard count. To avoid a listing,
+        // guess the count from the number of shard leases, which is right once every shard has been held.
         let shards = probe_shards(name, store).await;
         if let Some(group) =
             find_group(&read_children(name, [format!("layout/{}-sha256", shards.len())], store).await)

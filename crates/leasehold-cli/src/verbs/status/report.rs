@@ -38,7 +38,7 @@ impl Report {
 
     /// Returns the value of a successful read. Otherwise prints the error and sets the exit status, so that
     /// the caller can continue with the next record.
-    pub(super) fn skip_damaged<T>(&mut self, read: Result<T, StoreError>) -> Option<T> {
+    pub(super) fn ok_or_report<T>(&mut self, read: Result<T, StoreError>) -> Option<T> {
         match read {
             Ok(value) => Some(value),
             Err(error) => {
@@ -48,8 +48,8 @@ impl Report {
         }
     }
 
-    /// Writes on another thread, so that the next page is read meanwhile, and a slow reader does not stall
-    /// the connection.
+    /// Prints a page of leases on a blocking thread, so that the next page can be read in the meantime and a
+    /// slow consumer of the output does not stall the store connection.
     pub(super) async fn print(&mut self, leases: Vec<Row>) -> Result<(), Exit> {
         self.flush().await?;
         let is_json = self.is_json;
@@ -62,8 +62,8 @@ impl Report {
         if std::io::stdout().is_terminal() { self.flush().await } else { Ok(()) }
     }
 
-    /// Waits for the page that is being written. An error ends the program, also if the reader has only
-    /// closed the pipe.
+    /// Waits for the page that is being written. Returns the status to exit with if the write failed or the
+    /// pipe was closed.
     pub(super) async fn flush(&mut self) -> Result<(), Exit> {
         let Some(print_task) = self.print_task.take() else { return Ok(()) };
         let (table, result) = print_task.await.map_err(|_| Exit::Internal)?;
@@ -84,8 +84,7 @@ impl Report {
         }
         let mut tables = Vec::new();
         if table.has_begun() {
-            // This stands for the leases, which are already printed, so that `join` puts a blank line after
-            // them.
+            // The leases are already printed. An empty placeholder makes `join` add a blank line after them.
             tables.push(String::new());
         }
         let others = [groups::text(&groups), semaphores::text(&semaphores), schedules::text(&schedules)];

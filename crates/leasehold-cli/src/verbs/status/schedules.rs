@@ -14,13 +14,13 @@ use serde::Serialize;
 #[derive(Debug, Serialize)]
 pub(crate) struct Row {
     schedule: String,
-    /// The timetable, as `30 2 * * * in Europe/Berlin`, `every 5m` or `external`.
+    /// The timetable, such as `30 2 * * * in Europe/Berlin`, `every 5m` or `external`.
     due: String,
     /// How often each slot is guaranteed to run, such as at most once.
     promise: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<Slot>,
-    /// Slots that are being run, or wait to be tried again.
+    /// Slots that are running or waiting for a retry.
     open: Vec<OpenSlot>,
     #[serde(skip_serializing_if = "Option::is_none")]
     last: Option<LastRun>,
@@ -36,7 +36,7 @@ pub(crate) struct Row {
     /// The oldest undecided slot, if the schedule is behind.
     #[serde(skip_serializing_if = "Option::is_none")]
     overdue: Option<Slot>,
-    /// Whether the ledger is ahead of this host's clock.
+    /// Whether the ledger has decided slots well ahead of this host's clock, which indicates clock skew.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     ahead: bool,
     /// When it was removed on purpose, if no replica has served it since.

@@ -21,7 +21,7 @@ pub(crate) struct SharerList {
     claim: Claim,
     #[serde(rename = "seats")]
     replicas: Vec<String>,
-    /// The sharers that have not written within their ttl.
+    /// The sharers that have not written to the store within their ttl. They may still be alive.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     overdue: Vec<String>,
     /// Whether there are more sharers than the store lists.
@@ -39,15 +39,15 @@ impl SharerList {
         })
     }
 
-    /// Names at most `limit` replicas. `None` if none is known.
+    /// Formats up to `limit` sharers as a comma-separated list. Returns `None` if no sharer is known.
     pub(super) fn text(&self, limit: usize) -> Option<String> {
         if self.replicas.is_empty() {
             return None;
         }
         let mut names = self.replicas[..limit.min(self.replicas.len())].to_vec();
         for overdue in &self.overdue {
-            if let Some(seat) = names.iter_mut().find(|seat| seat.as_str() == overdue.as_str()) {
-                seat.push_str(" (overdue)");
+            if let Some(name) = names.iter_mut().find(|name| name.as_str() == overdue.as_str()) {
+                name.push_str(" (overdue)");
             }
         }
         let names = names.join(", ");

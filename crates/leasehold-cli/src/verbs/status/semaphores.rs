@@ -12,7 +12,7 @@ use leasehold::{
 };
 use serde::Serialize;
 
-/// One semaphore as `--json` shows it. Its limit is not stored.
+/// One semaphore as `--json` shows it. The limit is omitted, because the store does not record it.
 #[derive(Debug, Serialize)]
 pub(super) struct Row {
     semaphore: String,
@@ -42,6 +42,7 @@ pub(super) fn roster(name: &str) -> Option<LeaseName> {
 }
 
 impl Row {
+    /// Builds the row of the semaphore `name`. Ignores records that are not its places, or are not held.
     pub(super) fn of(name: &str, records: &[LeaseRecord], waiters: &[Candidacy]) -> Self {
         let mut holders = Vec::new();
         for record in records {

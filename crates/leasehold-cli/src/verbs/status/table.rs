@@ -15,21 +15,21 @@ const HEADINGS: [&str; 8] =
 #[derive(Default)]
 pub(super) struct Leases {
     widths: [usize; HEADINGS.len()],
-    has_headings: bool,
+    has_begun: bool,
 }
 
 impl Leases {
     /// Returns whether anything has been rendered yet.
     pub(super) const fn has_begun(&self) -> bool {
-        self.has_headings
+        self.has_begun
     }
 
     /// Renders the next part. The first part that is not empty includes the headings.
     pub(super) fn render_rows(&mut self, rows: &[Row]) -> String {
         let mut headings = None;
-        if !self.has_headings && !rows.is_empty() {
+        if !self.has_begun && !rows.is_empty() {
             headings = Some(HEADINGS);
-            self.has_headings = true;
+            self.has_begun = true;
         }
         align_columns(headings, rows.iter().map(cells), &mut self.widths)
     }
@@ -99,7 +99,7 @@ pub(crate) fn none() -> String {
     "-".to_owned()
 }
 
-/// Formats a duration, with tenths of a second below a minute.
+/// Formats a duration, to tenths of a second if it is under a minute and to whole seconds otherwise.
 pub(crate) fn format_millis(ms: u64) -> String {
     match ms {
         0..60_000 => format!("{}.{} s", ms / 1000, ms % 1000 / 100),

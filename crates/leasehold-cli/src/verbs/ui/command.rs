@@ -22,12 +22,13 @@ impl Commands {
         Self { option: "database", file: sources.database.as_ref().and_then(|database| database.file()) }
     }
 
-    /// Renders one command with its purpose, and a button that copies it. Only the `operands` are quoted.
-    pub(super) fn show(&self, purpose: &str, verb: &str, operands: &[&str], options: &str) -> Markup {
+    /// Renders one command with its purpose, and a button that copies it. The `operands` are shell-quoted
+    /// here, but `options` is inserted verbatim, so the caller must quote any values in it.
+    pub(super) fn show(&self, purpose: &str, subcommand: &str, operands: &[&str], options: &str) -> Markup {
         html! {
             div.command {
                 span { (purpose) }
-                code { (self.line(verb, operands, options)) }
+                code { (self.line(subcommand, operands, options)) }
                 button.copy type="button" aria-label={ "Copy the command: " (purpose) } { "Copy" }
             }
         }
@@ -43,14 +44,14 @@ impl Commands {
     }
 
     /// Builds the command line. If an operand looks like an option, the operands go last, after `--`.
-    fn line(&self, verb: &str, operands: &[&str], options: &str) -> String {
+    fn line(&self, subcommand: &str, operands: &[&str], options: &str) -> String {
         let mut all_options = options.to_owned();
         if let Some(file) = &self.file {
             all_options += &format!(" --{} {}", self.option, quote(file));
         }
         let quoted_operands = operands.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ");
 
-        let mut parts = vec!["leasehold", verb];
+        let mut parts = vec!["leasehold", subcommand];
         if operands.iter().any(|word| word.starts_with('-')) {
             parts.extend([all_options.trim(), "--", quoted_operands.as_str()]);
         } else {
@@ -84,7 +85,7 @@ pub(super) fn quote(word: &str) -> String {
 }
 
 #[test]
-fn a_name_is_one_word_and_never_an_option() {
+fn quotes_operands_and_separates_them_from_options() {
     let line = |name| Commands { option: "store", file: None }.line("release", &[name], "--force");
     assert_eq!(line("job/shard/1"), "leasehold release job/shard/1 --force");
     assert_eq!(line("a b; $(c)"), "leasehold release 'a b; $(c)' --force");

@@ -14,9 +14,9 @@ use std::{
 };
 use tokio::time::{Instant, timeout};
 
-/// How long after a successful search a page may start the next one.
+/// The minimum delay between a successful search and the next one.
 const REPEAT_AFTER: Duration = Duration::from_mins(5);
-/// How long after a failed search a page may start the next one.
+/// The minimum delay between a failed search and the next one.
 const RETRY_AFTER: Duration = Duration::from_secs(15);
 
 /// The outcome of the latest search.
@@ -29,6 +29,7 @@ pub(super) enum Progress {
     Failed(String),
 }
 
+/// A cache of group names that is refreshed in the background, on demand.
 #[derive(Default)]
 pub(super) struct GroupSearch {
     state: Mutex<State>,
@@ -60,14 +61,14 @@ impl GroupSearch {
             let store = store.clone();
             tokio::spawn(async move {
                 let result = search(&store, console.sources.time_limit).await;
-                console.group_search.on_end(result);
+                console.group_search.record_result(result);
             });
         }
         let names = state.names.iter().filter(|name| name.starts_with(prefix)).cloned().collect();
         (names, state.progress.clone())
     }
 
-    fn on_end(&self, result: Result<BTreeSet<String>, String>) {
+    fn record_result(&self, result: Result<BTreeSet<String>, String>) {
         let mut state = lock(&self.state);
         state.is_running = false;
         state.next_search_at = Some(Instant::now() + if result.is_ok() { REPEAT_AFTER } else { RETRY_AFTER });

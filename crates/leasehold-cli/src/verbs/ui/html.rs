@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use leasehold::store::name::masked;
 use maud::{DOCTYPE, Markup, html};
 
-/// The most bytes that a table shows of an error or a value.
+/// The length at which an error or a value in a table cell is truncated.
 const MAX_CELL_BYTES: usize = 1_000;
 /// How many unreadable records are listed individually.
 const MAX_DAMAGED: usize = 5;
@@ -19,7 +19,7 @@ pub(super) struct Page {
     name: String,
     parts: Vec<Markup>,
     status: StatusCode,
-    /// The time before the first read, so that nothing on the page is older.
+    /// Taken before the first read, so all data on the page is at least this recent.
     read_at: Timestamp,
 }
 
@@ -75,7 +75,7 @@ impl Page {
     /// Raises the page's HTTP status to that of the problem, and returns the message to show.
     fn record_problem(&mut self, problem: &Problem) -> Markup {
         let (status, part) = match problem {
-            Problem::NotConfigured(how) => (StatusCode::OK, note(how)),
+            Problem::NotConfigured(hint) => (StatusCode::OK, note(hint)),
             Problem::BadRequest(why) => (StatusCode::BAD_REQUEST, html! { p.problem { (error(why)) } }),
             Problem::NotFound(why) => (StatusCode::NOT_FOUND, html! { p.problem { (error(why)) } }),
             Problem::Config(why) | Problem::Outage(why) => (
@@ -201,11 +201,11 @@ pub(super) fn time(ms: Option<i64>) -> Markup {
     let Some(at) = ms.and_then(|ms| Timestamp::from_millisecond(ms).ok()) else {
         return html! { (or_none(ms)) };
     };
-    let ahead = at.as_millisecond() - Timestamp::now().as_millisecond();
-    let distance = duration(ahead.unsigned_abs());
+    let offset_ms = at.as_millisecond() - Timestamp::now().as_millisecond();
+    let distance = duration(offset_ms.unsigned_abs());
     html! {
         time datetime=(at) { (at.strftime("%Y-%m-%d %H:%M:%S")) }
-        " " span.note { @if ahead > 0 { "in " (distance) } @else { (distance) " ago" } }
+        " " span.note { @if offset_ms > 0 { "in " (distance) } @else { (distance) " ago" } }
     }
 }
 
@@ -214,7 +214,8 @@ pub(super) fn duration(ms: u64) -> String {
     Vec::from_iter(table::format_millis(ms).split(' ').take(2)).join(" ")
 }
 
-/// Renders the form that limits the page at `path` to some keys. It keeps the other `parameters`.
+/// Renders the form that limits the page at `path` to keys with a prefix, currently `prefix`. The other
+/// query `parameters` are preserved.
 pub(super) fn key_filter(path: &str, parameters: &[(&str, &str)], prefix: &str) -> Markup {
     html! {
         div.filter {

@@ -21,11 +21,11 @@ use std::{
     sync::Arc,
 };
 
-/// The most leases that a page lists.
+/// The maximum number of leases listed on a web page.
 pub(super) const MAX_LEASES: usize = 200;
-/// No further page of the store is read after so many leases.
+/// Paging through the store stops once this many leases have been read.
 const MAX_READ: usize = 5 * PAGE;
-/// The most groups that get a grid. No further grid is added once [`MAX_SHARDS`] shards are shown.
+/// The maximum number of grids. No further grid is added once [`MAX_SHARDS`] shards are shown.
 const MAX_GRIDS: usize = 12;
 
 type RecordResult = Result<LeaseRecord, StoreError>;
@@ -56,6 +56,7 @@ pub(super) struct Grid {
     pub(super) damaged: Vec<String>,
 }
 
+/// One cell of a grid.
 pub(super) struct Shard {
     pub(super) label: String,
     /// The shard's lease, or `None` if it was never led or is damaged.
@@ -67,7 +68,7 @@ pub(super) struct Shard {
 /// Why a lease is of interest. The most urgent reason comes first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Urgency {
-    /// Its last term has ended badly, and nobody has taken it since.
+    /// Its last term ended abnormally, for example by a crash or expiry, and it has been vacant since.
     Abandoned,
     InUse,
     Released,
@@ -119,7 +120,7 @@ impl Listing {
             let grid = match groups_by_name.get(&name) {
                 // The listing has all shards of this group, so they need not be read again.
                 Some(group) if is_complete && group.prefix.starts_with(prefix) => {
-                    Some(Grid::of(&store, group, &results).await?)
+                    Some(Grid::from_records(&store, group, &results).await?)
                 }
                 _ => Grid::read(&store, &name).await?,
             };
@@ -170,14 +171,14 @@ fn groups_with_vacancy<'a>(
     groups: &'a BTreeMap<String, Group>,
     results: &[RecordResult],
 ) -> BTreeSet<&'a str> {
-    let mut parts = BTreeMap::<&str, Vec<LeaseRecord>>::new();
+    let mut records_by_group = BTreeMap::<&str, Vec<LeaseRecord>>::new();
     for record in results.iter().flatten() {
         for owner in Group::possible_owners(&record.name) {
-            parts.entry(owner).or_default().push(record.clone());
+            records_by_group.entry(owner).or_default().push(record.clone());
         }
     }
     let has_vacancy = |group: &&Group| {
-        let records = parts.get(group.name.as_str()).map(Vec::as_slice).unwrap_or_default();
+        let records = records_by_group.get(group.name.as_str()).map(Vec::as_slice).unwrap_or_default();
         !group.row(records, &[]).vacant.is_empty()
     };
     groups.values().filter(has_vacancy).map(|group| group.name.as_str()).collect()
@@ -210,13 +211,17 @@ impl Grid {
     /// Reads the grid of the group `name`. Returns `None` if there is no such group.
     pub(super) async fn read(store: &SharedStore, name: &str) -> Result<Option<Self>, Problem> {
         match named::read_group(name, store).await? {
-            Some((group, results)) => Ok(Some(Self::of(store, &group, &results).await?)),
+            Some((group, results)) => Ok(Some(Self::from_records(store, &group, &results).await?)),
             None => Ok(None),
         }
     }
 
     /// Builds the grid. `results` has all leases of the group, and may have others.
-    async fn of(store: &SharedStore, group: &Group, results: &[RecordResult]) -> Result<Self, Problem> {
+    async fn from_records(
+        store: &SharedStore,
+        group: &Group,
+        results: &[RecordResult],
+    ) -> Result<Self, Problem> {
         let mut damaged = Vec::new();
         let mut unreadable = BTreeSet::new();
         for error in results.iter().filter_map(|result| result.as_ref().err()) {
@@ -241,9 +246,9 @@ impl Grid {
         let leases: BTreeMap<_, _> =
             records.iter().filter_map(|record| Some((group.shard(record)?, record))).collect();
         let held_shards = row.replicas.iter().flat_map(|member| &member.shards);
-        let mut all = unreadable.iter().chain(&row.vacant).chain(held_shards);
-        let visible_shards = BTreeSet::from_iter(all.by_ref().take(MAX_SHARDS as usize));
-        let left_out = all.count();
+        let mut by_priority = unreadable.iter().chain(&row.vacant).chain(held_shards);
+        let visible_shards = BTreeSet::from_iter(by_priority.by_ref().take(MAX_SHARDS as usize));
+        let left_out = by_priority.count();
         let shards = visible_shards.into_iter().map(|shard| Shard {
             label: shard.to_string(),
             lease: leases.get(shard).map(|record| Row::of(record, &[])),

@@ -14,8 +14,8 @@ use super::sources::Problem;
 use leasehold::LeaseName;
 use std::collections::HashMap;
 
-/// The longest parameter, in bytes. No name or key is this long.
-const MAX_PARAMETER: usize = 1_000;
+/// The maximum length of a parameter's value. No valid name or key is this long.
+const MAX_PARAMETER_BYTES: usize = 1_000;
 
 /// The decoded parameters of a request. An empty parameter counts as missing.
 pub(super) struct Query(HashMap<String, String>);
@@ -25,7 +25,7 @@ impl Query {
         let parameters: HashMap<_, _> = url::form_urlencoded::parse(query.as_bytes()).into_owned().collect();
         // Reject these here. The store or the database would refuse them with an error that looks like an
         // outage.
-        if parameters.values().any(|value| value.len() > MAX_PARAMETER || value.contains('\0')) {
+        if parameters.values().any(|value| value.len() > MAX_PARAMETER_BYTES || value.contains('\0')) {
             return Err(Problem::BadRequest("A name or a key is too long, or has a NUL.".into()));
         }
         Ok(Self(parameters))
@@ -43,7 +43,7 @@ impl Query {
         }
     }
 
-    /// Parses the required parameter `name`.
+    /// Parses the required query parameter `name=` as a lease name.
     fn lease_name(&self) -> Result<LeaseName, Problem> {
         LeaseName::from_stored(self.required("name")?).map_err(|error| Problem::BadRequest(error.to_string()))
     }

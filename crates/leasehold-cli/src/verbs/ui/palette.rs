@@ -1,5 +1,5 @@
-//! The colours of replicas. A replica keeps its colour while others come and go, so that only a shard that
-//! moves changes.
+//! The colours of replicas. A replica keeps its colour while others come and go, so that a shard's cell
+//! changes colour only when the shard moves.
 
 use leasehold::store::sync::lock;
 use std::{
@@ -65,12 +65,12 @@ fn a_replica_keeps_its_colour_while_others_come_and_go() {
     let palette = Palette::default();
     let first = palette.assign(&["m", "z"].into());
     for round in 0..3 * COLOURS {
-        let new = format!("a{round}");
-        let colours = palette.assign(&[&*new, "m", "z"].into());
+        let new_replica = format!("a{round}");
+        let colours = palette.assign(&[&*new_replica, "m", "z"].into());
         assert_eq!((colours["m"], colours["z"]), (first["m"], first["z"]));
         assert_eq!(BTreeSet::from_iter(colours.values()).len(), 3);
     }
-    let crowd = Vec::from_iter((0..3 * COLOURS).map(|number| number.to_string()));
-    let colours = palette.assign(&crowd.iter().map(String::as_str).collect());
+    let many_replicas = Vec::from_iter((0..3 * COLOURS).map(|number| number.to_string()));
+    let colours = palette.assign(&many_replicas.iter().map(String::as_str).collect());
     assert_eq!(BTreeSet::from_iter(colours.into_values()), (0..COLOURS).collect());
 }

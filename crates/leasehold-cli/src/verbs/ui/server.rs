@@ -75,15 +75,15 @@ async fn route(console: &Arc<Console>, uri: &Uri) -> Response {
     (page.status(), Html(page.render(&console.sources).into_string())).into_response()
 }
 
-/// Returns the `Host` header, or `None` if it is missing, repeated or invalid. HTTP/1.1 demands the status
-/// 400 then.
+/// Returns the `Host` header, or `None` if it is missing, repeated or invalid. HTTP/1.1 requires a 400
+/// response in those cases.
 fn host_of(headers: &HeaderMap) -> Option<Authority> {
     let [host] = Vec::from_iter(headers.get_all(header::HOST))[..] else { return None };
     Authority::try_from(host.as_bytes()).ok().filter(|host| !host.as_str().contains('@'))
 }
 
 /// Returns whether the host is a loopback name or address. This prevents DNS rebinding, by which another site
-/// could read the pages. Any port is accepted, because a port forward may have its own.
+/// could read the pages. Any port is accepted, because port forwarding can change it.
 fn is_loopback(host: &Authority) -> bool {
     let name = host.host();
     let address = name.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();

@@ -20,8 +20,9 @@ use tokio::{
 /// How long a connection is reused. An [`Admin`] finds out which tables there are when it is opened, and an
 /// upgrade or a restore changes that.
 const REOPEN_AFTER: Duration = Duration::from_mins(1);
+/// The size of the database connection pool.
 const MAX_CONNECTIONS: usize = 8;
-/// How long the drivers wait for one answer, unless the address says otherwise.
+/// The drivers' timeout for a response if the address does not set `response_timeout`.
 const DEFAULT_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection to the database, and when it was opened.
@@ -77,33 +78,34 @@ impl Source {
         let redacted = config::redacted(&self.url);
         // An `@` after the first `?` is ambiguous: the `?` may be in a password, or the `@` in a parameter.
         // Only the scheme is safe to show then.
-        let (place, query) = redacted.split_once('?').unwrap_or((&redacted, ""));
-        match place.split_once("://") {
+        let (base, query) = redacted.split_once('?').unwrap_or((&redacted, ""));
+        match base.split_once("://") {
             Some((scheme, _)) if query.contains('@') => format!("{scheme}://…"),
             Some((scheme, rest)) => format!("{scheme}://{}", rest.rsplit('@').next().unwrap_or_default()),
-            None => place.to_owned(),
+            None => base.to_owned(),
         }
     }
 
-    /// Returns the address for a command, if it is that of a file. Others may need a secret, or a role with
-    /// more rights.
+    /// Returns the address to put in suggested commands, if it is an SQLite file. A server's address is
+    /// withheld, because the command may need a secret or a more privileged role.
     pub(super) fn file(&self) -> Option<String> {
         self.url.starts_with("sqlite:").then(|| config::anchored(&self.url))
     }
 }
 
-/// Lets one answer of a server take as long as the page may wait, unless the address has its own limit.
+/// Raises the driver's `response_timeout` to `time_limit`, up to the maximum that drivers accept. Leaves the
+/// URL unchanged if it already sets that parameter, or names a local store.
 fn with_response_timeout(url: &str, time_limit: Duration) -> String {
     // An invalid address is refused when it is opened.
-    let Ok(normal) = normalize(url) else { return url.to_owned() };
-    let query = normal.split_once('?').map(|(_, query)| query);
+    let Ok(normalized) = normalize(url) else { return url.to_owned() };
+    let query = normalized.split_once('?').map(|(_, query)| query);
     let has_limit = query.unwrap_or_default().split('&').any(|pair| pair.starts_with("response_timeout="));
-    let has_server = !normal.starts_with("sqlite:") && !normal.starts_with("memory:");
+    let has_server = !normalized.starts_with("sqlite:") && !normalized.starts_with("memory:");
     if has_limit || !has_server || time_limit <= DEFAULT_RESPONSE_TIMEOUT {
         return url.to_owned();
     }
     let separator = if query.is_some() { '&' } else { '?' };
-    format!("{normal}{separator}response_timeout={}ms", time_limit.min(MAX_PATIENCE).as_millis())
+    format!("{normalized}{separator}response_timeout={}ms", time_limit.min(MAX_PATIENCE).as_millis())
 }
 
 /// The connections through which pages read.
@@ -115,7 +117,7 @@ pub(super) struct Sources {
     /// The idle connections. Each read has a connection to itself, so that a slow one holds up no other page.
     idle: std::sync::Mutex<Vec<Connection>>,
     /// Limits the number of concurrent reads of the database.
-    connections: Semaphore,
+    connection_permits: Semaphore,
 }
 
 impl Sources {
@@ -127,7 +129,7 @@ impl Sources {
             time_limit,
             cached_store: Mutex::default(),
             idle: std::sync::Mutex::default(),
-            connections: Semaphore::new(MAX_CONNECTIONS),
+            connection_permits: Semaphore::new(MAX_CONNECTIONS),
         }
     }
 
@@ -162,7 +164,7 @@ impl Sources {
         let hint = "To see entities, start the console with --database URL, or set LEASEHOLD_DATABASE.";
         let source = self.database.as_ref().ok_or(Problem::NotConfigured(hint))?;
         let request = Box::pin(async {
-            let _permit = self.connections.acquire().await;
+            let _permit = self.connection_permits.acquire().await;
             let idle = lock(&self.idle).pop();
             let connection = open_database(source, idle).await?;
             let result = read(connection.admin.clone()).await;

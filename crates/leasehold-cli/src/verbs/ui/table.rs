@@ -1,4 +1,4 @@
-//! Tables. Each cell carries its heading, because a narrow screen shows a row as a block with labels.
+//! HTML tables. Each cell carries its heading, because a narrow screen shows a row as a labelled block.
 
 use super::html;
 use maud::{Markup, html};
@@ -56,7 +56,7 @@ impl TableRow {
     }
 }
 
-/// Renders a table, or a sentence if it has no rows.
+/// Renders a table, or the text `if_empty` if it has no rows.
 pub(super) fn table(headings: &[&str], rows: impl IntoIterator<Item = TableRow>, if_empty: &str) -> Markup {
     let rows = Vec::from_iter(rows);
     if rows.is_empty() {
@@ -70,7 +70,7 @@ pub(super) fn table(headings: &[&str], rows: impl IntoIterator<Item = TableRow>,
     }
 }
 
-/// Renders a cell that is never broken into lines.
+/// Renders a cell that never wraps.
 pub(super) fn short(text: &str) -> Markup {
     html! { span.short { (text) } }
 }

@@ -16,8 +16,8 @@ use leasehold::{
 };
 use std::collections::BTreeMap;
 
-/// The most leases whose steps are shown. Each costs its leader a message for each step, and this process one
-/// for each term.
+/// The maximum number of leases to follow. For each of them, this process sends one message per term, and the
+/// leader sends one per step.
 const MAX_FOLLOWED: usize = 100;
 
 /// The inbox for steps, and the leaders that were asked to send them.
@@ -81,7 +81,7 @@ impl Steps {
         }
     }
 
-    /// Asks the leader, once in each term, to send its steps.
+    /// Asks the leader, once in each term, to send its steps. Leases beyond [`MAX_FOLLOWED`] are skipped.
     pub(super) fn follow(&mut self, record: &LeaseRecord) {
         if self.inbox.is_none() {
             return;
@@ -142,14 +142,14 @@ impl Steps {
 }
 
 impl HandoffEvent {
-    /// Formats the step.
+    /// Formats the step as a line of text or JSON, stamped with the current time.
     pub(super) fn line(&self, json: bool) -> String {
         let at = jiff::Timestamp::now();
         let Self { lease, leader, fence, news } = self;
         if json {
             return crate::events::line(at, lease, Some(leader), Some(*fence), &news.clone().into());
         }
-        let words = crate::verbs::handoff::describe_step(news, lease, leader);
-        format!("{at:.3}  {lease}  handoff: {words}\n")
+        let description = crate::verbs::handoff::describe_step(news, lease, leader);
+        format!("{at:.3}  {lease}  handoff: {description}\n")
     }
 }

@@ -10,10 +10,10 @@ use leasehold::{
     store::{EndReason, LeaseRecord, LeaseState},
 };
 
-/// What was last printed of a lease.
+/// Remembers the last state of one lease, so that only changes are printed.
 #[derive(Debug, Default)]
 pub(super) struct Tracker {
-    /// The last term whose end was reported.
+    /// The fencing token of the latest term that is known to have ended.
     last_ended_term: Option<Fence>,
     /// `None` until the first state has been seen.
     state: Option<State>,
@@ -34,7 +34,7 @@ struct Change<'a> {
 }
 
 impl Tracker {
-    /// Returns the lines that a new state adds.
+    /// Records the new state, and returns a line of text or JSON for each event that it implies.
     pub(super) fn update(&mut self, record: &LeaseRecord, json: bool) -> String {
         let at = Timestamp::now();
         let changes = self.changes(record);

@@ -16,10 +16,10 @@ use crate::verbs::ui::{
 use leasehold_entity::extension::admin::{Failures, Filter, Group as Cause};
 use maud::{Markup, html};
 
-/// The most causes in a table. This many fill a screen, and each may have an error of 1,000 bytes.
+/// The maximum number of causes in a table, which is about one screenful.
 const MAX_CAUSES: usize = 20;
-/// How many rows of each sort are examined. A page is read every few seconds, so this is less than the verbs
-/// examine.
+/// The maximum number of database rows examined per type of work. It is lower than in the `entity`
+/// subcommands, because a page is refreshed every few seconds.
 const MAX_EXAMINED: u64 = 10_000;
 
 /// Selects the keys that begin with `prefix`.
@@ -27,7 +27,7 @@ pub(super) fn filter(prefix: &str) -> Filter {
     Filter { prefix: (!prefix.is_empty()).then(|| prefix.to_owned()), ..Filter::default() }
 }
 
-/// Returns the options of a command that selects the same work as a page.
+/// Returns the shell-quoted command-line options that select work by cause id and key prefix.
 pub(super) fn options(cause: Option<&str>, prefix: &str) -> String {
     let mut options = Vec::from_iter(cause.map(|id| format!("--group={}", command::quote(id))));
     if !prefix.is_empty() {
@@ -96,7 +96,7 @@ fn partial_note(failures: &Failures) -> Markup {
 /// Renders the table of a kind, with the commands for all of its causes.
 pub(super) fn of_kind(kind: &str, prefix: &str, failures: &Failures, commands: &Commands) -> Markup {
     let selection = options(None, prefix);
-    let all = if prefix.is_empty() { "--all" } else { &selection };
+    let repair_selection = if prefix.is_empty() { "--all" } else { &selection };
     html! {
         (summary(kind, prefix, failures))
         @if failures.is_partial || failures.groups.len() > MAX_CAUSES {
@@ -105,7 +105,7 @@ pub(super) fn of_kind(kind: &str, prefix: &str, failures: &Failures, commands: &
         @if !failures.groups.is_empty() {
             details #repair-all {
                 summary { "Repair all causes" }
-                (revive_and_retry(kind, all, commands))
+                (revive_and_retry(kind, repair_selection, commands))
                 (html::note("The first command also revives what was set aside on purpose."))
                 (commands.hint())
             }

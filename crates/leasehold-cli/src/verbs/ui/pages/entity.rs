@@ -22,10 +22,11 @@ use leasehold_entity::extension::admin::{Admin, Cursor, Entity, Filter, HistoryR
 use maud::{Markup, html};
 use std::sync::Arc;
 
+/// The maximum number of turns on one page of the history.
 const MAX_HISTORY: usize = 50;
-/// The most bytes that are shown of a state.
+/// The length at which the displayed state is truncated.
 const MAX_STATE_BYTES: usize = 32 << 10;
-/// Deeper values stay on one line, so that indentation cannot blow a state up.
+/// Deeper values stay on one line, which bounds how much indentation can add to the size of a state.
 const MAX_INDENT_DEPTH: usize = 6;
 
 pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
@@ -160,7 +161,7 @@ fn render_state(entity: &Entity, commands: &Commands) -> Markup {
 }
 
 /// Indents JSON. It changes only the blanks between tokens, because parsing would round numbers and reorder
-/// fields. Other text stays as it is.
+/// fields. Invalid JSON is returned unchanged.
 fn indent(json: &str) -> String {
     if serde_json::from_str::<serde::de::IgnoredAny>(json).is_err() {
         return json.to_owned();
@@ -176,19 +177,19 @@ fn indent(json: &str) -> String {
             is_escaped = !is_escaped && c == '\\';
             text.push(c);
         } else if !c.is_whitespace() {
-            let has_opened = matches!(last, '{' | '[');
-            let closes = matches!(c, '}' | ']');
+            let follows_opener = matches!(last, '{' | '[');
+            let is_closer = matches!(c, '}' | ']');
             // Break after an opening bracket and before a closing one, but keep `[]` and `{}` together.
-            let starts_line = has_opened != closes || last == ',';
+            let starts_line = follows_opener != is_closer || last == ',';
             if starts_line && depth <= MAX_INDENT_DEPTH {
                 text.push('\n');
-                text.push_str(&"  ".repeat(depth - usize::from(closes)));
+                text.push_str(&"  ".repeat(depth - usize::from(is_closer)));
             } else if last == ':' {
                 text.push(' ');
             }
             if matches!(c, '{' | '[') {
                 depth += 1;
-            } else if closes {
+            } else if is_closer {
                 depth -= 1;
             }
             last = c;
@@ -202,7 +203,7 @@ fn indent(json: &str) -> String {
 fn render_history(
     entity: &Entity,
     history: &[HistoryRow],
-    next: Option<i64>,
+    next_before: Option<i64>,
     trace_url: Option<&TraceUrl>,
 ) -> Markup {
     let rows = history.iter().map(|turn| {
@@ -210,7 +211,7 @@ fn render_history(
             (Some(kind), Some(key)) => messages::sender(kind, key),
             _ => html! { "-" },
         };
-        let trace = match turn.trace_id.as_ref().and_then(|id| Some((id, trace_url?.of(id)?))) {
+        let trace = match turn.trace_id.as_ref().and_then(|id| Some((id, trace_url?.for_trace(id)?))) {
             Some((id, url)) => {
                 html! { a href=(url) rel="noreferrer" target="_blank" { code { (html::text(id)) } } }
             }
@@ -229,7 +230,7 @@ fn render_history(
     let headings = ["Turn", "Time (UTC)", "Trigger", "Variant", "Sender", "Values", "Trace"];
     html! {
         (table(&headings, rows, "No turns are recorded. A kind keeps a history only if its service turns that on."))
-        @if let Some(before) = next.map(|next| next.to_string()) {
+        @if let Some(before) = next_before.map(|sequence| sequence.to_string()) {
             @let earlier = html::href("/entity", &[("kind", &entity.kind), ("key", &entity.key), ("before", &before)]);
             p { a href={ (earlier) "#history" } { "Earlier turns" } }
         }

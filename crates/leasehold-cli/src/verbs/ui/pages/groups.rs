@@ -21,23 +21,23 @@ use leasehold::store::name::masked;
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 
-/// How long a shard is marked after it has got a new holder.
+/// How long a shard stays highlighted after its holder changes.
 const RECENT_MS: u64 = 30_000;
-/// The most shards whose cells are large enough for labels.
+/// Grids with more shards than this have cells that are too small for labels.
 const MAX_LABELLED: usize = 128;
 /// How many recent moves are listed.
 const MAX_MOVES: usize = 4;
-/// The most replicas in a legend.
+/// The maximum number of replicas in a legend.
 const MAX_REPLICAS: usize = 100;
-/// The most paused shards that are listed. Those with the most crashes come first.
+/// The maximum number of paused shards listed. Those with the most crashes come first.
 const MAX_PAUSES: usize = 16;
-/// How many characters of a replica's name fit into a cell. Generated names differ at their ends.
-const NAME_IN_CELL: usize = 5;
+/// How many trailing characters of a replica's name a cell shows. Generated names differ at their ends.
+const NAME_SUFFIX_CHARS: usize = 5;
 
 /// The number of each replica's CSS colour class.
 type Colours<'a> = BTreeMap<&'a str, usize>;
 
-/// A shard that has got a new holder within [`RECENT_MS`].
+/// A shard whose holder changed within the last [`RECENT_MS`].
 struct Move<'a> {
     age_ms: u64,
     shard: &'a Shard,
@@ -108,7 +108,7 @@ fn render_legend(grid: &Grid, colours: &Colours<'_>) -> Markup {
     }
 }
 
-/// Returns the recent moves: first those whose previous term ended badly, and within that order the newest.
+/// Returns the recent moves: those whose previous term ended abnormally, then the rest, each newest first.
 fn recent_moves(grid: &Grid) -> Vec<Move<'_>> {
     let mut moves = Vec::new();
     for shard in &grid.shards {
@@ -145,7 +145,8 @@ fn render_pauses_and_moves(grid: &Grid) -> Markup {
     }
 }
 
-/// Returns the age of the term, if it has just followed another.
+/// Returns the age of the current term in milliseconds, if it is below [`RECENT_MS`] and there was a previous
+/// term.
 fn age_of_move(lease: &Row) -> Option<u64> {
     lease.held_for_ms.filter(|age| *age < RECENT_MS && lease.predecessor.past.fence.is_some())
 }
@@ -180,8 +181,9 @@ fn render_cell(shard: &Shard, colours: &Colours<'_>, is_labelled: bool) -> Marku
     if let Some(fate) = fate {
         title += &format!("; last term: {fate}");
     }
-    let name_suffix =
-        |name: &str| name.chars().skip(name.chars().count().saturating_sub(NAME_IN_CELL)).collect::<String>();
+    let name_suffix = |name: &str| {
+        name.chars().skip(name.chars().count().saturating_sub(NAME_SUFFIX_CHARS)).collect::<String>()
+    };
     html! {
         a class={ "shard " (fill) (highlight) } title=(html::text(&title)) tabindex="-1"
             href=[lease.map(|lease| html::href("/lease", &[("name", &lease.lease)]))] {

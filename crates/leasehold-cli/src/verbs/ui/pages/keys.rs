@@ -10,13 +10,13 @@ use leasehold_entity::extension::admin::{self, Admin};
 use maud::{Markup, html};
 use std::{collections::BTreeSet, sync::Arc};
 
-/// The most keys that are shown for a kind, which fit into a line or two. The kind's page has the others.
+/// The maximum number of keys shown per kind, enough for a line or two. The kind's page lists the rest.
 const KEYS_PER_KIND: usize = 10;
 /// How many failures of a kind are examined. This is low because every kind is searched, and few keys are
 /// shown.
 const MAX_EXAMINED: u64 = 20;
 
-/// Some matching keys of one kind, in sorted order. There are more than [`KEYS_PER_KIND`] if not all fit.
+/// Some matching keys of one kind, sorted. Keys beyond [`KEYS_PER_KIND`] only trigger a link to more.
 pub(super) struct KindMatches {
     kind: String,
     keys: Vec<String>,
@@ -46,7 +46,7 @@ pub(super) async fn find(admin: Arc<Admin>, prefix: &str) -> Result<Vec<KindMatc
 async fn has_work(admin: &Admin, kind: &str, key: &str) -> Result<bool, Problem> {
     match admin.entity(kind, key, 1).await {
         Ok(entity) => Ok(entity.alarm.is_some() || entity.rows.iter().any(|rows| !rows.is_empty())),
-        // This text cannot be a key.
+        // The search text is not a valid key, so no such entity exists.
         Err(admin::Error::Usage(_)) => Ok(false),
         Err(error) => Err(error.into()),
     }

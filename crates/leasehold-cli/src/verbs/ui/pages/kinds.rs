@@ -24,7 +24,7 @@ const MAX_STUCK: usize = 20;
 /// How many keys the page of a kind lists at a time.
 const MAX_KEYS: usize = 100;
 
-/// Each order of stuck keys: its parameter, and its label.
+/// The sort orders for stuck keys, as pairs of the `order` query value and the link text.
 const ORDERS: [(&str, &str); 3] =
     [("failures", "Most failures"), ("age", "Longest wait"), ("count", "Most work")];
 
@@ -62,6 +62,7 @@ pub(super) async fn read_all(
     Ok(Kinds { backlogs, total, counted })
 }
 
+/// Renders the table of backlogs, or the text `if_empty` if there are no kinds.
 pub(super) fn summary(kinds: &Kinds, if_empty: &str) -> Markup {
     let rows = kinds.backlogs.iter().map(|(kind, backlog)| {
         row![
@@ -95,6 +96,7 @@ pub(super) fn href(kind: &str, prefix: &str) -> String {
     html::href("/kind", &[("name", kind), ("prefix", prefix)])
 }
 
+/// Builds the page of one kind.
 pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
     let name = query.required("name")?;
     let prefix = query.text("prefix");
@@ -113,6 +115,7 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
         let layout = admin.layout(name).await?;
         let kind = Kind { kind: name.to_owned(), group: layout.name().to_string(), shards: layout.count() };
         let kinds = Kinds { backlogs: vec![(kind, admin.backlog(name).await?)], total: 1, counted: 1 };
+        // Read one extra row of each list to find out whether there are more.
         let dead = admin.dead_letters(name, filter, messages::MAX_ROWS + 1).await?;
         Ok((kinds, dead, admin.keys(name, prefix, after, MAX_KEYS + 1).await?))
     });

@@ -22,6 +22,7 @@ const MAX_CANDIDATES: usize = 100;
 /// How many holders of a shared lease are named in a table.
 const MAX_SHARERS_IN_TABLE: usize = 3;
 
+/// Renders the table of leases, or the text `if_empty` if there are none.
 pub(super) fn summary(listing: &Listing, if_empty: &str) -> Markup {
     let headings = ["Lease", "State", "Holder", "Token", "Held for", "Remaining", "Last term", "Candidates"];
     let rows = listing.leases.iter().map(|lease| {
@@ -79,7 +80,7 @@ fn candidates(row: &Row, limit: usize) -> String {
 struct LeaseDetails {
     row: Row,
     /// Whether the lease belongs to a semaphore or a schedule, whose holders refuse a handoff.
-    runs_once: bool,
+    refuses_handoff: bool,
 }
 
 pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
@@ -90,17 +91,17 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
         if record.counter.is_none() && candidates.is_empty() {
             return Err(Problem::NotFound("The store knows no term of this lease.".into()));
         }
-        let runs_once = semaphores::place(&record).is_some() || belongs_to_schedule(name, &store).await;
+        let refuses_handoff = semaphores::place(&record).is_some() || belongs_to_schedule(name, &store).await;
         let mut row = Row::of(&record, &candidates);
         seats::read(std::slice::from_mut(&mut row), &store).await?;
-        Ok(LeaseDetails { row, runs_once })
+        Ok(LeaseDetails { row, refuses_handoff })
     });
     let commands = Commands::of_store(&console.sources);
-    page.add_read(&read.await, |LeaseDetails { row, runs_once }| {
+    page.add_read(&read.await, |LeaseDetails { row, refuses_handoff }| {
         html! {
             (render_details(row))
             @if row.state == "held" {
-                (html::section("Commands", &render_repairs(row, *runs_once, &commands)))
+                (html::section("Commands", &render_commands(row, *refuses_handoff, &commands)))
             }
         }
     });
@@ -117,9 +118,9 @@ async fn belongs_to_schedule(lease: &LeaseName, store: &SharedStore) -> bool {
 
 /// Renders the commands that end the term. A handoff is offered unless it is known to be refused. It comes
 /// with a caveat, because the store cannot distinguish an election from `leasehold run`.
-fn render_repairs(row: &Row, runs_once: bool, commands: &Commands) -> Markup {
+fn render_commands(row: &Row, refuses_handoff: bool, commands: &Commands) -> Markup {
     html! {
-        @if !runs_once && row.shared.is_none() {
+        @if !refuses_handoff && row.shared.is_none() {
             (commands.show("Hand over, if it is an election", "handoff", &[&row.lease], ""))
             p.note { "Elections and shards hand over. Work that runs once, as under " code { "leasehold run" } ", refuses." }
         }

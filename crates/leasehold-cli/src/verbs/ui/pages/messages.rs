@@ -10,19 +10,19 @@ use crate::verbs::ui::{
 use leasehold_entity::extension::admin::Message;
 use maud::{Markup, html};
 
-/// The most rows of one table. Each may have 256 KiB.
+/// The maximum number of rows in a table. It is low because each message can be as large as 256 KiB.
 pub(super) const MAX_ROWS: usize = 20;
 
 /// A command that is offered for a row.
 struct Repair {
     purpose: &'static str,
-    verb: &'static str,
+    subcommand: &'static str,
 }
 
-const RETRY: Repair = Repair { purpose: "Retry now", verb: "entity retry" };
-const SET_ASIDE: Repair = Repair { purpose: "Make it a dead letter", verb: "entity set-aside" };
-const REVIVE: Repair = Repair { purpose: "Revive it", verb: "entity revive" };
-const DELETE: Repair = Repair { purpose: "Delete it", verb: "entity drop" };
+const RETRY: Repair = Repair { purpose: "Retry now", subcommand: "entity retry" };
+const SET_ASIDE: Repair = Repair { purpose: "Make it a dead letter", subcommand: "entity set-aside" };
+const REVIVE: Repair = Repair { purpose: "Revive it", subcommand: "entity revive" };
+const DELETE: Repair = Repair { purpose: "Delete it", subcommand: "entity drop" };
 
 /// Renders a table of messages, timers or tasks that are still to be handled.
 pub(super) fn waiting(kind: &str, messages: &[Message], commands: &Commands) -> Markup {
@@ -91,7 +91,7 @@ fn message_row(
         }
         details {
             summary { "Repair" }
-            @for repair in repairs { (commands.show(repair.purpose, repair.verb, &[kind, &id], "")) }
+            @for repair in repairs { (commands.show(repair.purpose, repair.subcommand, &[kind, &id], "")) }
         }
     };
     row![id, second_cell, sent, message.failures, wide(&content)].with_id(format!("message-{id}"))

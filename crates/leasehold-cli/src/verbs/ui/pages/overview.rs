@@ -5,7 +5,7 @@ use crate::verbs::ui::{Console, html::Page, listing::Listing};
 use maud::html;
 use std::sync::Arc;
 
-/// Builds the page. The parameter `prefix` filters all names, and adds a search of the entities' keys.
+/// Builds the page. The query parameter `prefix` filters all names, and adds a search of the entities' keys.
 ///
 /// The reads run concurrently. If one fails, only its sections show the error.
 pub(in crate::verbs::ui) async fn page(console: &Arc<Console>, query: &Query) -> Page {
@@ -37,11 +37,13 @@ pub(in crate::verbs::ui) async fn page(console: &Arc<Console>, query: &Query) ->
     if let Some(key_matches) = &key_matches {
         page.add_section("Keys", key_matches, |key_matches| keys::summary(key_matches, prefix));
     }
-    let if_empty = |unfiltered| if is_filtered { "No name matches." } else { unfiltered };
+    let if_empty = |default_text| if is_filtered { "No name matches." } else { default_text };
     page.add_section("Groups", &listing, |listing| {
         groups::summary(listing, &console.palette, if_empty("There are no groups."))
     });
-    page.add_section("Kinds", &backlogs, |kinds| kinds::summary(kinds, if_empty("There are no kinds.")));
+    page.add_section("Kinds", &backlogs, |backlogs| {
+        kinds::summary(backlogs, if_empty("There are no kinds."))
+    });
     // Without a store, the section on groups already says how to configure one, so leave these out.
     if sources.store.is_some() {
         page.add_section("Schedules", &ledgers, |ledgers| {

@@ -24,9 +24,10 @@ use leasehold::{
 };
 use maud::{Markup, html};
 
+/// The maximum number of schedules listed on the overview.
 const MAX_SCHEDULES: usize = 200;
 /// How many finished runs a ledger keeps.
-const LAST_RUNS: usize = 10;
+const RETAINED_RUNS: usize = 10;
 
 /// Renders the table of schedules. Those that need attention come first.
 pub(super) fn summary(ledgers: &[(LeaseName, Result<Ledger, StoreError>)], if_empty: &str) -> Markup {
@@ -58,7 +59,7 @@ pub(super) fn summary(ledgers: &[(LeaseName, Result<Ledger, StoreError>)], if_em
 /// Renders a symbol for the outcome of each recent run.
 fn last_runs(ledger: &Ledger) -> Markup {
     html! {
-        span.short { @for run in ledger.finished().take(LAST_RUNS) {
+        span.short { @for run in ledger.finished().take(RETAINED_RUNS) {
             @let outcome = run.outcome.as_str();
             span class={ "badge run " (html::tone(outcome)) } role="img" aria-label=(outcome) title={ (run.slot) ": " (outcome) } {
                 @match run.outcome {
@@ -83,7 +84,7 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
     let commands = Commands::of_store(&console.sources);
     page.add_read(&read.await, |(runs, ledger)| {
         let display_name = name.to_string();
-        let repairs = html! {
+        let pause_or_resume = html! {
             @if ledger.paused.is_some() {
                 (commands.show("Resume it", "resume", &[&display_name], ""))
             } @else {
@@ -94,7 +95,7 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
         html! {
             (details(name, ledger))
             (html::section("Runs", &run_table(runs)))
-            (html::section("Commands", &repairs))
+            (html::section("Commands", &pause_or_resume))
         }
     });
     Ok(page)
@@ -130,6 +131,6 @@ fn run_table(runs: &[history::Row]) -> Markup {
     });
     html! {
         (table(&["Slot", "Outcome", "Attempts", "Replica", "Ended", "Why"], rows, "It has not run yet."))
-        @if runs.len() >= LAST_RUNS { p.note { "The store keeps only the latest " (LAST_RUNS) " runs." } }
+        @if runs.len() >= RETAINED_RUNS { p.note { "The store keeps only the latest " (RETAINED_RUNS) " runs." } }
     }
 }
