@@ -10,7 +10,7 @@ use crate::{
     },
     observe::{event::Events, measurement::Meters, origins::Origins, probe::Probe, spans::Traces},
     stop_plan::StopPlan,
-    stopped::WorstEnd,
+    stopped::WorstOutcome,
     support::alarm::Alarm,
     term::WalkBudget,
 };
@@ -57,7 +57,7 @@ pub(crate) struct Shared {
     /// The traces of recent terms, for span links.
     pub(crate) origins: Origins,
     /// The worst outcome of any term since shutdown began, for the result of the shutdown.
-    pub(crate) worst_end: WorstEnd,
+    pub(crate) worst_outcome: WorstOutcome,
     /// The error message of each election that has given up. An entry is removed when the election's handle
     /// is dropped.
     pub(crate) failures: watch::Sender<Vec<(ActorId, String)>>,

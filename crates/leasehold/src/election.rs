@@ -50,7 +50,7 @@ use crate::{
         measurement::Measurement,
         standing::StandingFeed,
     },
-    stopped::{Stopped, WorstEnd},
+    stopped::{Stopped, WorstOutcome},
     support::{alarm::Alarm, reply::Callback, seed, supervision::ended_child},
     term::{ClaimState, ElectedWorker, Leadership, Term, WorkState},
     worker::WorkerFactory,
@@ -138,7 +138,7 @@ pub(crate) struct ElectionArgs {
     pub(crate) preference: Option<Preference>,
     pub(crate) health: Health,
     /// How the latest term ended, which the handle returns as the result of a stop.
-    pub(crate) last_end: WorstEnd,
+    pub(crate) last_end: WorstOutcome,
 }
 
 impl ElectionArgs {

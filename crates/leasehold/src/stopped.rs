@@ -26,9 +26,9 @@ pub enum Stopped {
 /// Accumulates the worst [`Stopped`] of the terms that ended since the last reset. Clones share the same
 /// value.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct WorstEnd(Arc<Mutex<Option<Stopped>>>);
+pub(crate) struct WorstOutcome(Arc<Mutex<Option<Stopped>>>);
 
-impl WorstEnd {
+impl WorstOutcome {
     /// Resets the value, so that terms that ended earlier no longer count.
     pub(crate) fn reset(&self) {
         *lock(&self.0) = None;

@@ -28,7 +28,7 @@ pub(crate) use tenure_id::TenureId;
 use crate::{
     client::{floors::Floors, handle::StoreHandle, watcher::WatcherMsg},
     observe::{event::Events, measurement::Meters, spans::Traces},
-    stopped::WorstEnd,
+    stopped::WorstOutcome,
     support::reply::Reply,
 };
 use in_flight::InFlight;
@@ -123,7 +123,7 @@ pub(crate) struct StoreClientArgs {
     /// Whether the node has any meters.
     pub(crate) is_metered: bool,
     pub(crate) traces: Traces,
-    pub(crate) worst_end: WorstEnd,
+    pub(crate) worst_outcome: WorstOutcome,
 }
 
 /// What the tasks of all requests share.
@@ -143,7 +143,7 @@ struct Shared {
     leftover_attempts: Leftovers,
     /// The worst outcome so far, which the node's shutdown reports. Tasks update it directly, because a
     /// release can time out during a shutdown long before the store client closes.
-    worst_end: WorstEnd,
+    worst_outcome: WorstOutcome,
     /// Set when closing begins: searches for the claims of undone attempts are cut short, and overdue
     /// releases are repeated at once.
     is_closing: watch::Sender<bool>,

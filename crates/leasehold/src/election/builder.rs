@@ -11,7 +11,7 @@ use crate::{
     lease_options::{LeaseOptions, lease_option_setters},
     node::Node,
     observe::standing::Standings,
-    stopped::WorstEnd,
+    stopped::WorstOutcome,
     support::early_drop::EarlyDrop,
     term::Term,
     worker::{
@@ -393,7 +393,7 @@ impl ElectionBuilder {
         let (position_tx, position_rx) = watch::channel(Position::Campaigning);
         let (leader_tx, leader_rx) = watch::channel(None);
         let max_teardown_time = settings.join_within + settings.release_within + settings.takeover_timeout();
-        let last_end = WorstEnd::default();
+        let last_end = WorstOutcome::default();
         let ctx = ctx.clone();
 
         // The elections of a group share one health state. Any other election gets its own.

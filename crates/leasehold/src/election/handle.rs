@@ -7,7 +7,7 @@ use crate::{
     node::Node,
     observe::{event::WorkerOutcome, standing::Standings},
     stop_plan::{DEFAULT_STOP_TIMEOUT, StopPlan},
-    stopped::{Stopped, WorstEnd},
+    stopped::{Stopped, WorstOutcome},
     support::{early_drop::EarlyDrop, reply::Callback},
     worker::LocalWorker,
 };
@@ -79,7 +79,7 @@ pub struct Election {
     /// takeover.
     max_teardown_time: Duration,
     /// How the latest term ended. The actor writes it, and `stop` returns it.
-    last_end: WorstEnd,
+    last_end: WorstOutcome,
     /// Whether `stop` was called, so that the drop need not stop the election.
     is_stopping: bool,
     /// Warns if the handle is dropped right after its creation, which is probably a mistake.
@@ -103,7 +103,7 @@ impl Election {
         actor: ActorRef<ElectionMsg>,
         observations: Observations,
         max_teardown_time: Duration,
-        last_end: WorstEnd,
+        last_end: WorstOutcome,
     ) -> Self {
         Self {
             node: node.clone(),

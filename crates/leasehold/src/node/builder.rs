@@ -18,7 +18,7 @@ use crate::{
         spans::{Propagator, Traces},
     },
     queue::Queues,
-    stopped::WorstEnd,
+    stopped::WorstOutcome,
     term::WalkBudget,
 };
 use leasehold_core::{
@@ -198,9 +198,9 @@ impl NodeBuilder {
             Events::new(replica.clone(), self.observers, store.incidents().clone()).with_probe(probe.clone());
 
         let children = Children::default();
-        let worst_end = WorstEnd::default();
+        let worst_outcome = WorstOutcome::default();
         let client = StoreClientArgs {
-            worst_end: worst_end.clone(),
+            worst_outcome: worst_outcome.clone(),
             store: store.clone(),
             clock: clock.clone(),
             events: events.clone(),
@@ -234,7 +234,7 @@ impl NodeBuilder {
             shutdown_hooks: Default::default(),
             shutdown_trigger: OnceLock::new(),
             origins: Origins::default(),
-            worst_end,
+            worst_outcome,
             failures: watch::Sender::default(),
             root: root.get_cell(),
             is_draining: watch::Sender::default(),

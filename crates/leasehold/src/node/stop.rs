@@ -39,20 +39,20 @@ pub(super) async fn stop(parts: ShutdownParts, within: Duration) -> Stopped {
     if parts.is_first {
         // Releases that were unconfirmed before the shutdown do not count: they have expired, or the store
         // client still retries them. A second, concurrent shutdown must not reset the result of the first.
-        parts.ctx.worst_end.reset();
+        parts.ctx.worst_outcome.reset();
     }
 
     let plan = StopPlan::of_shutdown(now, within);
     let is_graceful = timeout_at(deadline, stop_gracefully(&parts, plan)).await.is_ok();
     if is_graceful && !finish_requests(&parts, deadline).await {
-        parts.ctx.worst_end.add(Stopped::Unconfirmed);
+        parts.ctx.worst_outcome.add(Stopped::Unconfirmed);
     }
     let _ = timeout_at(deadline, parts.ctx.shutdown_hooks.run(deadline)).await;
 
     let root = parts.root.get_cell();
     // If the root ended before the shutdown did, its leases were not released.
     let is_root_alive = root.get_status() < ActorStatus::Stopping;
-    let outcome = if is_graceful && is_root_alive { parts.ctx.worst_end.get() } else { Stopped::Killed };
+    let outcome = if is_graceful && is_root_alive { parts.ctx.worst_outcome.get() } else { Stopped::Killed };
     // Recorded before the root ends, so that the result is known when others see the end.
     let outcome = parts.children.record_outcome(outcome);
 

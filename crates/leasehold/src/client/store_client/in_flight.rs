@@ -89,7 +89,7 @@ impl InFlight {
             traces: args.traces,
             leftover_claims: Leftovers::new(),
             leftover_attempts: Leftovers::new(),
-            worst_end: args.worst_end,
+            worst_outcome: args.worst_outcome,
             is_closing: watch::Sender::new(false),
         };
         Self {

@@ -167,7 +167,7 @@ impl<'a> ReleaseTask<'a> {
                 Box::pin(overdue.settle(store, &shared.events, shared.is_closing.subscribe())).await;
             if outcome != OverdueOutcome::Over {
                 // Make the node's shutdown report the unconfirmed release.
-                shared.worst_end.add(Stopped::Unconfirmed);
+                shared.worst_outcome.add(Stopped::Unconfirmed);
                 if overdue.error.retry() == Retry::Soon {
                     let release = || overdue.retry_after_ttl(store);
                     Box::pin(shared.leftover_claims.repeat(store, shared.is_closing.subscribe(), release))

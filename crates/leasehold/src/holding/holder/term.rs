@@ -713,9 +713,9 @@ impl HeldTerm {
         if report.release.is_none() && !report.is_confirmed() {
             // Only an unanswered release is recorded here. After any answer, the store client knows of the
             // release and repeats it if necessary.
-            self.ctx.worst_end.add(Stopped::Unconfirmed);
+            self.ctx.worst_outcome.add(Stopped::Unconfirmed);
         } else if report.is_interrupted {
-            self.ctx.worst_end.add(Stopped::Interrupted);
+            self.ctx.worst_outcome.add(Stopped::Interrupted);
         }
         self.observers.owner.call(TermEvent::Ended(Box::new(report)));
     }
