@@ -205,8 +205,10 @@ fn fallback_source(profile: &Profile) -> Result<Option<Source>, StoreErrorKind> 
     }
 }
 
-/// Reads the `AWS_*` variables. This replaces `AmazonS3Builder::from_env`, which keeps empty values and line
-/// ends, and so panics on a value that is not a valid header.
+/// Reads the `AWS_*` variables, skipping those that `object_store` does not know.
+///
+/// `AmazonS3Builder::from_env` is not used, because it keeps empty values and line endings. The client would
+/// then panic on a value that is not valid in an HTTP header.
 fn builder_from_env() -> Result<AmazonS3Builder, StoreErrorKind> {
     let mut builder = AmazonS3Builder::new();
     for name in

@@ -140,7 +140,8 @@ impl Bucket {
         }
     }
 
-    /// Writes an object on a condition. Returns its revision, or `None` if the condition did not hold.
+    /// Makes a conditional write, without retries. Returns the new revision, or `None` if the condition
+    /// failed.
     pub(crate) async fn put(
         &self,
         path: &Path,
@@ -160,18 +161,19 @@ impl Bucket {
         put(&*self.store, &self.to_service_path(path).await?, body.into(), mode).await
     }
 
-    /// Replaces an object by a tombstone, on the condition that it has not changed. Returns whether the
+    /// Replaces an object with a tombstone if it still has the revision of `document`. Returns whether the
     /// tombstone was written.
     ///
-    /// Not every service can delete on a condition, and an unconditional delete could remove a later write of
-    /// another process.
+    /// Not every service supports conditional deletes, and an unconditional delete could remove a later write
+    /// by another process.
     pub(crate) async fn write_tombstone(&self, key: &Key, document: &Document) -> Result<bool, DriverError> {
         let tombstone = format!("{TOMBSTONE_PREFIX}{}", AttemptId::random().to_hex());
         let mode = PutMode::Update(condition(&document.revision));
         if self.put(&self.paths.of(key), tombstone.clone().into_bytes(), mode).await?.is_some() {
             return Ok(true);
         }
-        // The condition may have failed because a client that the user supplied has sent this request twice.
+        // A user-supplied client may have retried the request, and the retry would conflict with the first
+        // attempt. So check whether the stored tombstone is ours.
         let lookup = self.get(key, None).await.map_err(|error| error.with_unknown(true))?;
         Ok(matches!(lookup, Lookup::Tombstone(_, text) if *text == *tombstone))
     }

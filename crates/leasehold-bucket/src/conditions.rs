@@ -1,4 +1,4 @@
-//! Checks that a service respects the conditions of writes, also of concurrent ones.
+//! Checks that a service enforces conditional writes, even when they are concurrent.
 //!
 //! There are two tests. The first sends writes whose conditions are false, which must all fail. The second
 //! *races* several writes on the same condition, of which at most one may succeed. The verdict of the races
@@ -23,7 +23,7 @@ const NOT_ATOMIC: &str = "conditional writes are not atomic";
 const ROUNDS: usize = 5;
 /// The number of concurrent writes in a race.
 const WRITERS: usize = 6;
-/// How long the other writers are awaited after a winner. A service with locks may keep its losers waiting
+/// How long to wait for the remaining writes once one has succeeded. A service that uses locks may block them
 /// for many seconds.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
 /// No round begins after this time, so that a store on a slow service still opens.
@@ -42,7 +42,8 @@ pub(crate) const TWO_WINNERS: &str = "accepted several concurrent writes on the 
 
 /// Refuses a service that would grant one lease to two holders.
 ///
-/// The result of the races is stored: they cost requests, and a faulty service must not pass later by chance.
+/// The verdict is stored in the bucket and reused. That saves requests, and prevents a faulty service from
+/// passing a later test by chance.
 pub(crate) async fn verify(bucket: &Bucket) -> Result<(), DriverError> {
     let path = bucket.paths.probe();
     check_false_conditions(bucket, &path).await?;
@@ -80,8 +81,9 @@ async fn race_and_record(
     Ok(bucket.read_text(path).await?.is_none_or(|(_, verdict)| verdict != NOT_ATOMIC))
 }
 
-/// Races writes that could each succeed alone. `false` is certain; `true` only means that no race had two
-/// winners.
+/// Tests whether conditional writes are atomic, by racing writes that would each succeed alone.
+///
+/// `false` proves that they are not. `true` only means that no race had more than one winner.
 pub(crate) async fn is_atomic(bucket: &Bucket) -> Result<bool, DriverError> {
     let started_at = Instant::now();
     for _ in 0..ROUNDS {

@@ -88,8 +88,10 @@ impl Config {
         })
     }
 
-    /// Sets the key prefix, which must have 1 to [`MAX_PREFIX_BYTES`] bytes. Stores with different prefixes
-    /// are independent, provided that neither prefix is nested in the other, as `app/leases` is in `app`.
+    /// Sets the key prefix, which must be 1 to [`MAX_PREFIX_BYTES`] bytes long.
+    ///
+    /// Stores with different prefixes are independent, unless one prefix is nested in the other. For example,
+    /// do not use both `app` and `app/leases`.
     ///
     /// # Errors
     /// [`StoreErrorKind::Config`] if the prefix is invalid.

@@ -47,7 +47,7 @@ const MAX_ATTEMPTS: u32 = 3;
 /// The time after which the client stops retrying, if the address sets no response timeout.
 const DEFAULT_RETRY_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Documents in a bucket.
+/// An implementation of [`Documents`] that stores each entry as one JSON object in a bucket.
 pub struct BucketDocuments {
     bucket: Arc<Bucket>,
     config: Config,
@@ -57,17 +57,20 @@ pub struct BucketDocuments {
 }
 
 impl BucketDocuments {
-    /// Opens the documents in `store`, which may be any `object_store` backend, such as Google Cloud Storage,
-    /// Azure or an in-memory one. Only the prefix and the poll interval of `config` are used. The service's
-    /// clock is not available through such a client, so fencing tokens come from a counter, which restarts if
-    /// the lease's object is deleted.
+    /// Opens a store on an existing `object_store` client, such as one for Google Cloud Storage, Azure or
+    /// memory. Only the prefix and the poll interval of `config` are used.
     ///
-    /// The client must send each request once (`max_retries: 0` of its `RetryConfig`). A client that repeats
-    /// writes returns the answer to the last attempt, so a change that was made may be reported as refused.
+    /// This call writes test objects, to check that the service enforces conditional writes.
+    ///
+    /// Such a client does not expose the service's clock, so fencing tokens come from a counter. The counter
+    /// restarts if the lease's object is deleted.
+    ///
+    /// Disable the client's retries by setting `max_retries: 0` in its `RetryConfig`. A client that retries
+    /// returns only the last response, so a successful write could be reported as a conflict.
     ///
     /// # Errors
-    /// [`StoreErrorKind::Config`] if it has no conditional writes, or ignores conditions; otherwise the error
-    /// of the failed request.
+    /// Returns [`StoreErrorKind::Config`] if `store` does not support conditional writes, or ignores their
+    /// conditions. If a request fails, returns that request's error.
     pub async fn on(store: Arc<dyn ObjectStore>, config: &Config) -> Result<Self, DriverError> {
         Self::open(store.clone(), store, config, None).await
     }
@@ -87,8 +90,8 @@ impl BucketDocuments {
         let bucket = Arc::new(Bucket::new(store, store_without_retries, config, wire));
         let documents = Self { bucket, config: config.clone(), capabilities, verified: OnceCell::new() };
         match documents.verify().await {
-            // The test needs permission to write. A user that may only read can do no harm, so the store
-            // still opens if the read of an arbitrary key is allowed.
+            // The test needs write permission, which a read-only user lacks. Open the store anyway if a read
+            // of an arbitrary key is allowed. `write` runs the test again before it writes anything.
             Err(error) if *error.kind() == StoreErrorKind::Denied => {
                 documents.bucket.get(&Key::new(Collection::Lease, "-", ""), None).await.map_err(|_| error)?;
             }
@@ -186,7 +189,8 @@ impl Documents for BucketDocuments {
         // A create also fails if a tombstone has the key. In that case, replace the tombstone.
         let is_create_conflict = revision.is_none() && matches!(result, Ok(None));
         if is_create_conflict
-            // If an object cannot be read now, the caller gets the error when it reads it.
+            // A failed read is ignored. The caller sees a conflict, and gets the error when it reads the
+            // object itself.
             && let Ok(Lookup::Tombstone(tombstone, _)) = self.bucket.get(key, None).await
         {
             return self.bucket.put(&path, body, PutMode::Update(condition(&tombstone))).await;

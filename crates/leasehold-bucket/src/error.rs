@@ -29,7 +29,7 @@ pub(crate) struct NoCredentials(pub(crate) DriverError);
 pub(crate) struct WrongRegion(String);
 
 impl WrongRegion {
-    /// Returns the right region, if a request has failed with this error.
+    /// Returns the bucket's actual region if `error` was caused by a `WrongRegion`.
     pub(crate) fn of(error: &DriverError) -> Option<String> {
         let StoreErrorKind::Config(description) = error.kind() else { return None };
         // A `DriverError` keeps only the text of this error, so the region is parsed back from it.
@@ -98,7 +98,10 @@ pub(crate) fn config_error(error: &Error) -> DriverError {
         .into()
 }
 
-/// Converts the error of a request. A write may have been made, unless the service refused it.
+/// Converts the error of a request to a [`DriverError`].
+///
+/// The outcome is marked as unknown unless the request was rejected or never sent. Reads change nothing, so
+/// their callers clear that mark with `with_unknown(false)`.
 pub(crate) fn failure(error: &Error) -> DriverError {
     if let Some(NoCredentials(why)) = chain(error).find_map(|cause| cause.downcast_ref()) {
         return why.clone();
@@ -138,6 +141,7 @@ pub(crate) fn failure(error: &Error) -> DriverError {
             StoreErrorKind::Config("this kind of store has no conditional writes".into()),
             description,
         ),
+        // Throttling is transient, so it is reported as `Unreachable`, which callers retry.
         _ if status.starts_with("429") => refused(StoreErrorKind::Unreachable, description),
         _ if status.get(..STATUS_DIGITS).and_then(|digits| digits.parse().ok()).is_some_and(is_refusal) => {
             refused(StoreErrorKind::Other, description)

@@ -65,8 +65,11 @@ impl Bucket {
         Ok(keys.filter(|key| key.group.starts_with(prefix)).collect())
     }
 
-    /// Deletes the tombstones of the names that start with `prefix` and have no lease, if they were written
-    /// before `before_ms` (in milliseconds since 1970).
+    /// Deletes each tombstone that meets all of these conditions:
+    ///
+    /// * Its name starts with `prefix`.
+    /// * No lease with that name exists.
+    /// * It was written before `before_ms`, in milliseconds since 1970.
     ///
     /// The deletes are unconditional and could remove a concurrent write, so the names must be out of use.
     pub(crate) async fn delete_tombstones(&self, prefix: &str, before_ms: u64) -> Result<(), DriverError> {

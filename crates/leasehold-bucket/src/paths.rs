@@ -13,9 +13,11 @@ use percent_encoding::percent_decode_str;
 /// The maximum length of a percent-encoded name. A longer name is written as Base64, so that two names fit
 /// into a key.
 const MAX_ENCODED_NAME_BYTES: usize = 300;
-/// The first character of every part that is not a percent-encoded name. In names it is encoded.
+/// Marks a path segment that is Base64 or reserved. A percent-encoded name never starts with this character,
+/// because the encoding escapes it.
 const ESCAPE_PREFIX: char = '~';
-/// An object that is written again with each message for a replica, next to the messages.
+/// The name of the object that a replica polls for new messages. Senders rewrite it after each message. It is
+/// stored next to the messages.
 const NOTIFICATION: &str = "~notification";
 
 /// Builds and parses the paths below one prefix.

@@ -20,7 +20,7 @@ use std::{
 /// than five minutes left, so any shorter lifetime is safe.
 const LIFETIME: Duration = Duration::from_mins(2);
 
-/// Keys that are refreshed in the background, and after the service has refused them.
+/// A credential provider that refreshes its keys in the background, and also when the service rejects them.
 pub(crate) struct RefreshingProvider {
     wire: Wire,
     new_provider: Box<dyn Fn() -> Result<AwsCredentialProvider> + Send + Sync>,

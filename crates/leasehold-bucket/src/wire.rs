@@ -43,8 +43,8 @@ type Connections = Client<Connector, HttpRequestBody>;
 /// The shortest wait before a read is hedged, that is, sent again on a new connection. A healthy service may
 /// take this long, however short a lease is.
 const MIN_HEDGE_DELAY: Duration = Duration::from_millis(250);
-/// How long an idle connection is kept. Services close idle connections. If that happens during a request,
-/// its outcome is unknown.
+/// How long an idle connection stays in the pool. It is short, because services close idle connections too,
+/// and a request that races with such a close has an unknown outcome.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The HTTP client of a store. Clones share its state.
@@ -123,7 +123,7 @@ impl Reply for PoolReply {
 }
 
 impl Shared {
-    /// Sends a request within the time limit. A read that is late is also sent on a new connection.
+    /// Sends a request, subject to the request timeout. A slow read is hedged on a new connection.
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let limits = &self.limits;
         let connect = || build_client(&self.tls);

@@ -79,21 +79,21 @@ fn json_env_var<T: DeserializeOwned>(name: &str) -> Option<T> {
 }
 
 /// Sets `LEASEHOLD_OUTER` for a command, unless there are no entries.
-fn with_outer_env(order: Order, entries: &[AncestorLock]) -> Order {
+fn with_outer_env(command: Order, entries: &[AncestorLock]) -> Order {
     match serde_json::to_string(entries) {
-        Ok(text) if !entries.is_empty() => order.with(OUTER_ENV_VAR, text),
-        _ => order,
+        Ok(text) if !entries.is_empty() => command.with(OUTER_ENV_VAR, text),
+        _ => command,
     }
 }
 
-/// Passes what the ancestors hold on to a command.
-pub(crate) fn with_outer_leases(order: Order) -> Order {
-    with_outer_env(order, &ancestor_locks())
+/// Adds the ancestors' leases and gates to a command's environment.
+pub(crate) fn with_outer_leases(command: Order) -> Order {
+    with_outer_env(command, &ancestor_locks())
 }
 
-/// Like [`with_outer_leases`], for a command that runs behind a gate.
+/// Like [`with_outer_leases`], but also adds the gate that this process holds on `resource`.
 pub(crate) fn with_outer_gate(
-    order: Order,
+    command: Order,
     session: &Session,
     resource: &ResourceName,
     lease: &LeaseName,
@@ -107,7 +107,7 @@ pub(crate) fn with_outer_gate(
         0,
         AncestorLock { store, lease: lease.as_str().to_owned(), fence: fence.get(), replica, gate },
     );
-    with_outer_env(order, &entries)
+    with_outer_env(command, &entries)
 }
 
 /// Returns the ancestors' entries for this lease and its gates, in this store.
@@ -119,7 +119,7 @@ fn entries_for(session: &Session, name: &LeaseName) -> Vec<AncestorLock> {
         .collect()
 }
 
-/// Returns whether an ancestor started its command behind this gate.
+/// Returns whether an ancestor held this gate when it started its command.
 pub(crate) fn entered_gate(session: &Session, resource: &ResourceName, lease: &LeaseName) -> bool {
     entries_for(session, lease).iter().any(|entry| entry.gate.as_deref() == Some(resource.as_str()))
 }
@@ -165,8 +165,8 @@ pub(crate) async fn warn_of_lock_order(session: &Session, awaited: &LeaseName) {
     }
 }
 
-/// Fails with `conflict_exit_code` if ancestors hold all of `names`, because waiting for one of them would
-/// then never end. Several names are the permits (*places*) of a semaphore.
+/// Prints an error and fails with `conflict_exit_code` if ancestors hold all of `names`, because waiting
+/// would deadlock. `names` is either one lease, or all permits (*places*) of a semaphore.
 pub(crate) async fn refuse_deadlock(
     session: &Session,
     names: impl IntoIterator<Item = LeaseName>,

@@ -60,7 +60,8 @@ impl BackgroundWriter {
         }
     }
 
-    /// Appends to a file, which is created if necessary, or to a FIFO, which need not have a reader yet.
+    /// Starts a writer that appends to the file or FIFO at `path`. A missing file is created. A FIFO does not
+    /// need to have a reader yet.
     ///
     /// # Errors
     /// If `path` cannot be opened for appending. Later failures only drop lines.
@@ -169,7 +170,8 @@ impl Target {
             other => other,
         };
         let written = result.unwrap_or(0);
-        // A write of nothing tears no line, but does not end an earlier torn line either.
+        // After a partial write, the output ends in the middle of a line. If nothing was written, the flag
+        // keeps its value.
         self.is_torn = written < line.len() && (self.is_torn || written > 0);
         written == line.len()
     }

@@ -117,8 +117,8 @@ pub enum Suspended {
     /// This process was stopped too, possibly for a long time, and has been continued. The command is still
     /// stopped: check the lease, then [`Child::resume`] or end it.
     Woken,
-    /// No shell would continue us, so we did not stop. The command stays stopped, and the lease is renewed,
-    /// until it or this process gets CONT.
+    /// This process kept running, because there is no job-control shell that could continue it. The lease is
+    /// still renewed. The command stays stopped until either it or this process receives CONT.
     Left,
 }
 
@@ -132,12 +132,17 @@ pub struct GroupEnd {
 }
 
 impl Child {
-    /// Starts a command on the thread of `keeper`. `until` gives the lease's deadline, on [`BootClock`]. If
-    /// that has passed, nothing is started, and the result is `None`. `terminal` is lent to the command when
-    /// it tries to use it. Dropping the future kills anything already started.
+    /// Spawns the command described by `order` on the thread of `keeper`, together with its [`Guard`] process
+    /// if it needs one.
+    ///
+    /// `until` must return the lease's current deadline, on [`BootClock`]. If the deadline has already
+    /// passed, the command is not started, and this returns `Ok(None)`.
+    ///
+    /// The command becomes the foreground group of `terminal` when it first tries to use the terminal.
+    /// Dropping the future kills any process that was already started.
     ///
     /// # Errors
-    /// [`SpawnError`] if it could not be started; then nothing of it is left.
+    /// Returns [`SpawnError`] if the command cannot be started. No process is left behind in that case.
     pub async fn spawn(
         keeper: &Keeper,
         order: Order,
@@ -389,9 +394,10 @@ impl Child {
         status.code() == ChildStatus::Signalled(Signal::KILL.as_raw()).code() && self.guard.has_killed()
     }
 
-    /// Sends the deadline, on [`BootClock`], to the guard whenever it changes. This never completes, and must
-    /// be polled while the command runs. If this process is paused, the guard uses the last deadline that it
-    /// got.
+    /// Keeps the guard process informed of the lease's deadline, which `until` returns on [`BootClock`].
+    ///
+    /// The future never completes, and must be polled while the command runs. If this process is paused, the
+    /// guard kills the command at the last deadline that it received.
     ///
     /// A failed write is retried at the next check. A guard that was killed is replaced.
     pub fn keep_trusted<F: Fn() -> Moment>(&self, until: F) -> impl Future<Output = Infallible> + use<F> {
@@ -430,11 +436,11 @@ impl Child {
         async move { keeper.reaper.wait_until_gone(&group, &keeper).await }
     }
 
-    /// Ends the rest of the group, and returns when its last process is reaped.
+    /// Terminates all remaining processes of the group, and waits until the last one is reaped.
     ///
-    /// Every member gets TERM, and CONT in case it is stopped; what is left after `grace` gets KILL. A
-    /// `grace` of zero is KILL at once. If the command has already exited and left nothing behind, nothing is
-    /// sent. Signals that arrive during the grace are passed on.
+    /// Each process receives TERM, and CONT in case it is stopped. Processes that still run after `grace`
+    /// receive KILL. If `grace` is zero, KILL is sent immediately. If the group is already empty, no signal
+    /// is sent. Signals that arrive during the grace period are forwarded to the group.
     ///
     /// This returns late, or never, if a process cannot be killed because it waits for a dead disk or runs as
     /// another user. It may still be working, so the lease must not be released.
@@ -485,7 +491,8 @@ impl Child {
         }
         match self.state.wait_for(|state| state.ended.is_some()).await.map(|state| state.ended) {
             Ok(Some(status)) => status,
-            // Another part of this process has reaped it, so its status is unknown.
+            // Other code in this process has reaped the command. Its real status is unknown, so report it as
+            // killed.
             _ => ChildStatus::Signalled(Signal::KILL.as_raw()),
         }
     }
@@ -546,8 +553,8 @@ fn warn_unguarded(error: &io::Error) {
     tracing::warn!(%error, "no guard could be started: until one is, what the command starts will not be ended if this process is killed");
 }
 
-/// Returns how long to wait before the deadline is read again. It is a fraction of the time left, so that
-/// even a late renewal reaches the guard before the earlier deadline.
+/// Returns how long to wait before the deadline is read again: an eighth of the time left, such as 500 ms for
+/// 4 s. Checks become more frequent near the deadline, so that even a late renewal reaches the guard in time.
 fn check_interval(left: Duration) -> Duration {
     (left / 8).clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL)
 }

@@ -108,14 +108,16 @@ pub struct Parsed {
     pub store_in_arguments: bool,
     /// Whether `--database` was given on the command line.
     pub database_in_arguments: bool,
-    /// Whether telemetry is asked for on the command line, and not by variables that may be meant for other programs.
+    /// Whether `--otlp` or `--metrics` was given on the command line. Environment variables do not count,
+    /// because they may be meant for other programs.
     pub telemetry_in_arguments: bool,
 }
 
-/// Reads a command line.
+/// Parses a command line, including the program name.
 ///
 /// # Errors
-/// The exit status, after the help, the version or the error was printed.
+/// For `--help`, `--version` or invalid arguments, prints the corresponding text, and returns the status with
+/// which the program should exit.
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Parsed, Exit> {
     try_parse(arguments).map_err(|error| {
         if error.use_stderr() {
@@ -177,9 +179,10 @@ pub(crate) fn match_arguments(
     })
 }
 
-/// Returns the command line with durations that cannot begin with a hyphen. Normally they can, so that a
-/// negative one gets its own error. But a forgotten duration then takes the next option as its value, hiding
-/// the cause.
+/// Changes `command` so that duration options reject values that begin with a hyphen.
+///
+/// Normally they accept such values, so that `--ttl -5s` gets a specific error. But then `--ttl --grace 1s`
+/// takes `--grace` as the duration, and the error does not mention the missing value.
 fn with_strict_durations(command: clap::Command) -> clap::Command {
     let is_duration = |arg: &clap::Arg| arg.get_value_names().is_some_and(|names| names == ["DUR"]);
     command

@@ -20,7 +20,8 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 /// `name`. `open_duration` is how long the store took to open: if it was slow, both timeouts are extended.
 pub(crate) async fn close(node: &Node, name: &LeaseName, open_duration: Duration) {
     // A slow store gets one more request timeout to finish. The silence limit grows by only a fraction of
-    // that, so that an unresponsive store is still abandoned early.
+    // that, so that an unresponsive store is still abandoned early. For example, a request timeout of 6 s
+    // raises the shutdown timeout from 3 s to 9 s, and the silence limit from 0.5 s to 2.5 s.
     let extra = if open_duration > CLOSE_TIMEOUT { node.store().time_limit() } else { Duration::ZERO };
     tokio::select! {
         biased;

@@ -19,8 +19,12 @@ const SYSTEM_STATE_DIR: &str = "/var/lib";
 
 /// Returns the URL of the default store: a SQLite file in the state directory of the user.
 ///
-/// `$XDG_STATE_HOME/leasehold/leases.db`, else `$HOME/.local/state/leasehold/leases.db`; for root, and
-/// without a home (as cron and systemd may start a process), `/var/lib/leasehold/leases.db`.
+/// The first of these paths that applies is used:
+///
+/// * `$XDG_STATE_HOME/leasehold/leases.db`, if that variable is an absolute path.
+/// * `$HOME/.local/state/leasehold/leases.db`, if the user is not root and has a home directory. Cron and
+///   systemd may start a process without one.
+/// * `/var/lib/leasehold/leases.db`.
 #[must_use]
 pub fn default_store() -> String {
     let is_root = rustix::process::geteuid().is_root();
@@ -64,8 +68,8 @@ fn is_relative_file(path: &str) -> bool {
     decode(path).is_ok_and(|path| Path::new(&path).is_relative() && Path::new(&path).exists())
 }
 
-/// Returns whether the path of a SQLite URL is relative. An invalid path is not, because with a directory in
-/// front it would look valid.
+/// Returns whether the path of a SQLite URL is relative. Returns `false` for an invalid path, because
+/// prepending a directory would hide the mistake.
 fn is_relative_sqlite_path(rest: &str) -> bool {
     let path = rest.split_once('?').map_or(rest, |(path, _)| path);
     !path.is_empty()
@@ -100,7 +104,7 @@ fn state_dir(is_root: bool, xdg: Option<OsString>, home: Option<OsString>) -> Pa
     }
 }
 
-/// Returns a name for a replica that was given none: host, process id and eight random hex digits.
+/// Generates a replica id from the host name, the process id and eight random hex digits.
 #[must_use]
 pub fn default_replica() -> ReplicaId {
     let generated_id = ReplicaId::generate();

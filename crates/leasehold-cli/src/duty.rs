@@ -278,7 +278,8 @@ impl CommandRunner {
         }
     }
 
-    /// Records how the command ended, for the next holder of the lease and for `--events`.
+    /// Records how the command ended, for the next holder of the lease and for `--events`. Also prints a
+    /// message if the guard killed the command.
     fn record_end(&self, term: &Term, end: &CommandEnd, was_killed_by_guard: bool) {
         if was_killed_by_guard {
             say::note(format_args!("lease {}: {}", term.name(), Child::KILLED_BY_GUARD));

@@ -15,7 +15,7 @@ pub enum Exit {
     Done,
     /// The command ended by itself: its own status, or 128+n if signal n ended it.
     Child(ChildStatus),
-    /// A signal ended the wrapper before it had a command to pass it to: 128+n.
+    /// This process received termination signal n before it had started a command: 128+n.
     Signalled(i32),
     /// `schedule list --check` found a schedule that needs attention: 1, as for a failed slot.
     Failing,
@@ -29,14 +29,15 @@ pub enum Exit {
     Unknown,
     /// The lease was not acquired, so the command was not started: 75, or `--conflict-exit-code`.
     NotAcquired(u8),
-    /// The lease was lost while the command ran, however the command then ended: 76, or what
-    /// `--lost-exit-code` says.
+    /// The lease was lost while the command ran: 76, or `--lost-exit-code`. The command's own status is
+    /// ignored.
     Lost(u8),
     /// A fencing token was refused, because a higher one was accepted before: 77.
     Stale,
     /// The lease was not handed over; the leader still leads: 78.
     Aborted,
-    /// After a handoff, the lease is free, was taken over, or its successor has not started: 79.
+    /// A handoff ended the leader's term, but did not complete: 79. The lease is free, another replica took
+    /// it, or the successor has not started.
     Vacated,
     /// The command exists and cannot be executed: 126.
     NotExecutable,

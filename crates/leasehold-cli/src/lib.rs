@@ -83,8 +83,10 @@ fn build_runtime() -> std::io::Result<tokio::runtime::Runtime> {
         .build()
 }
 
-/// Returns which warnings about the store are logged. A service logs them once, but under cron each run would
-/// send a mail.
+/// Returns which warnings about the store's settings are logged.
+///
+/// A long-running subcommand logs all of them, once. A one-shot subcommand without a terminal logs only
+/// dangers, because cron would mail the warnings after every run.
 fn findings_to_log(verb: &cli::Verb) -> log::Findings {
     use cli::Verb::{Run, Schedule, Slot};
     match verb {
@@ -108,19 +110,19 @@ fn hide_password(option: &str, url: Option<&str>) {
 /// Starts telemetry and the log. A failure of telemetry is fatal only if the command line asks for telemetry.
 fn start_telemetry_and_log(parsed: &cli::Parsed) -> Result<observed::Observed, Exit> {
     let cli::Cli { verb, common } = &parsed.cli;
-    let observed = match observed::Observed::begin(common) {
-        Ok(observed) => observed,
+    let exporters = match observed::Observed::begin(common) {
+        Ok(exporters) => exporters,
         Err(exit) if parsed.telemetry_in_arguments => return Err(exit),
         Err(_) => {
             say::note("no telemetry is sent: the variables OTEL_… may be meant for another program");
             observed::Observed::none()
         }
     };
-    log::start_with(common.log, findings_to_log(verb), observed.telemetry(), verb.is_daemon());
+    log::start_with(common.log, findings_to_log(verb), exporters.telemetry(), verb.is_daemon());
     if verb.holds_leases() || matches!(verb, cli::Verb::Run(_)) {
-        observed.warn_of_shared_port(common);
+        exporters.warn_of_shared_port(common);
     }
-    Ok(observed)
+    Ok(exporters)
 }
 
 fn run_program() -> Exit {
@@ -149,8 +151,8 @@ fn run_program() -> Exit {
         systemd::reserve_socket();
     }
 
-    let observed = match start_telemetry_and_log(&parsed) {
-        Ok(observed) => observed,
+    let exporters = match start_telemetry_and_log(&parsed) {
+        Ok(exporters) => exporters,
         Err(exit) => return exit,
     };
 
@@ -170,11 +172,11 @@ fn run_program() -> Exit {
         }
     };
 
-    let root = observed.start_root_span(&parsed.cli.verb);
-    let exit = runtime.block_on(verbs::perform(parsed.cli, &observed));
+    let root = exporters.start_root_span(&parsed.cli.verb);
+    let exit = runtime.block_on(verbs::perform(parsed.cli, &exporters));
     // A request that hangs must not delay the exit.
     runtime.shutdown_background();
     root.end(exit);
-    observed.finish();
+    exporters.finish();
     exit
 }

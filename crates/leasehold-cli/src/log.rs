@@ -101,8 +101,9 @@ pub(crate) enum Findings {
 
 /// Installs the global subscriber, which also exports spans to `telemetry`. Later calls do not replace it.
 ///
-/// `findings` says whether to log store settings that endanger leases. Subcommands that hold leases do.
-/// Others would repeat the warning on each call, and `doctor` prints it itself.
+/// Set `findings` to log warnings about store settings that endanger leases. This is meant for subcommands
+/// that hold leases. Other subcommands would repeat the warnings on every invocation, and `doctor` prints
+/// them itself.
 pub fn start(options: Wanted, findings: bool, telemetry: Option<&Telemetry>) {
     let findings = if findings { Findings::All } else { Findings::None };
     let is_daemon = false;

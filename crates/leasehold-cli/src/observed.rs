@@ -34,7 +34,7 @@ const ENDPOINT_ENV_VARS: [&str; 3] = [
     "OTEL_EXPORTER_OTLP_METRICS_ENDPOINT",
 ];
 
-/// The telemetry of this process.
+/// A handle to this process's trace and metrics exporters. It does nothing if telemetry is disabled.
 #[derive(Debug)]
 pub struct Observed(Option<Telemetry>);
 
@@ -65,9 +65,10 @@ impl Observed {
         })
     }
 
-    /// Warns if only environment variables have enabled the metrics endpoint, because the command inherits
-    /// them. The endpoint is still served: nothing tells whether the command wants the port, and probes may
-    /// rely on it.
+    /// Warns if the metrics endpoint was enabled by environment variables instead of `--metrics`. The command
+    /// inherits those variables, and may try to bind the same port.
+    ///
+    /// The endpoint is still served, because the command may not need the port, and probes may rely on it.
     pub(crate) fn warn_of_shared_port(&self, common: &Common) {
         if common.metrics.is_none()
             && let Some(address) = self.telemetry().and_then(Telemetry::metrics_address)
@@ -110,9 +111,11 @@ impl Observed {
         CommandTracer(self.telemetry().and_then(Telemetry::tracer).cloned())
     }
 
-    /// Begins the span of the whole run, if the subcommand has one, as a child of `TRACEPARENT`, and makes it
-    /// current on this thread. A daemon outlives the operation that has started it, so it stays out of that
-    /// trace.
+    /// Starts the span that covers this invocation, if the subcommand has one, and makes it current on this
+    /// thread.
+    ///
+    /// The parent span comes from `TRACEPARENT`. A daemon ignores that variable, because it outlives the
+    /// operation that started it.
     pub(crate) fn start_root_span(&self, verb: &Verb) -> RootSpan {
         let mut context = if verb.is_daemon() { Context::new() } else { parent_context(&inherited_trace()) };
         let tracer = self.telemetry().and_then(Telemetry::tracer);
@@ -219,8 +222,10 @@ impl CommandTracer {
     }
 }
 
-/// A running command. Its span is created at its end, with the earlier start time, because a span that stayed
-/// open for a whole term would be lost in a crash, and orphan the command's own spans.
+/// Records the span of a command when dropped.
+///
+/// The span is created only when the command ends, and is backdated to its start. A span that stayed open for
+/// a whole term would be lost in a crash, which would orphan the command's own spans.
 pub(crate) struct CommandSpan {
     /// `None` if no traces are exported.
     pending: Option<PendingSpan>,

@@ -40,7 +40,8 @@ impl Unwritten {
     }
 }
 
-/// Prints a message on standard error, after the program's name. Never blocks.
+/// Prints `leasehold: {text}` on standard error, or logs `text` as a warning if the log format is JSON. Never
+/// blocks.
 pub fn note(text: impl Display) {
     let was_logged_as_json = log::takes(&text);
     if !was_logged_as_json {
@@ -48,7 +49,10 @@ pub fn note(text: impl Display) {
     }
 }
 
-/// Like [`note`] on a terminal, and otherwise logged at the level `info`, so that cron sends no mail.
+/// Prints a message that only matters in interactive use.
+///
+/// If standard error is a terminal, this calls [`note`]. Otherwise it logs at the level `info`, which is off
+/// by default, so that cron sends no mail.
 pub fn to_a_person(text: impl Display) {
     if std::io::stderr().is_terminal() {
         note(text);

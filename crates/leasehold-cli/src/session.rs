@@ -59,9 +59,9 @@ pub(crate) struct Session {
 impl Session {
     /// Opens the store and the events file, and reports a failure on stderr.
     ///
-    /// A SQLite file that does not exist is read as an empty store. If root created it, the service's user
-    /// would be locked out. An address that asks for creation, by `mode=rwc` or PostgreSQL's `migrate=yes`,
-    /// is followed.
+    /// A missing SQLite file is treated as an empty store, and is not created: a file created by root would
+    /// lock out the service's user. The store is still created if the address asks for that, with `mode=rwc`
+    /// or PostgreSQL's `migrate=yes`.
     pub(crate) async fn open(common: Common) -> Result<Self, Exit> {
         let url = store_url(common.store.clone())?;
         let missing_path = if asks_to_create_file(&url) { None } else { absent_file(&url) };
@@ -152,10 +152,10 @@ impl Session {
     }
 
     /// Starts a node on the store. Its events go to `--events` and to telemetry.
-    pub(crate) async fn node(&self, observed: &Observed) -> Result<Node, Exit> {
+    pub(crate) async fn node(&self, exporters: &Observed) -> Result<Node, Exit> {
         let events = self.events.clone();
         let latency = self.latency.clone();
-        let result = observed
+        let result = exporters
             .observe(Node::builder(self.store.clone()))
             .replica(self.replica.clone())
             .observe(move |event| events.observe(event))
@@ -206,7 +206,8 @@ impl Session {
     }
 }
 
-/// Returns the address that was given, or else the default store.
+/// Returns `address` with its paths made absolute. If it is `None`, prints a notice and returns the default
+/// store. An empty or `memory:` address is reported as a usage error.
 pub(crate) fn store_url(address: Option<String>) -> Result<String, Exit> {
     match address {
         Some(url) if url.is_empty() => {
@@ -277,7 +278,8 @@ fn empty_store(path: &Path) -> Result<SharedStore, Exit> {
     Ok(Arc::new(MemoryStore::default()))
 }
 
-/// Returns the address of a PostgreSQL database without its `migrate=yes`, if it has that.
+/// Removes `migrate=yes` from a PostgreSQL address. Returns `None` for other stores, or unless that parameter
+/// occurs exactly once.
 pub(crate) fn without_migration(url: &str) -> Option<String> {
     if !url.starts_with("postgres") {
         return None;
@@ -290,8 +292,8 @@ pub(crate) fn without_migration(url: &str) -> Option<String> {
     (migrate_pairs.len() == 1).then(|| format!("{database}?{}", other_pairs.join("&")))
 }
 
-/// Returns the address for a subcommand that only reads. With PostgreSQL, its role may then have
-/// `default_transaction_read_only`.
+/// Adds `allow_read_only=true` to a PostgreSQL address that does not set it, so that a role with
+/// `default_transaction_read_only` can connect. Other addresses are returned unchanged.
 pub(crate) fn allow_read_only(url: &str) -> String {
     // An invalid address is refused when it is opened.
     let Some(url) = normalize(url).ok().filter(|url| url.starts_with("postgres")) else {
@@ -304,7 +306,7 @@ pub(crate) fn allow_read_only(url: &str) -> String {
     }
 }
 
-/// Opens a store, and tries again for as long as that can help.
+/// Opens a store, retrying transient failures as [`Retries`] decides. Prints the error if it gives up.
 async fn connect(url: &str, max_wait: Option<Duration>) -> Result<SharedStore, Exit> {
     let store_kind = if url.starts_with("sqlite:") { StoreKind::File } else { StoreKind::Server };
     let mut retries = Retries::new(max_wait, store_kind);

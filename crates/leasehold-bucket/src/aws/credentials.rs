@@ -87,6 +87,7 @@ impl CredentialProvider for CachingProvider {
             let max_age = match self.source {
                 // A profile's keys are not cached, because other programs write new ones into the file.
                 Source::Keys(_) => Duration::ZERO,
+                // For example, keys that are valid for 60 minutes are cached for 55.
                 _ => lifetime.unwrap_or(Duration::MAX).saturating_sub(REFRESH_MARGIN),
             };
             let cached = cache.insert(CachedKeys { keys: keys.into(), fetched_at: BootClock.now(), max_age });
@@ -116,6 +117,8 @@ impl ExplainingProvider {
         let status = cause.split_once("status code: ").and_then(|(_, status)| status.split(':').next());
         let message =
             format!("the service that issues the credentials of the role: {}", status.unwrap_or(&cause));
+        // A failure of the fallback to the host's role most likely means that the host has no role, so it is
+        // reported as missing credentials. Server errors and throttling are always transient.
         match status {
             Some(status) if status.starts_with('5') || status.starts_with("429") => transient_error(message),
             _ if self.is_host_role_fallback.load(Ordering::Relaxed) => no_credentials_error(),

@@ -19,8 +19,10 @@ pub(super) struct Profile {
 }
 
 impl Profile {
-    /// Reads the profile that the address names, else the one that the variables name, else `default`, which
-    /// need not exist.
+    /// Reads the profile called `name`.
+    ///
+    /// If `name` is `None`, it is taken from `AWS_PROFILE`, then from `AWS_DEFAULT_PROFILE`, and is otherwise
+    /// `default`. A missing profile is an error, unless it is `default`.
     pub(super) fn select(name: Option<String>) -> Result<Self, StoreErrorKind> {
         let name = name.or_else(|| variable("AWS_PROFILE")).or_else(|| variable("AWS_DEFAULT_PROFILE"));
         let is_named = name.is_some();
@@ -65,8 +67,8 @@ impl Profile {
     }
 }
 
-/// Reads the file that the variable `env_var` names, or else the default one in `~/.aws`. A missing file is
-/// empty.
+/// Reads the file at the path in `env_var`, or `~/.aws/{default_name}` if that variable is unset. Returns an
+/// empty string if the file does not exist.
 fn read_aws_file(env_var: &str, default_name: &str) -> Result<String, StoreErrorKind> {
     let path = variable(env_var).unwrap_or_else(|| format!("~/.aws/{default_name}"));
     let path = match path.strip_prefix("~/") {

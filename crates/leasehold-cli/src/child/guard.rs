@@ -56,9 +56,9 @@ pub struct Guard {
 /// The argument that makes the program a guard.
 const GUARD_ARG: &str = "__guard";
 
-/// A guard with this many unread bytes is paused, and gets no more deadlines. That leaves room for the empty
-/// line even in the smallest pipe. Without that line, it would later kill a group id that may have been
-/// reused.
+/// With this many unread bytes in the pipe, the guard is assumed to be paused, and no more deadlines are
+/// sent. Even the smallest pipe then has room for the empty line that dismisses the guard. A guard that
+/// missed that line would later kill a group whose id may have been reused.
 const MAX_UNREAD_BYTES: u64 = 1024;
 
 /// Enough for the longest line: `until`, a space, the 20 digits of a `u64` and a newline.
@@ -78,7 +78,8 @@ impl Guard {
         Ok((Self { input: Arc::new(input), report: Arc::new(report) }, command))
     }
 
-    /// Sends a deadline, and returns whether that succeeded. If not, the earlier one applies.
+    /// Sends a deadline, and returns whether that succeeded. On failure, the guard keeps its previous
+    /// deadline.
     pub(super) fn set_deadline(&self, until: Moment) -> bool {
         ioctl_fionread(&*self.input).unwrap_or(0) < MAX_UNREAD_BYTES
             && self.send(format_args!("until {}\n", until.as_nanos()))

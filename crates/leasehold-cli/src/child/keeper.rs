@@ -25,8 +25,10 @@ pub struct Keeper {
 }
 
 impl Keeper {
-    /// Creates a keeper thread for a command under a lease. The lease is not released before the last job is
-    /// done. If `term`, the period for which the lease is held, has already ended, no job runs.
+    /// Starts a keeper thread for a command that runs during `term`, one period of holding a lease.
+    ///
+    /// The lease is not released until the thread has finished its last job. If the term has already ended,
+    /// no job runs.
     #[must_use]
     pub fn of_term(term: &Term, reaper: &Reaper) -> Self {
         let (keeper, job_loop) = Self::new(reaper);

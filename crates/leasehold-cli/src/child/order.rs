@@ -20,7 +20,8 @@ use std::{
 /// Environment variables that many commands share.
 pub type Variables = Arc<BTreeMap<Arc<str>, Arc<str>>>;
 
-/// A command with its environment, standard streams and user.
+/// A cloneable builder for a child process, similar to [`Command`]. It holds the program, arguments,
+/// environment, standard streams and user.
 #[derive(Debug, Clone)]
 pub struct Order {
     program: OsString,
@@ -116,8 +117,10 @@ impl Order {
         self
     }
 
-    /// Runs the program and arguments of `other` instead, with an empty input. The variables, the user and
-    /// the label stay.
+    /// Replaces the program and arguments with those of `other`.
+    ///
+    /// Standard input becomes empty, and the tail of standard error is no longer captured. The environment,
+    /// the user and the output prefix are unchanged.
     #[must_use]
     pub fn with_command_of(mut self, other: Self) -> Self {
         self.program = other.program;
@@ -155,7 +158,8 @@ impl Order {
         Some(home_override.map_or(user.home.as_path(), |home| Path::new(&**home)))
     }
 
-    /// Gives `command` its own input, and pipes for its output, if it needs them.
+    /// Sets up the standard streams of `command`. If its output must go through pipes, starts the thread that
+    /// reads them, and returns that thread's handle.
     pub(super) fn connect_streams(&self, command: &mut Command) -> io::Result<Option<Relay>> {
         match self.input.as_deref() {
             // Our standard input is inherited, but never by another user.
@@ -180,15 +184,17 @@ impl Order {
         Relay::start(&self.capture, stdout, self.other_user().map(|user| &**user), command)
     }
 
-    /// Keeps the variables of the lease under which this program runs, for a command under the same lease.
+    /// Lets the command inherit this process's `LEASEHOLD_…` variables, which are removed by default. Use
+    /// this if the command runs under the same lease as this process.
     #[must_use]
     pub const fn inheriting(mut self) -> Self {
         self.inherits_lease_env = true;
         self
     }
 
-    /// Gives the command the null device as standard input and output, because another command is using those
-    /// of this process. Meant for health checks: no guard process is started either.
+    /// Detaches the command: its standard input and output are `/dev/null`, and it gets no guard process.
+    ///
+    /// This is meant for health checks, which run while the main command is using this process's streams.
     #[must_use]
     pub const fn apart(mut self) -> Self {
         self.is_detached = true;

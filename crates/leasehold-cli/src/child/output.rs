@@ -32,7 +32,8 @@ const MAX_LINE: usize = 16 * 1024;
 const MAX_CONTINUATION_BYTES: usize = 3;
 /// The most bytes of standard error that are reported.
 const MAX_TAIL: usize = 1024;
-/// The raw bytes that are kept for that report, which removes colour codes.
+/// How many bytes of standard error are buffered. This exceeds [`MAX_TAIL`], because colour codes are removed
+/// before the text is reported.
 const RAW_TAIL: usize = 4 * MAX_TAIL;
 /// With this many bytes in a queue, running commands wait.
 const QUEUE_SOFT_LIMIT: usize = 256 * 1024;
@@ -331,8 +332,10 @@ impl Sink {
         Ok(())
     }
 
-    /// Queues bytes, or drops them. Only a command that still runs waits for room: the result of one that has
-    /// ended must be recorded in time.
+    /// Queues `bytes`, blocking while the queue is at its soft limit. Once the command has ended, this no
+    /// longer blocks, so that the command's result is recorded in time.
+    ///
+    /// The bytes are dropped if the queue is at its hard limit, or at its soft limit with a stalled reader.
     fn push(&self, bytes: &[u8], has_ended: &AtomicBool) {
         if bytes.is_empty() {
             return;
@@ -370,6 +373,7 @@ impl Sink {
             let chunk: Vec<u8> = queue.bytes.iter().copied().take(ATOMIC_WRITE).collect();
             drop(queue);
 
+            // Write whole lines where possible, so that other writers cannot interleave within a line.
             let write_len = chunk.iter().rposition(|byte| *byte == b'\n').map_or(chunk.len(), |at| at + 1);
             let written = match write(self.fd, &chunk[..write_len]) {
                 Ok(written) => written,

@@ -135,9 +135,10 @@ impl Reaper {
         self.shared.keepers.subscribe()
     }
 
-    /// Starts a process that leads a new group, and returns a receiver of its state. It blocks, and only
-    /// keeper threads may call it: a sweep of the main thread could take the status before the child is
-    /// registered.
+    /// Spawns the leader of a new process group, and returns the group and a receiver of the leader's state.
+    ///
+    /// This blocks, and must be called on a keeper thread. A child of the main thread could be reaped as an
+    /// orphan before it is registered, which would lose its exit status.
     pub(super) fn spawn(
         &self,
         command: &mut Command,
@@ -176,8 +177,10 @@ impl Reaper {
         self.poll_until_gone(group, keeper, || group.signal(rustix::process::Signal::KILL)).await;
     }
 
-    /// Kills and reaps whatever is left of all groups, so that nothing that ran under a lease outlives this
-    /// process. Call it at exit, when no lease is renewed any more.
+    /// Kills and reaps all remaining process groups, so that no command outlives this process. Then waits up
+    /// to 5 s for the keeper threads, and flushes the commands' output.
+    ///
+    /// This can block the thread, so call it only at exit, when no lease needs renewing.
     pub async fn settle(&self) {
         let groups = std::mem::take(&mut lock(&self.shared.registry).groups);
         for group in groups {

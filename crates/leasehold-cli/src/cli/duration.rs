@@ -51,7 +51,7 @@ pub enum DurationError {
         /// The maximum.
         most: Duration,
     },
-    /// The unit is `m`, where months are as likely as minutes.
+    /// A retention period uses the unit `m`, which could be meant as either minutes or months.
     #[error("`m` may mean minutes or months: write `min` or `months`")]
     MinutesOrMonths,
 }
@@ -77,8 +77,10 @@ pub fn span(text: &str) -> Result<Duration, DurationError> {
     Ok(duration)
 }
 
-/// Parses a [`span`] for a job's interval or timeout. Rejects `M`, which is usually a typo for minutes. If
-/// months or years are spelled otherwise, warns that they have a fixed length.
+/// Parses a job's interval or timeout, in the same range as [`span`].
+///
+/// The unit `M` is rejected, because it is usually a typo for minutes. Units such as `months` and `y` are
+/// accepted, but print a warning that they have a fixed length and do not follow the calendar.
 ///
 /// # Errors
 /// If `text` is malformed, is out of range, or uses the unit `M`.

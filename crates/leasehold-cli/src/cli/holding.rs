@@ -40,8 +40,10 @@ pub struct Holding {
 }
 
 impl Holding {
-    /// Returns the time between TERM and KILL. The default is capped at a fifth of the ttl, so that a short
-    /// `--ttl` is valid without `--grace`.
+    /// Returns the grace period: the time between TERM and KILL.
+    ///
+    /// The default is 2 s or a fifth of the ttl, whichever is less. For example, `--ttl 5s` gives 1 s. This
+    /// keeps a short `--ttl` valid without `--grace`.
     #[must_use]
     pub fn grace(&self) -> Duration {
         self.grace.unwrap_or_else(|| MAX_DEFAULT_GRACE.min(self.ttl / 5))

@@ -62,7 +62,8 @@ impl Promised {
         }
     }
 
-    /// Returns a warning if options were given that have no effect.
+    /// Returns the warning to print if retry options were given with `--promise at-most-once`, which ignores
+    /// them.
     #[must_use]
     pub fn unused(&self) -> Option<&'static str> {
         let asks_for_retries =
@@ -168,7 +169,8 @@ pub enum OverlapWord {
 }
 
 impl When {
-    /// Returns a warning if options were given that have no effect.
+    /// Returns the warning to print if catch-up limits were given without `--missed catch-up`, and so are
+    /// ignored.
     #[must_use]
     pub fn unused(&self) -> Option<&'static str> {
         let has_limits = self.catch_up_max.is_some() || self.catch_up_window.is_some();

@@ -3,6 +3,13 @@
 //! The doc comments of the variants and arguments are the text of `--help`. There, a *term* is the time for
 //! which one replica holds a lease, a *note* is what one term leaves for the next, and a *slot* is one time
 //! at which a schedule is due.
+//!
+//! Several subcommands share these groups of options:
+//!
+//! * [`Holding`]: the lease's name, ttl, grace period and health check.
+//! * [`Waiting`]: how long to wait for the lease.
+//! * [`Losing`]: the exit status if the lease is lost.
+//! * [`Promised`]: a job's execution guarantee, retries and timeout.
 
 use super::{
     Crontab, Database, Draining, Entity, Holding, Losing, Output, Promised, Schedule, Sharding, Sharing, Ui,

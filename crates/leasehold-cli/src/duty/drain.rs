@@ -48,7 +48,7 @@ pub(crate) struct Drain {
     stage: watch::Sender<Stage>,
 }
 
-/// A drain, as one command sees it. The process drains until all of these are dropped.
+/// One running command's handle to the [`Drain`]. The drain ends early once all handles are dropped.
 pub(super) struct CommandDrain {
     pub(super) limit: Duration,
     stage: watch::Receiver<Stage>,

@@ -71,6 +71,8 @@ impl CommandRunner {
                     has_warned_of_error = true;
                     tracing::warn!(lease = %term.name(), %error, "LEASEHOLD_LOAD_OUT cannot be read; the shard keeps its last load");
                 }
+                // Keep the last load. The file is missing or empty, an error was already logged, or the
+                // blocking task failed.
                 _ => {}
             }
         }

@@ -126,7 +126,7 @@ async fn wait_until_remaining(threshold: Duration, term: &Term) {
 }
 
 /// Returns the part of `within` that the command may use. A tenth, up to [`MAX_KILL_TIME`], is reserved for
-/// killing and reaping.
+/// killing and reaping. For example, the command gets 9 s out of 10 s, and 58 s out of 60 s.
 fn usable_time(within: Duration) -> Duration {
     within - (within / 10).min(MAX_KILL_TIME)
 }

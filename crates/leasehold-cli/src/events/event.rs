@@ -18,7 +18,7 @@ pub enum Event {
     Acquired {
         /// How the previous term ended.
         predecessor: Past,
-        /// From the beginning of the campaign to the grant. Only the holder reports it.
+        /// How long the replica waited for the lease. Only the holder reports this.
         #[serde(skip_serializing_if = "Option::is_none")]
         waited_ms: Option<u64>,
         /// How long the claim may be trusted without a renewal. Only the holder reports it.
@@ -66,7 +66,7 @@ pub enum Event {
     },
     /// Work that was killed has not ended yet.
     Overrun {
-        /// How long it was waited for.
+        /// How long the replica has waited for the work to end.
         waited_ms: u64,
     },
     /// The lease was released.
@@ -81,7 +81,7 @@ pub enum Event {
         id: String,
         /// The name of the step.
         step: Cow<'static, str>,
-        /// The replica at the other side, where the step has one.
+        /// The other replica involved in this step, if any.
         #[serde(skip_serializing_if = "Option::is_none")]
         to: Option<String>,
         /// Details, for people to read.
@@ -111,11 +111,11 @@ pub enum Event {
         changes: usize,
         /// The length of the window.
         within_ms: u64,
-        /// How most of the terms before them had ended, as a value of [`Past::fate`].
+        /// The most common way in which the preceding terms ended. The values are those of [`Past::fate`].
         cause: &'static str,
     },
-    /// More than a thousand slots were due at once. These are the older ones, which have no events of their
-    /// own.
+    /// A range of slots was skipped. When more than a thousand slots are due at once, this event replaces the
+    /// individual events of the older ones.
     SlotsSkipped {
         /// The first slot, in RFC 3339.
         first: String,

@@ -16,7 +16,7 @@ const SHORT_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_m
 const AUTH_WARM_UP: Duration = Duration::from_secs(10);
 /// A server that accepts a connection and is silent for this long may be a database that is waking up.
 const SLOW_ANSWER: Duration = Duration::from_secs(1);
-/// How long such a database is waited for by a caller that does not wait otherwise.
+/// How long to keep retrying a database that may be waking up, even if the caller asked not to wait.
 const WAKE_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Whether a store is a local file or a server, which decides what failures are transient.
