@@ -43,12 +43,11 @@ impl Mark {
         Ok(Self { resource: ResourceName::new(resource.as_ref())?, lease: LeaseName::new(lease.as_ref())? })
     }
 
-    /// Returns the fencing token that a writer presents to this mark, and how long its write may take, if
-    /// that is known.
+    /// Checks that `writer` may write under this mark's lease. Returns its fencing token, and the time limit
+    /// for the write, if the writer has one.
     ///
-    /// # Errors
-    /// [`FencedError::OtherLease`] for a term of another lease, and [`FencedError::Lost`] for one that is
-    /// over.
+    /// # Errors [`FencedError::OtherLease`] if the writer holds a different lease, and [`FencedError::Lost`]
+    /// if its term has ended.
     pub fn present(&self, writer: &(impl Writer + ?Sized)) -> Result<(Fence, Option<Duration>), FencedError> {
         if !writer.is_of(&self.lease) {
             return Err(FencedError::OtherLease { expected: self.lease.clone() });
@@ -69,9 +68,11 @@ impl Mark {
     }
 }
 
-/// The largest accepted distance between a fencing token and the mark. No lease advances this far between two
-/// writes, even if its tokens follow the clock (279 years in milliseconds), and it is far too small to
-/// exhaust the counter.
+/// The largest amount by which a fencing token may exceed the mark.
+///
+/// The limit keeps one bogus token from raising the mark so far that the token counter is exhausted. Valid
+/// tokens stay within it: even if they count milliseconds, the limit corresponds to 279 years between two
+/// writes.
 pub const MAX_JUMP: u64 = 1 << 43;
 
 /// Compares a fencing token with the mark, which is `None` before the first write.
@@ -124,8 +125,8 @@ pub enum FencedError {
     /// The resource failed. Nothing was written.
     #[error("nothing was written{}", causes("", &**.0))]
     Failed(Arc<dyn Error + Send + Sync>),
-    /// The answer was lost. The write was made, may still be made, or was refused; it can only happen under
-    /// this fencing token.
+    /// The resource's response was lost. The write may have been applied or refused, or may still be in
+    /// flight. If it is applied, it uses the fencing token that was presented.
     #[error("it is unknown whether the write was made{}", causes("", &**.0))]
     Unknown(Arc<dyn Error + Send + Sync>),
     /// The writer holds another lease than the one that protects the resource. Nothing was written.
@@ -161,7 +162,7 @@ impl FencedError {
 
 /// Constructors for the adapters of resources.
 impl FencedError {
-    /// Creates the error for a failure of the resource after which certainly nothing was written.
+    /// Creates the error for a failed write. Use it only if it is certain that nothing was written.
     pub fn failed(cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         Self::Failed(cause.into().into())
     }

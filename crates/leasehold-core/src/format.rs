@@ -32,7 +32,10 @@ pub fn checksum(text: &str) -> u32 {
     text.bytes().fold(OFFSET_BASIS, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(PRIME))
 }
 
-/// Refuses a text that begins with a record of a newer format, whatever its other fields are.
+/// Checks that `text` does not begin with a record of a newer format.
+///
+/// Only the field `v` is examined. Malformed text passes this check, and is left for the record's parser to
+/// reject.
 ///
 /// # Errors
 /// A message that names the newer format. [`DriverError::corrupt`](crate::driver::DriverError::corrupt) and
@@ -120,7 +123,8 @@ impl Format {
         serde_json::from_str(text).map_err(|error| describe_parse_error(text, &error))
     }
 
-    /// Serializes a record, with the unknown fields of those parts that it still has.
+    /// Serializes a record, and restores the unknown fields that it was read with. A nested object that was
+    /// removed or replaced loses its unknown fields.
     pub(crate) fn write(&self, record: &impl Serialize) -> String {
         // Serializing numbers and strings cannot fail.
         let Some(round_trip) = &self.0 else {

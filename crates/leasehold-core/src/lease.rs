@@ -34,16 +34,17 @@ use std::{sync::Arc, time::Duration};
 #[serde(from = "text::StoredLease", into = "text::StoredLease")]
 pub struct Lease {
     format: Format,
-    /// The highest fencing token that was issued; the holder's, if there is one. `None` only if the lease is
-    /// unknown.
+    /// The highest fencing token issued so far. While the lease is held, this is the holder's token. `None`
+    /// if the store has no record of the lease.
     pub fence: Option<Fence>,
     /// Who holds the lease, or has it reserved, until the entry expires.
     pub owner: Owner,
     /// How the previous term ended. While the lease is held, this is the value that the holder got with its
     /// grant.
     pub predecessor: Predecessor,
-    /// The attempts of the last two ended terms, the latest first. They are never granted again. Two are
-    /// kept, so that a term as short as a round trip does not make the store forget the one before.
+    /// The attempt ids of the last two terms that ended, newest first. An acquire request with one of these
+    /// ids is refused. Two are kept, because a delayed request may arrive after a very short next term has
+    /// also ended.
     pub spent: Vec<AttemptId>,
     /// The fencing token of the term that wrote the attached note, while the note waits for the next term.
     pub note: Option<Fence>,
@@ -114,9 +115,14 @@ impl Lease {
         })
     }
 
-    /// Returns whether the lease can be removed, if fencing tokens follow the store's clock: it is neither
-    /// held nor reserved, no note waits for the next holder, and the last term began before `cutoff_ms`, in
-    /// milliseconds of that clock.
+    /// Returns whether the lease can be pruned, which requires all of the following:
+    ///
+    /// - It is neither held nor reserved.
+    /// - It has no note for the next holder.
+    /// - Its last term began before `cutoff_ms`, in milliseconds of the store's clock.
+    ///
+    /// The fencing token serves as the term's start time, so call this only for a store whose tokens follow
+    /// its clock.
     #[must_use]
     pub fn is_unused_since(&self, liveness: Liveness, cutoff_ms: u64) -> bool {
         let settled = self.settled(liveness);
@@ -125,7 +131,9 @@ impl Lease {
             && settled.fence.is_none_or(|fence| fence.get() < cutoff_ms)
     }
 
-    /// Returns the lease as operators and candidates see it. `now` is the store's clock in milliseconds.
+    /// Converts the lease to the [`LeaseRecord`] that reads and watches return.
+    ///
+    /// `now` is the store's clock in milliseconds. If it is `None`, `held_for` is reported as zero.
     #[must_use]
     pub fn shown(&self, name: &LeaseName, liveness: Liveness, now: Option<u64>) -> LeaseRecord {
         let settled = self.settled(liveness);

@@ -55,7 +55,7 @@ pub struct MemoryDriver {
 }
 
 impl MemoryDriver {
-    /// Creates a driver without entries. `clock` judges their expiry.
+    /// Creates an empty driver that uses `clock` to expire entries.
     #[must_use]
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         let mut capabilities = Capabilities::new("memory", Reach::Process, Durability::Process);

@@ -89,9 +89,14 @@ pub(super) async fn fetch(
     take(shared, recipient, interest, waiting).await
 }
 
-/// Removes the `waiting` messages from the store and returns them, except those that another process has
-/// taken or should take. Beyond [`MAX_MESSAGES`], the oldest are dropped. Unreadable ones are dropped too,
-/// because delivery is best effort.
+/// Removes the `waiting` messages from the store, and returns those that this process must deliver.
+///
+/// Messages meant for another process stay in the store. Delivery is best effort, so a message is dropped
+/// without an error if:
+///
+/// - it cannot be decoded;
+/// - it is not among the newest [`MAX_MESSAGES`];
+/// - the store does not confirm that this process removed it.
 pub(super) async fn take(
     shared: &Shared,
     recipient: &ReplicaId,

@@ -1,8 +1,8 @@
 //! Lets concurrent renewals of a shared lease, in one process, use each other's writes.
 //!
-//! A holder sends its next attempt while a late one is still in flight. Both expect the same version, so the
-//! second would lose its compare-and-swap, and need another round trip to learn what this process already
-//! knows.
+//! If a renewal is slow, the holder sends a second one while the first is still in flight. Both expect the
+//! same version, so the second would lose its compare-and-swap, and need another round trip to learn what
+//! this process already knows.
 //!
 //! So the renewals of a lease are numbered, and share a `watch` channel. A renewal publishes its successful
 //! write there, and the renewals that began before that write was sent can take it as their answer.

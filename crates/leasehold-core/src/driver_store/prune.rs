@@ -75,8 +75,8 @@ pub(super) fn pages<'a>(
     stream::try_unfold(pruning, Pruning::step).boxed()
 }
 
-/// Returns the store's time `age` ago, in milliseconds since 1970, or the reason why this store cannot prune
-/// by age.
+/// Returns the store's current time minus `age` and the maximum clock skew, in milliseconds since 1970. The
+/// error says why this store cannot prune by age.
 fn cutoff_for_age(shared: &Shared, age: Duration) -> Result<u64, &'static str> {
     let now = shared.clock_floor().ok_or(
         "this store counts fence tokens per lease, and keeps no time of use: a removed lease would restart its count. Remove \
@@ -295,8 +295,9 @@ impl Pruning<'_> {
         }
     }
 
-    /// Lists the expiring collections, which removes expired entries if the server does not, and purges what
-    /// the driver keeps of retired names.
+    /// Removes expired candidates, messages and gates, and purges the driver's remaining data for retired
+    /// names. The listings run only for their side effect: a driver removes the expired entries that it
+    /// finds, if the server has not done so.
     async fn sweep(self) -> Result<(), DriverError> {
         for collection in [Collection::Candidate, Collection::Message, Collection::Gate] {
             self.shared.list_groups(collection, &[]).await?;

@@ -22,8 +22,7 @@ use tokio::time::Instant;
 
 /// The maximum number of attempts per change. A change is retried when another sharer wrote first.
 const MAX_ATTEMPTS: usize = 128;
-/// How many sharers are assumed to be about to join. A back-off leaves time for one swap by each of them, and
-/// by each seat.
+/// The assumed number of sharers that are trying to join, and have no seat yet. See [`max_backoff`].
 const UNSEEN_SHARERS: u32 = 8;
 
 impl Shared {
@@ -194,8 +193,8 @@ impl Shared {
                     self.cache.remember(name, Snapshot::new(Arc::new(next.lease), Some(version), liveness));
                     return Ok(answer);
                 }
-                // Others may rely on the term, so it is not revoked. The caller repeats its attempt, or
-                // removes its seat.
+                // The write is unconfirmed, but other sharers may rely on the term, so do not revoke it. The
+                // caller retries, or removes its seat.
                 Swapped::Unconfirmed(_, kind) => {
                     self.cache.forget(name);
                     return Err(DriverError::unknown(kind));
@@ -220,6 +219,9 @@ impl Shared {
 }
 
 /// Returns the longest pause after a conflict, which lets every other sharer complete one swap.
+///
+/// For example, with 2 seats, 8 [`UNSEEN_SHARERS`] and 5 ms per swap, a release pauses for up to 50 ms, and a
+/// join for up to 100 ms.
 fn max_backoff(verb: Verb, swap_latency: Duration, lease: &Lease) -> Duration {
     let round = swap_latency * (lease.seat_count() + UNSEEN_SHARERS);
     // A release pauses less than a join, because an exclusive waiter may be blocked by it.

@@ -56,8 +56,8 @@ struct Subscriber {
     inboxes: Inboxes,
     /// The replicas whose messages could not be read at the last attempt, and why.
     inbox_errors: BTreeMap<ReplicaId, DriverError>,
-    /// Leases whose holder's session the store did not see. No event reports when it sees the session again,
-    /// so they are read at each check.
+    /// The leases whose holder had no visible session at the last read. The store sends no event when a
+    /// session reappears, so these leases are read at each check.
     orphaned: BTreeSet<LeaseName>,
     expiries: Expiries,
     /// When to call `sync` again after a failure.
@@ -152,8 +152,8 @@ impl Subscriber {
         }
 
         if let Some(subscription) = self.subscription.as_deref_mut() {
-            // The permissions may have changed since these topics were refused. After a failure, the refusals
-            // stay.
+            // The permissions may have changed since these topics were refused. An error can be ignored: the
+            // topics then remain marked as refused, and are retried later.
             self.topics.refusals.update(subscription, &topics_to_retry, &[]).await.ok();
         }
         self.topics.invalidate();
@@ -256,8 +256,8 @@ impl Subscriber {
         self.inboxes.reread_all();
     }
 
-    /// Reads the leases and the messages that are marked as unread. Only these two parts of the result can be
-    /// errors.
+    /// Reads the leases and the messages that are marked as unread. The returned `subscribe_result` is always
+    /// `Ok`.
     async fn read(&mut self) -> SyncResult {
         let leases_result = self.read_leases().await;
         let messages_result = self.read_messages().await;

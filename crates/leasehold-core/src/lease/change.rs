@@ -12,7 +12,8 @@ use crate::{
 };
 use std::time::Duration;
 
-/// The change to make, and the answer once it is made.
+/// The result of evaluating a request: the change that the store must apply, and the answer `A` to return
+/// once it has done so.
 #[derive(Debug, Clone, PartialEq)]
 #[must_use]
 pub enum Decision<A> {
@@ -20,7 +21,7 @@ pub enum Decision<A> {
     Answer(A),
     /// No change. The request fails with this error.
     Refuse(StoreErrorKind),
-    /// Extend the claim by this time, counted from now.
+    /// Renew the claim, so that it expires this long from now.
     Extend(Duration, A),
     /// Write a new state.
     Write(Box<Next>, A),
@@ -89,7 +90,8 @@ impl Lease {
         self.write_decision(next, Some(request.ttl), Attachment::Keep, answer)
     }
 
-    /// Like [`acquire`](Self::acquire), but answers `None` instead of beginning any term after the first.
+    /// Like [`acquire`](Self::acquire), but grants only a lease that has never been held. Answers `None`
+    /// where `acquire` would begin a later term.
     pub(crate) fn acquire_new(
         &self,
         liveness: Liveness,
@@ -121,7 +123,8 @@ impl Lease {
 
     /// Decides a release. A claim that has expired, or does not match exactly, changes nothing.
     pub fn release(&self, liveness: Liveness, claim: &Claim, options: &ReleaseOptions) -> Decision<Release> {
-        // A holder whose session the store does not see may also release: the lease was not granted again.
+        // An orphaned claim, whose session the store cannot see, may still be released, because no other
+        // replica has acquired the lease.
         if liveness == Liveness::Expired || !self.is_held_by(claim) {
             return Decision::Answer(Release::NotHolder(self.not_holder(liveness)));
         }
@@ -157,8 +160,12 @@ impl Lease {
         self.write_decision(next, ttl, attachment, Release::Released)
     }
 
-    /// Decides a release and the next acquire request as one change. Returns the state between the two, which
-    /// is not stored, the state after both, and the grant. `None` unless both succeed.
+    /// Decides a release and the next acquire request as one change. Returns `None` unless both succeed, and
+    /// otherwise:
+    ///
+    /// - the state after the release, which is never stored;
+    /// - the state after the acquire;
+    /// - the grant.
     pub(crate) fn release_and_acquire(
         &self,
         liveness: Liveness,

@@ -3,8 +3,9 @@
 //! Each holder, a *sharer*, has a *seat* in the lease's entry. Seats only serve to end the term before its
 //! expiry. Safety rests on two rules:
 //!
-//! 1. Every change is a write, never an extension. So each is sent after the one before it was applied, and a
-//!    late one cannot shorten another sharer's time.
+//! 1. Every change rewrites the entry by compare-and-swap, instead of only extending its ttl. A change
+//!    therefore succeeds only if it was sent after the previous one was applied, so a delayed request cannot
+//!    bring the expiry forward.
 //! 2. Every write that continues the term resets its expiry to the term's full ttl, which covers each sharer
 //!    that has not left, dead or alive.
 

@@ -96,11 +96,11 @@ enum Phase {
 
 /// The store counts as repaired after this long without a [`Retry::AfterRepair`] error.
 const REPAIRED_AFTER: Duration = Duration::from_secs(30);
-/// How long a single try repeats a request whose answer was lost: enough to connect again, not to wait for an
-/// outage to end.
+/// How long a [`Patience::Try`] campaign retries a request whose answer was lost. This is long enough to
+/// reconnect, but is not meant to outlast an outage.
 const SETTLE_WITHIN: Duration = Duration::from_secs(5);
-/// Candidates beyond this rank share one time window, so that a vacancy does not stay open only to keep the
-/// order.
+/// The highest rank with a time slot of its own. Later candidates share one window, so that a long roster
+/// cannot keep the lease vacant for long.
 const MAX_STRIDES: u32 = 16;
 /// The initial back-off after a failure of the store, unless the ttl is shorter.
 const STORE_BACKOFF_BASE: Duration = Duration::from_millis(100);
@@ -155,7 +155,7 @@ impl Campaign {
         self.floor
     }
 
-    /// Returns the last obstacle, if there was one.
+    /// Returns the most recent reason why the lease could not be acquired, if any.
     #[must_use]
     pub const fn obstacle(&self) -> Option<&Obstacle> {
         self.last_obstacle.as_ref()
@@ -171,7 +171,7 @@ impl Campaign {
         )
     }
 
-    /// Returns the defeat of a campaign whose time is over now.
+    /// Returns the error to report if the campaign times out now. This does not end the campaign.
     #[doc(hidden)]
     #[must_use]
     pub fn timed_out(&self) -> Defeat {
@@ -298,7 +298,7 @@ impl Campaign {
             return;
         }
 
-        // A single try still settles its outcome: it repeats the request for a short time.
+        // Even a single try must find out whether it was granted, so it retries for a short time.
         if self.is_single_try && self.deadline.is_none() {
             self.deadline = Some(now.after(self.timing.ttl().min(SETTLE_WITHIN)));
         }
@@ -407,7 +407,10 @@ impl Campaign {
         now.after(remaining.max(self.expiry_backoff.next_delay()))
     }
 
-    /// Returns how long to let the candidates before us go first.
+    /// Returns how long to wait so that the candidates ahead of this one can go first.
+    ///
+    /// The delay is one stride per rank, plus jitter. With a stride of 10 ms, rank 0 does not wait, rank 3
+    /// waits 30 to 35 ms, and every rank above [`MAX_STRIDES`] waits 160 to 320 ms.
     fn rank_delay(&mut self) -> Duration {
         let strides = u32::try_from(self.rank).unwrap_or(u32::MAX);
         if strides == 0 {

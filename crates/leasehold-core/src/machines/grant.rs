@@ -84,8 +84,8 @@ impl Permit {
         self.fence
     }
 
-    /// Returns the end of trust when the permit was given. A renewal may have moved it to a later moment
-    /// since, or the term may have ended.
+    /// Returns the grant's local deadline as it was when this permit was issued. Since then, a renewal may
+    /// have extended the deadline, or the term may have ended.
     #[must_use]
     pub const fn until(self) -> Moment {
         self.until
@@ -104,7 +104,7 @@ impl From<Permit> for Fence {
 #[derive(Clone, Debug)]
 pub struct GrantWriter(Grant);
 
-/// There is no permission to begin the operation.
+/// The error returned by [`Grant::permit`].
 #[derive(Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PermitError {
@@ -218,7 +218,8 @@ impl Grant {
         &self.state.claim
     }
 
-    /// Returns the present end of trust.
+    /// Returns the local deadline until which the holder may rely on the lease. If the work runs under
+    /// several leases, this is the earliest of their deadlines.
     #[must_use]
     pub fn trusted_until(&self) -> Moment {
         let deadline = Moment::from_nanos(self.state.trusted_until.load(Ordering::Acquire));
@@ -255,10 +256,9 @@ impl Grant {
 
     /// Returns permission to begin an operation that takes at most `op_budget`.
     ///
-    /// # Errors
-    /// [`PermitError::Lost`] if the claim can no longer be trusted. [`PermitError::TooShort`] if it may
-    /// expire before the operation has finished. After the next renewal there is more time. By default, that
-    /// is at most a third of the ttl later.
+    /// # Errors [`PermitError::Lost`] if the claim can no longer be trusted. [`PermitError::TooShort`] if it
+    /// may expire before the operation has finished. In that case, try again after the next renewal, which by
+    /// default is due within a third of the ttl.
     pub fn permit(&self, op_budget: Duration) -> Result<Permit, PermitError> {
         let permit = self.check()?;
         let remaining = self.remaining();

@@ -12,12 +12,12 @@ use std::sync::Arc;
 pub enum Standing {
     /// The lease is held. Without a renewal, it can be trusted until `until`.
     Held {
-        /// The end of trust.
+        /// The local deadline until which the holder may rely on the lease.
         until: Moment,
     },
     /// The last renewal failed. The lease is still held. Do not begin work that cannot finish before `until`.
     Jeopardy {
-        /// The end of trust.
+        /// The local deadline until which the holder may rely on the lease.
         until: Moment,
         /// What went wrong.
         cause: JeopardyCause,
@@ -25,7 +25,7 @@ pub enum Standing {
     /// The lease is held, and is being handed over. `step` is the handoff's latest step. Renewals continue
     /// until the worker has ended. The stream ends with the release; events report which replica took over.
     HandingOver {
-        /// The end of trust.
+        /// The local deadline until which the holder may rely on the lease.
         until: Moment,
         /// The step.
         step: Step,
@@ -75,13 +75,14 @@ pub enum LostCause {
     /// moment.
     #[error("no renewal succeeded before the lease could expire")]
     Expired,
-    /// The store reported that the claim is over: it expired, was forced, or was lost by the store.
+    /// The store reported that this replica no longer holds the lease: the lease expired, it was released by
+    /// force, or the store lost its data.
     #[error("the store reports that the lease is no longer held by this replica{}", holder_suffix(.0))]
     NotHolder(NotHolder),
     /// A fenced resource has accepted a higher fencing token.
     #[error("{0}")]
     Stale(Stale),
-    /// The worker sent no heartbeat until the end of trust.
+    /// The worker stopped sending heartbeats, so the lease was not renewed before its local deadline.
     #[error("the worker sent no heartbeat before the lease could expire")]
     NoHeartbeat,
     /// The actor that renews the lease ended: by a panic, a kill, or the end of its runtime.

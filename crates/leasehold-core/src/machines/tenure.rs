@@ -42,8 +42,8 @@ pub enum Event {
     },
     /// A fenced resource has accepted a higher fencing token.
     Outranked(crate::Stale),
-    /// The claim is in doubt. This does not end the term: the store is asked at once, by a renewal, and its
-    /// answer decides.
+    /// The lease may have been lost, so check it with an immediate renewal. This event alone does not end the
+    /// term.
     Recheck,
 }
 
@@ -66,7 +66,8 @@ pub enum Answer {
 pub enum Action {
     /// Send a renewal now, and wait at most `give_up_after` for its answer.
     Renew {
-        /// When it is sent. Return this with the answer, because trust is counted from it.
+        /// The time of sending. Pass it back in [`Event::Answered`], because the new deadline is counted from
+        /// it.
         sent: Moment,
         /// The timeout of this attempt.
         give_up_after: Duration,
@@ -126,8 +127,8 @@ struct Attempt {
 
 /// The shortest timeout of an attempt, unless trust ends earlier. A healthy store may need a few round trips.
 const MIN_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(25);
-/// The bounds of the minimum pause between two failed renewals, which is otherwise a sixteenth of the renewal
-/// interval. The minimum limits the request rate near the end of a term if the store fails immediately.
+/// The delay after a failed renewal is at least 1/16 of the renewal interval, clamped to these bounds. This
+/// limits the request rate near the end of a term if the store fails immediately.
 const MAX_RETRY_FLOOR: Duration = Duration::from_millis(100);
 const MIN_RETRY_FLOOR: Duration = Duration::from_millis(5);
 /// A renewal may be sent up to 1/64 of its interval early, to join others. So a process sends at most 64
@@ -204,8 +205,11 @@ impl Tenure {
         self.is_over
     }
 
-    /// Returns the earliest moment at which the next renewal may be sent early, together with others. `None`
-    /// while one is in flight and after a failure, because retries are spread on purpose.
+    /// Returns the earliest moment at which the next renewal may be sent early, together with others. For
+    /// example, with a renewal interval of 6.4 s, this is 100 ms before the renewal is due.
+    ///
+    /// Returns `None` while a renewal is in flight, and once the term has ended. It also returns `None` after
+    /// a failed renewal, because batching would undo the jitter of the retries.
     #[must_use]
     pub fn batched_from(&self) -> Option<Moment> {
         let is_idle = self.in_flight.is_none() && self.jeopardy.is_none() && !self.is_over;

@@ -39,7 +39,8 @@ use crate::{
 use state::{Committing, Handoff, Renewer, Start, State};
 use std::{sync::Arc, time::Duration};
 
-/// The end of one term. See the [module](self).
+/// The state machine that ends a term: it stops the worker, and then releases or hands over the lease. See
+/// the [module](self).
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct TermEnd {
     term: Term,
@@ -113,9 +114,10 @@ impl TermEnd {
         self.state.handoff().map(|handoff| handoff.id)
     }
 
-    /// Reports that, according to the record, the term under `fence` has ended with a failed worker. If that
-    /// is the successor's, the handoff is done only if the successor reports that its worker had started.
-    /// Call it before the [`Event::Observed`] of a later term.
+    /// Reports that the lease's record shows a failed worker for the term under `fence`.
+    ///
+    /// If that is the successor's term, the handoff succeeds only if the successor reports that its worker
+    /// had started. Call this before passing the [`Event::Observed`] of a later term.
     pub fn observed_failure(&mut self, fence: Fence) {
         if let State::Assuming(assuming) = &mut self.state
             && let Some(takeover) = &mut assuming.takeover
@@ -144,9 +146,11 @@ impl TermEnd {
         })
     }
 
-    /// Ends the term within the time of `ask`, and hands over to any candidate that is ready within `limits`.
-    /// A search that is under way goes on, with the candidates of a new [`Action::ReadCandidates`]. If called
-    /// repeatedly, the shortest limits apply.
+    /// Ends the term because this replica is stopping. The worker must finish within `ask.within`, and the
+    /// lease goes to any candidate that is ready within `limits`.
+    ///
+    /// A search that is already in progress continues, after an [`Action::ReadCandidates`] has refreshed its
+    /// candidates. If this is called more than once, the shortest limits apply.
     #[doc(hidden)]
     pub fn depart(&mut self, now: Moment, id: HandoffId, ask: Ask, limits: SearchLimits) -> Vec<Action> {
         self.apply(now, |transition, state| transition.depart(state, id, ask, limits))
@@ -159,8 +163,8 @@ impl TermEnd {
         self.apply(now, |transition, state| transition.on_candidate_gone(state, candidate, why))
     }
 
-    /// Reports that the worker has begun to stop. If it was not asked to, it gets `within` to finish, unless
-    /// a handoff ends earlier.
+    /// Reports that the worker has begun to stop. A worker that stops of its own accord must finish within
+    /// `within`, or by the deadline of the handoff in progress if that is earlier.
     #[doc(hidden)]
     pub fn worker_stopping(&mut self, now: Moment, within: Duration) -> Vec<Action> {
         let within = self.handoff_deadline().map_or(within, |until| within.min(until.since(now)));

@@ -9,9 +9,9 @@ use std::{fmt, time::Duration};
 
 /// A random 128-bit number that distinguishes one acquisition from every other, even if names are reused.
 ///
-/// The same attempt id always gets the same answer: if the reply to an acquire was lost, asking again with
-/// the same id reveals the outcome. The id is the only secret of a claim, so `Debug` and `Display` show only
-/// its first 8 hex digits.
+/// The id makes an acquire request idempotent: if the reply to an acquire was lost, asking again with the
+/// same id reveals the outcome. The id is the only secret of a claim, so `Debug` and `Display` show only its
+/// first 8 hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Deserialize)]
 #[serde(try_from = "String")]
 pub struct AttemptId([u8; 16]);
@@ -124,7 +124,7 @@ impl fmt::Debug for AttemptId {
 pub struct AcquireRequest {
     /// The lease.
     pub name: LeaseName,
-    /// The candidate, in readable form.
+    /// The id of the replica that requests the lease.
     pub replica: ReplicaId,
     /// The id of this attempt. A new attempt takes a new id; a retry after a lost reply repeats the old one.
     pub attempt: AttemptId,
@@ -146,7 +146,7 @@ pub struct AcquireRequest {
 pub struct Claim {
     /// The lease held.
     pub name: LeaseName,
-    /// The holder, in readable form.
+    /// The id of the replica that holds the lease.
     pub replica: ReplicaId,
     /// The id of the attempt that acquired the lease.
     pub attempt: AttemptId,

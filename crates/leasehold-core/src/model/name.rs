@@ -43,8 +43,8 @@ pub enum NameError {
         /// The character's byte offset.
         at: usize,
     },
-    /// The name contained an address with a password, which every log and every reader of the store would
-    /// get.
+    /// The name contained an address with a password, which would be exposed in logs and to every reader of
+    /// the store.
     #[error("a {what} name must not contain an address with a password: leave the password out")]
     Password {
         /// The kind of name.
@@ -91,9 +91,10 @@ macro_rules! name {
                 if has_password(&name.0) { Err(NameError::Password { what: $what }) } else { Ok(name) }
             }
 
-            /// Creates a name that is already in a store. Releases up to 0.1.3 accepted an address with a
-            /// password, so this does too, as deserializing does. `Display` and `Debug` show `***` in place
-            /// of the password.
+            /// Creates a name from text that was read from a store. Deserialization uses this too.
+            ///
+            /// Unlike [`new`](Self::new), this accepts an address with a password, because releases up to
+            /// 0.1.3 could store such names. `Display` and `Debug` show `***` in place of the password.
             ///
             /// # Errors
             /// [`NameError`] if another rule of [`new`](Self::new) was broken.

@@ -68,11 +68,10 @@ impl Note {
         Self { from, bytes: bytes.into() }.within(MAX_NOTE_BYTES)
     }
 
-    /// Checks that the note has at most `most` bytes: see
+    /// Returns the note unchanged if its size is at most `most` bytes. For a store's limit, see
     /// [`Capabilities::max_note`](crate::Capabilities::max_note).
     ///
-    /// # Errors
-    /// [`NoteTooLarge`].
+    /// # Errors [`NoteTooLarge`] if the note exceeds the limit.
     pub fn within(self, most: usize) -> Result<Self, NoteTooLarge> {
         let size = self.bytes.len();
         if size > most { Err(NoteTooLarge { size, most }) } else { Ok(self) }

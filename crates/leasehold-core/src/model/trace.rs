@@ -61,8 +61,12 @@ impl TraceContext {
 
     /// Sets the `tracestate`. An empty context stays empty.
     ///
-    /// Malformed and repeated entries are dropped, and so are all after the 32nd. Above
-    /// [`MAX_TRACESTATE_BYTES`], whole entries are dropped from the end, first those of more than 128 bytes.
+    /// The list is sanitized in this order:
+    ///
+    /// 1. Entries after the 32nd are dropped.
+    /// 2. Malformed entries, and entries that repeat an earlier key, are dropped.
+    /// 3. While the list exceeds [`MAX_TRACESTATE_BYTES`], the last entry longer than 128 bytes is dropped.
+    ///    If no entry is that long, the last entry is dropped.
     #[must_use]
     pub fn with_tracestate(self, text: &str) -> Self {
         let Some(parent) = self.traceparent() else { return self };

@@ -68,9 +68,14 @@ enum LaneStatus {
 }
 
 impl Ledger {
-    /// Claims the next due slot for the new holder of a lane's lease; the previous holder is gone. Reports
-    /// the slots that are skipped, and the run that the previous holder did not finish. If called again under
-    /// the same fencing token, it returns the same run. A token below that of the lane's run changes nothing.
+    /// Starts the next run in the author's lane: a retry of the lane's open run, or else the next due slot.
+    /// The author must hold the lane's lease, because the previous holder is assumed to be gone.
+    ///
+    /// Returns the run to execute, if any. The reports list the skipped slots, and any run that the previous
+    /// holder left unfinished.
+    ///
+    /// Calling this again with the same fencing token returns the same run. If the lane's open run has a
+    /// higher token than the author, nothing changes.
     pub fn begin(&mut self, author: &Author) -> (Option<Begun>, Vec<SlotReport>) {
         let Author { lane, fence, now, .. } = *author;
         let mut reports = Vec::new();
@@ -187,8 +192,10 @@ impl Ledger {
         })
     }
 
-    /// Records that the author's job is still running, when a slot falls due. So the slot is reported at
-    /// once, and a later crash does not hide why it had to wait.
+    /// Records that the author's job is still running, and returns the slots that are skipped as a result.
+    ///
+    /// Call this when a slot falls due during a run. A skipped slot is then reported immediately, and the
+    /// ledger still shows the overlap if the job later crashes. This does nothing while a lane is free.
     pub fn still_running(&mut self, author: &Author) -> Vec<SlotReport> {
         let mut reports = Vec::new();
         if self.active_run_index(author).is_some() && self.free_lane().is_none() {
@@ -198,8 +205,10 @@ impl Ledger {
         reports
     }
 
-    /// Reports the slots that are skipped while all open runs wait for a retry, so that nobody holds a lease.
-    /// Any replica may call it.
+    /// Marks the due slots that will not run as skipped, and returns their reports.
+    ///
+    /// This has an effect only if there are open runs, and all of them are waiting for a retry. No replica
+    /// holds a lease at that time, so any replica may call this.
     pub fn sweep(&mut self, now: Slot) -> Vec<SlotReport> {
         let mut reports = Vec::new();
         if !self.runs.is_empty() && self.runs.iter().all(|run| run.retry_at.is_some()) {
@@ -226,9 +235,11 @@ impl Ledger {
         self.finish_with(author, outcome, None)
     }
 
-    /// Like [`finish`](Self::finish). `first_pause` is the retry delay after the first failure, rounded up to
-    /// whole seconds. It doubles with each further failure, up to five minutes; an initial delay above that
-    /// stays constant. `None` selects the default backoff.
+    /// Like [`finish`](Self::finish), but with a custom retry delay.
+    ///
+    /// `first_pause` is the delay after the first failure, rounded up to whole seconds. It doubles with each
+    /// further failure, up to five minutes: 100 s is followed by 200 s and then 300 s. A `first_pause` above
+    /// five minutes is used for every retry. `None` selects the default backoff.
     pub fn finish_with(
         &mut self,
         author: &Author,
@@ -352,9 +363,11 @@ impl Ledger {
         self.details.set_retired(Some((now.max(self.through), by)));
     }
 
-    /// Ends the schedule's retirement. Slots between the retirement and `until` count as never due, and
-    /// undecided slots from before the retirement are reported as missed. A replica that has served the
-    /// schedule all along passes `None`, which decides no slot.
+    /// Ends the schedule's retirement. This undoes [`retire`](Self::retire).
+    ///
+    /// - With `Some(until)`, slots between the retirement and `until` are treated as if they were never due.
+    ///   Slots that were still pending at the retirement are reported as missed.
+    /// - With `None`, no slot is affected. Pass this if the replica never stopped serving the schedule.
     pub fn reinstate(&mut self, until: Option<Slot>) -> Vec<SlotReport> {
         let retired_at = self.retired_at();
         self.details.set_retired(None);
@@ -407,8 +420,15 @@ impl Ledger {
         slot <= self.through && self.runs.iter().all(|run| run.slot != slot || run.attempts >= attempts)
     }
 
-    /// Reports a slot that never ran because a later one was claimed first, and remembers it, so that it is
-    /// reported once. `None` also if the ledger does not remember so far back.
+    /// Records `slot` as missed if it never ran because a later slot was claimed first, and returns its
+    /// report.
+    ///
+    /// Returns `None`, and changes nothing, if:
+    ///
+    /// - no later slot was claimed;
+    /// - the slot is open or already in the history, so that each slot is reported only once;
+    /// - the schedule is paused;
+    /// - the slot is too old for the history to show whether it ran.
     pub fn overtaken(&mut self, slot: Slot, by: &ReplicaId, now: Slot) -> Option<SlotReport> {
         let is_known =
             self.runs.iter().any(|run| run.slot == slot) || self.past.iter().any(|run| run.slot == slot);
@@ -424,9 +444,11 @@ impl Ledger {
         Some(SlotReport::skipped(slot, Skipped::Missed))
     }
 
-    /// Claims one slot for the holder of the schedule's lease, so no other run is in progress. Older slots
-    /// that are still open are given up if they have crashed, or if no caller has come for their retry within
-    /// ten seconds.
+    /// Claims `slot`, and returns what the caller should do about it. The author must hold the schedule's
+    /// lease, which ensures that no other run is in progress.
+    ///
+    /// An older slot that is still open is abandoned if its run crashed, or if its retry is at least ten
+    /// seconds overdue.
     pub fn claim(&mut self, slot: Slot, author: &Author) -> (Claimed, Vec<SlotReport>) {
         let mut reports = Vec::new();
         let soon = author.now.plus(1);
@@ -512,9 +534,12 @@ impl Ledger {
         applies
     }
 
-    /// Applies a definition, whatever its revision. If the timetable changes, the new timetable's past slots
-    /// count as never due. The old timetable's due slots are judged by the new definition: the latest slots
-    /// that should run become open runs, up to [`LANES`] in all, and the others are reported as skipped.
+    /// Replaces the definition, even if the new one has a lower revision. If the timetable changes:
+    ///
+    /// - Past slots of the new timetable are treated as if they were never due.
+    /// - The new definition's policies decide which due slots of the old timetable should still run. The
+    ///   latest of these become open runs, until [`LANES`] runs are open.
+    /// - The remaining due slots are reported as skipped.
     pub fn redefine(&mut self, definition: &Definition, now: Slot) -> Vec<SlotReport> {
         let mut reports = Vec::new();
         // Keep the old timetable until its due slots are decided.
@@ -570,8 +595,10 @@ impl Ledger {
         reports
     }
 
-    /// Claims the time up to now for a manual run, so that no slot covers it again. While a slot is open or
-    /// due, that time belongs to the slot, and the run gets an empty window.
+    /// Starts a manual run, whose window reaches from the last run until now. No later slot covers that time
+    /// again.
+    ///
+    /// If a slot is open or due, that slot keeps its window, and the manual run gets an empty one.
     pub fn begin_by_hand(&mut self, author: &Author) -> Begun {
         let Author { lane, fence, now, .. } = *author;
         if let Some(index) = self.active_run_index(author) {
@@ -606,8 +633,8 @@ impl Ledger {
         Begun { slot, previous: slot, attempt: 1 }
     }
 
-    /// Records the end of a manual run. It is not repeated, and does not count towards a pause. The same call
-    /// again changes nothing.
+    /// Records the end of a manual run. A failed manual run is not retried, and does not count towards
+    /// [`Definition::pause_after`]. This method is idempotent.
     pub fn finish_by_hand(&mut self, author: &Author, slot: Slot, outcome: SlotOutcome) {
         if let Some(index) = self.active_run_index(author) {
             let run = self.runs.remove(index);
@@ -688,6 +715,9 @@ const FAST_RETRY_PERIOD_DIVISOR: i64 = 30;
 /// Returns the delay before a failed slot is retried, in seconds. By default it grows faster if slots are a
 /// long `period` apart: the retries of a nightly job must outlast the restart of a database, and those of a
 /// frequent job should not hold up its next slot.
+///
+/// For example, the default delays are 1, 8, 64 and 300 s for a daily job, and 1, 2, 4 and 8 s for a job that
+/// runs every minute.
 fn retry_delay_secs(attempt: u32, period: i64, first_pause: Option<Duration>) -> i64 {
     let growth = |factor: i64| factor.saturating_pow(attempt.saturating_sub(1));
     if let Some(first_pause) = first_pause {

@@ -9,8 +9,8 @@ use std::{fmt, time::Duration};
 /// replicas of different versions notice each other's definition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Definition {
-    /// If two definitions differ, the one with the higher revision is newer. If both have the same, that of
-    /// the most recently started replica wins.
+    /// The version number of this definition. If replicas disagree, the highest revision wins. If the
+    /// revisions are equal, the definition of the most recently started replica wins.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub revision: u32,
     /// When the schedule is due.

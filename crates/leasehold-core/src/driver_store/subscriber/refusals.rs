@@ -13,8 +13,9 @@ use std::{
     ops::Bound::{Excluded, Unbounded},
 };
 
-/// After this many refused requests, bisection stops and the remaining topics count as refused, because no
-/// events are delivered meanwhile. Finding one topic among a hundred thousand takes 18 refusals.
+/// The number of refused requests after which bisection stops, and treats the remaining topics as refused.
+/// The limit is needed because no events are delivered during bisection. Finding one topic among a hundred
+/// thousand takes 18 refusals.
 const MAX_REFUSALS: usize = 64;
 
 /// The topics that the store has refused, each with its error.
@@ -40,7 +41,8 @@ impl Refusals {
         std::mem::take(&mut self.unreported)
     }
 
-    /// Adds the topics that the store accepts, and records the others. Then removes topics.
+    /// Subscribes to `add`, and unsubscribes from `remove`. A topic in `add` that the store refuses is
+    /// recorded, and does not make the call fail.
     pub(super) async fn update(
         &mut self,
         subscription: &mut dyn DynSubscription,

@@ -53,7 +53,8 @@ impl SharedTerm {
         Duration::from_millis(self.ttl_ms)
     }
 
-    /// Returns the ttl that every later write gives to this sharer, whoever sends it.
+    /// Returns the ttl that this sharer can rely on after any later write, including a write by another
+    /// sharer.
     pub(super) fn ttl_of(&self, attempt: AttemptId) -> Duration {
         Duration::from_millis(self.records.get(&attempt).map_or(self.ttl_ms, |record| record.ttl))
     }
@@ -63,8 +64,8 @@ impl SharedTerm {
         self.writes.saturating_sub(self.membership_changes)
     }
 
-    /// Returns whether no seat has written within its ttl. That is a guess: clocks differ, and a renewal need
-    /// not write.
+    /// Returns whether no seat has written within its ttl. This is a heuristic, because clocks differ, and a
+    /// renewal can succeed without a write.
     pub(super) fn is_overdue(&self, now_ms: u64) -> bool {
         self.seats.keys().all(|seat| match self.records.get(seat) {
             Some(record) => record.is_overdue(now_ms),

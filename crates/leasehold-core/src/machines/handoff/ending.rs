@@ -43,7 +43,7 @@ impl fmt::Display for Ending {
     }
 }
 
-/// Why the leader still leads.
+/// The reason why a handoff was aborted, and the leader kept the lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum Kept {
@@ -69,7 +69,7 @@ pub enum Kept {
     Withdrawn,
 }
 
-/// Why the successor is not known to lead, although the old leader's term has ended.
+/// The reason why a handoff ended the old leader's term without a confirmed takeover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum Vacated {

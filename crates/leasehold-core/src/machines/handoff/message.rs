@@ -13,9 +13,10 @@ pub struct HandoffMessage {
     pub lease: LeaseName,
     /// The fencing token of the term that is to end. Messages about other terms are stale.
     pub fence: Fence,
-    /// How long the sender continues with this handoff, counted from sending. It is a duration, because
-    /// clocks may differ. The receiver counts from receipt, so it may wait longer by the message's delay,
-    /// which does no harm.
+    /// The time left until the sender gives up on this handoff, measured when the message is sent.
+    ///
+    /// This is a duration rather than a deadline, because the replicas' clocks may differ. The receiver
+    /// counts it from the message's arrival, and so may wait longer than the sender, which is harmless.
     pub remaining: Duration,
     /// The trace of the handoff.
     pub trace: TraceContext,

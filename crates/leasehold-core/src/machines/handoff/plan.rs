@@ -16,18 +16,21 @@ pub struct Plan {
     /// How long a candidate may take to answer, or to report that it is warming up, before the next is asked
     /// as well.
     pub answer: Duration,
-    /// How long the worker may take to finish its unit of work in a handoff. This much of a request's
-    /// `within` is reserved for the worker, but at most half of it. The worker also gets the time that the
-    /// search for a successor leaves unused, up to `quiesce` in total.
+    /// How long the worker may take to finish its unit of work in a handoff.
+    ///
+    /// The search for a successor ends early enough to leave the worker `min(quiesce, within / 2)`, where
+    /// `within` is the request's time limit. If the search ends sooner, the worker gets the unused time too,
+    /// up to `quiesce` in total. For example, with a `quiesce` of 10 s and a `within` of 12 s, the search
+    /// gets up to 6 s, and the worker gets 6 to 10 s.
     pub quiesce: Duration,
     /// How long to wait for a killed worker to end.
     pub join: Duration,
     /// How long to wait for a killed worker after the lease is lost, when the store may already grant it to
     /// another replica.
     pub join_after_loss: Duration,
-    /// How long to repeat the release while its outcome is unknown.
+    /// How long to keep retrying the release while its outcome is unknown.
     pub commit: Duration,
-    /// The pause between two such repetitions.
+    /// The delay between retries of the release.
     pub retry: Duration,
     /// How long the lease is reserved for the successor.
     pub window: Duration,
@@ -71,8 +74,10 @@ impl Plan {
         }
     }
 
-    /// Returns the longest time that a handoff with this `within` can take, all steps included. `within`
-    /// counts for at most a day.
+    /// Returns the longest time that a handoff with this `within` can take, all steps included.
+    ///
+    /// This is `within`, capped at one day, plus `join + commit + window + answer`. With the default plan, a
+    /// `within` of 30 s gives 41 s.
     #[must_use]
     pub fn longest(&self, within: Duration) -> Duration {
         within.min(LONGEST) + self.after_quiesce()

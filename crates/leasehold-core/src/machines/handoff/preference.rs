@@ -1,4 +1,4 @@
-//! When leadership moves to a candidate of higher priority without a request.
+//! Automatic handoff to a candidate of higher priority.
 //!
 //! A candidate's priority decides who leads next. With a [`Preference`] it also decides who leads now: the
 //! leader hands over to a candidate of higher priority, but with delays that prevent flapping. Each rule
@@ -10,19 +10,20 @@
 use crate::{AttemptId, Candidacy, Moment, ReplicaId};
 use std::{collections::HashMap, time::Duration};
 
-/// The rules for a handoff to a candidate of higher priority. They keep leadership from flapping. Each
-/// time is at most a week.
+/// The rules for a handoff to a candidate of higher priority. They keep leadership from flapping. `cool_down`
+/// and `stay` are capped at one week.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Preference {
     /// How long a candidate must have been in the roster without a break before the leader hands over to it.
-    /// Default 30 s. The leader reads the roster twice in this time, but at most once a second and at least
-    /// once a minute.
+    /// Default 30 s. This also sets the [polling interval](Self::read_every).
     pub settle: Duration,
-    /// How long a leader leads before it hands over to a preferred candidate, and the delay before it retries
-    /// a handoff that failed. Default 5 min. So a preferred replica that fails every minute leads for one
-    /// minute in five.
+    /// The minimum time that a leader keeps the lease before it hands over to a preferred candidate. This is
+    /// also the delay before a failed handoff is retried. Default 5 min.
+    ///
+    /// For example, a preferred replica that always crashes after leading for a minute must wait at least
+    /// five minutes for each further handoff.
     pub cool_down: Duration,
-    /// How long the leader stays after a handoff that an operator requested. Default 1 h.
+    /// How long automatic handoffs are suspended after an operator has moved leadership. Default 1 h.
     pub stay: Duration,
 }
 
@@ -40,14 +41,16 @@ impl Default for Preference {
 const MAX_DELAY: Duration = Duration::from_hours(24 * 7);
 
 impl Preference {
-    /// Returns the interval between two reads of the roster.
+    /// Returns the interval at which the leader polls the roster: half of `settle`, clamped to between one
+    /// second and one minute. The default is 15 s.
     #[must_use]
     pub fn read_every(&self) -> Duration {
         (self.settle / 2).clamp(Duration::from_secs(1), Duration::from_mins(1))
     }
 }
 
-/// Decides for the leader of one term whether another candidate is preferred.
+/// The state that a leader keeps during one term to decide when to hand over to a candidate of higher
+/// priority.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Preferring {
     preference: Preference,
@@ -72,8 +75,10 @@ impl Preferring {
         self.not_before = self.not_before.max(now.after(at_least.min(MAX_DELAY)));
     }
 
-    /// Records the latest roster, and returns the first replica in it that should take over now, if any. That
-    /// starts a cool-down during which no replica is returned, even if the handoff fails.
+    /// Records the latest roster, and returns the first replica in it that should take over now, if any.
+    ///
+    /// Returning a replica starts a new cool-down. Until that ends, this method returns `None`, even if the
+    /// handoff fails.
     pub fn preferred(&mut self, now: Moment, roster: &[Candidacy]) -> Option<ReplicaId> {
         let previous = std::mem::take(&mut self.first_seen);
         self.first_seen = roster

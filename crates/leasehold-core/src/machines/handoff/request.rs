@@ -32,7 +32,8 @@ pub struct Request {
     pub lease: LeaseName,
     /// The replica that should take over.
     pub to: To,
-    /// Like [`Ask::within`](super::Ask::within).
+    /// The time limit for finding a successor and letting the worker finish. See
+    /// [`Ask::within`](super::Ask::within).
     pub within: Duration,
     /// The reason, in readable form. Cut to [`MAX_WHY_BYTES`](super::wire::MAX_WHY_BYTES) when it is sent.
     pub reason: Arc<str>,
@@ -60,8 +61,8 @@ pub struct News {
     /// Milliseconds since the leader accepted the request.
     #[serde(default)]
     pub elapsed_ms: u64,
-    /// How long there was no leader, in microseconds: from the join of the old worker to the message that the
-    /// new one was started.
+    /// The time without a leader, in microseconds. It runs from when the old worker was joined until the
+    /// successor reports that its worker has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gap_us: Option<u64>,
 }

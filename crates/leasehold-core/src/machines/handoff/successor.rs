@@ -138,8 +138,9 @@ impl Successor {
         self.active.as_ref().is_some_and(|active| !active.stay.is_zero())
     }
 
-    /// Reports that another candidate has won the term under `fence`. A record does not show that if both
-    /// have the same replica id.
+    /// Reports that another candidate has acquired the lease under `fence`, which cancels a handoff of an
+    /// earlier term. This is needed if both candidates have the same replica id, because the lease's record
+    /// then looks like this candidate's own.
     #[doc(hidden)]
     pub fn superseded(&mut self, fence: Fence) -> Vec<Action> {
         let mut actions = Vec::new();
@@ -174,9 +175,10 @@ impl Successor {
         actions
     }
 
-    /// Reports that the campaign has won under `fence`, and the worker is starting. The leader is told so
-    /// until [`Event::Granted`] or [`not_started`](Self::not_started) follows. Not needed for a worker that
-    /// starts at once.
+    /// Reports that the campaign has won under `fence`, and the worker is starting.
+    ///
+    /// The machine then sends progress reports to the old leader, until the caller passes [`Event::Granted`]
+    /// or calls [`not_started`](Self::not_started). Skip this call if the worker starts immediately.
     pub fn acquired(&mut self, now: Moment, fence: Fence) -> Vec<Action> {
         let mut actions = Vec::new();
         if let Some(active) = &mut self.active
@@ -193,7 +195,8 @@ impl Successor {
         actions
     }
 
-    /// Reports that the worker of the [acquired](Self::acquired) term has ended before it had started.
+    /// Reports that the worker failed to start after [`acquired`](Self::acquired) was called. The returned
+    /// actions notify the old leader and end the handoff.
     pub fn not_started(&mut self, now: Moment, why: Arc<str>) -> Vec<Action> {
         let mut actions = Vec::new();
         if let Some(WorkerStart { fence, .. }) = self.active.as_ref().and_then(|active| active.starting) {
@@ -291,7 +294,7 @@ impl Successor {
         stay: Duration,
         actions: &mut Vec<Action>,
     ) {
-        // Of two competing handoffs, the one of the later term counts; within one term, the later proposal.
+        // A new proposal replaces the handoff in progress, unless it is for an earlier term.
         if self.active.as_ref().is_some_and(|active| message.fence < active.fence) {
             return;
         }

@@ -6,10 +6,13 @@
 //! ```
 //!
 //! The [`Message`] itself contains the kind (`handoff.propose`, …), the lease and the trace. These rules
-//! allow rolling upgrades: a reader skips unknown fields; `min` is the oldest version that understands the
-//! message, and an older reader reports [`Unreadable::TooNew`]; an unknown kind is
-//! [`Unreadable::UnknownKind`]. A reader treats an unreadable message like a lost one, which every state
-//! machine tolerates.
+//! allow rolling upgrades:
+//!
+//! - A reader skips unknown fields.
+//! - `min` is the oldest version that understands the message. An older reader reports
+//!   [`Unreadable::TooNew`].
+//! - A reader reports an unknown kind as [`Unreadable::UnknownKind`].
+//! - A reader treats an unreadable message like a lost one, which every state machine tolerates.
 //!
 //! `ReadyToStart` and `Starting` are written as `Ready`, and `NotStarted` as `Decline`, each with one more
 //! field. An older reader skips that field, and sees a plain `Ready` or `Decline`, which is still correct.

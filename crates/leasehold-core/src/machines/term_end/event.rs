@@ -44,7 +44,7 @@ pub enum Event {
     /// The claim is lost, or can no longer be trusted. The *renewer*, which renews the lease, has not ended
     /// yet.
     Lost,
-    /// The renewer has ended. Unless it was asked to, the claim is lost.
+    /// The renewer has ended. Unless this answers [`Action::StopRenewer`], the lease is treated as lost.
     RenewerEnded,
     /// The store's answer to [`Action::Release`].
     Released(Release),
@@ -52,7 +52,7 @@ pub enum Event {
     Observed(Option<(ReplicaId, Fence)>),
 }
 
-/// What the caller must do, in this order.
+/// An action for the caller to perform. Perform actions in the order in which they are returned.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Action {
     /// Ask the worker to finish its unit of work, and to end with its note. Renewals continue.

@@ -21,9 +21,10 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 const ROSTER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The longest time for which no further candidate is asked while one warms up.
 const MAX_TURN: Duration = Duration::from_secs(30);
-/// A departing leader asks a candidate again only while it has made fewer proposals than this, and gives up
-/// after this many failed reads of the roster. A fault that all candidates share must not delay it for
-/// longer.
+/// Limits a departing leader's retries, so that a fault that affects all candidates cannot hold up shutdown:
+///
+/// - After this many proposals, no candidate is asked a second time.
+/// - After this many failed reads of the roster, the search ends unless a proposal is still open.
 const MAX_ATTEMPTS: usize = 3;
 /// The pause before a departing leader looks for more candidates. It gives a candidate that has declined
 /// because it is stopping the time to leave the roster.
@@ -478,8 +479,10 @@ impl Search {
         self.handoff.proposal_id = proposal.id;
     }
 
-    /// Returns when the latest candidate's turn ends, unless it turns out to be silent earlier. A turn lasts
-    /// a third of the time that was left.
+    /// Returns when the latest candidate's turn ends, unless it turns out to be silent earlier.
+    ///
+    /// A turn normally lasts a third of the remaining search time, up to [`MAX_TURN`]. For example, in a
+    /// search of 18 s, the first turn lasts 6 s and the second 4 s.
     fn turn_end(&self) -> Option<Moment> {
         let turn_start = self.proposals.last()?.turn_since?;
         let third_from = |start: Moment| self.handoff.search_until.since(start) / 3;

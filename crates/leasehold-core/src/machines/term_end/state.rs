@@ -139,8 +139,8 @@ pub(super) enum RosterRead {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Proposal {
     pub(super) to: ReplicaId,
-    /// The id in the proposal's messages. A candidate ignores an id that it has declined, so a second
-    /// proposal to it has another.
+    /// The id in the proposal's messages. A candidate ignores an id that it has declined, so each new
+    /// proposal to the same candidate gets a new id.
     pub(super) id: HandoffId,
     /// When this candidate's turn began, in which no further candidate is asked. `None` once the turn is
     /// over.

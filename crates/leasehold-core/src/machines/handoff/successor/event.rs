@@ -38,7 +38,7 @@ pub enum Event {
     Granted(Fence),
 }
 
-/// What the caller must do, in this order.
+/// An action for the caller to perform. Perform actions in the order in which they are returned.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Action {
     /// Warm up the worker, then answer with [`Event::WarmedUp`] or [`Event::Unfit`].
@@ -65,8 +65,8 @@ pub enum Action {
         /// The message.
         message: HandoffMessage,
     },
-    /// An operator moved leadership here: for this long, no candidate is
-    /// [preferred](super::super::Preference).
+    /// Suspend automatic handoffs to [preferred](super::super::Preference) candidates, because an operator
+    /// chose this replica.
     Stay {
         /// The time, counted from now.
         at_least: Duration,
