@@ -41,6 +41,9 @@ struct Settings {
 }
 
 /// Returns the conditions that endanger leases, the worst first.
+///
+/// A failure to read the agent's settings becomes a finding instead of an error, because that request needs
+/// the `agent:read` permission, which leases do not.
 pub(crate) async fn findings(link: &Link, keys: &Keys) -> Result<Vec<Finding>, DriverError> {
     let leader: String = get_json(link, "status/leader").await?;
     let servers: Vec<String> = get_json(link, "status/peers").await?;

@@ -139,7 +139,8 @@ impl Link {
         Box::pin(answer).await.unwrap_or_else(|| Err(Failure::timeout(limits.request())))
     }
 
-    /// Sends a request that the agent may answer later, within `max_wait`, when something changes.
+    /// Sends a blocking query, which the agent holds for up to `max_wait` until something changes. If no
+    /// answer arrives within `max_wait` plus the usual request timeout, `connections` is retired.
     pub(crate) async fn blocking_query(
         &self,
         connections: &Arc<Connections>,

@@ -96,6 +96,7 @@ impl<'a> Transaction<'a> {
         let Self { verbs, key, index, ref value } = *self;
         let value = value.as_deref();
         let operation = |&verb| Operation { kv: KvOperation { verb, namespace, key, index, value } };
+        // Serializing strings and integers cannot fail.
         serde_json::to_vec(&verbs.iter().map(operation).collect::<Vec<_>>()).unwrap_or_default()
     }
 }

@@ -105,21 +105,27 @@ pub trait Driver: Send + Sync + fmt::Debug + 'static {
     /// Returns what the store guarantees.
     fn capabilities(&self) -> &Capabilities;
 
-    /// Returns the store's clock in milliseconds since 1970: the last time that it reported, plus the time
-    /// since. `None` if the store reports no time. It is known from the first request on and updated after
-    /// each new connection; this call sends no request. Where many hosts share the store, fencing tokens
-    /// follow this clock, because a server can lose its latest tokens. It is never used to expire entries.
+    /// Returns an estimate of the store's clock in milliseconds since 1970, or `None` if the store does not
+    /// report its time.
+    ///
+    /// This must not send a request. Return the last time that the store reported, plus the time elapsed
+    /// since. Read the store's time with the first request, and again on each new connection.
+    ///
+    /// A store that many hosts share derives its fencing tokens from this clock, because a server can lose
+    /// its latest tokens. The estimate is never used to expire entries.
     fn time(&self) -> Option<u64>;
 
-    /// Returns the largest difference between the [times](Self::time) that two processes see, beyond a round
-    /// trip.
+    /// Returns how far [`time`](Self::time) can differ between two processes, in addition to the error of one
+    /// round trip.
     fn max_skew(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// Returns when each of these leases was last written or extended, or when it expired after that, in
-    /// milliseconds of [`time`](Self::time). `None`, the default, if that is unknown: `prune` then counts
-    /// from the beginning of the last term.
+    /// Returns when each of these leases was last in use, in milliseconds of [`time`](Self::time). This is
+    /// the time of its last write or extension, or of the expiry that followed.
+    ///
+    /// An element is `None` if the time is unknown, which is the default. `prune` then measures the lease's
+    /// age from the beginning of its last term.
     fn used_until(&self, keys: &[Key]) -> impl Future<Output = Result<Vec<Option<u64>>, DriverError>> + Send {
         std::future::ready(Ok(vec![None; keys.len()]))
     }
@@ -151,8 +157,9 @@ pub trait Driver: Send + Sync + fmt::Debug + 'static {
         Box::pin(futures_util::stream::once(self.list(collection, Selection::Prefix(prefix))))
     }
 
-    /// Returns the expiring entries of many groups, for a store on which listing their whole collection is
-    /// costly. With `None`, the default, the caller lists the collection.
+    /// Lists the expiring entries of several groups. Implement this if listing a whole collection is costly.
+    ///
+    /// The default returns `None`, which makes the caller list the whole collection.
     fn list_groups(
         &self,
         _collection: Collection,
@@ -161,9 +168,10 @@ pub trait Driver: Send + Sync + fmt::Debug + 'static {
         std::future::ready(Ok(None))
     }
 
-    /// Removes what the driver keeps of deleted entries, such as tombstones, if their groups begin with
-    /// `prefix`, and they were deleted earlier than `before`, in milliseconds of [`time`](Self::time). Their
-    /// names are not used again. The default does nothing.
+    /// Removes the tombstones and other remains of deleted entries. The default does nothing.
+    ///
+    /// This applies to entries whose group begins with `prefix` and that were deleted earlier than `before`,
+    /// in milliseconds of [`time`](Self::time). The driver may assume that their names are not used again.
     fn purge(&self, _prefix: &str, _before: u64) -> impl Future<Output = Result<(), DriverError>> + Send {
         std::future::ready(Ok(()))
     }

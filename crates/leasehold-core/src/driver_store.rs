@@ -114,9 +114,13 @@ impl<D: Driver + Connect> DriverStore<D> {
     /// Opens the store at an address that [`Connect::parse`] reads.
     ///
     /// # Errors
-    /// By kind: the address is not valid (`Config`), no server answers there (`Unreachable`, `TimedOut`),
-    /// access is denied (`Denied`), the data there is not leasehold's (`Foreign`), or a newer version wrote
-    /// it (`NewerSchema`).
+    /// The [kind](StoreError::kind) of the error gives the reason:
+    ///
+    /// - `Config`: the address is invalid.
+    /// - `Unreachable` or `TimedOut`: no server answers at the address.
+    /// - `Denied`: the store denied access.
+    /// - `Foreign`: the data belongs to another program.
+    /// - `NewerSchema`: a newer version of leasehold wrote the data.
     pub async fn open(address: &str) -> Result<Self, StoreError> {
         let config = D::parse(address).map_err(|kind| StoreError::new(kind, Verb::Connect, D::KIND))?;
         Self::with(&config).await

@@ -28,7 +28,7 @@ use tracker::Tracker;
 
 /// How often an idle watch checks that its output still has a reader.
 const READER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a name that is not in use is checked for being a group or a semaphore.
+/// How often to check whether an unused name has become a group or a semaphore.
 const UNUSED_NAME_POLL: Duration = Duration::from_secs(2);
 /// The delay between a lease's expected expiry and the read that confirms it.
 const EXPIRY_MARGIN: Duration = Duration::from_millis(5);

@@ -203,14 +203,16 @@ impl Query {
         let removed_keys = std::mem::replace(&mut self.fingerprints, fingerprints).into_keys();
         changes.extend(removed_keys.filter(is_subscribed).map(Change::Removed));
 
-        // The index decreases after a snapshot was restored, and when Consul forgets removed keys. The next
-        // query must then start from the beginning. Some releases return 0, for which no query would wait.
+        // The index decreases after a snapshot is restored, and when Consul forgets removed keys. The next
+        // query must then restart from 0. Otherwise use at least 1: some releases report an index of 0, and a
+        // query with that index never blocks.
         self.index = if index < self.index { 0 } else { index.max(1) };
         Ok(changes)
     }
 }
 
-/// Returns the shortest time between the query that got this answer and the next one.
+/// Returns the minimum time between the query that got this answer and the next one. It grows with the size
+/// of the answer to limit bandwidth: 500 kB gives 500 ms.
 fn interval_after(answer: &Answer) -> Duration {
     if answer.status == StatusCode::NOT_FOUND {
         return MIN_INTERVAL_WITHOUT_KEYS;

@@ -32,8 +32,11 @@ pub(super) fn agent() -> Result<Agent, StoreErrorKind> {
     }
 }
 
-/// Whether the environment variables are meant for this agent. A token for an encrypted connection is not
-/// sent over a plain one.
+/// Returns whether the `CONSUL_*` variables may be used for this agent. They may not in these cases:
+///
+/// - `CONSUL_HTTP_ADDR` is invalid or names another agent, so the credentials may be for another server.
+/// - The variables ask for TLS but the address does not, so the token would be sent in plain text. If
+///   `CONSUL_HTTP_SSL` is the cause, this also logs a warning.
 pub(super) fn applies_to(address_agent: &Host, is_encrypted: bool) -> bool {
     if !is_encrypted && is_set_to("CONSUL_HTTP_SSL", true) {
         warn_once(

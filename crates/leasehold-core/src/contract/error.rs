@@ -94,8 +94,8 @@ pub enum StoreErrorKind {
     /// sent twice. It is never granted again. A new acquisition needs a new attempt id.
     #[error("the term of this attempt has already ended; ask again with a new attempt id")]
     SpentAttempt,
-    /// The claim is tied to the session of this process, so that it ends with a crash, but the store does not
-    /// see that session now, and does not extend the claim. The store client reopens the session by itself.
+    /// The store did not extend the claim, because it cannot find the session of this process. The claim is
+    /// tied to that session so that a crash ends it. The store client reopens the session automatically.
     #[error(
         "the store has lost the session of this process; the session is being reopened. If this lasts, run `leasehold doctor`"
     )]
@@ -242,9 +242,10 @@ impl PartialEq for StoreError {
 }
 
 impl StoreError {
-    /// Creates the error for a failure of `verb` on `store`, whose address must not contain a secret. The
-    /// outcome of a write that got no clear answer (`Unreachable`, `TimedOut`, `Other`) is unknown, unless
-    /// [`with_unknown`](Self::with_unknown) says otherwise.
+    /// Creates the error for a failure of `verb` on `store`, whose address must not contain a secret.
+    ///
+    /// If `verb` is a write and `kind` is `Unreachable`, `TimedOut` or `Other`, the error reports that the
+    /// write may have taken effect. Use [`with_unknown`](Self::with_unknown) to override this.
     #[must_use]
     pub fn new(kind: StoreErrorKind, verb: Verb, store: impl Into<Arc<str>>) -> Self {
         use StoreErrorKind::{Other, TimedOut, Unreachable};

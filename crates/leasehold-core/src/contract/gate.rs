@@ -109,9 +109,11 @@ impl GateGuard {
         self.trusted_until.is_none() || BootClock.now() < self.trusted_until()
     }
 
-    /// Returns until when other writers are certainly excluded, on the [boot clock](crate::BootClock). The
-    /// deadline advances while the store is reachable. The gate may expire two seconds after it, so the
-    /// protected work must have ended by then.
+    /// Returns the deadline until which other writers are certainly excluded, on the [boot
+    /// clock](crate::BootClock). For a gate that never expires, this is the latest possible moment.
+    ///
+    /// The deadline advances while the store is reachable. The gate may expire two seconds after the
+    /// deadline, so the protected work must stop within those two seconds.
     #[must_use]
     pub fn trusted_until(&self) -> Moment {
         let nanos = self.trusted_until.as_ref().map_or(u64::MAX, |until| until.load(Ordering::Relaxed));

@@ -96,7 +96,7 @@ impl Renew {
 #[derive(Debug, Clone, PartialEq)]
 #[must_use]
 pub enum Release {
-    /// The claim is over, as asked.
+    /// The claim was released.
     Released,
     /// The claim was over already. Nothing was changed.
     NotHolder(NotHolder),

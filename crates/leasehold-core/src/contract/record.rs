@@ -71,8 +71,10 @@ impl LeaseRecord {
         }
     }
 
-    /// Returns whether both records show the same lease with the same counter, claim, reservation and
-    /// predecessor. Times are ignored: a renewal makes no difference, a new term does.
+    /// Returns whether two records are the same apart from their times.
+    ///
+    /// This compares the name, counter, claim, reservation and predecessor. A renewed lease therefore matches
+    /// its earlier record, but a lease with a new term does not.
     #[must_use]
     pub fn same_standing(&self, other: &Self) -> bool {
         let claim_id = |record: &Self| record.claim().map(|claim| (claim.fence, claim.attempt));

@@ -16,11 +16,10 @@
 //! 3. **renew and release are conditional on the whole claim.** A late or repeated request changes nothing,
 //!    and its answer says so. A claim that expired by the store's clock is over, even if the lease was not
 //!    acquired since.
-//! 4. **Four outcomes.** `Unknown` is for a request that may or may not have been carried out. The same
-//!    attempt id gets the same answer: while its claim is live, repeating the acquire returns the same
-//!    fencing token and extends the claim like a renewal. After its term has ended, the attempt is spent: it
-//!    is refused at least until two further terms have begun, so that a delayed request cannot acquire a
-//!    lease that nothing will use.
+//! 4. **An acquire can be repeated safely.** Return `Unknown` if a request may or may not have been carried
+//!    out. While the claim is live, an acquire with the same attempt id returns the same fencing token and
+//!    extends the claim like a renewal. After the term has ended, refuse that attempt id at least until two
+//!    further terms have begun. Otherwise a delayed request could acquire a lease that nothing will use.
 //! 5. **release may name a successor and a window**: until the window ends, only the successor can acquire
 //!    the lease. The release also stores the note and the trace context.
 //! 6. **acquire returns the predecessor**: how the previous term ended, its fencing token, note and trace (of
@@ -191,9 +190,12 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
         Duration::ZERO
     }
 
-    /// Returns whether a lease that was just found held has outlived its ttl, by a clock that is not trusted
-    /// to end it. Its holder is probably dead, so even a caller that tries only once waits for the remaining
-    /// time.
+    /// Returns whether the holder of a lease seems to have missed its renewal. Call this after finding the
+    /// lease held. The default returns `false`.
+    ///
+    /// The answer is only a hint: it comes from a clock that is not reliable enough to expire the lease. If
+    /// it is `true`, the holder is probably dead, so even a caller that would try only once waits for the
+    /// expiry.
     fn is_overdue<'a>(&'a self, _name: &'a LeaseName) -> BoxFuture<'a, bool> {
         Box::pin(std::future::ready(false))
     }
@@ -252,9 +254,11 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
     /// changes nothing (rule 3).
     fn release<'a>(&'a self, claim: &'a Claim, options: &'a ReleaseOptions) -> BoxFuture<'a, Release>;
 
-    /// Like [`release`](Self::release), and in the same step raises the counter to `floor`, so that all later
-    /// fencing tokens are above it. This repairs a counter that is below the mark of a resource. The default
-    /// only releases.
+    /// Like [`release`](Self::release), but also raises the counter to `floor` in the same atomic step, so
+    /// that all later fencing tokens are above `floor`.
+    ///
+    /// Use this when a resource has accepted a token that is higher than the store's counter. The default
+    /// implementation ignores `floor`.
     fn release_above<'a>(
         &'a self,
         claim: &'a Claim,
@@ -313,14 +317,19 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
         Box::pin(stream::once(self.list(prefix)))
     }
 
-    /// Removes leases that were not used for a long time, and returns their names. They are neither held nor
-    /// reserved, have no note for the next holder, and their last term ended longer ago than `unused_for`.
-    /// This is meant for names that contain ids, which would otherwise accumulate forever. Stores that cannot
-    /// judge time add their [clock skew](crate::driver::Documents::clock_skew) to `unused_for`.
+    /// Removes unused leases, and returns their names. Use this if lease names contain ids, and would
+    /// otherwise accumulate forever.
     ///
-    /// No fencing token is issued twice, because the next token of such a name follows the store's clock.
-    /// Stores that count their tokens instead, such as files and servers that report no time, refuse. The
-    /// fence marks of resources stay.
+    /// A lease is removed if all of the following are true:
+    ///
+    /// - It is neither held nor reserved.
+    /// - It has no note for the next holder.
+    /// - Its last term ended more than `unused_for` ago. Stores that cannot expire entries themselves add
+    ///   their [clock skew](crate::driver::Documents::clock_skew) to `unused_for`.
+    ///
+    /// If a removed name is used again, its fencing token is derived from the store's clock, so no token is
+    /// issued twice. Stores that only increment a counter, such as files and servers that report no time,
+    /// refuse to prune. The highest tokens that resources have accepted are kept.
     fn prune(&self, unused_for: Duration) -> BoxFuture<'_, Result<Vec<LeaseName>, StoreError>>;
 
     /// Like [`prune`](Self::prune), in steps. What was removed before a failure is reported before the error.
@@ -467,8 +476,8 @@ pub trait FenceChecks: Send + Sync + 'static {
         fence: Fence,
     ) -> BoxFuture<'a, Result<GateGuard, Admit>>;
 
-    /// Like [`hold_gate`](Self::hold_gate), but `None` if the store answers that the gate is held. The
-    /// default waits for it.
+    /// Like [`hold_gate`](Self::hold_gate), but returns `None` instead of waiting if the gate is held. The
+    /// default implementation calls `hold_gate`, so it does wait.
     fn try_gate<'a>(
         &'a self,
         resource: &'a ResourceName,
@@ -478,11 +487,13 @@ pub trait FenceChecks: Send + Sync + 'static {
         Box::pin(async move { self.hold_gate(resource, lease, fence).await.map(Some) })
     }
 
-    /// Like [`hold_gate`](Self::hold_gate), but callers with the same fencing token pass together, from up to
-    /// 100 processes. The mark is raised before the wait, so that callers with a lower token cannot keep the
-    /// gate closed.
+    /// Like [`hold_gate`](Self::hold_gate), but callers with the same fencing token can hold the gate at the
+    /// same time. Up to 100 processes can share it.
     ///
-    /// The default lets one caller pass at a time.
+    /// The resource's mark is raised to `fence` before this waits for the gate. New callers with a lower
+    /// token are then refused, so they cannot starve this caller.
+    ///
+    /// The default implementation admits one caller at a time.
     fn share_gate<'a>(
         &'a self,
         resource: &'a ResourceName,

@@ -20,9 +20,14 @@ pub enum Scope {
     All,
     /// These leases.
     Names(Vec<LeaseName>),
-    /// The leases in a set that changes while it is watched: one subscription for the many short-lived leases
-    /// of a process. Watching a newly added name may start a few seconds late. Its present state and its
-    /// expiry may not be reported, and a state may be reported twice.
+    /// The leases in a set that can change while it is watched. Use this to watch many short-lived leases
+    /// with one subscription.
+    ///
+    /// The guarantees are weaker than for the other scopes:
+    ///
+    /// - The watch of a newly added name may start a few seconds late.
+    /// - The initial state and the expiry of that lease may not be reported.
+    /// - A state may be reported twice.
     Live(NameSet),
 }
 
@@ -47,9 +52,8 @@ impl Scope {
 /// An event of a watch.
 #[derive(Debug, Clone, PartialEq)]
 pub enum WatchEvent {
-    /// The present state of one lease: once at the beginning for each existing lease, after each change, and
-    /// again after the subscription was restored. If states follow each other faster than they are read, only
-    /// the latest is delivered.
+    /// The current state of one lease. It is sent for each existing lease when the watch starts, after each
+    /// change, and after the subscription is restored. A reader that falls behind gets only the latest state.
     State(LeaseRecord),
     /// The subscription failed, and the store is restoring it. Until the next state arrives, rely only on the
     /// known expiry.

@@ -70,7 +70,7 @@ pub fn decode(text: &str) -> Result<String, StoreErrorKind> {
     }
 }
 
-/// Refuses a setting, with the reason and what to write instead.
+/// Returns a configuration error. `problem` should say why the setting is invalid, and what to write instead.
 ///
 /// # Errors
 /// [`StoreErrorKind::Config`], always.

@@ -58,7 +58,8 @@ const ADVICE: &[Advice] = &[
     },
 ];
 
-/// Replaces a client's error message by the cause and what to do. Returns an unknown message unchanged.
+/// Translates a client's connection error into its likely cause and a remedy. A message that is not
+/// recognised is returned unchanged.
 #[must_use]
 pub fn unreachable(message: String) -> String {
     // Keep a proxy's error as it is, because the advice would wrongly blame the server.

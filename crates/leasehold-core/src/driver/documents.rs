@@ -49,8 +49,10 @@ pub trait Documents: Send + Sync + fmt::Debug + 'static {
     /// Like [`Driver::time`](super::Driver::time). It may be up to a second ahead.
     fn time(&self) -> Option<u64>;
 
-    /// Returns the largest difference between the [times](Self::time) that two processes see. When a process
-    /// first sees an entry, the entry counts as expired only if it is overdue by more than this.
+    /// Returns how far [`time`](Self::time) can differ between two processes. The default is 30 s.
+    ///
+    /// A process that sees an entry for the first time adds this margin to the ttl. With a ttl of 10 s and
+    /// the default skew, it treats the entry as expired only if the last write is more than 40 s old.
     fn clock_skew(&self) -> Duration {
         Duration::from_secs(30)
     }
@@ -58,7 +60,9 @@ pub trait Documents: Send + Sync + fmt::Debug + 'static {
     /// Reads the latest version of a document, whichever client wrote it.
     fn read(&self, key: &Key) -> impl Future<Output = Result<Option<Document>, DriverError>> + Send;
 
-    /// Writes a document if its revision is `revision`, or if there is no document and `revision` is `None`.
+    /// Writes a document conditionally. With `Some(revision)`, the stored document must have that revision.
+    /// With `None`, the document must not exist.
+    ///
     /// Returns the new revision, or `None` if the condition did not hold.
     ///
     /// A client that retries by itself may see its own first write and return `None` although that write

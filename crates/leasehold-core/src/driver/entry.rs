@@ -132,7 +132,7 @@ impl Selection<'_> {
 pub struct Entry {
     /// Changes with each [`Put`](super::Write::Put), and may change when the entry is extended.
     pub version: Version,
-    /// Readable text: at most 4 KiB; for a message at most 90 KiB.
+    /// The entry's text. The limit is 90 KiB for a message, and 4 KiB for any other entry.
     pub value: Arc<str>,
     /// How much of its time to live is left.
     pub liveness: Liveness,

@@ -25,9 +25,11 @@ impl DriverError {
         Self { kind, is_unknown: true, source: None }
     }
 
-    /// Creates the error for an unreadable entry. `key` names it such that an operator finds it with the
-    /// store's own tools. If `problem` says that a parser of this crate has met a newer format, the kind is
-    /// [`StoreErrorKind::NewerFormat`].
+    /// Creates the error for an unreadable entry. `key` should let an operator find the entry with the
+    /// store's own tools.
+    ///
+    /// The kind is normally [`StoreErrorKind::Corrupt`]. It is [`StoreErrorKind::NewerFormat`] if `problem`
+    /// is the message that this crate's parsers return for a newer format.
     #[must_use]
     pub fn corrupt(key: impl Into<Arc<str>>, problem: impl Into<Arc<str>>) -> Self {
         let key = key.into();
@@ -72,8 +74,10 @@ impl DriverError {
     }
 
     /// Converts this into the error that the store returns to its callers. `verb` is the operation that
-    /// failed, `store` the store's address, and `lease` the affected lease, if any. The outcome stays unknown
-    /// only if the operation writes.
+    /// failed, `store` the store's address, and `lease` the affected lease, if any.
+    ///
+    /// The outcome stays unknown only if the operation writes. If a DNS lookup for the store is stuck, it
+    /// replaces the cause of a timeout or connection error.
     #[must_use]
     pub fn into_store_error(mut self, verb: Verb, store: &str, lease: Option<&LeaseName>) -> StoreError {
         // If a DNS lookup is stuck, name it as the cause. The driver sees only that connecting took too long,

@@ -1,8 +1,8 @@
 //! Resolves the host names of servers.
 //!
-//! A lookup has a thread of its own, because the application may fill tokio's blocking pool. It outlives an
-//! attempt to connect, and the next attempt uses its answer. Otherwise a lookup that takes longer than the
-//! limit for connecting would prevent every connection.
+//! Each lookup runs on a dedicated thread, because the application may fill tokio's blocking pool. The lookup
+//! continues after a connection attempt times out, and the next attempt uses its answer. Otherwise a resolver
+//! that is slower than the connect timeout would prevent every connection.
 
 use crate::{BootClock, Clock, Moment, sync::lock};
 use std::{
@@ -20,7 +20,8 @@ use tokio::sync::watch;
 const SLOW_THRESHOLD: Duration = Duration::from_millis(500);
 /// How long a slow answer is used, unless a later one replaces it. This outlasts the pauses between attempts.
 const CACHE_TTL: Duration = Duration::from_secs(60);
-/// A lookup may wait for a lost packet, so a later attempt starts another one beside it, up to this number.
+/// The maximum number of concurrent lookups of one name. Several are allowed because a lookup may be stuck
+/// waiting for a lost packet.
 const MAX_THREADS_PER_NAME: usize = 4;
 
 /// The names whose lookup is running, or was slow. Like the system's resolver, all stores share them.

@@ -32,13 +32,14 @@ const MAX_ATTEMPTS: usize = 64;
 
 /// A [`Driver`] on top of [`Documents`], in which each process decides for itself when an entry has expired.
 ///
-/// A document says for how long it is live. It has expired once this process has seen no write to it for that
-/// long, by its own monotonic clock. So no clocks are compared. In return, a lease may outlive its ttl by the
-/// time that a candidate was not watching.
+/// Each document stores its ttl. The entry expires once this process has seen no write to it for a whole ttl,
+/// measured on the local monotonic clock. This needs no synchronized clocks, but the countdown starts only
+/// when the process sees a write. If it sees a renewal 4 s late, the lease expires 4 s late.
 ///
-/// A new process has observed nothing yet, and would have to wait a whole ttl for a holder that is long gone.
-/// So it also counts an entry as expired if, by the store's clock, the entry is overdue by [more than the
-/// clocks may differ](Documents::clock_skew).
+/// There is one exception, so that a new process need not wait a whole ttl for a holder that is long gone.
+/// When a process first sees a document, it computes the document's age from the store's clock, subtracts the
+/// [clock skew](Documents::clock_skew), and counts the rest as already elapsed. With a ttl of 60 s and a skew
+/// of 30 s, a document that is 70 s old has 20 s left.
 pub struct ObservedDriver<D> {
     shared: Arc<Shared<D>>,
 }
@@ -227,6 +228,7 @@ impl<D: Documents> Shared<D> {
             }
             attempts.write_attempted = true;
         }
+        // Other writers kept winning. Report the contention as `Locked`, which callers retry soon.
         let error = DriverError::from(StoreErrorKind::Locked(Duration::ZERO));
         Err(error.with_unknown(attempts.unknown_error.is_some()))
     }

@@ -12,12 +12,16 @@ const NANOS_PER_MILLI: u64 = 1_000_000;
 /// Stands for `None` in the atomic offset, until the server has reported a time.
 const UNKNOWN_OFFSET: i64 = i64::MIN;
 
-/// A server's clock: the time that it last reported, plus the time since. For
-/// [`Driver::time`](super::Driver::time).
+/// An estimate of a server's clock: the time that it last reported, plus the time elapsed since. Use this to
+/// implement [`Driver::time`](super::Driver::time).
 ///
-/// The estimate is never behind the server's own clock; otherwise a server that lost its latest fencing
-/// tokens could issue them again. It is ahead by at most the round trip of the request, and a millisecond.
-/// [`learn_seconds`](Self::learn_seconds) weakens both bounds by up to a second.
+/// With [`learn`](Self::learn), the estimate has two bounds:
+///
+/// - It is never behind the server's clock. Otherwise a server that lost its latest fencing tokens could
+///   issue them again.
+/// - It is ahead by at most the request's round trip plus 1 ms.
+///
+/// With [`learn_seconds`](Self::learn_seconds), it can exceed either bound by up to a second.
 #[derive(Debug)]
 pub struct ServerClock {
     /// Nanoseconds by which the server's time since 1970 is ahead of [`BootClock`], or [`UNKNOWN_OFFSET`].
@@ -31,8 +35,8 @@ impl Default for ServerClock {
 }
 
 impl ServerClock {
-    /// Records the time since 1970 that the server reported in answer to a request sent at `sent_at`, by
-    /// [`BootClock`].
+    /// Updates the estimate from a response. `time` is the server's reported time since 1970, and `sent_at`
+    /// is the reading of [`BootClock`] when the request was sent.
     pub fn learn(&self, time: Duration, sent_at: Moment) {
         // The server read its clock after `sent_at`, and may have cut off a fraction of a millisecond. So its
         // time at `sent_at` was at most one millisecond more than it reported.
@@ -40,8 +44,9 @@ impl ServerClock {
         self.offset_nanos.store(upper_bound.saturating_sub_unsigned(sent_at.as_nanos()), Ordering::Relaxed);
     }
 
-    /// Like [`Self::learn`], for a server that reports whole seconds, as in the `Date` header. The known time
-    /// is kept while it agrees with the report, so it becomes more exact than one second after a few answers.
+    /// Like [`Self::learn`], for a server that reports whole seconds, as in the `Date` header. The estimate
+    /// is corrected only if it lies outside the reported second, so it reaches sub-second precision after a
+    /// few responses.
     ///
     /// The first estimate is this host's wall clock, if that is within the reported second. Without this,
     /// all processes that start within one second would have the same estimate, and issue the same fencing

@@ -21,8 +21,8 @@ pub struct Swap {
     /// writes, and refuses an entry whose session it cannot see. Only for stores with
     /// [`Capabilities::crash_witness`](crate::Capabilities).
     pub ephemeral: bool,
-    /// Whether the write must reach as many replicas of the store as the store's address requires; see
-    /// [`Swapped::Unconfirmed`].
+    /// Whether the driver must wait for the write to be replicated. The store's address sets the required
+    /// number of replicas. If fewer acknowledge the write, the result is [`Swapped::Unconfirmed`].
     pub confirmed: bool,
 }
 
@@ -33,7 +33,7 @@ pub enum Condition {
     Always,
     /// There is no such entry.
     Absent,
-    /// The entry has this version, and is live now if and only if it was live when it was read.
+    /// The entry is as it was read: it has the same version, and has neither expired nor become live since.
     Unchanged {
         /// The version that was read.
         version: Version,

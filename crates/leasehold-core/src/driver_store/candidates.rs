@@ -27,6 +27,7 @@ fn candidacy_key(candidacy: &Candidacy) -> Key {
 
 fn encode(candidacy: &Candidacy) -> String {
     let stored = StoredCandidacy { replica: candidacy.replica.clone(), priority: candidacy.priority };
+    // Serializing a string and an integer cannot fail.
     serde_json::to_string(&stored).unwrap_or_default()
 }
 

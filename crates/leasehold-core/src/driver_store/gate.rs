@@ -1,12 +1,13 @@
 //! The *gate* of a resource: a lock that is stored as an expiring entry with the ids of its holders. The gate
 //! is *closed* while the entry exists.
 //!
-//! The entry's value is `HOLDER`, or `FENCE HOLDER HOLDER…` if it is shared. Every write gives it the whole
-//! ttl, so no holder shortens the time that another one trusts. The last holder deletes it. If one has
-//! crashed, it expires after the others have left.
+//! The entry's value is `HOLDER`, or `FENCE HOLDER HOLDER…` if the gate is shared. Every write resets the
+//! entry to the full ttl, so one holder's write never shortens another holder's time. The last holder to
+//! leave deletes the entry. If a holder has crashed, the entry expires after the others have left.
 //!
-//! A holder *trusts* the gate, that is, relies on it, for the ttl less a margin from when its last successful
-//! write was sent. The *mark* of a resource is the highest fencing token that it has accepted.
+//! A holder *trusts* the gate, that is, relies on it to exclude other writers, until shortly before it
+//! expires. With a ttl of 10 s, trust ends 8 s after the holder sent its last successful write. The *mark* of
+//! a resource is the highest fencing token that it has accepted.
 
 use super::Shared;
 use crate::{
@@ -41,11 +42,14 @@ const POLL_EVERY: Duration = Duration::from_millis(20);
 const POLLS_PER_WAKE_UP: u32 = 20;
 /// How many failed requests are retried while entering or leaving a gate.
 const MAX_FAILURES: usize = 3;
-/// After this many new versions by other holders, an extension counts as done. This lets a holder with high
-/// latency keep the gate although it loses every swap.
+/// How many new versions by other holders prove that a shared gate was extended. This lets a holder with high
+/// latency keep the gate even if it loses every swap.
 ///
-/// The first version may be older than the extension. The second was written after the extension began, but
-/// may have been sent before. The third is based on the second, so it was also sent later, with a whole ttl.
+/// The proof needs a write that was sent after this holder began its extension:
+///
+/// - The first version may have been written before the extension began.
+/// - The second was written afterwards, but may have been sent before.
+/// - The third is based on the second, so it was sent afterwards, with a full ttl.
 const VERSIONS_AS_EXTENSION: usize = 3;
 /// How many holder ids fit into the value of an entry.
 const MAX_HOLDERS: usize = 100;
@@ -244,8 +248,9 @@ impl Holder {
             }
             trusted_until.store(sent_at.after(ttl.trusted_for()).as_nanos(), Ordering::Relaxed);
 
-            // Raise the ttl only if another write of this latency would end within the trust. A later one
-            // would only keep the gate closed behind a holder that has given up.
+            // Raise the ttl only if a second write of this latency would finish while the gate is still
+            // trusted. Otherwise the holder would stop its work first, and the longer ttl would only delay
+            // the next writer.
             let latency = BootClock.now().since(sent_at);
             if latency * 2 < ttl.trusted_for() {
                 ttl.next = ttl.current.max(self.needed_ttl(sent_at));
@@ -352,9 +357,9 @@ impl Holder {
             let swap = if ttl.next == ttl.current && gate.holders().count() == 1 {
                 Swap::extend(self.key.clone(), gate.version.clone(), ttl.next)
             } else {
-                // Write a new version, so that a delayed write fails instead of shortening the time. That
-                // write may carry the shorter ttl, or come from another holder, and etcd counts a ttl from
-                // before the write arrives.
+                // Write a new version, so that any delayed write fails its condition. Such a write could
+                // bring the expiry forward in two ways: it may carry the old, shorter ttl, or it may be
+                // another holder's write on etcd, where the ttl starts before the write arrives.
                 Swap::put(self.key.clone(), gate.condition(), gate.value.clone(), Some(ttl.next))
             };
 
@@ -373,7 +378,8 @@ impl Holder {
         Ok(Extension::Lost)
     }
 
-    /// Reads the resource's mark, and publishes it if it has risen above this holder's token.
+    /// Reads the resource's mark, and publishes it if it has risen above this holder's token. A failed read
+    /// is ignored, because the next extension reads the mark again.
     async fn follow_mark(&self, highest: &watch::Sender<Fence>) {
         if highest.is_closed() {
             return;

@@ -36,8 +36,8 @@ use std::{
 /// The maximum number of attempts per change. A conflict means that another client wrote first, so some
 /// client always makes progress.
 const MAX_ATTEMPTS: usize = 64;
-/// By how many milliseconds a new fencing token may be ahead of the server's clock without a pause. Tokio's
-/// timers are too coarse for less.
+/// How far a new fencing token may be ahead of the server's clock, in milliseconds, before the grant is
+/// delayed. Tokio's timers are too coarse to enforce a smaller lead.
 const MAX_LEAD_MILLIS: u64 = 4;
 
 impl Shared {
@@ -131,6 +131,7 @@ impl Shared {
                 }
             }
         }
+        // Other writers kept winning. Report the contention as `Locked`, which callers retry soon.
         Err(DriverError::refused(StoreErrorKind::Locked(Duration::ZERO)))
     }
 
@@ -209,8 +210,10 @@ impl Shared {
         snapshot.lease.shown(name, snapshot.liveness, self.driver.time())
     }
 
-    /// Returns a floor for new fencing tokens, just below the server's clock: any token that the server lost,
-    /// by a failover or a restored backup, was issued before now.
+    /// Returns a floor for new fencing tokens: the server's time in milliseconds, minus one. Tokens follow
+    /// that clock, so the floor also covers tokens that the server lost in a failover or a restore.
+    ///
+    /// Returns `None` if the store is local or reports no time. Such a store only counts its tokens.
     pub(super) fn clock_floor(&self) -> Option<Fence> {
         let time = self.driver.time()?;
         if self.driver.capabilities().reach != Reach::Network {
@@ -219,8 +222,9 @@ impl Shared {
         Fence::new(time.saturating_sub(1)).ok()
     }
 
-    /// Keeps the fencing tokens of a busy lease from running ahead of the clock, on which
-    /// [`clock_floor`](Self::clock_floor) relies to never issue a token twice.
+    /// Sleeps for 1 ms if the token of a new term is more than [`MAX_LEAD_MILLIS`] ahead of the server's
+    /// clock. [`clock_floor`](Self::clock_floor) prevents duplicate tokens only if a busy lease does not
+    /// issue them faster than the clock advances.
     ///
     /// The write is conditional on the previous term still being the last, so the pause separates the two
     /// terms, whichever processes hold them. The pause is fixed and does not wait for the clock to catch up,
@@ -484,8 +488,8 @@ impl Shared {
         result.map_err(|error| self.error(error, verb, Some(name)))
     }
 
-    /// Returns the findings of the driver, and leases whose entries cannot be read, which the driver does not
-    /// notice.
+    /// Returns the driver's findings, plus findings for unreadable leases. The driver cannot detect those,
+    /// because it does not parse values.
     async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
         let mut findings = self.driver.diagnose().await?;
         let records = match self.list("").await {

@@ -73,7 +73,8 @@ impl Source {
         Self { url: with_response_timeout(&session::allow_read_only(&url), time_limit) }
     }
 
-    /// Returns the address without its login and parameters, where all secrets are.
+    /// Returns the address for display. The login and the parameters are omitted, because they may contain
+    /// secrets.
     pub(super) fn shown(&self) -> String {
         let redacted = config::redacted(&self.url);
         // An `@` after the first `?` is ambiguous: the `?` may be in a password, or the `@` in a parameter.

@@ -80,7 +80,7 @@ impl Parameters {
         Ok(())
     }
 
-    /// Sets the parameter `name` from the environment [variable] `from`, unless the address already has it.
+    /// Uses the environment [variable] named by `from` as the default value of the parameter `name`.
     pub fn or_variable(&mut self, name: &str, from: &str) {
         if let Some(value) = variable(from)
             && !self.has(name)
@@ -91,8 +91,10 @@ impl Parameters {
         }
     }
 
-    /// Discards the parameters in `names`, a space-separated list of those that only other clients use. None
-    /// of them may change the server, or the security of the connection.
+    /// Discards parameters that only other clients use. `names` is a space-separated list.
+    ///
+    /// Do not list a parameter that selects the server or affects the security of the connection, because the
+    /// user is not told that it was ignored.
     pub fn ignore(&mut self, names: &str) {
         self.remaining.retain(|parameter, _| !names.split_whitespace().any(|name| name == parameter));
     }
@@ -139,7 +141,8 @@ impl Parameters {
         map
     }
 
-    /// Takes a parameter that is a [duration](duration()).
+    /// Takes a parameter that is a [duration](duration()). The parameter `timeout` also accepts a bare number
+    /// of seconds.
     ///
     /// # Errors
     /// [`StoreErrorKind::Config`] if the value is not a duration.
@@ -198,9 +201,11 @@ impl Parameters {
         Ok(Login { user, password: self.secret("password")?.or(password) })
     }
 
-    /// Refuses `ca` together with `setting`, which turns the check of the server's certificate off. Call it
-    /// before [`tls`](Self::tls). A CA from an environment variable causes only a warning, because the
-    /// variable may be meant for other programs.
+    /// Checks that no `ca` is configured while certificate verification is off. `setting` names the parameter
+    /// that turned verification off. Call this before [`tls`](Self::tls), which takes `ca`.
+    ///
+    /// If `ca` came from an environment variable, this only logs a warning, because the variable may be meant
+    /// for other programs.
     ///
     /// # Errors
     /// [`StoreErrorKind::Config`] if the address itself sets `ca`.

@@ -36,8 +36,10 @@ struct LastRead {
 }
 
 impl LastRead {
-    /// Runs `read` on a new thread, and waits for it up to `limit`. Starts no read while an earlier one
-    /// hangs.
+    /// Updates the cached text by running `read` on a new thread, and waits up to `limit` for it.
+    ///
+    /// The previous text stays in use if the read fails, the thread cannot be spawned, or an earlier read
+    /// still hangs.
     fn refresh(&mut self, read: impl FnOnce() -> Option<Arc<str>> + Send + 'static, limit: Duration) {
         if let Some(late_reader) = self.stalled_reader.take_if(|reader| reader.is_finished()) {
             self.join_reader(late_reader);
@@ -85,6 +87,8 @@ impl Secret {
 
     /// Reads a secret from the environment variable `name`. `parameter` names the setting in messages.
     ///
+    /// Logs a warning if the secret is empty or has stray white space.
+    ///
     /// # Errors
     /// [`StoreErrorKind::Config`] if the variable is not set, or is not UTF-8.
     pub fn in_variable(parameter: &str, name: &str) -> Result<Self, StoreErrorKind> {
@@ -105,6 +109,8 @@ impl Secret {
     }
 
     /// Reads a secret that is the only line of a file. `parameter` names the setting in messages.
+    ///
+    /// Logs a warning if the secret is empty or has stray white space.
     ///
     /// # Errors
     /// [`StoreErrorKind::Config`] if the file [cannot be read](read_file) now.

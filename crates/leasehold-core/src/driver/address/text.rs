@@ -17,9 +17,16 @@ const QUOTES: [char; 2] = ['"', '\''];
 
 /// Removes the white space, the byte order mark and the pair of quotes around an address.
 ///
+/// Logs a warning if only trailing white space was removed, because earlier versions kept it.
+///
 /// # Errors
-/// [`StoreErrorKind::Config`] for more than [`MAX_ADDRESS_BYTES`], a control character, a comment, and a
-/// `password=` that is not a URL parameter. Each would become part of the store's name.
+/// [`StoreErrorKind::Config`] if the address is longer than [`MAX_ADDRESS_BYTES`], or contains stray text
+/// that would become part of the store's name:
+///
+/// - a control character
+/// - a trailing comment
+/// - an unmatched opening quote
+/// - a `password=` that is not a URL parameter
 pub fn clean(address: &str) -> Result<&str, StoreErrorKind> {
     if address.len() > MAX_ADDRESS_BYTES {
         return refuse(format!("an address has at most {MAX_ADDRESS_BYTES} bytes"));

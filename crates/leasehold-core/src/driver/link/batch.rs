@@ -91,8 +91,8 @@ pub struct Caller<'a, R, A> {
 }
 
 impl<R, A> Caller<'_, R, A> {
-    /// Returns whether there are enough other callers to make a batch worthwhile. If not, the caller sends
-    /// its request directly.
+    /// Returns whether this caller should batch its request, which is worthwhile if at least two other
+    /// callers were active when it entered. Otherwise it should send the request directly.
     #[must_use]
     pub const fn has_company(&self) -> bool {
         self.should_batch

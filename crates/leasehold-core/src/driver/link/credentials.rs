@@ -92,8 +92,11 @@ impl<T, E> Default for Credentials<T, E> {
 impl<T: Send + Sync + 'static, E: Clone + Send + Sync + 'static> Credentials<T, E> {
     /// Returns the current credentials, and loads them if necessary.
     ///
-    /// `load` returns new credentials and their lifetime. After half of the lifetime, they are refreshed in
-    /// the background. During a long back-off, refused credentials are used again.
+    /// `load` returns new credentials and their lifetime. After half of the lifetime, a call returns the
+    /// cached credentials and starts a refresh in the background.
+    ///
+    /// If the back-off delays the next load by more than 1 s, this may return expired or refused credentials.
+    /// The caller then sees the server's refusal instead of a timeout.
     ///
     /// # Errors
     /// The error of `load`, if there are no valid credentials.

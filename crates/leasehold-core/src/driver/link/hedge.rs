@@ -8,10 +8,14 @@ use futures_util::{
 use std::{pin::pin, time::Duration};
 use tokio::time::{sleep, timeout};
 
-/// Starts an attempt, and further ones after delays that double from `hedge_delay`.
+/// Runs `attempt`, and starts further attempts concurrently while there is no answer.
 ///
-/// Returns the first success, or the failure of the first attempt. When `limit` has passed, returns the
-/// failure of a later attempt, or `None` if none has failed.
+/// The delay between attempts begins at `hedge_delay` and doubles: with 1 s, they start at 0 s, 1 s, 3 s and
+/// 7 s. The function returns as soon as one of these happens:
+///
+/// - Any attempt succeeds.
+/// - The first attempt fails.
+/// - `limit` elapses. The result is the latest error of the other attempts, or `None` if none has failed.
 pub(super) async fn run_hedged<T, E, F: Future<Output = Result<T, E>>>(
     mut hedge_delay: Duration,
     limit: Duration,

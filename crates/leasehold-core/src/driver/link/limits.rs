@@ -25,8 +25,17 @@ const ROUND_TRIPS_PER_TTL: u32 = 6;
 const MIN_ROUND_TRIP_LIMIT: Duration = Duration::from_secs(1);
 const MAX_ROUND_TRIP_LIMIT: Duration = Duration::from_secs(10);
 
-/// The time limits of one store. Unless the address sets them, they are fractions of the ttls of the
-/// requested leases.
+/// The timeouts for the requests to one store.
+///
+/// The defaults are multiples of the *round-trip limit*: one sixth of the longest ttl requested so far,
+/// clamped to between 1 s and 10 s. Until a lease is requested, a ttl of 30 s is assumed.
+///
+/// | Method | Default, in round-trip limits | With a ttl of 30 s | If a timeout is configured |
+/// |---|---|---|---|
+/// | [`response`](Self::response) | 1 | 5 s | `response_timeout` |
+/// | [`request`](Self::request) | 2 | 10 s | `response_timeout` |
+/// | [`operation`](Self::operation) | 6 | 30 s | 6 × `response_timeout` |
+/// | [`connect(n)`](Self::connect) | n | n × 5 s | `connect_timeout` |
 ///
 /// A clone starts with the ttls and the latency observed so far, and tracks them separately from then on.
 #[derive(Debug, Clone, Default)]
@@ -113,6 +122,8 @@ impl Limits {
     }
 
     /// Returns the limit for opening a connection whose handshake takes `round_trips` round trips.
+    ///
+    /// If [`Self::connect_timeout`] is set, it covers the whole handshake, and `round_trips` is ignored.
     #[must_use]
     pub fn connect(&self, round_trips: u32) -> Duration {
         self.connect_timeout.unwrap_or_else(|| self.round_trip_limit() * round_trips)
@@ -124,10 +135,13 @@ impl Limits {
     }
 
     /// Returns the hedge delay: how long to wait for an answer before another connection is tried.
+    ///
+    /// If `response_timeout` is set, the delay is half of it. Otherwise it is 2.5 times the recent latency,
+    /// capped at three quarters of the [request limit](Self::request). It is never less than 1 s. For
+    /// example, a latency of 800 ms gives a delay of 2 s.
     #[must_use]
     pub fn patience(&self) -> Duration {
-        // Leave the second attempt a part of the time limit: half of a configured one, or else at least a
-        // quarter.
+        // Both bounds leave the second attempt some time before the request times out.
         let delay = match self.response_timeout {
             Some(limit) => limit / 2,
             None => self.usual_latency().min(self.request() * 3 / 4),
@@ -139,7 +153,7 @@ impl Limits {
     #[must_use]
     pub fn renewal_patience(&self) -> Duration {
         let Some(ttl) = self.shortest_ttl.get() else { return self.patience() };
-        // A slow server gets more than the minimum for this ttl, but only up to a quarter of the ttl.
+        // Wait longer for a slow server, but let its latency raise the delay only to a quarter of the ttl.
         let min_delay = renewal_patience(ttl);
         let delay = self.usual_latency().min(ttl / 4).max(min_delay);
         delay.min(self.patience())
@@ -170,10 +184,13 @@ impl Limits {
         run_hedged(hedge_delay, self.for_caller(self.request()), || self.timed(attempt())).await
     }
 
-    /// Opens a connection whose handshake takes `round_trips` round trips. An attempt that began during an
-    /// outage may never end, so others start concurrently. Returns `None` if the [connect
-    /// limit](Self::connect) elapses first. If [`Self::connect_timeout`] is set, `attempt` is called only
-    /// once, and must enforce that timeout itself.
+    /// Opens a connection whose handshake takes `round_trips` round trips.
+    ///
+    /// By default, a slow attempt is hedged with further ones, because an attempt that began during an outage
+    /// may never end. Returns `None` if the [connect limit](Self::connect) elapses before any attempt ends.
+    ///
+    /// If [`Self::connect_timeout`] is set, `attempt` is called only once, and must enforce that timeout
+    /// itself.
     pub async fn open<T, E, F: Future<Output = Result<T, E>>>(
         &self,
         round_trips: u32,

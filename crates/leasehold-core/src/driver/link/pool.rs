@@ -92,9 +92,10 @@ impl<C> Pool<C> {
 
     /// Records that `client` has answered.
     ///
-    /// A retired client that answers slowly is used again, unless its replacement has answered: on a slow
-    /// network, a new handshake can outlast a lease. A quick answer proves nothing about the client's other
-    /// connections.
+    /// If `client` was retired and its answer was slow, it becomes the current client again, unless its
+    /// replacement has already answered. This avoids a new handshake, which can outlast a lease on a slow
+    /// network. A fast answer does not reinstate it, because the connection that caused its retirement may
+    /// still be dead.
     fn on_answer(&self, client: Arc<C>, is_slow: bool) {
         match &mut *lock(&self.0) {
             Some(current) if Arc::ptr_eq(&current.client, &client) => current.has_answered = true,
@@ -123,8 +124,10 @@ impl<C> Pool<C> {
         Ok(reply)
     }
 
-    /// Like [`Limits::send`], but retires a client that has not answered after `hedge_delay`. While the
-    /// server throttles, the request is repeated after pauses, which end within the same limit.
+    /// Like [`Limits::send`], but retires a client that fails or has not answered after `hedge_delay`.
+    ///
+    /// A throttled request is retried with back-off. If the next retry would start after the [request
+    /// limit](Limits::request), the throttling response is returned instead.
     ///
     /// `make` creates a client, and `request` sends the request through one. Returns `None` after a timeout.
     pub async fn send<T: Reply, E, F: Future<Output = Result<T, E>>>(

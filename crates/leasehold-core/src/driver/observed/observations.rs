@@ -40,8 +40,9 @@ impl Observations {
         Self { clock, skew, by_key: Mutex::default(), last_position: AtomicU64::new(0) }
     }
 
-    /// Returns the remaining time of a document that was just read, by the clock of this process. The store's
-    /// clock, if known, counts only for a document that was never seen before.
+    /// Records the revision of a document that was just read, and returns its remaining time by the local
+    /// clock. A new revision restarts the ttl. The store's clock shortens the remaining time only for a
+    /// document that was never seen before.
     ///
     /// `store_time` is the present time, and `renewed_at` returns that of the last renewal, both in
     /// milliseconds since 1970.
