@@ -98,7 +98,7 @@ impl Signals {
         poll_fn(|context| self.poll(context)).await
     }
 
-    /// Waits for the next signal that asks this process to end. Other signals are discarded. Cancel safe.
+    /// Waits for the next [termination signal](Self::asks_to_end), and discards all others. Cancel safe.
     pub async fn next_end(&mut self) -> Signal {
         loop {
             let signal = self.next().await;
@@ -108,9 +108,13 @@ impl Signals {
         }
     }
 
-    /// Like [`next_end`](Self::next_end), for a process that runs a command from time to time. INT
-    /// and TERM always ask it to end. Other signals are left to the command while `is_running` returns
-    /// `true`. Between commands, TSTP stops the process. Cancel safe.
+    /// Waits for a termination signal, in a process that runs a command only part of the time. Cancel safe.
+    ///
+    /// - INT and TERM are always returned.
+    /// - While `is_running` returns `true`, all other signals are discarded, because the command's supervisor
+    ///   receives them on its own listener.
+    /// - Between commands, this behaves like [`next_end`](Self::next_end), except that TSTP suspends the
+    ///   process.
     pub async fn next_end_beside(&mut self, is_running: impl Fn() -> bool) -> Signal {
         loop {
             match self.next().await {
@@ -123,7 +127,7 @@ impl Signals {
         }
     }
 
-    /// Consumes the pending signals without waiting, and returns the first that asks to end.
+    /// Consumes all pending signals without waiting, and returns the first termination signal among them.
     pub fn pending_end(&mut self) -> Option<Signal> {
         let mut context = Context::from_waker(Waker::noop());
         let mut end = None;
@@ -135,15 +139,18 @@ impl Signals {
         end
     }
 
-    /// Waits for one signal and leaves the others for later; returns at once if it is ignored.
+    /// Waits for `signal`, and leaves other signals queued. Returns immediately if the process ignores
+    /// `signal`.
     pub(crate) async fn wait_for(&mut self, signal: Signal) {
         if let Some((_, stream)) = self.streams.iter_mut().find(|(kind, _)| *kind == signal) {
             stream.recv().await;
         }
     }
 
-    /// Returns whether a signal asks a process without a command to end: INT, TERM, QUIT, and HUP if there is
-    /// a terminal. Without one, HUP is the usual request to daemons to reload their settings.
+    /// Returns whether `signal` should terminate this process while no command is running.
+    ///
+    /// INT, TERM and QUIT always do. HUP does only if the process started with a controlling terminal,
+    /// because for a daemon it conventionally means "reload".
     #[must_use]
     pub fn asks_to_end(&self, signal: Signal) -> bool {
         [Signal::INT, Signal::TERM, Signal::QUIT].contains(&signal)
@@ -166,8 +173,9 @@ pub(crate) fn set_shutdown_trigger(node: &leasehold::Node, signal: Signal) {
     leasehold::extension::set_shutdown_trigger(node, name);
 }
 
-/// Stops this process, as TSTP does by default. Returns when it is continued, and at once if no shell could
-/// continue it.
+/// Suspends this process until it receives CONT, as TSTP does by default.
+///
+/// Does nothing on a terminal without job control, where no shell could resume the process.
 pub fn pause() {
     if Terminal::of_this_process().is_none_or(|terminal| terminal.has_job_control()) {
         rustix::process::kill_process(rustix::process::getpid(), Signal::STOP).ok();

@@ -6,7 +6,7 @@ use crate::{
 };
 use rustix::process::Signal;
 
-/// Which signals go on to the command.
+/// The set of signals that are forwarded to the command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Passing {
     /// All signals.
@@ -31,10 +31,10 @@ impl Passing {
     }
 }
 
-/// Why the supervision of a command is over.
+/// The outcome of [`supervise`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Supervised<W> {
-    /// Why the command must end, or `None` if it exited by itself.
+    /// The output of the `must_end` future, or `None` if the command exited first.
     pub why: Option<W>,
     /// The last signal that was passed on.
     pub passed: Option<Signal>,
@@ -42,13 +42,14 @@ pub struct Supervised<W> {
 
 /// Supervises `child` until it exits, or `must_end` completes. The caller then [ends](Child::end) its group.
 ///
-/// `passing` selects which of `signals` are forwarded. If the command is suspended, `may_resume` decides
-/// whether it can be resumed. If not, the lease is lost, and the command stays stopped until the caller ends
-/// it.
+/// `forwarding` selects which of `signals` are forwarded to the command.
+///
+/// `may_resume` is called before a suspended command is resumed, and must return `false` if the lease has
+/// been lost. The command then stays suspended until the caller terminates it.
 pub async fn supervise<W>(
     child: &mut Child,
     signals: &mut Signals,
-    passing: Passing,
+    forwarding: Passing,
     may_resume: impl Fn() -> bool,
     must_end: impl Future<Output = W>,
 ) -> Supervised<W> {
@@ -68,7 +69,7 @@ pub async fn supervise<W>(
                 }
             },
             signal = signals.next() => {
-                if let Some(signal) = on_signal(child, signal, passing, &may_resume) {
+                if let Some(signal) = on_signal(child, signal, forwarding, &may_resume) {
                     passed = Some(signal);
                 }
             }
@@ -84,7 +85,7 @@ pub async fn supervise<W>(
 pub async fn drain<T>(
     child: &mut Child,
     signals: &mut Signals,
-    passing: Passing,
+    forwarding: Passing,
     may_resume: impl Fn() -> bool,
     cancel: impl Future<Output = T>,
 ) -> Option<T> {
@@ -96,7 +97,7 @@ pub async fn drain<T>(
             // would receive it, and take it for a further signal.
             biased;
             signal = signals.next() => {
-                on_signal(child, signal, passing, &may_resume);
+                on_signal(child, signal, forwarding, &may_resume);
             }
             () = &mut gone => return None,
             output = &mut cancel => return Some(output),
@@ -108,17 +109,17 @@ pub async fn drain<T>(
 fn on_signal(
     child: &mut Child,
     signal: Signal,
-    passing: Passing,
+    forwarding: Passing,
     may_resume: impl Fn() -> bool,
 ) -> Option<Signal> {
     match signal {
         Signal::CONT if may_resume() => child.resume(),
         Signal::CONT => {}
-        _ if passing.includes(signal) => {
+        _ if forwarding.includes(signal) => {
             child.pass(signal);
             return Some(signal);
         }
-        // The caller handles this INT. It is still counted, so that the next one that is passed on is KILL.
+        // The caller handles this INT. Record it anyway, so that a second INT is escalated to KILL.
         Signal::INT => child.note_interrupt(),
         _ => {}
     }

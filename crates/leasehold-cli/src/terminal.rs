@@ -31,8 +31,10 @@ pub struct Terminal {
 }
 
 impl Terminal {
-    /// Returns the terminal. `None` if standard input is not our controlling terminal, or if our group is
-    /// outside of our PID namespace, because we could never take the terminal back.
+    /// Returns the controlling terminal, or `None` if standard input is not connected to it.
+    ///
+    /// Also returns `None` if our process group is outside our PID namespace. Such a group has no id here, so
+    /// we could never move it back to the foreground.
     #[must_use]
     pub fn of_this_process() -> Option<Self> {
         let process_group = Pid::from_raw(unistd::getpgrp().as_raw())?;
@@ -45,7 +47,8 @@ impl Terminal {
         tcgetpgrp(stdin()) == Ok(self.process_group)
     }
 
-    /// Gives the terminal to a group, if we are in the foreground. Returns whether it did.
+    /// Makes `group` the foreground process group, provided that we are in the foreground. Returns `true` on
+    /// success.
     pub(crate) fn lend(&mut self, group: Pid) -> bool {
         // SIGTTOU is blocked for this whole process (see `signals::prepare`), so that this cannot stop us.
         let lent = self.is_foreground() && tcsetpgrp(stdin(), group).is_ok();

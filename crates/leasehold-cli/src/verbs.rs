@@ -42,14 +42,14 @@ use leasehold::store::Timing;
 use std::ffi::OsString;
 
 /// Runs the subcommand.
-pub(crate) async fn perform(cli: Cli, observed: &Observed) -> Exit {
+pub(crate) async fn perform(cli: Cli, telemetry: &Observed) -> Exit {
     let result = match cli.verb {
-        Verb::Run(run) => run::run(run, cli.common, observed).await,
-        Verb::Elect(elect) => elect::elect(elect, cli.common, observed).await,
-        Verb::Cron(cron) => cron::cron(*cron, cli.common, observed).await,
-        Verb::Crontab(crontab) => crontab::crontab(crontab, cli.common, observed).await,
-        Verb::Schedule(verb) => schedule::perform(verb, cli.common, observed).await,
-        Verb::Slot(slot) => slot::slot(slot, cli.common, observed).await,
+        Verb::Run(run) => run::run(run, cli.common, telemetry).await,
+        Verb::Elect(elect) => elect::elect(elect, cli.common, telemetry).await,
+        Verb::Cron(cron) => cron::cron(*cron, cli.common, telemetry).await,
+        Verb::Crontab(crontab) => crontab::crontab(crontab, cli.common, telemetry).await,
+        Verb::Schedule(verb) => schedule::perform(verb, cli.common, telemetry).await,
+        Verb::Slot(slot) => slot::slot(slot, cli.common, telemetry).await,
         Verb::Pause(pause) => pause::pause(pause, cli.common).await,
         Verb::Resume(resume) => pause::resume(resume, cli.common).await,
         Verb::Status(list) => status::status(list, cli.common).await,
@@ -78,12 +78,15 @@ pub(crate) const fn writes_in_steps(verb: &Verb) -> bool {
     }
 }
 
-/// Validates the lease's timing options, and warns about health check options that have no effect.
-fn validate_timing(holding: &Holding) -> Result<Timing, Exit> {
-    if let Some(warning) = holding.health.unused() {
+/// Returns the lease's validated timing, or prints why it is invalid and fails with [`Exit::Usage`].
+///
+/// Also prints a warning if `--health-*` options were given without `--health-cmd`.
+fn validate_timing_and_warn(lease_options: &Holding) -> Result<Timing, Exit> {
+    let ignored_options_warning = lease_options.health.unused();
+    if let Some(warning) = ignored_options_warning {
         say::note(warning);
     }
-    holding.timing().map_err(|error| {
+    lease_options.timing().map_err(|error| {
         say::note(error);
         Exit::Usage
     })
@@ -97,34 +100,37 @@ fn reaper_and_signals() -> Result<(Reaper, Signals), Exit> {
     })
 }
 
-/// Builds the runner for `command` from the options of the lease. Subcommands then set the fields that only
-/// they use.
+/// Builds the runner that executes `command` under a lease.
+///
+/// Fields that only some subcommands use, such as `drain` and `shard`, get defaults for the caller to
+/// override.
 fn command_runner(
-    holding: &Holding,
+    lease_options: &Holding,
     timing: &Timing,
     command: Vec<OsString>,
     session: &Session,
     reaper: &Reaper,
-    forwarding: Passing,
-    observed: &Observed,
+    forwarded_signals: Passing,
+    telemetry: &Observed,
 ) -> Result<CommandRunner, Exit> {
+    // This fails only for an empty command line, which the argument parser has already rejected.
+    let command_spec = Order::of_words(command).ok_or(Exit::Usage)?;
     Ok(CommandRunner {
-        // The parser requires at least one word.
-        command: ancestor::with_outer_leases(Order::of_words(command).ok_or(Exit::Usage)?),
+        command: ancestor::with_outer_leases(command_spec),
         url: session.url.clone(),
         grace: timing.grace(),
         drain: None,
         offers_drain: false,
-        health: HealthCheck::new(&holding.health, timing)?,
+        health: HealthCheck::new(&lease_options.health, timing)?,
         at_most_for: None,
         is_slot: false,
         shard: None,
         reports_load: false,
         other_leases: Vec::new(),
         output: Output::default(),
-        forwarding,
+        forwarding: forwarded_signals,
         reaper: reaper.clone(),
         events: session.events.clone(),
-        tracer: observed.command_tracer(),
+        tracer: telemetry.command_tracer(),
     })
 }

@@ -9,7 +9,7 @@ use super::{
         CommandEnd, REAP_TIMEOUT, SlotCommand, report_schedule_error, require_shared_store, usage_error,
         with_lease_options,
     },
-    timetable, validate_timing,
+    timetable, validate_timing_and_warn,
 };
 use crate::{
     cli::{Common, Cron, Draining},
@@ -31,18 +31,18 @@ use rustix::fs::{Access, access};
 use std::{env, path::Path, time::Duration};
 use tokio::{sync::mpsc::UnboundedReceiver, time::timeout};
 
-pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Result<Exit, Exit> {
-    let timing = validate_timing(&cron.holding)?;
+pub(super) async fn cron(cron: Cron, common: Common, telemetry: &Observed) -> Result<Exit, Exit> {
+    let timing = validate_timing_and_warn(&cron.holding)?;
     validate_options(&cron)?;
     let (reaper, mut signals) = reaper_and_signals()?;
     let session = Session::open_when_available(common, None, &mut signals).await.map_err(Exit::for_daemon)?;
     require_shared_store(&session)?;
-    let node = session.node(observed).await?;
+    let node = session.node(telemetry).await?;
 
     // We handle TERM and INT ourselves, to give the slot up gracefully.
     let words = cron.command.clone();
     let mut runner =
-        command_runner(&cron.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
+        command_runner(&cron.holding, &timing, words, &session, &reaper, Passing::AllButEnds, telemetry)?;
     runner.output = cron.output;
     runner.offers_drain = true;
     let grace = runner.grace;

@@ -51,14 +51,14 @@ use tokio::{task::spawn_blocking, time::timeout};
 /// How long `--check` waits for a store.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) async fn crontab(crontab: Crontab, common: Common, observed: &Observed) -> Result<Exit, Exit> {
+pub(super) async fn crontab(crontab: Crontab, common: Common, telemetry: &Observed) -> Result<Exit, Exit> {
     let jobs = load(&crontab, LoadKind::Initial)?;
     match &crontab.run {
-        Some(name) => run_manually(&crontab, name, jobs, common, observed).await,
+        Some(name) => run_manually(&crontab, name, jobs, common, telemetry).await,
         None if crontab.check => check(&crontab, &jobs, common).await,
         None => {
             crate::child::descriptors::raise_limit();
-            serve(crontab, jobs, common, observed).await
+            serve(crontab, jobs, common, telemetry).await
         }
     }
 }
@@ -154,7 +154,7 @@ async fn run_manually(
     name: &str,
     mut jobs: Vec<Job>,
     common: Common,
-    observed: &Observed,
+    telemetry: &Observed,
 ) -> Result<Exit, Exit> {
     let position = |name: &str| jobs.iter().position(|job| job.cron.holding.name.as_str() == name);
     let Some(index) = position(&format!("{}{name}", crontab.prefix)).or_else(|| position(name)) else {
@@ -178,11 +178,11 @@ async fn run_manually(
         output: cron.output,
         command: cron.command,
     };
-    schedule::run(manual_run, Some(spec), common, observed).await
+    schedule::run(manual_run, Some(spec), common, telemetry).await
 }
 
 /// Runs the jobs until a termination signal arrives, and then shuts down.
-async fn serve(crontab: Crontab, jobs: Vec<Job>, common: Common, observed: &Observed) -> Result<Exit, Exit> {
+async fn serve(crontab: Crontab, jobs: Vec<Job>, common: Common, telemetry: &Observed) -> Result<Exit, Exit> {
     let (reaper, mut signals) = reaper_and_signals()?;
     // Waiting for the store consumes signals. Use a second listener for that, so that a request to reload
     // stays queued in `signals`.
@@ -190,12 +190,12 @@ async fn serve(crontab: Crontab, jobs: Vec<Job>, common: Common, observed: &Obse
     let session =
         Session::open_when_available(common, None, &mut startup_signals).await.map_err(Exit::for_daemon)?;
     require_shared_store(&session)?;
-    let node = session.node(observed).await?;
+    let node = session.node(telemetry).await?;
 
     let crontab = Arc::new(crontab);
     let mut scheduler = Scheduler {
         crontab: crontab.clone(),
-        observed,
+        telemetry,
         session,
         node,
         reaper,
@@ -223,7 +223,7 @@ struct RunningJob {
 /// The schedules of this process.
 struct Scheduler<'a> {
     crontab: Arc<Crontab>,
-    observed: &'a Observed,
+    telemetry: &'a Observed,
     session: Session,
     node: Node,
     reaper: Reaper,
@@ -258,7 +258,7 @@ impl Scheduler<'_> {
                     match loaded.unwrap_or(Err(Exit::Internal)).and_then(|jobs| self.prepare(jobs)) {
                         Ok(jobs) => self.apply(jobs).await?,
                         Err(_) => {
-                            self.observed.set_reload_failed(true);
+                            self.telemetry.set_reload_failed(true);
                             say::note("the crontab was not reloaded; the earlier jobs go on");
                         }
                     }
@@ -289,7 +289,7 @@ impl Scheduler<'_> {
             &self.session,
             &self.reaper,
             Passing::None,
-            self.observed,
+            self.telemetry,
         )
         .inspect_err(|_| say::note(format_args!("{file}:{line}: job {} is refused", cron.holding.name)))?;
         let command = ancestor::with_outer_leases(job.spec());
@@ -320,7 +320,8 @@ impl Scheduler<'_> {
                 continue;
             }
             self.grace = self.grace.max(runner.grace);
-            // The receiver is dropped, because the end of one job must not stop the others.
+            // Drop the receiver of command outcomes: unlike `cron`, this process keeps running when one job
+            // cannot start.
             let (command, _) = SlotCommand::new(runner, cron.promised.at_most_for);
             let schedule = cron::start(&cron, &timing, &self.node, command)
                 .await
@@ -328,7 +329,7 @@ impl Scheduler<'_> {
             self.running.insert(cron.holding.name, RunningJob { definition, schedule });
         }
 
-        self.observed.set_reload_failed(false);
+        self.telemetry.set_reload_failed(false);
         tracing::info!(jobs = self.running.len(), "the crontab is loaded");
         systemd::ready(format!("waiting for the slots of {} jobs", self.running.len()));
         Ok(())

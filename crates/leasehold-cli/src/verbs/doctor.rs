@@ -27,15 +27,19 @@ use tools::Advice;
 /// The advised ttl is at least this many times the slowest round trip, including runtime lag. A renewal is
 /// due after a third of the ttl, and ten such round trips fit into the next third.
 const ROUND_TRIPS_PER_TTL: u32 = 30;
-/// With a shorter ttl, any garbage collection, slow disk or busy host costs the lease, whatever was measured.
+/// The lowest ttl that is ever advised. Below it, one garbage collection pause, slow disk write or load spike
+/// can expire the lease, however good the measurements were.
 const MIN_ADVISED_TTL: Duration = Duration::from_millis(500);
-/// The outages that a lease survives are well below its ttl: one may begin just before a renewal, and the
-/// work is asked to stop one grace period before the holder stops relying on the lease. A test checks the
-/// figures.
+/// Advice on how long a store outage a lease survives. A test checks the figures.
+///
+/// That time is well below the ttl, for two reasons:
+///
+/// - The outage may begin just before a renewal is due.
+/// - The work is asked to stop one grace period before the holder's deadline.
 const OUTAGE_ADVICE: &str = "a ttl of 10s survives 5.7s without the store, or 3.7s with a grace of 2s; \
     for a failover, use twice the sum of its duration and the grace";
 
-/// A short ttl, to illustrate what the measured lag would cost.
+/// The example ttl for which the report estimates how often the measured lag would lose a lease.
 const SHORT_TTL: Duration = Duration::from_secs(1);
 /// The target for the advised ttl: stalls should cause at most one lost lease in this period.
 const LOSS_INTERVAL: Duration = Duration::from_hours(30 * 24);
@@ -149,27 +153,36 @@ async fn migrate(common: Common) -> Result<Exit, Exit> {
     Ok(say::answer("the store has the layout of this version\n", Exit::Done))
 }
 
-/// Returns the shortest ttl to use, rounded up to a value such as 2 s, 5 s or 10 s.
+/// Returns the shortest advisable ttl, which is the largest of:
+///
+/// - [`ROUND_TRIPS_PER_TTL`] times the sum of the slowest request and the worst runtime lag;
+/// - the ttl at which stalls would lose one lease per [`LOSS_INTERVAL`], capped by [`MAX_STALLS_PER_TTL`];
+/// - the store's `min_ttl`;
+/// - [`MIN_ADVISED_TTL`].
+///
+/// The result is rounded up to a value such as 2 s, 5 s or 10 s. For example, a 20 ms write and 20 ms of lag
+/// give 30 × 40 ms = 1.2 s, which becomes 2 s.
 fn advised_ttl(measurements: &Measurements, min_ttl: Duration) -> Duration {
     let slowest = measurements.write.max.max(measurements.read.max) + measurements.lag.max;
     // Extrapolating a month from a few seconds of samples can yield a ttl of hours, so cap the estimate.
-    let for_stalls =
+    let ttl_for_stalls =
         measurements.stalls.ttl(Duration::ZERO, LOSS_INTERVAL).min(measurements.lag.max * MAX_STALLS_PER_TTL);
-    let ttl = (slowest * ROUND_TRIPS_PER_TTL).max(for_stalls).max(min_ttl).max(MIN_ADVISED_TTL);
+    let ttl = (slowest * ROUND_TRIPS_PER_TTL).max(ttl_for_stalls).max(min_ttl).max(MIN_ADVISED_TTL);
     let round_ttls = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000].map(Duration::from_secs);
     std::iter::once(MIN_ADVISED_TTL).chain(round_ttls).find(|round| *round >= ttl).unwrap_or(ttl)
 }
 
-/// Estimates how often the measured lag would cost a lease with [`SHORT_TTL`].
+/// Estimates the mean time between losses of a lease with [`SHORT_TTL`], given the measured lag.
 ///
-/// Returns `None` unless a measured stall was at least half as long as one that loses the lease. Estimates
-/// from shorter stalls differ by years between two runs.
+/// Returns `None` if the worst measured stall is less than half of what such a lease survives. Extrapolating
+/// from such short stalls is unreliable: two runs can differ by years.
 fn loss_interval(measurements: &Measurements) -> Option<Duration> {
-    let short = Timing::new(SHORT_TTL).ok()?;
-    if measurements.lag.max * 2 < short.longest_stall() {
+    let short_timing = Timing::new(SHORT_TTL).ok()?;
+    let survivable_stall = short_timing.longest_stall();
+    if measurements.lag.max * 2 < survivable_stall {
         return None;
     }
-    measurements.stalls.loses(&short)
+    measurements.stalls.loses(&short_timing)
 }
 
 fn render_json(

@@ -2,7 +2,7 @@
 
 mod shards;
 
-use super::{command_runner, reaper_and_signals, scheduled::REAP_TIMEOUT, validate_timing};
+use super::{command_runner, reaper_and_signals, scheduled::REAP_TIMEOUT, validate_timing_and_warn};
 use crate::{
     ancestor,
     cli::{Common, Elect, Waiting},
@@ -46,12 +46,12 @@ enum StopReason {
     Defeated(Defeat),
 }
 
-pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> Result<Exit, Exit> {
+pub(super) async fn elect(elect: Elect, common: Common, telemetry: &Observed) -> Result<Exit, Exit> {
     if let Some(count) = elect.sharding.shards {
-        return Box::pin(shards::elect(elect, count, common, observed)).await;
+        return Box::pin(shards::elect(elect, count, common, telemetry)).await;
     }
-    let Elect { holding, waiting, lost, drain: drain_timeout, command, .. } = elect;
-    let timing = validate_timing(&holding)?;
+    let Elect { holding: lease_options, waiting, lost, drain: drain_timeout, command, .. } = elect;
+    let timing = validate_timing_and_warn(&lease_options)?;
     let (reaper, mut signals) = reaper_and_signals()?;
     // Without `--wait` or `--try`, the wait for the store has no limit either.
     let store_wait = match waiting.wait {
@@ -61,13 +61,13 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
     let session =
         Session::open_when_available(common, store_wait, &mut signals).await.map_err(Exit::for_daemon)?;
     if !waiting.try_once {
-        ancestor::refuse_deadlock(&session, [holding.name.clone()], waiting.conflict_exit_code).await?;
+        ancestor::refuse_deadlock(&session, [lease_options.name.clone()], waiting.conflict_exit_code).await?;
     }
 
-    let node = session.node(observed).await?;
+    let node = session.node(telemetry).await?;
     // TERM and INT are handled here, so that the lease is released gracefully.
     let runner =
-        command_runner(&holding, &timing, command, &session, &reaper, Passing::AllButEnds, observed)?;
+        command_runner(&lease_options, &timing, command, &session, &reaper, Passing::AllButEnds, telemetry)?;
     let runner = runner.with_drain(drain_timeout);
     let stop_timeout = runner.grace + REAP_TIMEOUT;
     let drain = runner.drain.clone();
@@ -81,12 +81,12 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
         move |term: Term| lead(runner.clone(), term, is_running.clone(), stop_tx.clone())
     };
     let builder = node
-        .election(&holding.name)
+        .election(&lease_options.name)
         .ttl(timing.ttl())
         .grace(timing.grace())
-        .crash_witness(holding.crash_witness)
+        .crash_witness(lease_options.crash_witness)
         .priority(waiting.priority);
-    let mut election = match builder.lead(worker).instrument(observed.election_start()).await {
+    let mut election = match builder.lead(worker).instrument(telemetry.election_start()).await {
         Ok(election) => election,
         Err(error) => {
             say::note(&error);
@@ -95,9 +95,9 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
     };
 
     // A candidate counts as ready, since it may never lead.
-    systemd::ready(format!("candidate for lease {}", holding.name));
+    systemd::ready(format!("candidate for lease {}", lease_options.name));
     let mut position = election.position();
-    let first_term = wait_for_first_term(&waiting, &holding.name, &session, &node, election.position());
+    let first_term = wait_for_first_term(&waiting, &lease_options.name, &session, &node, election.position());
     tokio::pin!(first_term);
     let reason =
         wait_for_stop(&node, &mut position, first_term, &mut stop_rx, &mut signals, &is_running).await;
@@ -115,8 +115,8 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
     let exit = match reason {
         StopReason::Fatal(exit) => exit,
         StopReason::NotElected if waiting.wait.is_some() => {
-            if !is_store_reachable(&session, &holding.name).await {
-                warn_may_be_held(&holding.name);
+            if !is_store_reachable(&session, &lease_options.name).await {
+                warn_may_be_held(&lease_options.name);
             }
             Exit::NotAcquired(waiting.conflict_exit_code)
         }

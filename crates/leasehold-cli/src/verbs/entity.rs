@@ -272,7 +272,8 @@ async fn read_owner(lease: &LeaseName, common: Common) -> Result<Option<String>,
     Ok(if let LeaseState::Held { claim, .. } = record.state { Some(claim.replica.to_string()) } else { None })
 }
 
-/// Fails if replicas still serve the kind. Only the store knows that, so without one this only prints a note.
+/// Fails if replicas still serve the kind. The check needs the lease store, so without `--store` it is
+/// skipped with a warning.
 async fn ensure_not_served(admin: &Admin, kind: &str, common: Common) -> Result<(), Exit> {
     if let Some(session) = open_store(common).await? {
         admin.need_unserved(kind, &session.handle).await?;
@@ -282,7 +283,7 @@ async fn ensure_not_served(admin: &Admin, kind: &str, common: Common) -> Result<
     Ok(())
 }
 
-/// Opens the store to read, if one is named.
+/// Opens the store for reading, without migrating it. Returns `None` if no store was given.
 async fn open_store(mut common: Common) -> Result<Option<Session>, Exit> {
     let Some(url) = common.store.take() else { return Ok(None) };
     common.store = Some(session::without_migration(&url).unwrap_or(url));
@@ -305,6 +306,7 @@ fn read_input(argument: Option<String>) -> Result<String, Exit> {
     Ok(text.trim_start_matches('\u{feff}').trim_ascii().to_owned())
 }
 
+/// Prints `why`, and returns the exit status for a usage error.
 fn usage_error(why: &str) -> Exit {
     say::note(why);
     Exit::Usage

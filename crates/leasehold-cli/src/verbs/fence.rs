@@ -23,8 +23,10 @@ use tokio::time::timeout;
 const LEFTOVER_GRACE: Duration = Duration::from_secs(2);
 /// The time between TERM and KILL when the gate is about to expire.
 const GATE_LOSS_GRACE: Duration = Duration::from_secs(1);
-/// The minimum timeout for releasing the gate. It grows to a third of the gate's remaining lifetime, so that
-/// a slow store, whose gates last longer, gets more time.
+/// The minimum timeout for releasing the gate.
+///
+/// The timeout is a third of the gate's remaining lifetime if that is longer, for example 10 s with 30 s
+/// left. Gates last longer on a slow store, so such a store gets more time.
 const MIN_RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a holder of a shared lease retries a gate that a former holder still has.
 const SHARED_GATE_POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -96,7 +98,8 @@ async fn enter_gate(
     let is_shared = match store.sharers(lease).await {
         Ok(sharers) => sharers.is_some_and(|sharers| sharers.fence == *token),
         Err(error) if error.retry() == Retry::Soon => return Err(Admit::Refused(error)),
-        // An exclusive gate is always safe, and may not need the record of the lease.
+        // Fall back to an exclusive gate. That is always safe, and may succeed even though the lease's record
+        // is unreadable.
         Err(_) => false,
     };
     let guard = match (is_shared, try_once) {
@@ -108,8 +111,10 @@ async fn enter_gate(
     Ok(guard.map(|guard| EnteredGate { guard, is_shared }))
 }
 
-/// Polls `try_share_gate`. It avoids `share_gate`, whose guard releases the gate in the background, where the
-/// exit of this process would interrupt it.
+/// Waits for a shared gate by polling `try_share_gate`.
+///
+/// `share_gate` is unsuitable here: its guard releases the gate in the background, and this process could
+/// exit before the release completes.
 async fn wait_for_shared_gate(check: &FenceCheck, session: &Session) -> Result<GateGuard, Admit> {
     loop {
         if let Some(guard) = session.store.try_share_gate(&check.resource, &check.lease, check.token).await? {
@@ -277,6 +282,7 @@ fn report_gate_loss(check: &FenceCheck, gate: &GateGuard) -> Exit {
     Exit::Lost(Exit::LOST)
 }
 
+/// Prints why the token was not accepted, and returns the exit status. A stale token also emits an event.
 fn report_refusal(check: &FenceCheck, session: &Session, refusal: &Admit) -> Exit {
     match refusal {
         Admit::Stale(stale) => {

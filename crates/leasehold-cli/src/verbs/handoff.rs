@@ -40,12 +40,13 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RESEND_AFTER: Duration = Duration::from_secs(5);
 /// How far a leader may exceed its own time limits.
 const DEADLINE_MARGIN: Duration = Duration::from_secs(5);
-/// A leader that is silent for this long will send no more steps. While it waits for its successor to start,
-/// it sends one every 2 s.
+/// After this long without a message from the leader, the result may be derived from the lease's record. A
+/// leader that is waiting for its successor to start sends a message every 2 s.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(8);
 /// The default of `--within`, before it is extended for a slow store and for the leader's drain time.
 const DEFAULT_WITHIN: Duration = Duration::from_secs(30);
-/// A message and its answer may take as long as this many reads, on the store that needs the most requests.
+/// Estimates the time for a message and its reply from the time of one read: a read of 40 ms gives 1 s. The
+/// factor is sized for the store that needs the most requests for such an exchange.
 const READS_PER_EXCHANGE: u32 = 25;
 
 pub(super) async fn handoff(handoff: Handoff, common: Common) -> Result<Exit, Exit> {
@@ -195,6 +196,7 @@ impl PendingHandoff<'_> {
     /// Prints the leader's steps until the last one, or until the record shows the result.
     async fn follow(&mut self, mut inbox: Inbox) -> Result<Report, StoreError> {
         let started_at = Instant::now();
+        // Allow for the leader's longest possible handoff, plus a margin for the messages in transit.
         let deadline = started_at
             + Plan::default().longest(self.request.within)
             + DEADLINE_MARGIN.max(self.exchange_time * 2);
@@ -218,6 +220,7 @@ impl PendingHandoff<'_> {
                 }
                 // The store has closed the inbox, so poll the record.
                 Ok(None) => tokio::time::sleep_until((Instant::now() + POLL_INTERVAL).min(deadline)).await,
+                // No message arrived within the poll interval.
                 Err(_) => {}
             }
 
@@ -252,7 +255,8 @@ impl PendingHandoff<'_> {
         news.handoff == self.request.id.to_string() && self.last_step.as_ref() != Some(news)
     }
 
-    /// Returns the result according to the record, if another replica leads or the time is over.
+    /// Derives the result from the lease's record, and prints it. Returns `None` to keep waiting, if no new
+    /// term has begun and the deadline has not passed.
     fn report_from_record(&self, record: &LeaseRecord, is_timed_out: bool) -> Option<Report> {
         let was_starting = self.last_step.as_ref().is_some_and(|news| news.step == "starting");
         let verdict = match Verdict::of(record, &self.claim, &self.request.to) {
@@ -288,7 +292,7 @@ impl PendingHandoff<'_> {
         Some(self.start.report(verdict, record.claim().filter(|claim| **claim != self.claim), Some(why)))
     }
 
-    /// Builds the report from the leader's last step.
+    /// Builds the report from the leader's last step. Without `--json`, also prints that step.
     fn final_report(&self, news: News, outcome: Outcome) -> Report {
         if !self.json {
             self.show(&news);

@@ -3,7 +3,7 @@
 //! With `--limit`, the name is a semaphore, and the command holds one of its *places*, the leases
 //! `NAME/place/N`. With `--shared`, it holds the lease together with other *sharers*, as under a read lock.
 
-use super::{command_runner, reaper_and_signals, validate_timing};
+use super::{command_runner, reaper_and_signals, validate_timing_and_warn};
 use crate::{
     ancestor,
     cli::{Common, Run, Sharing, Waiting},
@@ -41,11 +41,11 @@ const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(2);
 /// How much longer the wait lasts before it is checked for a deadlock.
 const DEADLOCK_WARNING_DELAY: Duration = Duration::from_secs(8);
 
-pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result<Exit, Exit> {
-    let Run { limit, sharing, holding, waiting, lost, command } = run;
-    let timing = validate_timing(&holding)?;
+pub(super) async fn run(run: Run, common: Common, telemetry: &Observed) -> Result<Exit, Exit> {
+    let Run { limit, sharing, holding: lease_options, waiting, lost, command } = run;
+    let timing = validate_timing_and_warn(&lease_options)?;
     let mut names = sharing.others();
-    names.insert(holding.name.clone());
+    names.insert(lease_options.name.clone());
     let names = Vec::from_iter(names);
     if names.len() > MAX_NAMES {
         say::note(ConfigError::TooManyNames { names: names.len(), max: MAX_NAMES });
@@ -60,15 +60,16 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
     let session = Session::open_when_available(common, store_wait, &mut signals).await?;
     let open_duration = open_start.elapsed();
 
-    refuse_nested_hold(&session, &holding.name, &names, limit, &sharing, &waiting).await?;
+    refuse_nested_hold(&session, &lease_options.name, &names, limit, &sharing, &waiting).await?;
     let awaited_leases = match limit {
         // The first place stands for the semaphore in reports of a long wait.
-        Some(_) => Vec::from_iter(place_lease(&holding.name, 0)),
+        Some(_) => Vec::from_iter(place_lease(&lease_options.name, 0)),
         None => names.clone(),
     };
 
-    let node = session.node(observed).await?;
-    let mut runner = command_runner(&holding, &timing, command, &session, &reaper, Passing::All, observed)?;
+    let node = session.node(telemetry).await?;
+    let mut runner =
+        command_runner(&lease_options, &timing, command, &session, &reaper, Passing::All, telemetry)?;
     runner.other_leases.extend(sharing.others());
 
     let has_started = Arc::new(AtomicBool::new(false));
@@ -85,7 +86,7 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
     macro_rules! configured {
         ($builder:expr) => {{
             let builder = $builder.ttl(timing.ttl()).grace(timing.grace());
-            let builder = builder.crash_witness(holding.crash_witness).priority(waiting.priority);
+            let builder = builder.crash_witness(lease_options.crash_witness).priority(waiting.priority);
             match (waiting.try_once, waiting.wait) {
                 (true, _) => builder.try_once(),
                 (false, Some(at_most)) => builder.wait(at_most),
@@ -96,11 +97,15 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
     let hold = async {
         match limit {
             Some(limit) => {
-                configured!(node.semaphore(&holding.name, limit))
+                configured!(node.semaphore(&lease_options.name, limit))
                     .hold(|place, term| work(Some(place), term))
                     .await
             }
-            None => configured!(sharing.apply(node.lease(&holding.name))).hold(|term| work(None, term)).await,
+            None => {
+                configured!(sharing.apply(node.lease(&lease_options.name)))
+                    .hold(|term| work(None, term))
+                    .await
+            }
         }
     };
     let wait_notices = async {
@@ -112,7 +117,7 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
     let result = hold_unless_signalled(hold, &mut signals, &has_started, wait_notices).await;
 
     // Releases a lease that an aborted request may have acquired. If that takes too long, the lease expires.
-    closing::close(&node, &holding.name, open_duration).await;
+    closing::close(&node, &lease_options.name, open_duration).await;
     reaper.settle().await;
 
     let exit = match result {
@@ -130,8 +135,10 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
     Ok(exit)
 }
 
-/// Fails if an outer `leasehold` holds what this run would wait for: all places of the semaphore `name` if
-/// there is a `limit`, and otherwise any of `all_names`.
+/// Fails if this run would deadlock with a `leasehold` process among its ancestors.
+///
+/// - With a `limit`, that happens if the ancestors hold every place of the semaphore `name`.
+/// - Otherwise, it happens if they hold any of `all_names`.
 async fn refuse_nested_hold(
     session: &Session,
     name: &LeaseName,
@@ -247,8 +254,8 @@ async fn blocking_claim(session: &Session, names: &[LeaseName]) -> Option<Claim>
     session.store.inspect(last).await.ok()?.claim().cloned()
 }
 
-/// Reports any trouble with the lease, and returns the exit status: `lost` if the lease was lost, and
-/// normally the command's own.
+/// Returns the exit status, which is normally the command's own, or `lost` if the lease was lost. Also prints
+/// any failure to acquire, keep or release the lease.
 fn exit_status(
     names: &[LeaseName],
     result: Result<Finished<RunOutcome>, HoldError>,

@@ -33,12 +33,12 @@ use leasehold::{
 use std::collections::BTreeMap;
 use tokio::sync::watch;
 
-pub(super) async fn perform(verb: Schedule, common: Common, observed: &Observed) -> Result<Exit, Exit> {
+pub(super) async fn perform(verb: Schedule, common: Common, telemetry: &Observed) -> Result<Exit, Exit> {
     match verb {
         Schedule::Next(args) => next(args, common).await,
         Schedule::List(args) => list::list(args, common).await,
         Schedule::History(args) => history::history(args, common).await,
-        Schedule::Run(manual_run) => run(manual_run, None, common, observed).await,
+        Schedule::Run(manual_run) => run(manual_run, None, common, telemetry).await,
         Schedule::Remove(args) => remove(args, common).await,
     }
 }
@@ -93,7 +93,7 @@ pub(super) async fn run(
     manual_run: ByHand,
     spec: Option<Order>,
     common: Common,
-    observed: &Observed,
+    telemetry: &Observed,
 ) -> Result<Exit, Exit> {
     let ByHand { holding, at, from, to, at_most_for, lost, command, .. } = &manual_run;
     let name = &holding.name;
@@ -132,7 +132,7 @@ pub(super) async fn run(
         output: manual_run.output,
         spec,
     };
-    let result = slot::perform(one_shot, common, observed, run_slots).await;
+    let result = slot::perform(one_shot, common, telemetry, run_slots).await;
 
     let runs = runs.borrow();
     // Manual runs are not retried.
@@ -154,8 +154,8 @@ pub(super) async fn run(
     Ok(print_rows(exit_status(&runs, exits)))
 }
 
-/// Returns success if all runs have succeeded. Otherwise returns the status of the last command that failed,
-/// or 1 if no command has exited with a failure of its own.
+/// Returns success if all runs succeeded. Otherwise returns the status of the last command that failed, or 1
+/// if there is none, as when leasehold itself stopped the command.
 fn exit_status(runs: &BTreeMap<Slot, SlotOutcome>, exits: Vec<Exit>) -> Exit {
     if runs.values().all(|outcome| *outcome == SlotOutcome::Done) {
         Exit::Done
@@ -172,7 +172,7 @@ async fn run_and_record(
     runs: watch::Sender<BTreeMap<Slot, SlotOutcome>>,
 ) -> Result<(), BoxError> {
     let record = |outcome| runs.send_modify(|runs| drop(runs.insert(run.slot(), outcome)));
-    // If the job's future is dropped, this outcome remains.
+    // Record a crash first, so that the slot has an outcome even if this future is dropped.
     record(SlotOutcome::Crashed);
     let result = command.run(run.clone()).await;
     record(match &result {

@@ -78,7 +78,7 @@ impl SlotCommand {
         self.running.load(Ordering::Relaxed) > 0
     }
 
-    /// Applies the options that `cron` and `slot` share.
+    /// Applies `--retry-pause` and `--on-failure` to `schedule`.
     pub(super) fn configure<P: Promise>(
         &self,
         schedule: ScheduleBuilder<P>,
@@ -141,7 +141,8 @@ impl SlotCommand {
     }
 
     fn report(&self, end: CommandEnd) {
-        // The receiver is gone during shutdown.
+        // Sending fails during shutdown, and under `crontab`, which drops the receiver. Neither needs the
+        // outcome.
         let _ = self.ends_tx.send(end);
     }
 }
@@ -170,10 +171,10 @@ impl Drop for RunningGuard {
 /// Applies the options for the lease of a slot.
 pub(super) fn with_lease_options<P: Promise>(
     schedule: ScheduleBuilder<P>,
-    holding: &Holding,
+    lease_options: &Holding,
     timing: &Timing,
 ) -> ScheduleBuilder<P> {
-    schedule.ttl(timing.ttl()).grace(timing.grace()).crash_witness(holding.crash_witness)
+    schedule.ttl(timing.ttl()).grace(timing.grace()).crash_witness(lease_options.crash_witness)
 }
 
 /// Fails with a usage error if the store is in-memory, and so invisible to other processes.
@@ -195,7 +196,7 @@ pub(super) fn usage_error(why: impl std::fmt::Display) -> Exit {
     Exit::Usage
 }
 
-/// Returns the ledger of a schedule that must exist.
+/// Reads the ledger of the schedule `name`. Prints an error and fails if there is no such schedule.
 pub(super) async fn ledger_of(session: &Session, name: &LeaseName) -> Result<StoredLedger, Exit> {
     match session.request(Verb::ReadSchedule, session.store.ledger(name)).await? {
         Some(ledger) => Ok(ledger),

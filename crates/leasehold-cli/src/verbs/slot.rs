@@ -10,7 +10,7 @@ use super::{
         CommandEnd, REAP_TIMEOUT, SlotCommand, ledger_of, report_schedule_error, require_shared_store,
         with_lease_options,
     },
-    validate_timing,
+    validate_timing_and_warn,
 };
 use crate::{
     ancestor,
@@ -34,7 +34,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 /// How long to wait for an unreachable store. A slot is lost if no host reaches the store.
 const STORE_WAIT: Duration = Duration::from_secs(60);
 
-pub(super) async fn slot(args: Slot, common: Common, observed: &Observed) -> Result<Exit, Exit> {
+pub(super) async fn slot(args: Slot, common: Common, telemetry: &Observed) -> Result<Exit, Exit> {
     if let Some(warning) = args.promised.unused() {
         say::note(warning);
     }
@@ -53,7 +53,7 @@ pub(super) async fn slot(args: Slot, common: Common, observed: &Observed) -> Res
         output: args.output,
         spec: None,
     };
-    let (outcome, exits) = perform(one_shot, common, observed, run_with_promise).await?;
+    let (outcome, exits) = perform(one_shot, common, telemetry, run_with_promise).await?;
     Ok(exit_status(&args, outcome, exits.last().copied().unwrap_or(Exit::Done)))
 }
 
@@ -66,10 +66,11 @@ pub(super) struct OneShot<'a> {
     pub(super) at_most_for: Option<Duration>,
     /// Sets the exit status for a lost lease.
     pub(super) lost: &'a Losing,
-    /// A manual run needs an existing schedule, and does not wait for the store.
+    /// Whether this is `schedule run` or `crontab --run`. Such a run requires an existing schedule, and does
+    /// not wait for an unreachable store.
     pub(super) is_manual: bool,
     pub(super) output: Output,
-    /// Replaces `command`, for a job of a crontab.
+    /// A crontab job's command with its environment and user. If set, it is run instead of `command`.
     pub(super) spec: Option<Order>,
 }
 
@@ -78,17 +79,17 @@ pub(super) struct OneShot<'a> {
 pub(super) async fn perform<T>(
     one_shot: OneShot<'_>,
     common: Common,
-    observed: &Observed,
+    telemetry: &Observed,
     run: impl AsyncFnOnce(&Timing, &Node, SlotCommand) -> Result<T, ScheduleError>,
 ) -> Result<(T, Vec<Exit>), Exit> {
-    let timing = validate_timing(one_shot.holding)?;
+    let timing = validate_timing_and_warn(one_shot.holding)?;
     let (reaper, mut signals) = reaper_and_signals()?;
     let session = open_session(&one_shot, common, &mut signals).await?;
 
-    let node = session.node(observed).await?;
+    let node = session.node(telemetry).await?;
     let argv = one_shot.command.to_vec();
     let mut runner =
-        command_runner(one_shot.holding, &timing, argv, &session, &reaper, Passing::AllButEnds, observed)?;
+        command_runner(one_shot.holding, &timing, argv, &session, &reaper, Passing::AllButEnds, telemetry)?;
     runner.output = one_shot.output;
     runner.command = one_shot.spec.map_or(runner.command, ancestor::with_outer_leases);
     let stop_timeout = runner.grace + REAP_TIMEOUT;
@@ -105,6 +106,7 @@ pub(super) async fn perform<T>(
     // Shutting the node down ends the command, and records its outcome in the ledger.
     let finish_run = async {
         if result.is_err() {
+            // The early exit already determines the exit status, so the run's result is not needed.
             let _ = run_future.await;
         }
     };
@@ -171,7 +173,8 @@ async fn run_slot<P: Promise<Done = ()>>(
     schedule.run_slot(args.at, move |run| command.clone().run(run)).await
 }
 
-/// Waits for a reason to exit before the slot is decided, and collects the status of each attempt.
+/// Waits until a signal interrupts the run or the command cannot be started, and returns the exit status.
+/// Meanwhile, appends the status of each finished attempt to `exits`.
 async fn wait_for_early_exit(
     signals: &mut Signals,
     ends_rx: &mut UnboundedReceiver<CommandEnd>,

@@ -56,8 +56,8 @@ struct OrphanedAnnotation {
 struct NearMiss {
     line: usize,
     severity: Severity,
-    /// Whether the comment has options. Without any it may be a heading, so it counts only directly above a
-    /// job.
+    /// Whether the comment has options. A comment without options may be just a heading, so it is not
+    /// reported if a blank line separates it from the job.
     has_options: bool,
 }
 

@@ -104,8 +104,10 @@ impl Field {
         valid.contains(&number).then_some(number)
     }
 
-    /// Resolves `from~to` with `hash`: to one value, or with a `step` to a range whose start depends on the
-    /// hash.
+    /// Resolves `from~to` deterministically from `hash`. Returns `None` if the range or the step is invalid.
+    ///
+    /// Without a `step`, the result is a single value. With one, it is a range with a shifted start. For
+    /// example, with a hash of 23, `0~59` becomes `23`, and `0~59/10` becomes `3-59/10`.
     fn choose(&self, from: &str, to: &str, step: Option<&str>, hash: u32) -> Option<String> {
         let from = self.parse_value(from, self.first)?;
         let default_to = if step.is_some() { self.last } else { self.last_random };

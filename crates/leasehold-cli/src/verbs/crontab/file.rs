@@ -65,8 +65,8 @@ impl Job {
         let Definition { variables, input, user, .. } = &self.definition;
         Order::new(self.cron.command[0].clone(), self.cron.command[1..].to_vec())
             .with_variables(variables.clone())
-            // `SHELL` is set as in cron. `flock -c` and others start it, and the inherited value is `nologin`
-            // under a service account.
+            // Set `SHELL` as cron does. Tools such as `flock -c` run `$SHELL`, which would otherwise be
+            // `nologin` under a service account.
             .with("SHELL", &self.cron.command[0])
             .with_input(input)
             .with_user(user.clone())
@@ -276,7 +276,10 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Returns the time of a job as a timetable reads it. `None`, with a warning, if the job is skipped.
+    /// Returns the job's time expression in the syntax that [`Timetable`] accepts.
+    ///
+    /// Records a warning and returns `None` if the job must be skipped: it is `@reboot`, or its date never
+    /// occurs.
     fn resolve_expression(&mut self, job: &JobLine, name: Option<&String>) -> Result<Option<String>, String> {
         if line::is_reboot(&job.expression) {
             self.warn(
@@ -285,7 +288,8 @@ impl<'a> Reader<'a> {
             );
             return Ok(None);
         }
-        // The seed prefers the name, so that an edit of the command does not move the slot.
+        // Seed random values (`~`) with the job's name if it has one, so that editing the command does not
+        // change when the job runs.
         let seed = format!("{}{}", self.crontab.prefix, name.unwrap_or(&job.whole_command));
         let fields::ResolvedExpression { expression, warning } = fields::resolve(&job.expression, &seed)?;
         if let Some(warning) = warning {
@@ -321,7 +325,7 @@ impl<'a> Reader<'a> {
             )
         })?;
         match account.missing_privileges().map(|remedy| format!("the job must run as {name}: {remedy}")) {
-            // Whoever checks a file need not be able to run it.
+            // Under `--check` no job runs, so missing privileges only cause a warning, once per user.
             Some(text) if !self.crontab.check => return Err(text),
             Some(text) if is_first_lookup => self.warn(text),
             _ => {}
@@ -345,8 +349,8 @@ impl<'a> Reader<'a> {
             return Ok(());
         }
 
-        // These standard accounts are also names of programs, which a host that only checks the file may
-        // lack.
+        // These standard account names are also program names. The program may exist on the hosts that run
+        // the job even if it is missing here.
         let may_be_program = ["backup", "ftp", "list", "lp", "mail", "man", "news", "proxy"].contains(&first);
         let is_followed_by_command = second.contains("bin/") || ["cd", "test", "["].contains(&second);
         let text = format!(
@@ -438,8 +442,8 @@ fn is_utc(zone: &str) -> bool {
     ["UTC", "Etc/UTC"].contains(&zone)
 }
 
-/// Returns the name of a job that has none: its program, and a hash of its times, command and user. All hosts
-/// and versions must agree about it.
+/// Generates a name for an unnamed job from its program and a hash of its timetable, command, input and user.
+/// The algorithm must never change, because all hosts and versions have to derive the same name.
 fn default_name(timetable: &Timetable, job: &JobLine) -> String {
     let JobLine { command, input, user, .. } = job;
     // Do not look past a leading `NAME=value` for the program: the next word may be part of a quoted

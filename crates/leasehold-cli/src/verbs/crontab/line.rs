@@ -25,9 +25,9 @@ pub(super) struct JobLine {
     /// The user column, which only a system crontab has.
     pub(super) user: Option<String>,
     pub(super) command: String,
-    /// What follows the first `%`, if there is one.
+    /// The command's standard input: the text after the first unescaped `%`, if any.
     pub(super) input: Option<String>,
-    /// All that follows the time, as it was written.
+    /// Everything after the time fields, verbatim, including the user and the input.
     pub(super) whole_command: String,
 }
 
@@ -92,9 +92,10 @@ pub(super) const fn is_invisible(c: char) -> bool {
     matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
-/// Returns the text after the time fields if a comment looks like a job. The time need not be valid, because
-/// that may be why the job was commented out. The text is empty if the line has wildcard time fields but does
-/// not parse.
+/// Returns the text after the time fields if a comment looks like a commented-out job.
+///
+/// Time fields with a wildcard need not be valid, since a mistake may be why the job was commented out. If
+/// such a line does not parse at all, the returned text is empty.
 pub(super) fn commented_job(text: &str) -> Option<String> {
     let words: Vec<_> = text.split_ascii_whitespace().take(CLASSIC_FIELDS + 1).collect();
     let is_numeric = |word: &&str| word.chars().all(|c| c.is_ascii_digit() || "*,-/~?LW".contains(c));

@@ -23,9 +23,13 @@ const BASH_BUILTINS: &str = "[[ bind builtin caller compgen coproc declare dirs 
 /// replaced by `exec` after them.
 const SETUP_COMMANDS: [&str; 6] = ["cd", "test", "[", "sleep", "export", "umask"];
 
-/// Lets the shell outlive TERM, which the running command gets too. If that command succeeds, the line goes
-/// on; otherwise its status is the result. A plain `exit` would report success with the rest of the line
-/// undone, and an empty action would let `a; b` hide that `a` was interrupted.
+/// A trap that makes the shell wait for its current command when both receive TERM.
+///
+/// If that command succeeds, the shell runs the rest of the line. Otherwise it exits with the command's
+/// status. Simpler traps would misreport the result:
+///
+/// - A plain `exit` would report success although the rest of the line never ran.
+/// - A trap that does nothing would let `a; b` hide that `a` was interrupted.
 const OUTLIVE_TERM: &str = "trap '_status=$?; [ $_status = 0 ] || exit $_status' TERM; ";
 
 /// The shell of a job, with the variables of its crontab.
@@ -77,8 +81,11 @@ impl<'a> Shell<'a> {
             || env::split_paths(&path).any(|directory| is_executable(directory.join(word)))
     }
 
-    /// Returns the text for `-c`, changed so that the shell's status is that of the job, also after TERM or
-    /// KILL.
+    /// Returns the script to pass to `-c`, adapted so that a signalled job reports its own exit status rather
+    /// than the shell's.
+    ///
+    /// The last program is run with `exec` where that is safe. Otherwise a POSIX shell gets the
+    /// [`OUTLIVE_TERM`] trap, and any other shell gets the command unchanged.
     pub(super) fn script(&self, command: &Command<'_>) -> String {
         let text = command.text;
         match command.exec_position() {
@@ -269,8 +276,9 @@ impl<'a> Command<'a> {
         (is_literal(word) && !is_function).then_some(word)
     }
 
-    /// Returns the file to which the first program's output goes, if only plain words come before it. The
-    /// directory of a later one may be created by the line itself.
+    /// Returns the file to which the first program's output is redirected, provided that only literal words
+    /// precede the `>`. Later redirections are ignored, because an earlier command may create their
+    /// directory.
     fn first_output(&self) -> Option<&'a Path> {
         let (before, after) = self.text.split_once('>')?;
         let file = after.trim_start_matches('>').split_ascii_whitespace().next()?;
@@ -278,7 +286,8 @@ impl<'a> Command<'a> {
         (before.split_ascii_whitespace().all(is_plain) && is_literal(file)).then(|| Path::new(file))
     }
 
-    /// Returns where `exec` lets the last program replace the shell, if that changes nothing else.
+    /// Returns the byte offset at which to insert `exec`, so that the last program replaces the shell.
+    /// Returns `None` if that could change what the line does.
     fn exec_position(&self) -> Option<usize> {
         let (&Program { offset, word: last }, earlier) = self.programs.split_last()?;
         let is_program =

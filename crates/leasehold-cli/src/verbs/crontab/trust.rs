@@ -96,9 +96,11 @@ fn check(path: &Path, metadata: &Metadata, role: Role) -> io::Result<()> {
     )))
 }
 
-/// Returns whether `directory` is a mounted ConfigMap or Secret. Kubernetes gives such a directory the mode
-/// 777, and mounts it read-only. The link `..data` marks it. A read-only mount alone proves nothing, because
-/// a service may see /etc in that way while others write to it.
+/// Returns whether `directory` is a Kubernetes ConfigMap or Secret volume, which is safe despite its mode
+/// 777.
+///
+/// Such a volume is mounted read-only and contains a root-owned link named `..data`. Both are required,
+/// because a sandboxed service may see /etc as read-only while other processes can write to it.
 fn is_kubelet_volume(directory: &Path) -> bool {
     fs::symlink_metadata(directory.join("..data"))
         .is_ok_and(|link| link.is_symlink() && link.uid() == ROOT_UID)

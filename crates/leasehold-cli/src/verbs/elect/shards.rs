@@ -12,7 +12,7 @@ use crate::{
     session::{Session, report_store_error},
     supervise::Passing,
     systemd,
-    verbs::{command_runner, reaper_and_signals, validate_timing},
+    verbs::{command_runner, reaper_and_signals, validate_timing_and_warn},
 };
 use leasehold::shards::{Layout, ShardsError};
 use std::{sync::Arc, time::Duration};
@@ -26,18 +26,19 @@ pub(super) async fn elect(
     elect: Elect,
     count: u32,
     common: Common,
-    observed: &Observed,
+    telemetry: &Observed,
 ) -> Result<Exit, Exit> {
-    let Elect { holding, sharding, drain: drain_timeout, command, .. } = elect;
-    let timing = validate_timing(&holding)?;
+    let Elect { holding: lease_options, sharding, drain: drain_timeout, command, .. } = elect;
+    let timing = validate_timing_and_warn(&lease_options)?;
     // Validate the name and the count before waiting for the store.
-    Layout::new(&holding.name, count).map_err(report_shards_error)?;
+    Layout::new(&lease_options.name, count).map_err(report_shards_error)?;
     crate::child::descriptors::raise_limit();
     let (reaper, mut signals) = reaper_and_signals()?;
     let session = Session::open_when_available(common, None, &mut signals).await.map_err(Exit::for_daemon)?;
 
-    let node = session.node(observed).await?;
-    let runner = command_runner(&holding, &timing, command, &session, &reaper, Passing::Notices, observed)?;
+    let node = session.node(telemetry).await?;
+    let runner =
+        command_runner(&lease_options, &timing, command, &session, &reaper, Passing::Notices, telemetry)?;
     let runner = CommandRunner { reports_load: sharding.balance_by_load, ..runner.with_drain(drain_timeout) };
     // The time is doubled, because a handoff may use up to half of it to find a successor.
     let stop_timeout = (runner.grace + REAP_TIMEOUT) * 2;
@@ -48,10 +49,10 @@ pub(super) async fn elect(
 
     let (stop_tx, mut stop_rx) = mpsc::unbounded_channel();
     let join_group = node
-        .shards(&holding.name, count)
+        .shards(&lease_options.name, count)
         .ttl(timing.ttl())
         .grace(timing.grace())
-        .crash_witness(holding.crash_witness)
+        .crash_witness(lease_options.crash_witness)
         .weight(sharding.weight)
         .settle(sharding.settle)
         .balance_by_load(sharding.balance_by_load)
@@ -72,7 +73,7 @@ pub(super) async fn elect(
             Ok(group) => joined_group.insert(group),
             Err(error) => return report_shards_error(error),
         };
-        systemd::ready(format!("member of group {}", holding.name));
+        systemd::ready(format!("member of group {}", lease_options.name));
         report_store_error(&group.failed().await)
     };
     let exit = tokio::select! {

@@ -142,7 +142,8 @@ pub(super) fn entity_text(entity: &Entity, causes: &[Group], owner: Option<&str>
     ];
 
     for ((_, label), rows) in ROW_LISTS.iter().zip(rows) {
-        // A task's pending result gets its own label. Dead letters have no due time, and keep theirs.
+        // Label a task's pending result as "result". A dead letter, recognized by having no due time, keeps
+        // the label of its list.
         let label_of = |row: &Message| {
             if row.trigger == "result" && row.due_at_ms.is_some() { "result" } else { *label }
         };

@@ -96,7 +96,8 @@ impl EntityCommands {
         Ok(())
     }
 
-    /// Returns whether the group of failures is certainly empty. An incomplete search yields `false`.
+    /// Returns `true` if no failure belongs to `group`, the id of a cause as `entity failures` lists it.
+    /// Returns `false` if the search was incomplete.
     async fn lacks_group(&self, kind: &str, group: &str) -> Result<bool, Exit> {
         let filter = Filter { group: Some(group.to_owned()), ..Filter::default() };
         let failures = self.admin.failures(kind, None, &filter, MOST_COUNTED).await?;
@@ -192,7 +193,7 @@ impl EntityCommands {
     async fn report_remaining(&self, kind: &str, progress: &Progress) {
         let Progress { examined, changed, .. } = progress;
         let summary = format!("done: {examined} examined and {changed} changed");
-        // The repair has succeeded, even if this count fails.
+        // The repair has already succeeded, so if the backlog cannot be read, print the summary without it.
         let Ok(backlog) = self.admin.backlog(kind).await else { return say::note(summary) };
         let [failing, dead] = [backlog.failing, backlog.dead_letters]
             .map(|count| if count >= MOST_COUNTED { format!("at least {count}") } else { count.to_string() });

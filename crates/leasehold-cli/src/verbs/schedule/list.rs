@@ -101,7 +101,7 @@ pub(crate) fn needs_attention(ledger: &Ledger, now: Slot) -> bool {
             || ledger.is_ahead(now))
 }
 
-/// Returns whether the last slot was given up, and no manual run of that slot has succeeded since.
+/// Returns whether the last slot failed for good, and no manual run of that slot has succeeded since.
 fn has_failed(ledger: &Ledger) -> bool {
     if ledger.failures == 0 {
         return false;

@@ -54,7 +54,7 @@ pub(crate) struct Row {
 pub(crate) struct PausedShard {
     pub(crate) shard: Shard,
     crashes: u32,
-    /// The whole length of the pause.
+    /// The total duration of the pause, including the part that has elapsed.
     pause_ms: u64,
 }
 
@@ -186,8 +186,8 @@ impl Group {
         let mut holders: BTreeMap<_, _> =
             (0..self.count.unwrap_or(0)).map(|index| (Shard::Index(index), None)).collect();
         for record in records {
-            // The store does not know the names of partitions. One that was released, and did not fail, was
-            // probably removed.
+            // The store has no list of the current partitions. A partition whose lease was released without a
+            // failure was probably removed, so do not show it as vacant.
             let is_retired = record.state == LeaseState::Vacant
                 && record.predecessor.has_stopped()
                 && record.predecessor.work() != WorkEnd::Failed;

@@ -76,7 +76,8 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
     report.print(rows).await
 }
 
-/// Finds the record of the schedule `name` by a listing. A failed listing counts as empty.
+/// Looks for the schedule `name` in a listing. A failed listing is treated as empty, so that a user without
+/// access to schedules can still see the lease.
 async fn ledger_from_listing(name: &LeaseName, store: &SharedStore) -> Result<Option<Ledger>, StoreError> {
     let ledgers = store.ledgers(name.as_str()).await.unwrap_or_default();
     ledgers.into_iter().find(|(schedule, _)| schedule == name).map(|(_, ledger)| ledger).transpose()

@@ -33,13 +33,13 @@ pub(crate) struct Row {
     /// When the last successful run ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     last_success: Option<Slot>,
-    /// The oldest undecided slot, if the schedule is behind.
+    /// The oldest slot that has no outcome yet, if the schedule is behind.
     #[serde(skip_serializing_if = "Option::is_none")]
     overdue: Option<Slot>,
     /// Whether the ledger has decided slots well ahead of this host's clock, which indicates clock skew.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     ahead: bool,
-    /// When it was removed on purpose, if no replica has served it since.
+    /// When the schedule was retired (deliberately taken out of use), unless a replica has served it since.
     #[serde(skip_serializing_if = "Option::is_none")]
     retired: Option<Slot>,
 }

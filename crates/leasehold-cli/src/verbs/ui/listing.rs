@@ -108,7 +108,7 @@ impl Listing {
         let mut names = Vec::from_iter(names);
         names.sort_by_key(|name| !with_vacancy.contains(name.as_str()));
 
-        // Groups with vacant shards come first, so they are the last to lose their grids to the limits.
+        // Groups with vacant shards are sorted first, so they get their grids before the limits are reached.
         let mut grids = Vec::new();
         let mut other_groups = Vec::new();
         let mut shard_count = 0;

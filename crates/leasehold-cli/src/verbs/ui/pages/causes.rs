@@ -93,7 +93,7 @@ fn partial_note(failures: &Failures) -> Markup {
     }
 }
 
-/// Renders the table of a kind, with the commands for all of its causes.
+/// Renders a kind's failures by cause, with the commands that repair all of them.
 pub(super) fn of_kind(kind: &str, prefix: &str, failures: &Failures, commands: &Commands) -> Markup {
     let selection = options(None, prefix);
     let repair_selection = if prefix.is_empty() { "--all" } else { &selection };

@@ -26,7 +26,8 @@ use std::sync::Arc;
 const MAX_HISTORY: usize = 50;
 /// The length at which the displayed state is truncated.
 const MAX_STATE_BYTES: usize = 32 << 10;
-/// Deeper values stay on one line, which bounds how much indentation can add to the size of a state.
+/// The maximum nesting depth that is indented. Deeper values stay on one line, to bound the size of the
+/// output.
 const MAX_INDENT_DEPTH: usize = 6;
 
 pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {

@@ -37,8 +37,11 @@ pub(super) struct Kinds {
     counted: usize,
 }
 
-/// Reads the backlogs of the kinds that begin with `prefix`, and keeps [`MAX_KINDS`] of them, failing ones
-/// first. Once it has that many, it continues only until half of `time_limit` has passed.
+/// Reads the backlogs of the kinds that begin with `prefix`, and returns at most [`MAX_KINDS`], failing ones
+/// first.
+///
+/// The first [`MAX_KINDS`] backlogs are always read. Further ones are read only during the first half of
+/// `time_limit`, so that the request does not time out.
 pub(super) async fn read_all(
     admin: Arc<Admin>,
     prefix: &str,
