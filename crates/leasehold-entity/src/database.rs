@@ -1,9 +1,9 @@
 //! The trait [`Database`], which the SQLite and PostgreSQL drivers implement, and the types of its requests.
 //! Each method is one transaction, and is tried once.
 //!
-//! Each shard and each checkpoint has an *owner row*: the fencing token and the process of the term that has
-//! claimed it, and the sequence number of that term's last commit. A [`Part`] is written only if the row is
-//! as its term has left it.
+//! Each shard and each checkpoint has an *owner row*. It holds the fencing token and the process id of the
+//! term that has claimed it, and the sequence number of that term's last commit. A term's writes, a [`Part`],
+//! are applied only if the owner row is unchanged since that term's previous commit.
 //!
 //! A *term* is an unbroken period of holding a lease. A *kind* is all entities of one type, and is served by
 //! one *group* of shards.
@@ -50,10 +50,11 @@ use std::{
     time::Duration,
 };
 
-/// The kind of the rows of checkpoints. Their owner rows are made by their first claim.
+/// The reserved kind under which checkpoints are stored. A checkpoint's owner row is created by its first
+/// claim.
 pub(crate) const CHECKPOINT: &str = "checkpoint";
-/// A key's *slot* is its shard in a group of this many. So its shard in any group is its slot modulo the
-/// count.
+/// The number of *slots*, the hash buckets of keys. A key's shard is its slot modulo the shard count. For
+/// example, with 16 shards, slot 35 belongs to shard 3.
 pub(crate) const SLOTS: u32 = 4096;
 /// A random id that distinguishes this process from another with the same fencing token, which a lease store
 /// can reissue after losing its data.
@@ -83,8 +84,8 @@ pub(crate) async fn ping(database: &dyn Database) -> Result<(), Fault> {
     database.query("SELECT ''", &[]).await.map(drop)
 }
 
-/// Whether erasures can find the receipts of a key. A migration on PostgreSQL leaves that index to the
-/// operator if there are many receipts.
+/// Returns whether receipts are indexed by key, which saves erasures a full scan. SQLite always has that
+/// index. On PostgreSQL, a migration leaves creating it to the operator if there are many receipts.
 pub(crate) async fn has_receipt_index(database: &dyn Database) -> Result<bool, Fault> {
     const FIND: &str = "SELECT '' WHERE to_regclass('@receipt_key') IS NOT NULL";
     if !database.is_postgres() {
@@ -219,7 +220,8 @@ pub(crate) trait Database: Send + Sync {
         replacing: Option<&'a str>,
     ) -> Answer<'a, (String, i64)>;
 
-    /// Writes each part whose owner row allows it, and returns the others.
+    /// Writes each part that passes the check of its owner row; see [`Part::previous`]. Returns the parts
+    /// that were not written.
     fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<UnwrittenPart>>;
 
     /// Returns one value for each read.
@@ -244,8 +246,7 @@ pub(crate) trait Database: Send + Sync {
     /// Counts the waiting messages and the dead letters of a kind.
     fn count(&self, kind: Arc<str>) -> Answer<'_, Backlog>;
 
-    /// Deletes up to `limit` rows that have expired, and as many that are erased. Returns `limit` if more may
-    /// be left.
+    /// Deletes up to `limit` expired rows, and up to `limit` erased rows. Returns `limit` if more may remain.
     fn sweep(&self, swept: Swept, limit: u32) -> Answer<'_, u32>;
 
     /// Updates one batch of expiry times after a change of [retention]. Requires the current revision of the
@@ -290,17 +291,20 @@ impl From<Fault> for StorageError {
     }
 }
 
-/// What one term sends in one batch.
+/// The writes that one term contributes to a batched commit, and the condition for applying them.
 #[derive(Default)]
 pub(crate) struct Part {
     pub(crate) kind: Arc<str>,
     /// The name of the owner row.
     pub(crate) lease: Arc<str>,
     pub(crate) fence: i64,
-    /// The sequence number that the owner row must have. `None` for a claim, which needs a row with a lower
-    /// fencing token, or with the same token and process and a lower number.
+    /// The sequence number that the owner row must have, or `None` for a claim. A claim succeeds if the owner
+    /// row has either:
+    ///
+    /// * a lower fencing token, or
+    /// * the same token, the same process and a lower sequence number.
     pub(crate) previous: Option<i64>,
-    /// The number that the row gets. If it is `previous`, the part writes nothing.
+    /// The owner row's new sequence number. If it equals `previous`, the part only checks the row.
     pub(crate) sequence: i64,
     /// The new state of each key. A key has at most one state and one alarm in a part. `None` deletes the
     /// row.
@@ -309,8 +313,8 @@ pub(crate) struct Part {
     pub(crate) receipts: Vec<(Arc<str>, Receipt)>,
     /// The changes to messages, timers and tasks. Those of one key are adjacent, and in their order.
     pub(crate) mail: Vec<(Arc<str>, Arc<Mail>)>,
-    /// The new history entries, with those of one key adjacent. They are appended last, so none may be of a
-    /// turn before an erasure.
+    /// The new history entries, grouped by key. They are appended after any erasure in this part, so the
+    /// entries of turns that preceded the erasure must be left out.
     pub(crate) entries: Vec<(Arc<str>, Arc<NewEntry>)>,
 }
 
@@ -373,7 +377,7 @@ pub(crate) struct Alarm {
     pub(crate) failures: i64,
 }
 
-/// The reply to a call, which is kept for its repetitions.
+/// The stored reply to a call. A retry of the call gets this reply, instead of running the handler again.
 #[derive(Clone)]
 pub(crate) struct Receipt {
     pub(crate) id: Arc<str>,

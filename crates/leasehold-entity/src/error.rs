@@ -11,21 +11,22 @@ use std::{error::Error, fmt::Display};
 /// The maximum length of an error message. It is limited because the message is sent in an HTTP/2 header.
 const MAX_ERROR_BYTES: usize = 500;
 
-/// A database cannot be used, or a checkpoint was not loaded or saved.
+/// An error from using a database, or from loading or saving a checkpoint.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum StorageError {
-    /// An address or a setting is invalid, or the tables are missing or have a later layout.
+    /// An address or a setting is invalid, or the tables are missing or have a newer, unsupported schema.
     #[error("{0}")]
     Config(String),
     /// The database cannot be reached, or has failed.
     #[error("{0}")]
     Database(String),
-    /// A value is too large, cannot be written as JSON and read again, or was rejected by the database. It
-    /// was not saved.
+    /// The value was not saved, because it is too large, fails a round trip through JSON, or was rejected by
+    /// the database.
     #[error("{0}")]
     Invalid(String),
-    /// The stored value has another version, or does not fit the type. It was not changed.
+    /// The stored value has a different version, or cannot be deserialized into the requested type. The value
+    /// is left unchanged.
     #[error("{0}")]
     Unreadable(String),
     /// The term, the period of holding the lease, has ended.
@@ -34,7 +35,8 @@ pub enum StorageError {
     /// Another term has claimed the rows. The caller's term has been ended as a result.
     #[error(transparent)]
     Stale(#[from] Stale),
-    /// The claim on the rows is void: the term has claimed them again, or the database has lost commits.
+    /// The claim that allowed writing these rows is no longer valid. Either the same term has made a newer
+    /// claim, or the database has lost commits.
     #[error("{0}")]
     Unclaimed(String),
 }
@@ -42,7 +44,7 @@ pub enum StorageError {
 leasehold::store::debug_as_message!(StorageError);
 
 impl StorageError {
-    /// Whether a value that was being saved may have been stored despite this error.
+    /// Returns `true` if the outcome of a save is unknown: the value may have been stored despite this error.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
         !matches!(self, Self::Config(_) | Self::Invalid(_) | Self::Unreadable(_))
@@ -53,8 +55,12 @@ impl StorageError {
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ServeError {
-    /// A setting is invalid, the database has failed, the kind belongs to another group, or the strict
-    /// startup check found stored rows that do not match the program's types.
+    /// The storage cannot be used for this kind, for one of these reasons:
+    ///
+    /// * A setting is invalid.
+    /// * The database has failed.
+    /// * The kind is assigned to another shard group.
+    /// * The strict startup check found stored rows that do not match the program's types.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The network cannot serve, or joining the shard group failed.

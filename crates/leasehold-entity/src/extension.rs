@@ -39,7 +39,7 @@ pub struct Request {
     pub carries: Carries,
 }
 
-/// What a commit contains.
+/// A summary of a commit's contents, by which a test picks the commit to disturb. Empty for other requests.
 #[derive(Debug, Default)]
 pub struct Carries {
     /// Whether the commit has the receipt of a call.
@@ -48,7 +48,7 @@ pub struct Carries {
     pub result: bool,
     /// Whether the commit writes a checkpoint.
     pub checkpoint: bool,
-    /// The key of the receiver of its first message.
+    /// The key to which the commit's first message is addressed, if it sends any.
     pub receiver: Option<Arc<str>>,
 }
 
@@ -70,8 +70,10 @@ pub enum Failure {
 /// The delays and the failure to inject into a request.
 #[derive(Debug)]
 pub struct Fate {
-    /// The delay until the request is carried out. `None` if it is never carried out. Only a commit can be
-    /// carried out after its answer.
+    /// The delay until the database executes the request, or `None` if it never does.
+    ///
+    /// If this exceeds `answers_after`, the sender gets an error. A commit is then still executed, late. Any
+    /// other request is dropped.
     pub runs_after: Option<Duration>,
     /// The delay until the sender gets its answer or error.
     pub answers_after: Duration,

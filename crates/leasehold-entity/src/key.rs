@@ -227,7 +227,8 @@ impl shard::Keys for Keys {
     fn open(self: Arc<Self>, ticket: PageTicket, reservation: Reservation) {
         self.activate(ticket.key.clone(), ticket.class, |active, _| {
             if active.has_driver {
-                // The key is busy and reads its page later, so it must not keep other keys from the database.
+                // The key is busy and will read its page later. Release the permit, so that other keys can
+                // read theirs meanwhile.
                 ticket.release_permit();
             }
             active.ticket = Some(Box::new((ticket, reservation)));
@@ -261,8 +262,8 @@ impl KeyedHandler for Keys {
         if self.shard.kind.layout.shard_of(&*header.key) != self.shard.index {
             return inner.refuse(Reason::Layout("the key belongs to another shard".into()));
         }
-        // A watch needs the current state, and never a stored reply. As a first attempt, it skips the lookup
-        // of a receipt.
+        // A watch needs the current state, not a stored reply. Treat it as a first attempt, so that no
+        // receipt is looked up.
         if header.watch {
             header.attempt = Attempt::First;
         }

@@ -66,6 +66,7 @@ impl Backend {
         let mut pauses = None;
         loop {
             let (reply, reply_rx) = oneshot::channel();
+            // A failed send drops `reply`, so the `Err` arm below handles it.
             let _ = self.read_requests.send(ReadRequest {
                 reads: reads.clone(),
                 reply,
@@ -99,6 +100,7 @@ impl Item for ReadRequest {
     }
 
     fn size(&self) -> usize {
+        // Batches are limited by their number of entity keys, and an owner row is not one.
         let reads_only_owner_row = self.reads.len() <= 1;
         if reads_only_owner_row { 0 } else { 1 }
     }

@@ -43,7 +43,8 @@ impl Upkeep {
         self.report(database, answer).await
     }
 
-    /// Passes an outcome to the health check and the log. Returns `None` for a failure.
+    /// Reports an outcome to the health check and the log. On failure, this pings the database to distinguish
+    /// an outage from a refusal of this job, and returns `None`.
     async fn report<T>(&mut self, database: &dyn Database, answer: Result<T, Fault>) -> Option<T> {
         let job = self.check.name();
         let fault = match answer {

@@ -10,16 +10,16 @@ use super::{Database, Fault, Part, columns::Columns};
 use bytes::Bytes;
 use std::{sync::Arc, time::Duration};
 
-/// The maximum number of entries in a page. A page also ends with the entry whose recorded values make it
-/// reach `PAGE_BYTES`.
+/// The maximum number of entries in a page. A page ends earlier once its recorded values reach `PAGE_BYTES`.
+/// The entry that reaches that limit is included.
 pub(crate) const PAGE_ENTRIES: usize = 1000;
 /// The soft size limit of a page, 1 MiB. It is a string because it is a query parameter.
 const PAGE_BYTES: &str = "1048576";
 /// How many erased entries one statement deletes.
 pub(crate) const ERASED_AT_ONCE: u32 = 5000;
 
-/// How many entries, apart from the latest, each erasure deletes in a commit with this many erasures. The
-/// sweep deletes the rest.
+/// Divides [`ERASED_AT_ONCE`] among the erasures of one commit. For example, with 10 erasures, each deletes
+/// up to 500 entries besides its key's latest one. The background sweep deletes the rest.
 pub(crate) fn entries_per_erasure(erasures: usize) -> u32 {
     (ERASED_AT_ONCE as usize / erasures.max(1)) as u32
 }
@@ -43,7 +43,7 @@ pub(crate) struct Head {
 
 /// An entry that a turn's commit appends.
 pub(crate) struct NewEntry {
-    /// The head of the history. Once the entry is submitted, it has the entry's own number.
+    /// The head of the key's history. After submission, `head.sequence` is the number of this entry.
     pub(crate) head: Head,
     /// What has caused the turn, such as a call or a timer.
     pub(crate) trigger: &'static str,
@@ -79,7 +79,7 @@ pub struct HistoryRow {
     pub values: Option<String>,
 }
 
-/// Where a page begins. The entry with that number is left out.
+/// The starting point and direction of a page of history. The given sequence number is exclusive.
 #[derive(Debug, Clone, Copy)]
 pub enum Cursor {
     /// The entries after this sequence number, oldest first.

@@ -19,10 +19,10 @@ pub(crate) const PAGE_ROWS: u32 = 256;
 pub(crate) const PAGE_BYTES: u32 = 64 << 10;
 /// The assumed overhead of a row in addition to its body, in memory and in the database.
 pub(crate) const ROW_BYTES: usize = 256;
-/// A key is full with this many waiting messages, and any further ones do not count towards the limit of its
-/// kind.
+/// The number of waiting messages at which a key's mailbox is full. Messages beyond this number do not count
+/// towards the limit for the whole kind.
 pub(crate) const MAX_WAITING_PER_KEY: u32 = 10_000;
-/// The count of a kind's messages stops here.
+/// The maximum number of messages that a query for a [`Backlog`] counts.
 pub(crate) const MAX_COUNTED: u32 = 2_000_000;
 
 /// The ids of the receipts that keep the errors of alarms begin with this.
@@ -41,7 +41,8 @@ pub(crate) struct Mail {
     pub(crate) erasure: Option<Erasure>,
     /// Whether all timers and tasks of the key are deleted.
     pub(crate) cancels_all: bool,
-    /// The names of the timers and tasks that are deleted. They include those of the new rows.
+    /// The names of the timers and tasks to delete. The names in `sent` are included, so that a new row
+    /// replaces an old one of the same name.
     pub(crate) cancelled: Vec<Arc<str>>,
     pub(crate) sent: Vec<NewMessage>,
     /// The trace context of the new rows, or of the result.
@@ -90,7 +91,7 @@ impl Update {
 /// Removes the mailbox, the dead letters and the history of a key, and empties its receipts.
 pub(crate) struct Erasure {
     pub(crate) slot: u32,
-    /// The call that erases, whose receipt stays.
+    /// The id of the call that requested the erasure. Its receipt is kept intact.
     pub(crate) call_id: Option<Arc<str>>,
     /// How long the empty receipts stay at most.
     pub(crate) keep: Duration,
@@ -284,8 +285,10 @@ pub(crate) fn trace_text(trace: &TraceContext) -> Option<String> {
     Some(trace.tracestate().map_or_else(|| parent.to_owned(), |state| format!("{parent} {state}")))
 }
 
-/// Asks for the due rows of a key. Its mailbox is read from the lowest id, because ids can commit out of
-/// order, and ends before a message that has failed and is not due again.
+/// The arguments for reading the due rows of a key.
+///
+/// The mailbox is always read from its lowest id, because ids can commit out of order. The read stops before
+/// the first message that is still waiting for its retry.
 #[derive(Clone)]
 pub(crate) struct PageRead {
     pub(crate) slot: u32,
@@ -357,7 +360,7 @@ pub(crate) struct Found {
 #[derive(Default)]
 pub(crate) struct Backlog {
     pub(crate) waiting: i64,
-    /// The waiting messages without those beyond the limit of their key.
+    /// The number of waiting messages, counting at most [`MAX_WAITING_PER_KEY`] for each key.
     pub(crate) admitted: i64,
     /// The number of dead letters.
     pub(crate) dead: i64,

@@ -203,7 +203,8 @@ impl Postgres {
         }
     }
 
-    /// Fails if this program cannot use the tables.
+    /// Fails if this program cannot use the tables. Also caches their revision and, except with
+    /// [`Install::Never`], logs warnings about outdated tables and a missing index.
     async fn check(&self, install: Install) -> Result<(), StorageError> {
         let layout = self.read_layout(install).await?;
         if let Some(layout) = layout {

@@ -27,8 +27,8 @@ pub(crate) async fn kinds_of(database: &dyn Database, group: &str) -> Result<Vec
 
 /// The statements for a table whose primary key has two columns beside the kind: a *major* and a *minor* one.
 ///
-/// PostgreSQL ends a scan only by the first column of a row comparison. So no statement compares rows for its
-/// upper bound.
+/// The statements avoid upper bounds like `(major, minor) <= (…)`, because PostgreSQL uses only the first
+/// column of such a comparison to end an index scan.
 struct RangeUpdates {
     /// Changes a range of minor values within one major value.
     within: &'static str,
@@ -156,8 +156,11 @@ impl Renaming<'_> {
         }
     }
 
-    /// Renames receivers and senders. No index has the senders, so this visits the rows of all kinds. Each
-    /// row keeps its id, and so its place in its mailbox. Returns how many rows were for the old name.
+    /// Replaces the old name in all messages, as both the receiver's and the sender's kind. Returns the
+    /// number of rows that were addressed to the old name.
+    ///
+    /// Senders are not indexed, so this scans the rows of all kinds. Each row keeps its id, and therefore its
+    /// position in its mailbox.
     pub(crate) async fn move_messages(&self) -> Result<usize, Fault> {
         const MESSAGES: &str = "SELECT id, kind, sender_kind FROM @message
             WHERE id > CAST($1 AS bigint) ORDER BY id LIMIT (SELECT CAST($2 AS bigint))";

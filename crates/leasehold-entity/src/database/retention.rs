@@ -1,10 +1,11 @@
 //! Applies a new retention time to the stored history entries of a kind (a type of entity). This *correction*
 //! runs in small steps, while commits keep appending entries.
 //!
-//! No entry may expire before an earlier one of its key, not even between two steps, or the history would
-//! have a hole. So expiries are extended from the newest entry to the oldest, and shortened from the oldest
-//! to the newest. A new entry takes its earliest expiry from the stored entry before it, so running replicas
-//! need not be told of a correction.
+//! The entries of a key must expire in order, even between two steps, or the history would have a hole. So
+//! expiries are extended from the newest entry to the oldest, and shortened from the oldest to the newest.
+//!
+//! Running replicas need not be told of a correction. A commit looks up the expiry of the preceding entry,
+//! and never gives the new entry an earlier one.
 
 use super::{Database, Fault, beyond_all_keys, columns::Columns};
 use std::{sync::Arc, time::Duration};

@@ -169,8 +169,8 @@ impl Sqlite {
         if !is_in_memory {
             return Box::pin(run_blocking(&self.address, run));
         }
-        // Nothing blocks in memory, and another thread would make the order of a test's tasks depend on the
-        // machine.
+        // Run inline. An in-memory database never blocks, and using another thread would make the order of a
+        // test's tasks nondeterministic.
         Box::pin(async move {
             tokio::task::yield_now().await;
             run().map_err(|error| fault(&self.address, &error))
@@ -227,8 +227,9 @@ fn connect(path: &Path, pragmas: &str) -> rusqlite::Result<SharedConnection> {
     Ok(Arc::new(Mutex::new(connection)))
 }
 
-/// The inode of the file, which distinguishes it from a copy. Its path would not, because that can differ
-/// between containers.
+/// Returns the inode of the file, or 0 if none is available, as for an in-memory database. The inode
+/// distinguishes the file from a copy. The path is unsuitable, because one file can have different paths in
+/// different containers.
 fn inode(db: &Connection) -> u64 {
     db.path().and_then(|path| leasehold_sqlite::inode(path.as_ref())).unwrap_or(0)
 }
@@ -568,8 +569,8 @@ fn execute(db: &Connection, sql: &str, values: impl Params) -> rusqlite::Result<
     prepare(db, sql)?.execute(values)
 }
 
-/// Deletes the rows whose ids `find` selects, and returns their number. For `rowid IN (…)`, SQLite would scan
-/// a table that was analysed while it was small.
+/// Deletes the rows whose ids `find` selects, and returns their number. They are deleted one by one, because
+/// with `rowid IN (…)`, SQLite scans the whole table if its statistics date from when it was small.
 fn delete_each(db: &Connection, find: &str, values: impl Params, delete: &str) -> rusqlite::Result<usize> {
     let ids: Vec<i64> = prepare(db, find)?.query_map(values, |row| row.get(0))?.collect::<Result<_, _>>()?;
     let mut delete = prepare(db, delete)?;

@@ -110,8 +110,10 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// Opens a database. The tables are created or upgraded only if `installs` is set, whatever the address
-    /// says.
+    /// Opens the database at `url`.
+    ///
+    /// If `installs` is `true`, this also creates or upgrades the tables. The URL's `migrate` parameter has
+    /// no effect on that.
     pub async fn open(url: &str, installs: bool) -> Result<Self> {
         let install = if installs { Install::Always } else { Install::Never };
         let database = Box::pin(database::open(url, install)).await?;
@@ -121,7 +123,8 @@ impl Admin {
         Self::new(database).await
     }
 
-    /// Uses the database of `storage`, so that the faults of the test cluster affect an operator too.
+    /// Creates an `Admin` that shares the database connection of `storage`. Faults that the test cluster
+    /// injects into `storage` therefore affect it too.
     pub async fn beside(storage: &Storage) -> Result<Self> {
         Self::new(storage.database().clone()).await
     }
@@ -142,7 +145,7 @@ impl Admin {
         Tables { database: &*self.database }
     }
 
-    /// Lists all kinds, by name.
+    /// Lists all kinds, sorted by name.
     pub async fn kinds(&self) -> Result<Vec<Kind>> {
         Ok(self.tables().kinds().await?)
     }
@@ -163,8 +166,10 @@ impl Admin {
         self.layout(kind).await.map(drop)
     }
 
-    /// Lists the first keys after `after` that have a state and begin with `prefix`, in the order of their
-    /// bytes.
+    /// Lists up to `limit` keys that have a stored state and start with `prefix`, in byte order.
+    ///
+    /// Only keys greater than `after` are listed. Pass `""` for the first page, and then the last key of the
+    /// previous page.
     pub async fn keys(&self, kind: &str, prefix: &str, after: &str, limit: usize) -> Result<Vec<String>> {
         Ok(self.tables().keys(kind, prefix, after, limit).await?)
     }
@@ -188,7 +193,8 @@ impl Admin {
         Ok(Entity { kind: kind.into(), key: key.into(), shard, lease, fence, state, alarm, rows })
     }
 
-    /// Reads a page of a key's history. It can be shorter than `limit` although more entries follow.
+    /// Reads up to `limit` entries of a key's history. Pages are also capped in size, so a short page does
+    /// not mean that the history has ended.
     pub async fn history(
         &self,
         kind: &str,
@@ -219,9 +225,13 @@ impl Admin {
         Ok(shards)
     }
 
-    /// Erases keys of one shard, like [`Turn::erase`](crate::Turn::erase). The commit uses a higher fencing
-    /// token than the shard's leader, whose later writes are therefore refused. Returns for each key whether
-    /// it had a state just before.
+    /// Erases `keys`, like [`Turn::erase`](crate::Turn::erase). All of them must belong to the shard of
+    /// `lease`; see [`by_shard`](Self::by_shard).
+    ///
+    /// This also fences off the shard's current leader: the commit uses a higher fencing token, so the
+    /// leader's later writes are refused.
+    ///
+    /// Returns one flag per key, which is `true` if the key had a state just before the erasure.
     pub async fn erase(&self, kind: &str, lease: &LeaseName, keys: &[String]) -> Result<Vec<bool>> {
         let tables = self.tables();
         let mut had_state = Vec::new();

@@ -37,7 +37,7 @@ impl Driver {
     }
 }
 
-/// One request, which any driver can carry out.
+/// One database request, packaged so that it can run on any [`Driver`].
 pub struct Job {
     pub verb: Verb,
     /// For a commit, the last entity that it changes.
@@ -45,7 +45,8 @@ pub struct Job {
     pub run: Run,
     /// For a commit, a copy that the test can deliver again later.
     pub duplicate: Option<Duplicate>,
-    /// Whether it can make new owner rows for a kind, which would allow any earlier claim again.
+    /// Whether the request may recreate a kind's owner rows. That resets their fencing tokens, so a replay of
+    /// an old claim would succeed.
     pub resets_owners: bool,
 }
 
@@ -54,8 +55,8 @@ pub struct Job {
 pub struct Duplicate {
     /// Whether one of the commit's parts is a claim.
     pub has_claim: bool,
-    /// Sends the commit again. Returns false if the database writes one of its parts, and true if it writes
-    /// none or fails.
+    /// Sends the commit again. Returns `true` if the database refuses every part or the request fails, and
+    /// `false` if any part is written.
     pub run: Run,
 }
 
@@ -83,9 +84,12 @@ impl Job {
     }
 }
 
-/// Creates a storage that passes its requests to `relay`. If the future that `relay` returns ends before the
-/// job, the outcome is unknown. `model` only supplies the table names and the real address, which
-/// is masked in errors.
+/// Creates a storage that passes each request to `relay` as a [`Job`].
+///
+/// If the future returned by `relay` completes before the job has, the request fails with an unknown outcome.
+///
+/// No request is sent through `model`. It only supplies the table names, and the real address to mask in
+/// errors.
 pub fn relayed(
     model: Driver,
     clock: Arc<dyn WallClock>,

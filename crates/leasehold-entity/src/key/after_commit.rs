@@ -49,7 +49,7 @@ pub(super) enum TurnSource {
     Call(Box<Call>, Result<Bytes, Reason>),
     Row {
         row: Box<Message>,
-        /// While the ticket lives, the key reads no page, which would return this row again.
+        /// Held until the commit ends, to stop the key from reading another page that would contain this row.
         ticket: Option<Arc<PageTicket>>,
         /// Set if the turn makes the row a dead letter for crashing the process. Its crash count is cleared
         /// after the commit.
@@ -111,7 +111,8 @@ impl AfterCommit {
     }
 }
 
-/// Settles the events that the driver has promised to subscribers when it submitted the turn.
+/// Publishes the turn's events if it was committed. A known outcome also settles the *promise* made at
+/// submission, which records that events are pending.
 fn publish_events(shard: &Shard, key: &str, events: &[Bytes], commit_result: CommitResult) {
     if events.is_empty() {
         return;
@@ -162,7 +163,8 @@ fn answer_call(
 }
 
 impl Recovery {
-    /// Commits what the machine decides for the row that has caused a rejection.
+    /// Stores a failed attempt for the row if its turn's writes caused the rejection. Then delays the key's
+    /// next page by [`REJECTED_PAUSE`].
     async fn run(self, row: Box<Message>, ticket: Option<Arc<PageTicket>>) {
         let shard = &self.keys.shard;
         let key = &self.rejected.key;
@@ -253,7 +255,7 @@ pub(super) fn log_set_aside(shard: &Shard, row: &Message, error: &str) {
     tracing::error!(target: TARGET, %lease, error, trigger, id, "work that ends its process has become a dead letter");
 }
 
-/// Logs work that has been under way at several crashes, before it may cause the next.
+/// Warns before running work that several crashes have interrupted, since it may crash the process again.
 pub(super) fn log_suspect(shard: &Shard, row: &Message, counts: CrashCounts) {
     let crashes = counts.interruptions;
     if crashes >= MIN_INTERRUPTIONS_TO_LOG {

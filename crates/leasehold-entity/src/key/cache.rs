@@ -42,7 +42,7 @@ pub(super) struct Cache {
     /// The cached states, the least recently used first.
     entries: LinkedHashMap<CacheKey, Entry>,
     bytes: usize,
-    /// The parsed values of some of these states. They use only memory that the states leave free.
+    /// The parsed values of some of these states. They are evicted before any state when memory is short.
     values: LinkedHashMap<CacheKey, CachedValue>,
     value_bytes: usize,
 }

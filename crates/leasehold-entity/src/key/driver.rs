@@ -55,7 +55,8 @@ pub(super) struct Driver {
     /// How long the calls of each request variant take, for load shedding. The estimates end with the driver,
     /// because a key that has become idle is no longer overloaded.
     estimates: Mutex<Vec<(Option<&'static str>, Estimate)>>,
-    /// The latest call, until it is in `estimates`. Most drivers end after one call, and so need no estimate.
+    /// The timing of the latest call. It is added to `estimates` only if more work follows, because most
+    /// drivers stop after one call.
     sample: Option<Sample>,
 }
 
@@ -115,6 +116,7 @@ impl Driver {
 
     async fn await_recovery(&self) {
         if let Some(mut recovery) = self.update(|active| active.recovery.clone()) {
+            // Nothing is ever sent. The channel closes when the recovery ends, so the error is expected.
             let _ = self.wait(pin!(recovery.changed()), || None).await;
         }
     }
@@ -298,8 +300,8 @@ impl Driver {
             && let Some(unreadable) = unreadable
         {
             let now = self.shard().kind.backend.database.clock().time();
-            // A program that is not strict would handle this message, so strictness must never make it a dead
-            // letter.
+            // Strict mode has refused this message because of an unknown field. A non-strict program would
+            // handle it, so postpone it rather than let it become a dead letter.
             let is_refused_message = unreadable == Unreadable::Field && row.is_message();
             if is_refused_message || row::awaits_other_program(row, unreadable, now) {
                 return Ending::Postponed { error, pause: row::unreadable_pause(row, now) };

@@ -85,7 +85,7 @@ pub(crate) enum AlarmChange {
 #[derive(Default)]
 pub(crate) struct Outcome {
     pub(crate) state: StateChange,
-    /// The value of the new state.
+    /// The deserialized form of the new state, which saves the next turn from parsing it.
     pub(crate) value: Option<Value>,
     /// Whether the stored state may have *blank* fields: unknown ones that are empty, zero or `false`. The
     /// next turn must then look for them again, in order to preserve them.
@@ -110,11 +110,11 @@ impl Outcome {
     }
 }
 
-/// Why a turn has not succeeded. Only [`Reason::Turn`] is a failure of the user's code. After any other, the
-/// turn is as if it had not begun.
+/// Why a turn has not succeeded. Only [`Reason::Turn`] is a failure of the user's code. With any other
+/// reason, the turn is treated as if it had never started.
 pub(crate) struct Failure {
     pub(crate) reason: Reason,
-    /// What this program cannot read, if the handler has not run for that reason.
+    /// Which input could not be deserialized, if that is why the handler has not run.
     pub(crate) unreadable: Option<Unreadable>,
 }
 

@@ -15,9 +15,9 @@
 //!                                              └─► submit_recovery ─► end_recovery ┘
 //! ```
 //!
-//! The lower path of a turn is that of a suspect, and the lower path of a rejection is that of a row. A
-//! method that is called out of this order panics, because the key could otherwise lose a turn, or run it
-//! twice.
+//! A turn takes the lower path if its row is a suspect. A rejection takes the lower path if a row's turn
+//! caused it. Calling a method out of this order panics, because the key could otherwise lose a turn, or run
+//! it twice.
 //!
 //! A *turn* is one run of a handler, and a *submission* is its writes on their way to the database. A
 //! *suspect* is a row that may have crashed a process. Its *mark* stores its crash counts, and a *precaution*
@@ -76,7 +76,8 @@ pub(super) struct Key<C> {
     head: Option<Box<Head>>,
     /// The byte limit for the next read of the state.
     state_allowance: usize,
-    /// What is known of the receipts of queued calls, by their ids: the text, or that there is none.
+    /// The receipts of queued calls, by call id. `None` means that the call has no receipt. A missing entry
+    /// means that the receipt has not been read.
     receipts: HashMap<Arc<str>, Option<Bytes>>,
     /// The size of the current call's receipt if it exceeds [`SMALL_RECEIPT`], and otherwise 0.
     large_receipt_bytes: usize,
@@ -122,8 +123,8 @@ enum Stage {
     Begun,
 }
 
-/// Whether the database has rejected a submission since the last restart. All that the key knows may then be
-/// built on that one.
+/// Whether the database has rejected a submission since the last restart. If so, the key's in-memory data may
+/// include the rejected changes, and must be discarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RejectionState {
     NotRejected,
@@ -144,7 +145,7 @@ pub(super) struct IdleKey {
     head: Option<Box<Head>>,
 }
 
-/// What later turns must know of a submission that the tables do not show yet.
+/// A summary of an uncommitted submission. Later turns consult it, because reads do not show its writes yet.
 #[derive(Clone)]
 pub(super) struct PendingCommit {
     origin: Origin,
@@ -199,7 +200,7 @@ pub(super) enum CommitResult {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FollowUp {
     Nothing,
-    /// The row is a dead letter now, so its mark of probation can go.
+    /// The row is now a dead letter, so its crash counts can be deleted.
     ClearMark,
     /// The row has caused a rejection. [`Key::submit_recovery`] and [`Key::end_recovery`] must follow.
     Recover,
@@ -282,7 +283,8 @@ impl<C: QueuedCall> Key<C> {
                 submission::of_row(&self.name, row, ending, settings, new_id)
             }
         };
-        // A crash before the commit of the dead letter must find the verdict still there.
+        // Keep the crash counts until the dead letter is committed. Otherwise a crash in between would let
+        // the row run again.
         submission.keeps_mark = origin == Origin::SetAside;
         self.number_entry(&mut submission.writes);
         if submission.writes.state.is_write() {
@@ -316,8 +318,8 @@ impl<C: QueuedCall> Key<C> {
         self.calls.push_front(call);
     }
 
-    /// Takes back a row for which no memory is available. It comes again at once, in the next page, and so do
-    /// all others of its page.
+    /// Takes back a row for which no memory is available. This row and the rest of its page are read again in
+    /// the next page, which is requested immediately.
     pub(super) fn put_back_row(&mut self, row: &Message) {
         self.drop_turn();
         self.page.as_mut().expect("a row comes from a page").put_back(row);
@@ -396,7 +398,8 @@ impl<C: QueuedCall> Key<C> {
 
 /// Probation, for a row that was under way at a crash.
 impl<C: QueuedCall> Key<C> {
-    /// Decides by the counts of its mark whether the chosen row may run.
+    /// Decides from its crash counts whether the chosen row may run, and advances the turn's stage
+    /// accordingly.
     pub(super) fn judge(&mut self, counts: CrashCounts) -> Verdict {
         let verdict = row::verdict(counts);
         let stage = match verdict {
@@ -454,8 +457,8 @@ impl<C: QueuedCall> Key<C> {
         }
     }
 
-    /// Counts the failure of the row that has caused the rejection, if the database has refused what its turn
-    /// wrote. What this returns must be committed apart from the rejected turns.
+    /// Returns the writes that record a failed attempt for the rejected row, or `None` if the content of its
+    /// writes did not cause the rejection. Commit them in a new lineage, or they will be rejected too.
     pub(super) fn submit_recovery(
         &mut self,
         row: &Message,
@@ -657,7 +660,8 @@ impl<C: QueuedCall> Key<C> {
         self.head = idle.head;
     }
 
-    /// Forgets the state and the page, to free their memory. Returns the state if the database has it.
+    /// Drops the state and the page, to free their memory. Returns the state for caching, unless it is
+    /// unread, absent, or may include rejected changes.
     pub(super) fn unload(&mut self) -> Option<(IdleKey, Option<Value>)> {
         assert!(self.is_settled(), "a state that is not committed would be cached");
         assert_ne!(self.stage, Stage::Begun, "a handler has the state");
@@ -748,6 +752,8 @@ impl<C: QueuedCall> Key<C> {
                 (Table::MarkedReceipt(id), Some(Record::Reply(text))) if receipt::is_of_user(&text) => {
                     self.receipts.insert(without_mark(&id).into(), Some(text));
                 }
+                // Ignore a marked receipt that is missing or is not of a user's call: the result for the
+                // unmarked id stands. The driver handles the other tables.
                 _ => {}
             }
         }

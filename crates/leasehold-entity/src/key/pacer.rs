@@ -14,10 +14,11 @@ use std::{
 };
 use tokio::{runtime::Handle, sync::Semaphore, task::yield_now};
 
-/// A lane has this many permits for each thread. It then holds other tasks up for about 2 ms, which no
-/// renewal notices.
+/// The number of permits per worker thread in each lane. A permit stands for 1 µs, so a lane delays other
+/// tasks by about 2 ms, which is too short to endanger a lease renewal.
 const PERMITS_PER_THREAD: u32 = 2000;
-/// Work of fewer microseconds takes no permits: they would be a large part of its cost.
+/// Work that takes fewer microseconds than this is not paced, because acquiring permits would be a large part
+/// of its cost.
 const MIN_PACED_MICROS: u32 = 25;
 /// The approximate window of the moving average: long enough to smooth out one slow turn, and short enough to
 /// adapt within a burst.
@@ -33,7 +34,8 @@ pub(super) struct Pacer {
 /// Paces the work on states of similar size.
 pub(super) struct Lane {
     permits: Arc<Semaphore>,
-    /// The moving average of the time of its work, in microseconds, times [`SAMPLES`].
+    /// The moving average of the run time in microseconds, multiplied by [`SAMPLES`] to keep precision in
+    /// integer arithmetic. An average of 100 µs is stored as 1600.
     scaled_average: AtomicU32,
 }
 

@@ -4,8 +4,8 @@
 use crate::database::messages::{Mail, Message, PAGE_BYTES, PAGE_ROWS, ROW_BYTES, Rows};
 use std::{cmp::Reverse, collections::VecDeque, time::Duration};
 
-/// A queue whose handlers have taken this long leaves its other rows to the next page. So the key soon gives
-/// way to others, and sees what has become due since.
+/// The handler time that one queue may use per page. Its remaining rows then wait for the next page. This
+/// lets other keys run, and lets this key pick up rows that have become due meanwhile.
 const QUEUE_TIME_BUDGET: Duration = Duration::from_millis(250);
 /// The byte limit with which a read can return a full page.
 const FULL_ALLOWANCE: usize = PAGE_BYTES as usize + PAGE_ROWS as usize * ROW_BYTES;
@@ -172,8 +172,8 @@ impl Page {
         self.bytes = 0;
     }
 
-    /// Drops the remaining messages, which must wait for one that has failed. If that is a dead letter now,
-    /// they come in the next page.
+    /// Drops the remaining messages, so that they cannot overtake one that has failed. If the failed message
+    /// has become a dead letter, it no longer blocks them, so another page is requested.
     pub(super) fn hold_messages(&mut self, is_dead_letter: bool) {
         self.messages.rows.clear();
         self.leftover.has_rows |= is_dead_letter;

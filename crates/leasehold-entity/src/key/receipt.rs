@@ -16,8 +16,8 @@ use std::time::Duration;
 /// The time for which the receipt of a call without [`once`](crate::EntityRef::once) is kept. It must outlast
 /// a proxy's last retry.
 pub(crate) const KEEP_RECEIPT: Duration = Duration::from_mins(5);
-/// The suffix for a proxy's id. Owners of earlier releases take it for the hash of another variant, so they
-/// refuse a user's call with that id too.
+/// The suffix for an id that a proxy has generated. Replicas of earlier releases read it as the hash of a
+/// different variant. So they, too, refuse a user's call that reuses the id.
 const PROXY_SUFFIX: &[u8] = b" ";
 /// The digits of a hash: the four characters that JSON counts as white space.
 const DIGITS: &[u8; 4] = b" \t\n\r";

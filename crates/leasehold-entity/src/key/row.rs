@@ -35,7 +35,8 @@ const MAX_WAIT_FOR_DEPLOY: Duration = Duration::from_hours(1);
 /// Work that cannot be read pauses at least as long as after a first failure, because each attempt costs a
 /// commit.
 const SHORTEST_UNREADABLE_PAUSE: Duration = Duration::from_secs(1);
-/// The pause of such work also delays the program that can read it, so it stays below that of failing work.
+/// The longest pause of unreadable work. It is below [`LONGEST_RETRY_PAUSE`], because a newly deployed
+/// program that can read the work must wait out the pause too.
 const LONGEST_UNREADABLE_PAUSE: Duration = Duration::from_mins(1);
 /// A longer chain of messages continues in a linked trace. Otherwise an endless chain would produce an
 /// endless trace.
@@ -64,8 +65,9 @@ pub(super) fn verdict(counts: CrashCounts) -> Verdict {
             "its process has ended {crashes} times while its code ran, as by an abort, a stack overflow or a lack of memory"
         ));
     }
-    // Each crash within the work's own code excuses some interruptions. Such work will probably soon be a
-    // dead letter, and backing off would only delay that.
+    // Discount `MAX_INTERRUPTIONS` interruptions for each crash within the work's own code. Such work will
+    // probably soon be a dead letter, and backing off would only delay that. So the backoff starts at 4
+    // interruptions without such a crash, and at 8 with one.
     let unexplained = interruptions - MAX_INTERRUPTIONS * crashes;
     if unexplained < MAX_INTERRUPTIONS {
         return Verdict::Run;
@@ -112,9 +114,12 @@ pub(super) fn failure_with_pause(
     pause_row(key, row, row.failures.saturating_add(1), error, pause, new_id)
 }
 
-/// Whether an unreadable message should be postponed without using up an attempt, because another version of
-/// the program may be able to read it, as during a deploy. Other rows have unlimited attempts anyway. An
-/// unreadable body that was sent from SQL has no version, and does not qualify: it may simply be malformed.
+/// Whether to postpone an unreadable row without using up an attempt, because another version of the program
+/// may be able to read it, as during a deploy. All of these must hold:
+///
+/// * The row is a message. Other rows have unlimited attempts anyway.
+/// * A program wrote the unreadable data. A body sent from SQL has no version, and may simply be malformed.
+/// * The message is younger than [`MAX_WAIT_FOR_DEPLOY`].
 pub(super) fn awaits_other_program(row: &Message, unreadable: Unreadable, now: SystemTime) -> bool {
     let is_from_program = unreadable == Unreadable::State || row.version.is_some();
     // Without its age, a message could hold up its key for ever.
@@ -122,8 +127,9 @@ pub(super) fn awaits_other_program(row: &Message, unreadable: Unreadable, now: S
     row.is_message() && is_from_program && is_young
 }
 
-/// Returns the pause of work that cannot be read, which is a quarter of its age. So the pause grows, although
-/// no failure is counted.
+/// Returns the retry delay for unreadable work: a quarter of its age, clamped to between 1 s and 1 min. For
+/// example, a row sent 2 min ago waits 30 s. Using the age makes the delay grow although no failures are
+/// counted. A row of unknown age gets the longest delay.
 pub(super) fn unreadable_pause(row: &Message, now: SystemTime) -> Duration {
     match age(row, now) {
         Some(age) => (age / 4).clamp(SHORTEST_UNREADABLE_PAUSE, LONGEST_UNREADABLE_PAUSE),

@@ -19,11 +19,11 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// A wait is measured in slices of at most this length, so a suspension of the process costs at most one
-/// slice. Shorter slices would need more timers.
+/// Waits are timed in slices of at most this length. If the process is suspended, at most one slice therefore
+/// counts towards the time limit. Shorter slices would need more timers.
 const SLICE: Duration = Duration::from_secs(1);
-/// The most that a slice costs while the future waits for a commit. It is not zero, so that an endless loop
-/// of such waits still times out.
+/// The maximum time that one slice counts towards the limit while the future waits for a commit. It is not
+/// zero, so that an endless loop of such waits still times out.
 const COMMIT_WAIT_CHARGE: Duration = Duration::from_millis(2);
 
 /// A future that is polled explicitly, within a time limit.

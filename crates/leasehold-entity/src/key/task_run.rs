@@ -54,7 +54,8 @@ struct RunReport<'a> {
     began: Instant,
 }
 
-/// Starts a task, unless it runs already, or the shard is being handed over. The row then stays due.
+/// Spawns a run of the task in `row`. Does nothing if the task is already running or the shard is being
+/// handed over, in which case the row stays due.
 pub(super) fn start(
     keys: &Arc<Keys>,
     key: &Arc<str>,
@@ -227,8 +228,8 @@ impl TaskRun {
         false
     }
 
-    /// Commits the pause before the next run. If it cannot be stored, the run keeps its place for a while, so
-    /// that the task does not come again at once.
+    /// Commits the delay before the next run. If the commit fails, this sleeps while the run still holds its
+    /// [`TaskPlace`], so that the task is not restarted immediately.
     async fn commit_pause(&self, writes: impl Fn() -> Writes) {
         if self.commit(writes).await.is_err() {
             sleep(REJECTED_PAUSE).await;

@@ -14,7 +14,8 @@ use crate::database::{Fault, Revision, columns::Columns, slot_of};
 use serde::Serialize;
 use std::collections::BTreeSet;
 
-/// Each count of a backlog stops here, so that it takes well under a second.
+/// The maximum number of rows that one query for a [`Backlog`] counts. The cap keeps each query well under a
+/// second.
 pub const MOST_COUNTED: u64 = 100_000;
 /// How many rows of each category a search for keys reads. This is also the number of messages at which a
 /// kind refuses further ones.
@@ -30,7 +31,7 @@ macro_rules! bounded {
     (tasks) => { bounded!("key", "@message", "(task IS NULL) = (SELECT 1 = 0) AND name IS NOT NULL AND due_at IS NOT NULL", "due_at") };
     (due_tasks) => { bounded!("key, due_at", "@message", "(task IS NULL) = (SELECT 1 = 0) AND name IS NOT NULL AND due_at <= (SELECT @now)", "due_at") };
     (paused_tasks) => { bounded!("key, id, failures", "@message", "(task IS NULL) = (SELECT 1 = 0) AND name IS NOT NULL AND due_at > (SELECT @now)", "due_at") };
-    // A task pauses without a failure while no program can read it, and after crashes.
+    // A task is postponed without counting a failure if no program can deserialize it, or after a crash.
     (put_off_tasks) => { concat!(bounded!(paused_tasks), " WHERE failures = 0") };
     (failing, $columns:expr) => { bounded!($columns, "@message", "failures > 0 AND due_at IS NOT NULL", "key") };
     (due_alarms) => { bounded!("key, due_at", "@alarm", "due_at <= (SELECT @now)", "due_at") };
@@ -114,9 +115,9 @@ macro_rules! key_summary {
 #[derive(Debug, Default, Serialize)]
 pub struct Backlog {
     pub messages: u64,
-    /// The timers that are due, with the results of tasks and the due alarms.
+    /// The total number of due timers, task results and alarms.
     pub timers: u64,
-    /// The tasks that run, wait or pause.
+    /// The number of tasks that are running, waiting to start or waiting for a retry.
     pub tasks: u64,
     pub dead_letters: u64,
     /// The messages, timers, tasks and alarms whose latest attempt has failed, plus the tasks that are put
@@ -125,11 +126,11 @@ pub struct Backlog {
     /// The earliest time at which a message was sent, a timer or alarm was due, or failing work first failed,
     /// in Unix milliseconds.
     pub oldest_due_at_ms: Option<i64>,
-    /// Whether a count has stopped at its bound.
+    /// Whether a query has reached [`MOST_COUNTED`]. If so, the counts are lower bounds.
     pub is_partial: bool,
 }
 
-/// Which keys come first.
+/// The sort order for a list of [`Stuck`] keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Order {
     /// The keys whose work has failed most often in a row. Other keys are left out.
@@ -140,8 +141,11 @@ pub enum Order {
     Most,
 }
 
-/// A key with messages, or with timers, tasks or an alarm that are due or have failed. A running task counts
-/// too.
+/// A summary of one key's outstanding work. That work consists of:
+///
+/// * waiting messages,
+/// * timers and the alarm, if they are due or have failed, and
+/// * unfinished tasks, including running ones.
 #[derive(Debug, Default, Serialize)]
 pub struct Stuck {
     pub key: String,
@@ -151,7 +155,7 @@ pub struct Stuck {
     pub failures: i64,
     /// When its oldest work was sent, was due, or first failed, in Unix milliseconds.
     pub since_ms: Option<i64>,
-    /// The latest error of the work with that count.
+    /// The latest error of the item that has failed most often.
     pub error: Option<String>,
 }
 
@@ -176,7 +180,7 @@ impl Stuck {
 #[derive(Default)]
 pub(crate) struct Candidates {
     pub(crate) keys: BTreeSet<String>,
-    /// Whether a search has stopped at its bound.
+    /// Whether a search has reached [`MAX_SEARCHED`], so that keys may be missing.
     pub(crate) is_partial: bool,
 }
 

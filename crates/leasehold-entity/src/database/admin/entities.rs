@@ -143,8 +143,8 @@ impl Tables<'_> {
         Ok(keys)
     }
 
-    /// Deletes a history in steps, except for its latest `kept + 1` entries. An erasure's commit can then
-    /// remove the rest: it deletes the latest entry and `kept` more.
+    /// Deletes all but the latest `kept + 1` entries of a key's history, in batches. The commit that erases
+    /// the key can then remove the rest, because it deletes the latest entry and `kept` more.
     pub(crate) async fn shorten_history(&self, kind: &str, key: &str, kept: u32) -> Result<(), Fault> {
         const FIRST: &str =
             "SELECT sequence FROM @history WHERE kind = $1 AND key = $2 ORDER BY sequence LIMIT 1";

@@ -64,11 +64,14 @@ macro_rules! change {
 pub struct Message {
     pub id: i64,
     pub key: String,
+    /// The name of a timer or task. `None` for a message.
     pub name: Option<String>,
+    /// The type of the task, if the row is a task without a result.
     pub task: Option<String>,
     pub sender_kind: Option<String>,
     pub sender_key: Option<String>,
     pub sent_at_ms: Option<i64>,
+    /// When the row is next due. `None` for a dead letter.
     pub due_at_ms: Option<i64>,
     pub failures: i64,
     pub error: Option<String>,
@@ -76,8 +79,10 @@ pub struct Message {
     pub body: String,
     /// The type of the row: `message`, `timer`, `task`, `result` or `alarm`.
     pub trigger: String,
-    /// Whether the task is running. This field and `run` are set only when the tasks of one entity are read.
-    /// They can be 2 s old, and after a crash 10 s.
+    /// Whether the task is running.
+    ///
+    /// This field and `run` are set only when listing the tasks of one entity. They can be out of date by 2
+    /// s, or by 10 s if the replica has crashed.
     pub is_running: bool,
     pub run: Option<TaskRun>,
 }

@@ -26,7 +26,7 @@ pub struct Work {
     pub id: Option<i64>,
     /// The type of the work: `message`, `timer`, `task`, `result` or `alarm`.
     pub trigger: String,
-    /// The variant of the protocol, or the kind of a task.
+    /// The name of the message's enum variant, or the type of the task.
     pub variant: Option<String>,
     pub name: Option<String>,
     pub failures: i64,
@@ -120,7 +120,8 @@ pub(crate) enum Source {
     DeadLetters,
     /// The waiting rows that have failed, by key and id.
     Failing,
-    /// The tasks that pause without a failure, as while no program can read them, and after crashes.
+    /// The tasks that were postponed without counting a failure. That happens if no program can deserialize a
+    /// task, or after a crash.
     PutOffTasks,
     /// The alarms that have failed, by key.
     FailingAlarms,
@@ -209,8 +210,8 @@ macro_rules! work_by_ids {
     };
 }
 
-/// One pass through a source. It only advances, so work that fails again is not met twice. After an error, it
-/// must not be used again.
+/// A cursor over one [`Source`]. It only moves forward, so work that fails again is not returned twice. Do
+/// not use it after an error.
 pub(crate) struct Search<'a> {
     tables: Tables<'a>,
     kind: &'a str,
@@ -310,6 +311,7 @@ impl<'a> Search<'a> {
     async fn find_rows(&mut self, limit: usize) -> Result<Vec<Position>, Fault> {
         match self.source {
             Source::Id(id) if self.after.is_none() => Ok(vec![Position::of_id(id)]),
+            // A single id has no second page. Alarms are in another table, which `next` reads itself.
             Source::Id(_) | Source::FailingAlarms => Ok(Vec::new()),
             Source::DeadLetters => self.find_by_key(page_by_key!("due_at IS NULL"), limit).await,
             Source::Failing => {
@@ -354,8 +356,8 @@ impl<'a> Search<'a> {
         Ok(positions)
     }
 
-    /// Finds the next ids of the whole table. They include rows of other kinds, so that no statement has to
-    /// skip many.
+    /// Finds the next ids of the whole table. Rows of other kinds are filtered out later, because filtering
+    /// here could make one statement scan an unbounded number of rows.
     async fn find_by_id(&mut self, limit: usize) -> Result<Vec<Position>, Fault> {
         const IDS: &str = "SELECT id FROM @message WHERE id > CAST($1 AS bigint) ORDER BY id LIMIT (SELECT CAST($2 AS bigint))";
         let max_id = self.max_id().await?;

@@ -23,9 +23,9 @@ const FUNCTION_SETTINGS: &str = "SET search_path = pg_catalog, pg_temp SET plan_
 /// The settings of writes. They enable warnings, because only a warning shows that a commit has stopped
 /// waiting for a standby.
 const WRITE_SETTINGS: &str = "set_config('client_min_messages', 'warning', true)";
-/// The settings of reads. With `row_security` off, a read fails if a policy is added while it waits for the
-/// table. Writes cannot have this, because the user's triggers may rely on policies. The lock timeout is the
-/// same as for commits; `commits.sql` explains it.
+/// The settings of reads. Turning `row_security` off makes a read fail, rather than miss rows, if a policy is
+/// added while the read waits for the table. Writes cannot turn it off, because the user's triggers may rely
+/// on policies. The lock timeout is the same as for commits; `commits.sql` explains it.
 const READ_SETTINGS: &str =
     "set_config('row_security', @has_policies@::text, true), set_config('lock_timeout', '500ms', true)";
 /// The settings of sweeps. They share their session with the searches, so they must not wait long for a lock.

@@ -67,8 +67,12 @@ pub(crate) async fn read_states(
     Ok(states)
 }
 
-/// Lists up to `limit` rows from each of four places: the mailboxes, the timers and tasks of the first keys,
-/// the next timers and results, and the next tasks. A row can be in two of them.
+/// Lists up to `limit` rows from each of these sources, so a row may be listed twice:
+///
+/// * the mailboxes,
+/// * the timers and tasks of the keys that sort first,
+/// * the timers and task results that are due next,
+/// * the tasks that are due next.
 pub(crate) async fn list_first_rows(
     database: &dyn Database,
     kind: &str,

@@ -25,8 +25,8 @@ impl Admin {
         })
     }
 
-    /// Call this after a migration to verify that it took effect. The script for PostgreSQL only
-    /// warns when it has to skip the upgrade.
+    /// Fails if a migration has left the tables outdated. Call this after migrating, because the PostgreSQL
+    /// script only warns when it has to skip the upgrade.
     pub async fn need_upgraded_tables(&self) -> Result<()> {
         if self.has_current_tables().await? {
             return Ok(());
@@ -40,8 +40,8 @@ impl Admin {
         Ok(self.tables().revision().await?.is_current())
     }
 
-    /// Returns the problems of the tables. A problem that makes them unusable has already failed
-    /// [`open`](Self::open).
+    /// Checks the tables, the database's settings and overdue work, and returns the problems found. Problems
+    /// that make the tables unusable are reported earlier, by [`open`](Self::open).
     pub async fn diagnose(&self) -> Result<Vec<Finding>> {
         let mut findings = self.diagnose_tables().await?;
         if self.database.is_postgres() {

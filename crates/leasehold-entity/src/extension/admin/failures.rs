@@ -22,7 +22,8 @@ pub struct Failures {
     pub is_partial: bool,
 }
 
-/// The work that has one trigger, one variant, and errors that differ only in ids and numbers.
+/// A group of failures with a common cause: the same trigger, the same variant, and the same error apart from
+/// ids and numbers.
 #[derive(Debug, Serialize)]
 pub struct Group {
     /// The id of the group, in eight hexadecimal digits. It stays the same when failing work becomes a dead
@@ -31,12 +32,13 @@ pub struct Group {
     pub id: String,
     /// The type of the work: `message`, `timer`, `task`, `result` or `alarm`.
     pub trigger: String,
-    /// The variant of the protocol, or the type of a task.
+    /// The name of the message's enum variant, or the type of the task.
     pub variant: Option<String>,
     /// The beginning of the error, with `#` for ids and numbers.
     pub error: String,
-    /// How much of the group's work waits for its next attempt.
+    /// The number of failed items that will be retried.
     pub failing: u64,
+    /// The number of items that are no longer retried.
     pub dead_letters: u64,
     /// The earliest first failure, in Unix milliseconds.
     pub since_at_ms: Option<i64>,
@@ -81,9 +83,11 @@ impl Group {
 }
 
 impl Admin {
-    /// Groups the failures of `kind` that `filter` selects, restricted to `key` if one is given. Reads up to
-    /// `most_rows` each of failing rows, postponed tasks, failing alarms and dead letters. The reads share no
-    /// snapshot, so work that changes meanwhile can be missed or counted twice.
+    /// Groups the failures of `kind` that match `filter`, restricted to `key` if one is given.
+    ///
+    /// The limit `most_rows` applies separately to each of four sources: failing rows, postponed tasks,
+    /// failing alarms and dead letters. The reads do not share a snapshot, so work that changes meanwhile can
+    /// be missed or counted twice.
     pub async fn failures(
         &self,
         kind: &str,

@@ -16,7 +16,7 @@ use leasehold::{StoreHandle, shards::Layout};
 use leasehold_service::extension::successor;
 use serde::Serialize;
 
-/// What one run has moved to the new name.
+/// The number of rows that one call of [`Admin::rename`] has moved to the new name.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Renamed {
     pub states: usize,
@@ -25,8 +25,12 @@ pub struct Renamed {
 }
 
 impl Admin {
-    /// Fails if the group of a kind has replicas in this store, or is unknown there. A kind that is being
-    /// renamed passes, because no replica can serve it.
+    /// Checks that no replica serves `kind`.
+    ///
+    /// Fails if the kind's shard group has members in the lease store `store`. Also fails if `store` does not
+    /// know the group, because the replicas may use another store.
+    ///
+    /// Succeeds if the kind has no group or is being renamed, because no replica can serve it then.
     pub async fn need_unserved(&self, kind: &str, store: &StoreHandle) -> Result<()> {
         let Some(AssignedGroup { name: group, shard_count }) = self.assignment(kind).await? else {
             return Ok(());
@@ -129,6 +133,7 @@ impl Admin {
         // Move messages before histories, because a new history entry copies its sender's kind from the
         // message.
         let mut messages = renaming.move_messages().await?;
+        // Visit the other kinds too, because their history entries can name the old kind as the sender.
         for kind in self.kinds().await?.iter().filter(|kind| kind.kind != renaming.new) {
             renaming.move_history(&kind.kind).await?;
         }

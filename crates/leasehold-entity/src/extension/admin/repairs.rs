@@ -45,7 +45,8 @@ pub enum Action {
 /// Which rows [`Action::SetAside`] looks at.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Scope {
-    /// The messages of the key, and not its timers and tasks. Without a key, there are none.
+    /// The waiting messages of [`Selection::key`], excluding timers and tasks. Selects nothing if no key is
+    /// given.
     #[default]
     Mailbox,
     /// The waiting rows that have failed.
@@ -54,14 +55,16 @@ pub enum Scope {
     Waiting,
 }
 
-/// How an action goes through its selection.
+/// The options of [`Admin::pages_with`].
 #[derive(Debug, Clone, Default)]
 pub struct Options {
     pub filter: Filter,
     pub scope: Scope,
-    /// Whether a message is left out if it would overtake a dead letter of its key.
+    /// Whether to skip retrying or reviving a message while an earlier message of its key remains a dead
+    /// letter. This avoids delivering the two out of order.
     pub keeps_order: bool,
-    /// Whether the action only counts. Its pages are then empty.
+    /// Whether to only count the matching work in [`Progress`], without changing it. All pages are then
+    /// empty.
     pub is_dry_run: bool,
 }
 
@@ -80,15 +83,17 @@ pub struct Progress {
     pub examined: u64,
     /// The rows and alarms that the action has acted on, or would have in a dry run.
     pub changed: u64,
-    /// The messages that [`Options::keeps_order`] has left out.
+    /// The number of messages skipped because of [`Options::keeps_order`].
     pub held_back: u64,
-    /// The messages that the action has selected although they overtake a dead letter of their key.
+    /// The number of selected messages that will be delivered out of order, because an earlier message of
+    /// their key remains a dead letter.
     pub overtaking: u64,
     /// Whether there were too many postponed tasks to examine all of them.
     pub is_partial: bool,
 }
 
-/// An action that goes through its selection in steps. After an error, begin a new one.
+/// A cursor that applies an [`Action`] to a [`Selection`], one page at a time. Do not use it after an error:
+/// create a new one with [`Admin::pages`].
 #[allow(missing_debug_implementations, reason = "only the program has one")]
 pub struct Pages<'a> {
     tables: Tables<'a>,
@@ -112,7 +117,9 @@ pub struct Pages<'a> {
 }
 
 impl Pages<'_> {
-    /// Takes the next step, or returns `None` at the end. A page can be empty although more follow.
+    /// Applies the action to the next page of work, and returns what was affected.
+    ///
+    /// Keep calling this until it returns `None`. An empty page does not mean the end.
     pub async fn next(&mut self) -> Result<Option<Page>> {
         if let Some(key) = self.selection.key {
             check_key(key)?;
@@ -141,6 +148,7 @@ impl Pages<'_> {
         Ok(Some(page))
     }
 
+    /// Returns the totals of all pages so far.
     #[must_use]
     pub const fn progress(&self) -> Progress {
         self.progress
@@ -303,7 +311,8 @@ impl Admin {
         }
     }
 
-    /// Acts on the first page that is not empty, and returns its rows.
+    /// Applies `action` to the first non-empty page of `which`, and returns the affected rows, at most
+    /// `limit`. Use [`pages`](Self::pages) to process the whole selection.
     pub async fn act(&self, which: &Selection<'_>, action: Action, limit: usize) -> Result<Vec<Message>> {
         let mut pages = self.pages(which, action, limit);
         while let Some(page) = pages.next().await? {

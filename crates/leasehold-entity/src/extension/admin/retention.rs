@@ -21,14 +21,15 @@ const ENTRIES_PER_STEP: u32 = 500;
 /// safe to repeat.
 const MAX_ATTEMPTS: u32 = 8;
 
-/// Whether a correction may make entries expire sooner, which deletes those that are older than the new time.
+/// Whether [`Admin::keep_history`] may make entries expire sooner. If it may, entries older than the new
+/// retention time are deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shortening {
     Allowed,
     Forbidden,
 }
 
-/// How many entries a correction has changed or skipped so far.
+/// The number of history entries that [`Admin::keep_history`] has changed or skipped so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct Retention {
     pub extended: u64,
@@ -37,12 +38,12 @@ pub struct Retention {
     pub kept_longer: u64,
 }
 
-/// How many entries a correction would change or skip.
+/// The number of history entries that [`Admin::keep_history`] would change or skip.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct RetentionPreview {
     pub would_extend: u64,
     pub would_shorten: u64,
-    /// The shortened entries that would expire at once.
+    /// How many of the entries in `would_shorten` would expire immediately.
     pub would_delete: u64,
     /// The entries that expire later than they should, if shortening is forbidden.
     pub kept_longer: u64,

@@ -183,9 +183,11 @@ impl Driver {
         page.ticket.request_next_page(class, request);
     }
 
-    /// Decides whether a row that is suspected of crashing the process may run, and returns its ending if
-    /// not. A row that was often interrupted is first postponed in a separate commit, so that it does not run
-    /// at once after another crash.
+    /// Decides whether a row that is suspected of crashing the process may run. Returns `None` if it may, and
+    /// otherwise the ending that makes it a dead letter.
+    ///
+    /// If crashes have often interrupted the row, this first commits a later due time for it. The row still
+    /// runs now, but is not retried immediately after another crash.
     pub(super) async fn judge(&self, row: &Message, suspect: &Suspect) -> Result<Option<Ending>, Reason> {
         let counts = suspect.counts();
         match self.update(|active| active.machine.judge(counts)) {
@@ -219,7 +221,8 @@ impl Driver {
         }
     }
 
-    /// Counts the turn of a row, and returns it as a suspect if it may have crashed a process.
+    /// Increments the page's turn count if `work` is a row. Returns a [`Suspect`] if that row may have
+    /// crashed a process.
     pub(super) fn count_turn(&mut self, work: &Work) -> Option<Suspect> {
         let Work::Row(row) = work else { return None };
         let page = self.page.as_mut()?;

@@ -25,8 +25,8 @@ use tokio::time::sleep;
 
 /// The first pause of a parked call. A caller that reads its replies has caught up after about this time.
 const SHORTEST_PARKED_PAUSE: Duration = Duration::from_millis(5);
-/// The longest pause of a parked call. A caller that reads nothing wakes each of its keys five times a
-/// second, and waits no longer than this when it reads again.
+/// The longest pause of a parked call. It bounds the delay once the caller resumes reading replies. Until
+/// then, each of the caller's keys wakes five times a second.
 const LONGEST_PARKED_PAUSE: Duration = Duration::from_millis(200);
 
 /// The permission to poll a handler once. One poll is called a *step*.
@@ -161,7 +161,8 @@ impl Driver {
         }
     }
 
-    /// Waits for the memory of a commit, for the pacer, and until a crash would be counted against `suspect`.
+    /// Reserves memory for the commit, and waits for the pacer. For a `suspect`, it also waits until the step
+    /// is recorded, so that a crash during the step counts against the suspect.
     async fn acquire_permit(&self, state_bytes: usize, lane: &Lane, suspect: Option<&Suspect>) -> PollPermit {
         loop {
             let reservation = self.shard().owner.reserve(self.lineage.class, state_bytes).await;
@@ -175,9 +176,11 @@ impl Driver {
         }
     }
 
-    /// Tries to reserve what the key needs plus `extra_bytes`, without waiting. Returns whether the key has
-    /// that memory. A key that has had a turn does not keep its reservation while others wait, unless its
-    /// page is still open.
+    /// Loads the key's state from the cache if it is there, and tries to reserve the memory that the key
+    /// needs plus `extra_bytes`. Returns whether the key has that memory. Never waits.
+    ///
+    /// For fairness, a key that has had a turn cannot reuse its reservation while other keys wait for memory,
+    /// unless its page is still open.
     pub(super) fn try_reserve(&self, active: &mut ActiveKey, class: WorkClass, extra_bytes: usize) -> bool {
         self.keys.load(active);
         let bytes = active.machine.memory_needed() + extra_bytes;

@@ -28,16 +28,17 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout_at},
 };
 
-/// A key that is stalled checks for calls that are cancelled, or that it can no longer answer in time. This
-/// is the shortest pause before each check. Most waits are shorter, and so cost no check.
+/// The minimum interval at which a stalled key checks for cancelled or late calls. Most waits end sooner, and
+/// need no check.
 const SHORTEST_SHED_PAUSE: Duration = Duration::from_millis(50);
 /// However many keys are stalled, each notices a cancelled call within this time.
 const LONGEST_SHED_PAUSE: Duration = Duration::from_secs(1);
 /// The shortest pause if a call that is about to be late brings the next check forward. Without it, the key
 /// would spin.
 const URGENT_SHED_PAUSE: Duration = Duration::from_millis(5);
-/// The pause grows by this with each key that is stalled. Otherwise thousands of them would keep the threads
-/// busy.
+/// The check interval is this times the number of stalled keys, clamped to the shortest and longest pause.
+/// For example, 400 stalled keys each check every 200 ms. With a fixed interval, thousands of keys would keep
+/// the threads busy.
 const SHED_PAUSE_PER_KEY: Duration = Duration::from_micros(500);
 /// How long a turn may hold up the handoff of its shard, for which all other keys of the shard wait. The turn
 /// is then dropped, and runs again at the successor.
@@ -64,8 +65,8 @@ impl Driver {
         }
     }
 
-    /// Sleeps for at most `time`, or until the key has new work. First releases the key's memory if others
-    /// wait for it.
+    /// Sleeps for at most `time`, or until the key has new work. Before sleeping, it releases the key's
+    /// memory if other keys wait for it, and refuses cancelled or late calls.
     pub(super) async fn pause(&self, time: Duration) {
         if self.update(|active| active.machine.is_settled() && active.has_memory_waiters()) {
             self.update(|active| self.keys.unload(active));
@@ -110,7 +111,8 @@ impl Driver {
             next_check = next_check.min(check_time_for(timing));
         }
         self.update(|active| {
-            // In a shard that closes, the sender is dropped at once, so that the key does not sleep for long.
+            // If the shard is closing, drop the sender now. That signals `new_work`, which shortens the
+            // sleep.
             active.wake = if self.shard().outlet.is_closed() { None } else { Some(wake) };
             active.machine.shed(|call| {
                 if let Some(reason) = self.call_refusal(&call) {

@@ -98,7 +98,8 @@ fn receipt_of(call: &impl QueuedCall, outcome: &Outcome, keep_receipts: Duration
     if !outcome.has_effect() && !may_have_receipt(call) {
         return None;
     }
-    // The receipt of an erasure names the key, so it must not stay for long.
+    // A receipt contains the entity's key. After an erasure, keep it only briefly, so that the key disappears
+    // too.
     let erases = outcome.mail.as_ref().is_some_and(|mail| mail.erasure.is_some());
     let is_kept_long = call.header().attempt == Attempt::Once && !erases;
     Some(Receipt {
