@@ -33,8 +33,8 @@ use reader::ReadRequest;
 use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedSender;
 
-/// The memory budget for all uncommitted changes: four full batches of 1,024 times 4 KiB. A single
-/// [`budget::Party`] may use half of it, so it can fill one batch while another is in flight.
+/// The memory budget for all uncommitted changes. It holds four full batches of 4 MiB (1,024 changes of 4 KiB
+/// each). A single [`budget::Party`] may use half of it, so it can fill one batch while another is in flight.
 const UNCOMMITTED_BYTES: usize = 16 << 20;
 
 /// The class of a key's work, for fair scheduling. Queues serve the classes in rotation, so that a backlog in

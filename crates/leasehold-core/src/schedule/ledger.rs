@@ -151,9 +151,13 @@ impl Ledger {
         }
     }
 
-    /// Serializes the ledger as JSON, so that operators can read it with the store's own tools. It has at
-    /// most 4 KiB. To fit, it leaves out older output first, then earlier attempts, and then the oldest
-    /// finished runs except the last success.
+    /// Serializes the ledger as JSON, so that operators can read it with the store's own tools.
+    ///
+    /// If the text would exceed 4 KiB, history is omitted in this order until it fits:
+    ///
+    /// 1. The output of older attempts.
+    /// 2. Earlier attempts.
+    /// 3. Finished runs, oldest first. The last successful run is kept the longest.
     #[must_use]
     pub fn to_text(&self) -> Arc<str> {
         let mut stored = self.clone();
@@ -173,7 +177,8 @@ impl Ledger {
         }
     }
 
-    /// Parses the value of an entry. Fields of newer versions are kept for [`to_text`](Self::to_text).
+    /// Parses a ledger from its stored JSON. Fields added by newer versions are preserved, and
+    /// [`to_text`](Self::to_text) writes them back.
     ///
     /// # Errors
     /// A short description of why the text is invalid.
@@ -216,8 +221,8 @@ impl Ledger {
         self.details.retain(&self.past);
     }
 
-    /// Returns whether the job may have run for an open slot before, either manually or in an interrupted
-    /// attempt, which `attempts` does not count.
+    /// Returns whether the job may already have run for this open slot. Unlike [`OpenRun::attempts`], this
+    /// takes manual runs and interrupted attempts into account.
     #[doc(hidden)]
     #[must_use]
     pub fn may_have_run(&self, slot: Slot) -> bool {
@@ -281,8 +286,9 @@ impl Ledger {
             .is_some_and(|paused| self.definition.timetable.latest(paused.since, now).is_none())
     }
 
-    /// Returns the slots that a change at `now`, from this ledger to `next`, has skipped without a report of
-    /// their own: all but the latest thousand.
+    /// Returns the slots that were skipped in bulk when this ledger was changed to `next` at `now`.
+    ///
+    /// Only the latest 1,000 due slots are reported individually. The range covers all older ones.
     #[must_use]
     pub fn skipped_range(&self, next: &Self, now: Slot) -> Option<SkippedRange> {
         // The slots that pass during a retirement count as never due, not as skipped.
@@ -408,7 +414,8 @@ impl Ledger {
         self.past.iter().find(|run| run.outcome == SlotOutcome::Done).map(|run| run.ended)
     }
 
-    /// Returns the last slot that was missed, until a run for that time or a later one succeeds.
+    /// Returns the latest missed slot in the history. Returns `None` once a run for that slot or a later one
+    /// has succeeded.
     #[must_use]
     pub fn missed(&self) -> Option<Slot> {
         let latest =
@@ -423,8 +430,12 @@ impl Ledger {
         self.runs.iter().map(|run| run.slot).min().or_else(|| self.definition.timetable.next(self.through))
     }
 
-    /// Returns the oldest undecided slot, if the schedule is neither paused nor retired, and is more than
-    /// [`LATE`] behind: a slot or a retry has not begun, or a run has outlasted the slot after it.
+    /// Returns the oldest undecided slot if the schedule is overdue.
+    ///
+    /// A schedule is overdue in either of these cases, unless it is paused or retired:
+    ///
+    /// * A slot or a retry was due more than [`LATE`] ago and has not started.
+    /// * A run is still unfinished more than [`LATE`] after the following slot was due.
     #[must_use]
     pub fn overdue(&self, now: Slot) -> Option<Slot> {
         let is_behind = self.next_expected().is_some_and(|at| at.since(now.time()) > LATE);
@@ -447,8 +458,9 @@ impl Ledger {
         run_deadlines.chain(next(self.through)).min()
     }
 
-    /// Returns whether slots are decided that are more than five minutes after `now`: this clock is wrong, or
-    /// that of an earlier replica was.
+    /// Returns whether the ledger has advanced more than five minutes past `now`.
+    ///
+    /// If so, either the local clock is slow, or a replica with a fast clock has written the ledger.
     #[must_use]
     pub fn is_ahead(&self, now: Slot) -> bool {
         self.through > now.plus(MAX_CLOCK_SKEW_SECS)

@@ -120,7 +120,8 @@ pub struct FailedAttempt {
     /// `ended` is when another replica noticed it, and `replica` is `unknown` if the store no longer knew the
     /// holder.
     pub run: PastRun,
-    /// The end of the output that the job asked to keep, if the ledger still has room for it.
+    /// The tail of the output that the job recorded. `None` if there was none, or if it was dropped to fit
+    /// the ledger's size limit.
     pub output: Option<Arc<str>>,
 }
 

@@ -16,8 +16,8 @@ const MAX_QUOTED_CHARS: usize = 60;
 /// A time at which a schedule is due: a whole second of UTC, from the year −9999 to 9999.
 ///
 /// Replicas in different time zones, and on both sides of a daylight saving change, use the same name for a
-/// slot. It is written as RFC 3339: `2026-03-01T02:00:00Z`. It is also read from `2026-03-01 02:00:00 UTC`,
-/// `… +0100`, and Unix times.
+/// slot. A slot is formatted as RFC 3339: `2026-03-01T02:00:00Z`. Parsing also accepts `2026-03-01 02:00:00
+/// UTC`, `2026-03-01 03:00:00 +0100`, and Unix times such as `@1772330400`.
 ///
 /// # Examples
 /// ```
@@ -67,8 +67,8 @@ impl Slot {
         Self::from_unix(self.unix().saturating_add(seconds))
     }
 
-    /// Returns the slot as a [`SystemTime`]. Windows has no times before 1601, so it gives the start of that
-    /// year for an earlier slot.
+    /// Returns the slot as a [`SystemTime`]. On Windows, which cannot represent times before 1601, earlier
+    /// slots are clamped to the start of that year.
     #[must_use]
     pub fn time(self) -> SystemTime {
         let epoch = SystemTime::UNIX_EPOCH;

@@ -42,9 +42,11 @@ pub trait Ledgers: Send + Sync + 'static {
         schedule: &'a LeaseName,
     ) -> BoxFuture<'a, Result<Option<StoredLedger>, StoreError>>;
 
-    /// Writes the ledger of a schedule if it is unchanged since `before` was read; `None` means that it must
-    /// not exist. If the store has a clock, it refuses a ledger that claims slots far in the future: the
-    /// clock of this host is wrong, and those slots would never run.
+    /// Replaces the ledger of a schedule with `next`, if it is unchanged since `before` was read. If `before`
+    /// is `None`, the ledger must not exist yet.
+    ///
+    /// A store that has a clock rejects a ledger that claims slots far in the future. Such a ledger comes
+    /// from a host with a wrong clock, and would prevent those slots from running.
     fn write_ledger<'a>(
         &'a self,
         schedule: &'a LeaseName,
@@ -72,9 +74,14 @@ const BACKOFF_CAP: Duration = Duration::from_secs(1);
 /// confirm. It does not apply to [`Retry::Soon`] errors. The retries take a few seconds in all.
 const MAX_UNKNOWN_WRITES: u32 = 8;
 
-/// Changes the ledger of a schedule by compare-and-swap. `decide` is applied to `cached_ledger`, or else to
-/// the ledger in the store, and again after each conflict. `begin` creates a ledger if there is none. If the
-/// response to a write is lost, the write is retried for as long as the caller waits, so use a timeout.
+/// Changes the ledger of a schedule by compare-and-swap.
+///
+/// `decide` modifies a copy of the ledger, and may be called several times. It first receives
+/// `cached_ledger`, or the stored ledger if that is `None`. After each conflict, it receives the current
+/// ledger. If the store has no ledger, `begin` creates the initial one.
+///
+/// A write that fails with a [`Retry::Soon`] error, such as a lost response, is retried indefinitely. Wrap
+/// the call in a timeout.
 ///
 /// Returns the decision (the return value of `decide`) that took effect, and the resulting ledger.
 ///

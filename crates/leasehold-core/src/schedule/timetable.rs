@@ -86,13 +86,13 @@ impl Timetable {
     ///
     /// # Time zones
     /// A zone has a name from the IANA database, such as `Europe/Berlin`, or `UTC`. Its rules come from the
-    /// system, or from a copy in this program if the system has none, and are read once, here. So replicas
-    /// whose rules are from different years may disagree about some slots.
+    /// system, or from a copy in this program if the system has none, and are read only when the timetable is
+    /// created. Replicas with different versions of the database may disagree about some slots.
     ///
     /// # Daylight saving time
     /// An expression without `*` and `/` in its second, minute and hour names **fixed times**. Each is due
-    /// exactly once on its day: if the clocks skip it, at the first instant after the gap; if they show it
-    /// twice, the first time.
+    /// exactly once on its day. A time that the clocks skip is due at the first instant after the gap. A time
+    /// that they repeat is due at its first occurrence.
     ///
     /// Any other expression is due **whenever the clocks show** a matching time: never in a skipped hour, and
     /// twice as often in a repeated one. So `*/15 * * * *` stays regular.

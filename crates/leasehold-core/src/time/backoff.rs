@@ -6,8 +6,11 @@ pub use retry::{Retry, now, until};
 
 use std::time::Duration;
 
-/// Delays that double from `base` to `cap`, with jitter: each is drawn between half and all of its step, so
-/// that clients that failed together do not retry together.
+/// Exponential back-off with jitter.
+///
+/// The step starts at `base` and doubles up to `cap`. Each delay is a random value between half the step and
+/// the full step, so that clients that failed together do not retry together. With a `base` of 100 ms, the
+/// delays are 50–100 ms, then 100–200 ms, and so on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Backoff {
     base: Duration,
@@ -23,7 +26,7 @@ impl Backoff {
         Self { base, cap, failures: 0, rng_state: seed }
     }
 
-    /// Returns the next delay.
+    /// Returns the next delay, and advances the back-off by one step.
     #[must_use]
     pub fn next_delay(&mut self) -> Duration {
         let factor = 2_u32.saturating_pow(self.failures);

@@ -57,14 +57,17 @@ impl Stalls {
         self.longest.truncate(MAX_STALLS);
     }
 
-    /// Returns the longest stall so far.
+    /// Returns the longest stall observed so far, or zero if there are no samples.
+    ///
+    /// Compare it with [`Timing::longest_stall`], the longest stall that a lease can tolerate.
     #[must_use]
     pub fn longest(&self) -> Duration {
         self.longest.first().copied().unwrap_or_default()
     }
 
-    /// Estimates the average time between stalls of at least this length; `None` if they practically never
-    /// occur, or if there are too few samples.
+    /// Estimates the average time between stalls that last at least `length`.
+    ///
+    /// Returns `None` if there are fewer than 100 samples, or if the estimate is 100 years or more.
     #[must_use]
     pub fn every(&self, length: Duration) -> Option<Duration> {
         if self.samples < MIN_SAMPLES {
@@ -76,7 +79,8 @@ impl Stalls {
         let count = tail.len() as f64;
         let length_secs = length.as_secs_f64().max(threshold);
 
-        // Fit the exponent with Hill's estimator.
+        // Fit the power law's exponent with Hill's estimator. An exponent of 2, for example, means that
+        // stalls twice as long are four times as rare.
         let log_sum: f64 = tail.iter().map(|stall| (stall.as_secs_f64() / threshold).ln()).sum();
         let exponent = (count / log_sum).clamp(MIN_EXPONENT, MAX_EXPONENT);
 
@@ -87,16 +91,27 @@ impl Stalls {
         (seconds < MAX_INTERVAL_SECS).then(|| Duration::from_secs_f64(seconds))
     }
 
-    /// Estimates the average time between losses of a lease with this timing due to stalls alone, if the
-    /// store answers immediately; `None` as in [`every`](Self::every).
+    /// Estimates the average time between lease losses that are caused by stalls.
+    ///
+    /// Every stall of at least [`Timing::longest_stall`] counts as a loss, and the store is assumed to
+    /// respond immediately. Returns `None` in the same cases as [`every`](Self::every).
     #[must_use]
     pub fn loses(&self, timing: &Timing) -> Option<Duration> {
-        self.every(timing.longest_stall())
+        let tolerated_stall = timing.longest_stall();
+        self.every(tolerated_stall)
     }
 
-    /// Returns the shortest recommended ttl of at least `min_ttl` with which stalls cost a lease at most once
-    /// per `min_loss_interval`, or which survives a stall ten times as long as the longest so far. Beyond
-    /// that, the estimate is too uncertain to justify slower takeovers.
+    /// Recommends a ttl of at least `min_ttl`, based on the observed stalls.
+    ///
+    /// The candidates are round values from 500 ms to one hour. This method returns the shortest one that
+    /// meets either condition:
+    ///
+    /// * The [estimated time between lease losses](Self::loses) is at least `min_loss_interval`, or is
+    ///   `None`.
+    /// * The lease tolerates a stall ten times as long as the longest one observed. Estimates for longer
+    ///   stalls are too uncertain to justify slower takeovers.
+    ///
+    /// If no candidate qualifies, the result is one hour or `min_ttl`, whichever is longer.
     #[must_use]
     pub fn ttl(&self, min_ttl: Duration, min_loss_interval: Duration) -> Duration {
         let ttls = RECOMMENDED_TTLS_MS.map(Duration::from_millis);
@@ -111,13 +126,20 @@ impl Stalls {
 
     /// Returns whether stalls give no reason to choose a longer ttl than `ttl`.
     fn is_long_enough(&self, ttl: Duration, min_loss_interval: Duration) -> bool {
-        let max_stall = self.longest().saturating_mul(MAX_EXTRAPOLATION);
-        match Timing::new(ttl) {
-            Ok(timing) if timing.longest_stall() < max_stall => {
-                self.loses(&timing).is_none_or(|interval| interval >= min_loss_interval)
-            }
-            _ => true,
+        let Ok(timing) = Timing::new(ttl) else {
+            // Not reached: the caller passes only `RECOMMENDED_TTLS_MS`, which are all valid ttls.
+            return true;
+        };
+
+        let longest_observed = self.longest();
+        let extrapolation_limit = longest_observed.saturating_mul(MAX_EXTRAPOLATION);
+        let tolerated_stall = timing.longest_stall();
+        if tolerated_stall >= extrapolation_limit {
+            return true;
         }
+
+        let mean_loss_interval = self.loses(&timing);
+        mean_loss_interval.is_none_or(|interval| interval >= min_loss_interval)
     }
 }
 

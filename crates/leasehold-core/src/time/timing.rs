@@ -161,7 +161,7 @@ impl Timing {
     /// Checks that the ttl is within the bounds of a store (see [`Capabilities`](crate::Capabilities)).
     ///
     /// # Errors
-    /// [`TimingError`] with the store's bound.
+    /// [`TimingError`] if the ttl is outside `min..=max`.
     pub fn within(self, min: Duration, max: Duration) -> Result<Self, TimingError> {
         match self.ttl {
             ttl if ttl < min => Err(TimingError::TtlTooShort { ttl, min }),
@@ -208,9 +208,11 @@ impl Timing {
         self.grace
     }
 
-    /// Returns the end of trust for a claim whose request was *sent* at `sent`, when the store reports
-    /// `remaining` as the claim's time to live. It is `sent` plus `remaining` (at most the ttl) less the
-    /// margin.
+    /// Returns the local deadline until which the holder may rely on its claim.
+    ///
+    /// `sent` is when the request was sent, and `remaining` is the time to live in the store's response. The
+    /// deadline is `sent + min(remaining, ttl) - margin`, but never earlier than `sent`. For example, with a
+    /// ttl of 30 s, a margin of 3 s and 20 s remaining, it is 17 s after `sent`.
     #[must_use]
     pub fn trusted_until(&self, sent: Moment, remaining: Duration) -> Moment {
         sent.after(remaining.min(self.ttl).saturating_sub(self.margin))
@@ -222,8 +224,10 @@ impl Timing {
         self.ttl.saturating_sub(self.margin)
     }
 
-    /// Returns the longest pause of the whole process that never costs the lease, whenever the pause begins.
-    /// It is the trust that is left when a renewal is due.
+    /// Returns the longest process pause that the lease is sure to survive.
+    ///
+    /// In the worst case, the pause begins just as a renewal is due, so the result is `ttl - margin -
+    /// renew_every`. With the defaults for a ttl of 30 s, that is 30 − 3 − 10 = 17 s.
     #[must_use]
     pub fn longest_stall(&self) -> Duration {
         self.trust().saturating_sub(self.renew_every)

@@ -50,7 +50,7 @@ const LOG_EVERY: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BulkSend {
-    /// How many messages all terms of its lease have sent together.
+    /// The total number of messages sent, including those sent by earlier terms of the lease.
     pub sent: u64,
     /// Whether all messages are sent; the last ones may not have been handled yet. If `false`, the term was
     /// asked to stop, and the next term resumes the send.
@@ -71,27 +71,39 @@ struct SendProgress<P> {
 impl Storage {
     /// Sends a message for each row of `source`, exactly once, for example to import a table.
     ///
-    /// `source` returns the next rows after a position, or the first rows for `None`, and no rows at the end.
-    /// Each row has its position, the key of its receiver, and its message. A position must be unique, like a
-    /// primary key, and the rows must come in a fixed order of their positions. A page may have any length,
-    /// and may be asked for again.
+    /// `source` is called with the position of the last row sent, or with `None` at the start. It returns the
+    /// next page of rows, each as `(position, receiver key, message)`. An empty page ends the job.
+    ///
+    /// Positions must be unique, like a primary key, and rows must always be returned in the same order of
+    /// position. A page may have any length, and the same page may be requested more than once.
     ///
     /// The name of the term's lease identifies the job. Its progress is the checkpoint
     /// `leasehold.send_to_many` of that lease, so a later term resumes where this one left off, and returns
     /// at once if the job is done. The log shows the progress every 10 s.
     ///
-    /// The send pauses while 512 of its own messages wait for the receivers of its next 512 rows, while 512
-    /// keys of the kind have waiting messages, while the kind is full, and while the database fails. A
-    /// mailbox that others have filled does not hold it up. During a pause, or a wait for `source`, a warning
-    /// gives the progress and the reason every 10 s. The send returns early if the term is asked to stop. A
-    /// message has the guarantees and the size limit of [`Turn::send`](crate::Turn::send).
+    /// The send pauses while any of these is true:
+    ///
+    /// * At least 512 messages from this job are queued for the receivers of the next 512 rows.
+    /// * At least 512 keys of the receiving kind have queued messages.
+    /// * The receiving kind has reached its limit of queued messages.
+    /// * The database is failing.
+    ///
+    /// A single mailbox that other senders have filled does not pause it. While the send is paused or waiting
+    /// for `source`, it logs a warning with its progress and the reason every 10 s.
+    ///
+    /// The send returns early if the term is asked to stop. A message has the guarantees and the size limit
+    /// of [`Turn::send`](crate::Turn::send).
     ///
     /// # Errors
-    /// The errors of `source`, of [`checkpoint`](Self::checkpoint) and of [`Checkpoint::save`].
-    /// [`StorageError::Invalid`] for an invalid key or message, with the position of its row, and for a page
-    /// that has the given position, or one position twice in a row. [`StorageError::Config`] if this term has
-    /// already been told that the job is done, because a second job needs a lease of its own, and if the
-    /// lease has sent to another kind. If that kind has been renamed, the job goes on under the new name.
+    /// * Any error from `source`, [`checkpoint`](Self::checkpoint) or [`Checkpoint::save`].
+    /// * [`StorageError::Invalid`] if a key or message is invalid. The error includes the row's position.
+    /// * [`StorageError::Invalid`] if a page contains the position that was passed to `source`, or two
+    ///   consecutive rows with the same position.
+    /// * [`StorageError::Config`] if an earlier call in this term reported the job as done. A second job
+    ///   needs its own lease.
+    /// * [`StorageError::Config`] if the lease was used to send to another kind. If that kind was renamed,
+    ///   the job continues under the new name instead.
+    ///
     /// After any error, a later call resumes after the last message that was committed.
     pub async fn send_to_many<To, P, F>(
         &self,
@@ -106,9 +118,9 @@ impl Storage {
         Job::claim::<To>(self, term, TO_MANY).await?.run::<To, F>(source).await
     }
 
-    /// Sends a message to each entity of a kind that has a stored state, exactly once. Keys that get their
-    /// state meanwhile may be left out. It is paced and resumed like [`send_to_many`](Self::send_to_many),
-    /// with the checkpoint `leasehold.send_to_all`.
+    /// Sends a message to each entity of a kind that has a stored state, exactly once. Entities that are
+    /// created during the send may be missed. It is paced and resumed like
+    /// [`send_to_many`](Self::send_to_many), with the checkpoint `leasehold.send_to_all`.
     ///
     /// These messages differ from others in two ways, unless a replica of release 0.1.6 or earlier handles
     /// them:

@@ -51,12 +51,17 @@ const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// # Blank fields
 ///
-/// A field that the type lacks is not a mismatch if it is *blank*: `null`, `false`, zero, a text of only
-/// zeros and punctuation, or a list or object of only such values. That may be the default of a later
-/// program, or a value such as `Some(0)`. So it stays in its place when a state or a checkpoint is rewritten.
-/// If its place is gone, or it is in a message or a task, a warning names it, unless it is `null`. The same
-/// holds if the later program can read the row only without the kept field, for example because the row also
-/// has an alias of that field.
+/// A stored field is *blank* if it is `null`, `false`, zero, a string of only zeros and punctuation, or a
+/// list or object of only such values. A blank field that the type lacks is not a mismatch, because it may be
+/// a default that a newer program wrote. It may also be real data, such as `Some(0)`, so it is preserved when
+/// a state or checkpoint is rewritten.
+///
+/// In these cases the field cannot be preserved, and a warning names it unless it is `null`:
+///
+/// * The object that contained the field no longer exists.
+/// * The field belongs to a message or a task.
+/// * The newer program can read the row only without the field, for example because the row also contains an
+///   alias of it.
 ///
 /// # What no comparison finds
 ///
@@ -80,8 +85,8 @@ const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// tasks. Of these, it reads 64 states and 64 other rows, spread over their versions and variants.
 ///
 /// Two findings can be wrong, and so never prevent startup: a field that `upgrade` seems to ignore, and a
-/// text that seems to be read as the variant of `#[serde(other)]`. They are logged, and fail only the strict
-/// turns of their own keys.
+/// text that seems to be read as the variant of `#[serde(other)]`. They are logged. In strict mode, they also
+/// fail the turns of the affected keys.
 #[must_use = "nothing happens until `run` is called"]
 pub struct Check<E: Entity> {
     storage: Storage,
@@ -94,12 +99,12 @@ pub struct Check<E: Entity> {
 pub struct CheckReport {
     /// The kind of the entities.
     pub kind: &'static str,
-    /// How many states were read. With a wrong database or a changed [`KIND`](Entity::KIND), there are none,
-    /// and nothing else is found.
+    /// How many states were read. Check that this is not zero: with the wrong database or a changed
+    /// [`KIND`](Entity::KIND), no rows are read, so no mismatches are reported.
     pub states: u64,
     /// How many messages, timers, tasks and results were read. Dead letters are left out.
     pub messages: u64,
-    /// The first 100 mismatches. If there is none, the program reads all rows, and was found to drop nothing.
+    /// The first 100 mismatches. If this is empty, every row was readable and no data loss was detected.
     pub mismatches: Vec<Mismatch>,
 }
 

@@ -90,15 +90,18 @@ impl Storage {
     ///
     /// If somebody [resets](crate::StoredCheckpoint::reset) the checkpoint, the term ends within 2 s.
     ///
-    /// From this call on, the term's election or group needs the database. If that fails for this replica,
-    /// the lease is handed to one for which it works, and the worker has 5 s to end.
+    /// This call also makes the term's election or group depend on the database. If this replica can no
+    /// longer use the database, the lease is handed over to a replica that can, and the worker gets 5 s to
+    /// stop.
     ///
     /// # Errors
-    /// [`StorageError::Lost`] if the term is over. [`StorageError::Stale`] if a term with a higher fencing
-    /// token has claimed the checkpoint; this term is then [ended](Term::outranked). [`StorageError::Config`]
-    /// if the checkpoint belongs to a lease of this name in another store, if the term is
-    /// [shared](Term::is_shared), or if it is a semaphore permit, which passes between unrelated callers.
-    /// [`StorageError::Database`] if a stop has ended the wait.
+    /// * [`StorageError::Lost`] if the term is over.
+    /// * [`StorageError::Stale`] if a term with a higher fencing token has claimed the checkpoint. This also
+    ///   [ends](Term::outranked) `term`.
+    /// * [`StorageError::Config`] if the checkpoint belongs to a lease of the same name in another store.
+    /// * [`StorageError::Config`] if the term is [shared](Term::is_shared), or is a semaphore permit, which
+    ///   passes between unrelated callers.
+    /// * [`StorageError::Database`] if the worker was asked to stop and the claim did not finish in time.
     pub async fn checkpoint(&self, term: &Term) -> Result<Checkpoint, StorageError> {
         self.claim_checkpoint(term, term.name().as_str().into()).await
     }
@@ -266,9 +269,12 @@ async fn keep_confirming(owner: Weak<Owner>) {
 }
 
 impl Checkpoint {
-    /// Whether a [save](Self::save) fails if the value of an earlier term has the same version, and has a
-    /// field that the type would drop. Default: it only logs a warning. To remove a field on purpose, save
-    /// with another version. A [blank field](crate::Check#blank-fields) is kept in either case.
+    /// Sets whether [`save`](Self::save) fails instead of dropping a stored field. By default, it logs a
+    /// warning and drops the field.
+    ///
+    /// This applies when an earlier term saved a value of the same version, with a field that your type
+    /// lacks. To remove a field on purpose, save with another version. A [blank
+    /// field](crate::Check#blank-fields) is kept in either case.
     #[must_use]
     pub const fn strict(mut self, is_strict: bool) -> Self {
         self.mismatches.is_strict = is_strict;
@@ -318,17 +324,23 @@ impl Checkpoint {
         self.outbox.room_for(MAX_JSON_BYTES) > 0
     }
 
-    /// Saves a value, with the version of its type, and waits for the commit. This waits while the database
-    /// fails, and while a receiver of its [messages](Self::send) is full. Once the worker is asked to stop, a
-    /// full receiver gets them all the same. If you drop the future, the value may still be saved. It cannot
-    /// overwrite a later value, and no later value is saved unless the messages of this one are sent.
+    /// Saves a value, with the version of its type, and waits for the commit.
+    ///
+    /// The call keeps waiting while the database is unavailable, or while a receiver of the pending
+    /// [messages](Self::send) is full. Once the worker is asked to stop, messages are sent even to full
+    /// receivers.
+    ///
+    /// If you drop the future, the value may still be saved, but it never overwrites a later value. A later
+    /// save succeeds only if the messages of the cancelled save are sent too.
     ///
     /// # Errors
-    /// [`StorageError::Invalid`] for a value that has more than 256 KiB as JSON, or cannot be read again, and
-    /// for messages beyond the limits; after the latter, all saves fail. [`StorageError::Config`] for a
-    /// message to a kind that the database has never had. [`StorageError::Unreadable`] if the checkpoint is
-    /// [strict](Self::strict), and would drop a field. After any other error, the value may have been saved,
-    /// and the checkpoint is of no further use.
+    /// * [`StorageError::Invalid`] if the value exceeds 256 KiB as JSON, or cannot be deserialized again.
+    /// * [`StorageError::Invalid`] if the messages exceed their limits. All later saves then fail too.
+    /// * [`StorageError::Config`] if a message is addressed to a kind that is unknown to the database.
+    /// * [`StorageError::Unreadable`] if the checkpoint is [strict](Self::strict) and a field would be
+    ///   dropped.
+    ///
+    /// After any other error, the value may or may not have been saved, and this handle is no longer usable.
     pub async fn save<T: Serialize + DeserializeOwned>(
         &mut self,
         version: u32,

@@ -17,10 +17,10 @@ use std::{
 };
 
 /// The maximum number of probed fields in one value, with a separate count for blank fields. A release
-/// changes far fewer, but each key of a map that has moved looks like one.
+/// changes far fewer fields, but when a map is moved, each of its keys looks like a changed field.
 const MAX_PROBED_FIELDS: usize = 64;
-/// Each probe reads the whole value, and blocks its thread. So the probed fields times the size of the value
-/// stay below this.
+/// Limits the number of probed fields multiplied by the size of the value, because each probe parses the
+/// whole value and blocks its thread. For a value of 256 KiB, this allows 8 fields.
 const MAX_PROBED_BYTES: usize = 2 << 20;
 /// The maximum number of probed fields with one path. The elements of a list are mostly alike.
 const MAX_PROBED_PER_PATH: usize = 4;
@@ -330,8 +330,8 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Whether a declared path names this one. Its last step must be exact, or one declaration would hide all
-/// later mistakes beside it.
+/// Returns whether the pattern `declared` matches `path`. The last step must match exactly, because a
+/// wildcard there would also hide sibling fields that are later dropped by mistake.
 fn is_declared_path(declared: &str, path: &[String]) -> bool {
     let steps: Vec<_> = declared.split('.').collect();
     let are_steps_alike = steps.iter().zip(path).all(|(declared, step)| *declared == ANY || declared == step);
@@ -459,8 +459,8 @@ fn near_value(scalar: &str) -> String {
 }
 
 /// A summary of a JSON value, which maps the hash of each path to the sum of the hashes of its values. So the
-/// order of a hash set or a hash map does not matter. Nor does the order within a text, because a set may be
-/// written as one. A probe changes a character, and so still shows.
+/// order of a hash set or a hash map does not matter. The order of characters in a string is ignored too,
+/// because a set may be serialized as a string. A probe replaces a character, so it still changes the digest.
 struct Digest {
     sums: BTreeMap<u64, u64>,
 }

@@ -23,14 +23,15 @@ use std::{
 /// Delays are capped at this value, so that adding a delay to a time cannot overflow.
 pub(super) const LONGEST_DELAY: Duration = Duration::from_hours(100 * 365 * 24);
 
-/// The state of one key, and its handlers. A key gets its row with its first change, and until then begins
-/// each turn as `Default`.
+/// The state of one key, and its handlers. Nothing is stored for a key until its state first changes. Until
+/// then, each turn starts from `Default::default()`.
 ///
 /// A *turn* is one run of [`handle`](Self::handle) or [`alarm`](Self::alarm). The turns of a key run one
 /// after the other. Each begins with the state as it is read from its JSON, so a field that serde skips is
 /// not kept. A value that JSON would change to `null` fails the turn: a NaN, an infinity, `Some(None)` or
-/// `Some(())`. Variants of an untagged enum must differ in their JSON: if an earlier variant would be read
-/// and drop a field, a [strict](crate::Host::strict) turn fails, and any other warns.
+/// `Some(())`. Variants of an untagged enum must differ in their JSON: otherwise a value may be read back as
+/// an earlier variant and lose a field. That fails the turn in [strict](crate::Host::strict) mode, and logs a
+/// warning by default.
 ///
 /// A turn that returns `Err`, panics, takes [too long](crate::Host::turn_timeout) or exceeds a limit changes
 /// nothing, and affects no other key. Its caller gets [`Failed`](leasehold_service::CallError::Failed), with
@@ -78,13 +79,17 @@ pub(super) const LONGEST_DELAY: Duration = Duration::from_hours(100 * 365 * 24);
 /// # }
 /// ```
 pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
-    /// Names the rows of this type in the database, so a program with another name starts with empty
-    /// entities, unless you first run `leasehold entity rename`. 1 to 200 bytes, and not `checkpoint`.
+    /// The name under which entities of this type are stored. It must be 1 to 200 bytes long, and must not be
+    /// `checkpoint`.
     ///
-    /// A start with a changed name is refused if the group belongs to another kind. If the group has changed
-    /// too, and `replacing` names the former group, a strict replica is refused, and any other replica warns.
-    /// Without `replacing`, the replica starts, and warns only if another kind has no replica within its
-    /// first ten minutes.
+    /// Run `leasehold entity rename` before you change the name, or the program will not find the existing
+    /// entities. A replica detects a forgotten rename as follows:
+    ///
+    /// * If its group belongs to another kind, startup fails.
+    /// * If the group is new too, and [`replacing`](crate::Host::replacing) names the former group, startup
+    ///   fails in strict mode. Otherwise the replica logs a warning.
+    /// * If the group is new and `replacing` is not set, the replica starts. It warns only if it finds,
+    ///   within its first ten minutes, another kind that no replica serves.
     ///
     /// After a renaming, a sender that still runs can store messages for the old name for up to 20 s, and
     /// then its turns fail. A sender of release 0.1.6 goes on storing them.
@@ -96,21 +101,26 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
     /// [`READS_UP_TO`](Self::READS_UP_TO) fail.
     const VERSION: u32 = 1;
 
-    /// The newest version that this program can read. It reads a row of a newer version than its own
-    /// directly, and the row keeps that version. For a rollout in which no call fails, first deploy the new
-    /// type with this raised, and then raise [`VERSION`](Self::VERSION). The second program does not
-    /// [`upgrade`](Self::upgrade) a row that already has its version, so it must be able to read whatever the
-    /// first one writes there.
+    /// The newest version that this program can read. A row that is newer than [`VERSION`](Self::VERSION) is
+    /// deserialized directly, and keeps its version when it is rewritten.
+    ///
+    /// To go from version 1 to 2 without failed calls, deploy twice:
+    ///
+    /// 1. Deploy the new type with `VERSION = 1` and `READS_UP_TO = 2`.
+    /// 2. Deploy it with `VERSION = 2`.
+    ///
+    /// While both programs run, the first may rewrite rows of version 2. The second does not
+    /// [`upgrade`](Self::upgrade) those rows, so it must be able to read them as they are.
     const READS_UP_TO: u32 = Self::VERSION;
 
-    /// The stored fields that this program drops on purpose. Any other such field is logged, or fails the
-    /// turn if the kind is [strict](crate::Host::strict). If it is empty, zero or `false`, it stays in the
-    /// row instead.
+    /// The stored fields that this program drops on purpose. Dropping a field that is not listed logs a
+    /// warning, or fails the turn if the kind is [strict](crate::Host::strict). An unlisted field that is
+    /// empty, zero or `false` is preserved instead.
     ///
-    /// Each is a path as the warning shows it: the names in the JSON, joined by dots. `*` stands for any
-    /// position in a list or key of a map, as in `lines.*.discount`. The path covers all within that field.
-    /// Keep it while rows have the field. [`Storage::send_to_all`](crate::Storage::send_to_all) removes the
-    /// field from all rows.
+    /// Each entry is a path, as shown in that warning: the names in the JSON, joined by dots. `*` stands for
+    /// any position in a list or key of a map, as in `lines.*.discount`. A path also covers everything nested
+    /// in the field. Keep the entry for as long as any row contains the field.
+    /// [`Storage::send_to_all`](crate::Storage::send_to_all) removes the field from all rows.
     const REMOVED_FIELDS: &'static [&'static str] = &[];
 
     /// Like [`REMOVED_FIELDS`](Self::REMOVED_FIELDS), for waiting messages, timers and results. A path begins
@@ -149,14 +159,15 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
     /// Reads the JSON of a row whose version is below [`VERSION`](Self::VERSION). The row is rewritten with
     /// its next change, or by [`Storage::send_to_all`](crate::Storage::send_to_all).
     ///
-    /// It must have no side effects. To find out whether a field is dropped, it is also called with another
-    /// value in that field, and may then fail. So return errors, and do not unwrap.
+    /// This function must have no side effects. To detect dropped fields, the library also calls it with
+    /// altered field values, which may be invalid. Return an error for such input instead of panicking.
     ///
-    /// If it only asks whether a field has one certain value, as in `old["status"] == "active"`, the other
+    /// If the function only compares a field with one value, as in `old["status"] == "active"`, the other
     /// values count as dropped. Then declare that field as [removed](Self::REMOVED_FIELDS).
     ///
     /// # Errors
-    /// By default, always. The calls of that key then fail, and its row stays as it is.
+    /// The default implementation always returns an error. On an error, calls to the key fail and its row is
+    /// left unchanged.
     fn upgrade(version: u32, json: &str) -> Result<Self, BoxError> {
         let _ = (version, json);
         Err("this program does not implement `Entity::upgrade`".into())
@@ -230,9 +241,9 @@ impl<E: Entity> Turn<E> {
         &self.setup.shared
     }
 
-    /// The time of day by the database's clock, within a round trip. In the turn of a timer, it is not before
-    /// that timer's time. With the database `memory:`, and in a [`TestEntity`](crate::TestEntity), it follows
-    /// tokio's clock, which may be paused.
+    /// Returns the current time on the database's clock, accurate to within one round trip. When handling a
+    /// timer, the result is never earlier than the timer's due time. With the database `memory:`, and in a
+    /// [`TestEntity`](crate::TestEntity), it follows tokio's clock, which may be paused.
     #[must_use]
     pub fn now(&self) -> SystemTime {
         self.setup.clock.time()
@@ -249,10 +260,13 @@ impl<E: Entity> Turn<E> {
         self.call_id.as_ref().map(CallId::shown)
     }
 
-    /// The kind and the key of the entity that has sent this message. For a timer or a result, that is this
-    /// entity. A [checkpoint](crate::Checkpoint::send) has the kind `checkpoint`, and its lease as its key; a
-    /// tab and the name follow if it has one. `None` for a call, an alarm, and a message from SQL. With it, a
-    /// handler can refuse a result that a caller has forged.
+    /// Returns the kind and key of this message's sender.
+    ///
+    /// * For a timer or a task result, the sender is this entity. A handler can check this to reject a result
+    ///   that a caller has forged.
+    /// * For a [checkpoint](crate::Checkpoint::send), the kind is `checkpoint` and the key is the lease name.
+    ///   A named checkpoint appends a tab and its name to the key.
+    /// * For a call, an alarm or a message inserted with SQL, the result is `None`.
     #[must_use]
     pub fn sender(&self) -> Option<(&str, &str)> {
         self.sender.as_ref().map(|(kind, key)| (&**kind, &**key))
@@ -266,22 +280,28 @@ impl<E: Entity> Turn<E> {
         self.sent_at
     }
 
-    /// How many more messages, timers or tasks of the size of `message` this turn can have within the
-    /// [limits](Self::send).
+    /// Returns how many more messages, timers or tasks of the same size as `message` fit within this turn's
+    /// [limits](Self::send). Returns 0 if `message` cannot be serialized.
     #[must_use]
     pub fn room_for(&self, message: &impl Serialize) -> usize {
         serde_json::to_vec(message).map_or(0, |json| self.effects.outbox.room_for(json.len()))
     }
 
-    /// Sends a message to an entity of any kind in this database. It exists only if this turn commits, and
-    /// takes effect in exactly one committed turn of the receiver, or [remains](crate::Host::max_failures) as
-    /// a dead letter. The messages from one entity to another are handled in their order. If the variant has
-    /// a `Reply`, pass [`Reply::none`](leasehold_service::Reply::none).
+    /// Sends a message to an entity of any kind in this database. The message is sent only if this turn
+    /// commits. It then takes effect in exactly one committed turn of the receiver, or
+    /// [remains](crate::Host::max_failures) as a dead letter. The messages from one entity to another are
+    /// handled in their order. If the variant has a `Reply`, pass
+    /// [`Reply::none`](leasehold_service::Reply::none).
     ///
-    /// This turn fails if the key is invalid, if the database has never had that kind, or if the message has
-    /// over 256 KiB as JSON. A turn may have 1,024 new messages, timers and tasks, with 1 MiB in all. If the
-    /// receiver has 10,000 waiting messages, or its kind 1,000,000, a call that sends ends as
-    /// [`Overloaded`](leasehold_service::Reason::Overloaded), and has no effect.
+    /// This turn fails if:
+    ///
+    /// * The key is invalid, or the receiving kind is unknown to the database.
+    /// * The message exceeds 256 KiB as JSON.
+    /// * The turn creates more than 1,024 messages, timers and tasks, or they exceed 1 MiB in total.
+    ///
+    /// A receiver is full when 10,000 messages are queued for it, or 1,000,000 for its kind. A call whose
+    /// handler sends to a full receiver fails with [`Overloaded`](leasehold_service::Reason::Overloaded), and
+    /// has no effect.
     pub fn send<To: Entity>(&mut self, key: impl AsRef<str>, message: To::Protocol) {
         let body = message_body::<To>(&{ message }, &self.setup.mismatches);
         self.effects.outbox.push::<To>(key.as_ref(), None, body);
@@ -361,9 +381,11 @@ impl<E: Entity> Turn<E> {
         self.effects.alarm = AlarmChange::Cancel;
     }
 
-    /// Removes the row, whatever this turn does to the state, and the alarm, timers and tasks that were set
-    /// so far. The next turn begins with the default. Pending messages are still delivered, retried calls are
-    /// still answered from their *receipts* (stored replies), and the history stays.
+    /// Deletes the stored state, including any changes that this turn makes to it. Also cancels the alarm,
+    /// timers and tasks that have been set so far. The next turn starts from the default state.
+    ///
+    /// Pending messages are still delivered, retried calls are still answered from their *receipts* (stored
+    /// replies), and the history stays.
     pub const fn delete(&mut self) {
         self.effects.deletes = true;
         self.effects.outbox.cancel_all();
@@ -371,16 +393,19 @@ impl<E: Entity> Turn<E> {
     }
 
     /// Like [`delete`](Self::delete), and also removes the waiting messages, the dead letters and the history
-    /// of this key, and the replies in its receipts. This turn leaves no entry. The messages that it has sent
-    /// still arrive.
+    /// of this key, and the replies in its receipts. This turn is not recorded in the history. The messages
+    /// that it has sent still arrive.
     ///
-    /// The erasures of one commit together delete up to 5,000 entries of histories. The rest is deleted in
-    /// the background, and until then only SQL sees it.
+    /// One commit deletes at most 5,000 history entries, across all keys that it erases. Remaining entries
+    /// are deleted in the background, and until then are visible only through SQL.
     ///
-    /// The empty receipts, with the key and the ids of the calls, stay for up to 5 minutes, so that a call
-    /// that is under way takes effect only once; its repetition fails. The receipt of this call stays for 5
-    /// minutes too, with its reply. So may an earlier reply without text, such as a number, which PostgreSQL
-    /// keeps without its key.
+    /// Some data remains for up to 5 minutes:
+    ///
+    /// * The emptied receipts, which contain the key and the call ids. They make the retry of an in-flight
+    ///   call fail instead of taking effect twice.
+    /// * The receipt of this call, including its reply.
+    /// * On PostgreSQL, possibly an earlier reply that contains no text, such as a number. Such a reply is
+    ///   stored without its key.
     pub const fn erase(&mut self) {
         self.effects.erases = true;
         self.delete();

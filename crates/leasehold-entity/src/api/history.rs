@@ -109,7 +109,8 @@ impl History {
         self.read_page(Cursor::After(sequence.try_into().unwrap_or(i64::MAX)), limit).await
     }
 
-    /// Like [`after`](Self::after), but backwards: the newest comes first. Begin with `u64::MAX`.
+    /// Like [`after`](Self::after), but reads the entries before `sequence`, newest first. Begin with
+    /// `u64::MAX`.
     ///
     /// # Errors
     /// Like [`after`](Self::after).

@@ -31,8 +31,8 @@ use tokio::sync::watch;
 /// The upper bound of [`Host::keep_receipts`]. Without one, the time at which a receipt expires could
 /// overflow.
 const MAX_RECEIPT_RETENTION: Duration = Duration::from_hours(10 * 365 * 24);
-/// How long the database and the kind of a replica that has crashed still count as those of its group. A
-/// group that moves to a new database must wait for this long.
+/// How long the roster entries that announce a replica's database and kind outlive a crash. A group that
+/// moves to a new database must wait for this long.
 const ROSTER_TTL: Duration = Duration::from_secs(15);
 
 /// The settings for one kind of entity on this replica. Created by [`Storage::host`].
@@ -97,8 +97,8 @@ impl Storage {
 }
 
 impl<E: Entity> Host<E> {
-    /// How many idle entities this process keeps in memory. The least recently used go first, and are read
-    /// again with their next call. Default: 100,000.
+    /// How many idle entities this process keeps in memory. The least recently used are evicted first, and
+    /// are reloaded on their next call. Default: 100,000.
     pub const fn max_cached(mut self, entities: usize) -> Self {
         self.settings.max_cached = entities;
         self
@@ -107,11 +107,15 @@ impl<E: Entity> Host<E> {
     /// How much memory the entities of this kind may use in this process. Default: 256 MiB. Idle entities
     /// are evicted when active ones need the memory. If that is not enough, further work waits.
     ///
-    /// The use is estimated from the size of the JSON. An idle entity counts as its key and its JSON, and
-    /// needs about 250 bytes beyond that. An entity with work counts as several times its JSON. While there
-    /// is room, large states are also cached in their parsed form, whose real size can be above the estimate.
-    /// What a handler or a task allocates is not counted. Work may exceed the limit by 16 MiB, so that a
-    /// small limit does not stop it.
+    /// Memory use is estimated from the size of the JSON:
+    ///
+    /// * An idle entity is charged for its key and its JSON. About 250 bytes of overhead are not counted.
+    /// * An active entity is charged several times the size of its JSON.
+    /// * While memory is available, large states are also cached in parsed form, which may be larger than
+    ///   estimated.
+    /// * Allocations by handlers and tasks are not counted.
+    ///
+    /// Active entities may exceed the limit by 16 MiB, so that they make progress even with a small limit.
     pub const fn max_cached_bytes(mut self, bytes: usize) -> Self {
         self.settings.max_cached_bytes = bytes;
         self
@@ -158,15 +162,18 @@ impl<E: Entity> Host<E> {
     /// one warning for each field or variant.
     ///
     /// If it is strict, a turn fails if its state or message has a field that the type neither reads nor
-    /// [declares as removed](Entity::REMOVED_FIELDS). The row stays as it is. Messages, timers and tasks wait
-    /// for another program, and do not become dead letters for that. A turn also fails if it would store such
-    /// a value itself. A field that is empty, zero or `false` is [kept, and not
-    /// refused](crate::Check#blank-fields).
+    /// [declares as removed](Entity::REMOVED_FIELDS). The row stays as it is. Affected messages, timers and
+    /// tasks stay queued until a program that can read them is deployed, and do not become dead letters. A
+    /// turn also fails if it would store such a value itself. A field that is empty, zero or `false` is
+    /// [kept, and not refused](crate::Check#blank-fields).
     ///
-    /// [`serve`](Self::serve) then also fails if a sample of the rows has such a field, or a version, variant
-    /// or type of task that the program cannot read. A message from SQL is only logged there. The sample can
-    /// miss rare rows; [`Storage::check`] reads all. It fails too if the kind is new, and a group that this
-    /// one [replaces](Self::replacing), or is replaced by, has another kind.
+    /// In strict mode, [`serve`](Self::serve) also fails in these cases:
+    ///
+    /// * A sample of the rows contains such a field, or a version, variant or task type that the program
+    ///   cannot read. Mismatches in messages inserted with SQL are only logged. The sample can miss rare
+    ///   rows, so use [`Storage::check`] to read them all.
+    /// * The kind is new, and this group [replaces](Self::replacing), or is replaced by, a group that serves
+    ///   another kind.
     pub const fn strict(mut self, is_strict: bool) -> Self {
         self.is_strict = is_strict;
         self
@@ -185,24 +192,24 @@ impl<E: Entity> Host<E> {
     /// How many tasks of these entities run in this process at once. Default: 256. It must not be zero.
     /// Further tasks wait in the database, and their keys take turns.
     ///
-    /// One key can use at most half of this number. If the kind has several types of tasks, one type can use
-    /// at most half of it, and one key half of that.
+    /// With one task type, a single key may use half of the limit (128 by default). With several task types,
+    /// each type may use half of the limit (128), and a single key half of that share (64).
     pub const fn max_running_tasks(mut self, tasks: usize) -> Self {
         self.settings.max_running_tasks = tasks;
         self
     }
 
-    /// After how many failures a message becomes a dead letter, so that the later messages of its key go on.
-    /// The pause after a failure grows from 1 s to 5 minutes. Default: 10, which takes about nine minutes. It
-    /// must not be zero.
+    /// Sets how many times a message may fail before it becomes a dead letter, which unblocks the later
+    /// messages for its key. The pause after a failure grows from 1 s to 5 minutes. Default: 10, which takes
+    /// about nine minutes. It must not be zero.
     pub const fn max_failures(mut self, failures: u32) -> Self {
         self.settings.max_failures = failures;
         self
     }
 
     /// Takes this kind over from the group `former` at the start, to change the number of shards in a rolling
-    /// deploy. No row is moved. Callers of the former group follow the kind, and their subscriptions get a
-    /// gap. Callers of release 0.1.6 and earlier fail.
+    /// deploy. No row is moved. Callers of the former group are redirected to this one, and their
+    /// subscriptions report a gap. Callers of release 0.1.6 and earlier fail.
     ///
     /// If the former group is *fit* (able to serve), [`serve`](Self::serve) waits up to 5 s until this one is
     /// fit too, and another process has reached this replica. Otherwise the replica starts without the kind,
@@ -225,10 +232,15 @@ impl<E: Entity> Host<E> {
     /// The group's warm-up is replaced by a check of the database.
     ///
     /// # Errors
-    /// [`ServeError`] for a setting that cannot work, a network that does not listen, a new group for a kind
-    /// that has one, a kind that belongs to another store of leases or is being renamed, a group that has
-    /// another kind or database, or a database or store that does not answer. The kind is taken over in the
-    /// last step, so a start that fails before leaves the former group alone.
+    /// Returns a [`ServeError`] if:
+    ///
+    /// * A setting is invalid, or the network is not listening.
+    /// * The kind already belongs to another group, which this one does not replace.
+    /// * The kind belongs to another lease store, or is being renamed.
+    /// * The group already serves another kind, or uses another database.
+    /// * The database or the store does not respond.
+    ///
+    /// Taking over the kind is the last step, so an earlier failure does not affect the former group.
     pub async fn serve(self, network: &Network, shards: ShardsBuilder) -> Result<Shards, ServeError> {
         let Self { storage, shared, settings, tasks, is_strict } = self;
         let comparer = Comparer::of(&tasks);
@@ -336,6 +348,7 @@ impl ErasedHost {
         match assignment.await {
             Ok(takeover) => common.start(takeover),
             Err(error) => {
+                // Ignore a failure to stop, so that the caller sees why the assignment failed.
                 let _ = shards.stop(Duration::ZERO).await;
                 return Err(error.into());
             }

@@ -14,11 +14,11 @@ use super::{
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-/// The character before the name of each kept field, so that a later program can [refuse](super::refused) it.
-/// It is white space to all readers of JSON, and serde writes none. The mark is part of the stored format,
-/// and must not change.
+/// The character before the name of each kept field, so that a newer program can [discard](super::refused)
+/// the field if it makes the row unreadable. JSON parsers skip the mark as whitespace, and serde never emits
+/// it. The mark is part of the stored format, and must not change.
 pub(super) const MARK: char = '\t';
-/// How deep within an element its key is sought. Each level reads the list again.
+/// The maximum nesting depth at which to look for a list element's key. Each level parses the list again.
 const MAX_KEY_DEPTH: usize = 4;
 
 /// Parts of an earlier JSON, each with the part of a later JSON that it has become.
@@ -159,9 +159,11 @@ fn pair_across_change<'a>(old: &'a str, new: &'a str) -> Pairs<'a> {
     pair_by_key(&old, &new).unwrap_or(equals)
 }
 
-/// Pairs the elements of a list that works like a map. A *key* is a part, such as an id, that tells the
-/// elements of each list apart, and finds a partner for all of the shorter one. A field such as an amount can
-/// qualify by chance, so all keys must agree, and must leave the order as it is.
+/// Pairs the elements of a list that works like a map.
+///
+/// A *key* is a field, such as an id, whose values are unique within each list, and which matches every
+/// element of the shorter list to one of the other list. A field such as an amount can qualify by chance.
+/// This therefore returns `None` unless all keys give the same pairing, and that pairing preserves the order.
 fn pair_by_key<'a>(old: &[&'a str], new: &[&'a str]) -> Option<Pairs<'a>> {
     let mut pairings = BTreeSet::new();
     let mut level = vec![[old, new].concat()];

@@ -24,8 +24,8 @@ use std::time::Duration;
 const MAX_ROWS: usize = 1024;
 /// How many bytes the bodies of these rows may have, for the same reason.
 const MAX_BYTES: usize = 1 << 20;
-/// How many names one turn may set or cancel. Each new timer or task counts as one, so this leaves as many
-/// again for cancellations.
+/// How many names one turn may set or cancel. Each new timer or task counts as one, so a turn with 1,024 new
+/// timers can still cancel 1,024 others.
 const MAX_NAMES: usize = 2 * MAX_ROWS;
 
 /// The pending rows of one commit. Errors are deferred until [`finish`](Self::finish), so that methods like
@@ -64,8 +64,8 @@ pub(super) fn task_body<T: Task>(task: &T, mismatches: &Mismatches) -> Result<By
     encode_body("task", task, mismatches, dropped_of_task)
 }
 
-/// Serializes the body of a new row. The body is compared as its reader will compare it, so that a strict
-/// program stores no work that it would refuse.
+/// Serializes the body of a new row. In strict mode, this also runs the reader's check for dropped fields, so
+/// that the program never stores a row that it would later reject.
 fn encode_body<T: Serialize + DeserializeOwned>(
     what: &str,
     value: &T,

@@ -114,20 +114,23 @@ pub struct EntityRef<P> {
 }
 
 impl<P: Protocol> EntityRef<P> {
-    /// Returns a clone whose calls have this id, such as the idempotency key of an HTTP request. Once a call
-    /// to this entity with the id is committed, all others with it get the same reply, and have no effect,
-    /// whatever their arguments. That holds for [24 hours](crate::Host::keep_receipts), and for all
-    /// processes. An id has 1 to 200 bytes, and no NUL.
+    /// Returns a clone whose calls are deduplicated by `id`, such as the idempotency key of an HTTP request.
+    ///
+    /// Once a call with this id has committed, later calls to the entity with the same id return the stored
+    /// reply and have no effect. This applies even if they have different arguments or come from another
+    /// process. The reply is kept for [24 hours](crate::Host::keep_receipts) by default. An id has 1 to 200
+    /// bytes, and no NUL.
     ///
     /// A call that reuses an id with a different variant of the protocol is refused as
-    /// [`Malformed`](Reason::Malformed). That needs serde's default form of an enum, without `tag` or
-    /// `untagged`.
+    /// [`Malformed`](Reason::Malformed). This check works only with serde's default enum representation,
+    /// without `tag` or `untagged`.
     ///
-    /// Each entity has its own ids. Two calls to one entity need two ids, even if they come from different
-    /// entities. Within a task, [`Run::id`](crate::Run::id) is such an id.
+    /// Ids are scoped to the receiving entity. Distinct calls to it need distinct ids, even if they come from
+    /// different callers. Within a task, you can use [`Run::id`](crate::Run::id).
     ///
-    /// A read with an id returns an old reply when it is repeated. A read without one writes nothing, but
-    /// still asks the database whether its replica owns the key.
+    /// Repeating a read-only call with the same id returns the stored reply, which may be stale. Without an
+    /// id, a read-only call writes nothing, but the replica still queries the database to confirm that it
+    /// owns the key.
     #[must_use]
     pub fn once(&self, id: impl AsRef<str>) -> Self {
         Self { id: Some(CallId::of_user(id.as_ref())), ..self.clone() }
@@ -150,8 +153,8 @@ impl<P: Protocol> EntityRef<P> {
     /// after the *turn* (the run of the entity's handler) has been committed.
     /// [`call!`](leasehold_service::call) is short for this.
     ///
-    /// If the owner is lost, the call is repeated at the next one, up to three times, and takes effect at
-    /// most once. If you drop the future, the outcome is unknown.
+    /// If the replica that owns the key is lost, the call is retried on the next owner, up to three times,
+    /// and takes effect at most once. If you drop the future, the outcome is unknown.
     ///
     /// # Errors
     /// [`CallError::NotDelivered`] and [`CallError::Failed`] if this call has had no effect. After
@@ -171,9 +174,11 @@ impl<P: Protocol> EntityRef<P> {
         self.send::<IgnoredAny>(request).await.map(drop)
     }
 
-    /// Subscribes to the [events](crate::Turn::publish) of this entity, like [`Proxy::subscribe`]. The
-    /// process receives those of the whole shard, so their sequence numbers skip, and a
-    /// [`Gap`](leasehold_service::Gap) may concern only other keys.
+    /// Subscribes to the [events](crate::Turn::publish) of this entity, like [`Proxy::subscribe`].
+    ///
+    /// The process receives the events of the whole shard, and filters them by key. Sequence numbers are
+    /// therefore not consecutive, and a [`Gap`](leasehold_service::Gap) does not always mean that an event of
+    /// this key was lost.
     ///
     /// # Errors
     /// If the key is invalid, if no leader is reached within the timeout, or if the leader refuses this
@@ -183,10 +188,11 @@ impl<P: Protocol> EntityRef<P> {
         extension::subscribe(&self.proxy, &self.key).await
     }
 
-    /// Asks like [`ask`](Self::ask), and follows the entity from there: the [`Watch`] yields the reply, and
-    /// then exactly the [events](crate::Turn::publish) of later turns, also through handoffs. Wherever a
-    /// subscription would have a gap, it asks again, and yields the fresh reply. So the request must only
-    /// read. An id set with [`once`](Self::once) is ignored.
+    /// Sends a read-only request, and subscribes to the events that follow it.
+    ///
+    /// The [`Watch`] yields the reply, and then the [events](crate::Turn::publish) of all later turns, even
+    /// across handoffs. If events may have been lost, it sends the request again and yields the new reply.
+    /// The request must therefore have no effects. An id set with [`once`](Self::once) is ignored.
     ///
     /// # Errors
     /// Like [`ask`](Self::ask). [`CallError::Failed`] if the turn would have an effect. An owner of release

@@ -210,8 +210,8 @@ struct LoadedState<E> {
 }
 
 impl<E: Entity> LoadedState<E> {
-    /// Uses the cached value, or else parses `stored`, from which it removes the preserved fields that make
-    /// it [unreadable](super::refused).
+    /// Returns the cached value if there is one, and otherwise parses `stored`. If preserved fields make the
+    /// row [unreadable](super::refused), they are logged and removed from `stored`.
     fn new(
         cached: Option<Value>,
         stored: Option<&mut State>,
@@ -264,7 +264,8 @@ impl Baseline {
         Ok(has_removed || needs_upgrade::<E>(stored))
     }
 
-    /// Adds `entity` to `outcome` as the new state, unless it equals the baseline.
+    /// Adds `entity` to `outcome` as the new state, unless it equals the baseline. The baseline's blank
+    /// fields are carried over.
     fn store_if_changed<E: Entity>(
         &self,
         entity: &E,

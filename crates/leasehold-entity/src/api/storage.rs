@@ -19,12 +19,12 @@ use std::{
     sync::{Arc, Mutex, Weak},
 };
 
-/// The database that keeps entities and checkpoints. The leases may be in any store, also in the same
+/// The database that keeps entities and checkpoints. Leases can be kept in any store, including this same
 /// database.
 ///
-/// Make one for each process, and clone it: it commits the turns of all kinds and shards together. On
-/// PostgreSQL, it has three connections. They run on the runtime on which it was made, until the last clone
-/// and the last term (tenure of a lease) that uses it are gone.
+/// Create one `Storage` per process and clone it, so that the commits of all kinds and shards are batched
+/// together. On PostgreSQL, it opens three connections, which are driven by the runtime that created it. They
+/// close once all clones are dropped and every term (tenure of a lease) that uses them has ended.
 ///
 /// # Example
 /// This saves a checkpoint under a lease. To serve entities, see [`Host`](crate::Host).
@@ -83,20 +83,24 @@ impl Storage {
     ///   clock, which may be paused.
     ///
     /// # Errors
-    /// [`StorageError`] if the address is invalid, if the database cannot be reached, if row security may
-    /// hide rows from the role, or if the tables are missing, are older than those of release 0.1.6, or
-    /// belong to a newer release that is incompatible with this one. No error shows a password.
+    /// Returns a [`StorageError`] if:
+    ///
+    /// * The address is invalid, or the database is unreachable.
+    /// * Row-level security may hide rows from the role.
+    /// * The tables are missing, predate release 0.1.6, or belong to an incompatible newer release.
+    ///
+    /// Errors never include the password.
     pub async fn connect(url: &str) -> Result<Self, StorageError> {
         Box::pin(Self::open(url, Install::ByAddress)).await
     }
 
     /// Like [`connect`](Self::connect), but first creates the tables that are missing. Any number of
-    /// processes may do so at once, also beside running replicas. On PostgreSQL, the role must own the
-    /// schema, or have the right to create it.
+    /// processes may call this concurrently, even while replicas are running. On PostgreSQL, the role must
+    /// own the schema, or have the right to create it.
     ///
-    /// It also upgrades the tables of an earlier release. If this role may not, or a backup is using them, it
-    /// logs a warning, and then treats them as `connect` does: it works with those of release 0.1.6, and
-    /// refuses older ones. `leasehold doctor --migrate` fails in both cases.
+    /// This also upgrades the tables of an earlier release. If the role lacks the privileges, or a backup is
+    /// using the tables, the upgrade is skipped with a warning, whereas `leasehold doctor --migrate` would
+    /// fail. As with `connect`, tables from release 0.1.6 are then accepted, and older ones are rejected.
     ///
     /// # Errors
     /// Like [`connect`](Self::connect).
@@ -105,9 +109,9 @@ impl Storage {
     }
 
     /// Opens a database only to read it: for [histories](Self::history), [stored
-    /// checkpoints](Self::stored_checkpoint) and a [check](Self::check). It creates, upgrades and sweeps
-    /// nothing, even if the address has `migrate=true`. Each method that would write fails with
-    /// [`StorageError::Config`].
+    /// checkpoints](Self::stored_checkpoint) and a [check](Self::check). It never creates or upgrades tables,
+    /// or deletes expired rows, even if the address has `migrate=true`. Each method that would write fails
+    /// with [`StorageError::Config`].
     ///
     /// On PostgreSQL, the role needs only `USAGE` on the schema and `SELECT` on its tables, and may have
     /// `default_transaction_read_only`. A standby is refused.

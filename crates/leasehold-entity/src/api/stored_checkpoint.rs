@@ -54,8 +54,8 @@ impl Storage {
         StoredCheckpoint { storage: self.clone(), lease: lease.as_ref().into(), name: None }
     }
 
-    /// Lists the checkpoints that were ever claimed and not deleted, of all leases that begin with `prefix`,
-    /// in the order of their leases.
+    /// Lists the checkpoints of all leases whose names start with `prefix`, ordered by lease name. A
+    /// checkpoint is listed from its first claim until it is deleted.
     ///
     /// # Errors
     /// [`StorageError::Database`] if the database fails.
@@ -115,7 +115,7 @@ impl StoredCheckpoint {
     ///
     /// # Errors
     /// [`StorageError::Invalid`] for a value that could not be saved, and [`StorageError::Config`] for an
-    /// invalid lease or name. After [`StorageError::Database`], it may have been reset.
+    /// invalid lease or name. After [`StorageError::Database`], the reset may or may not have taken effect.
     pub async fn reset<T: Serialize + DeserializeOwned>(
         &self,
         version: u32,
@@ -151,8 +151,8 @@ impl StoredCheckpoint {
 /// Claims the owner row named `row` as the next term would, and applies the result of `writes` in the same
 /// commit. Returns the fencing token that it has used.
 ///
-/// A running term can then neither commit nor answer. It ends as outranked, and its cache is of no use to the
-/// next one.
+/// This fences off the current holder: it can no longer commit or reply, and its term ends as outranked. The
+/// next term cannot reuse its cache.
 pub(crate) async fn write_as_next_term(
     database: &dyn Database,
     kind: &str,

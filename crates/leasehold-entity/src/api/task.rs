@@ -12,9 +12,9 @@ use std::{fmt, sync::Arc, time::Duration};
 /// turn [starts](crate::Turn::start) it, and its result comes to [`Entity::handle`] as a message. Register it
 /// with [`Host::task`](crate::Host::task).
 ///
-/// The value is stored as JSON with the turn. It runs after that commit, on the replica that has the entity,
-/// and at least once unless it is cancelled. It runs again after a failure or a change of the owner, and runs
-/// can overlap if a process was paused. Exactly one result takes effect.
+/// The task is stored as JSON in the turn's commit, and then runs on the replica that owns the entity. Unless
+/// it is cancelled, it runs at least once. It runs again if it fails, or if the entity moves to another
+/// replica. Two runs can overlap if a process was paused. Exactly one result takes effect.
 ///
 /// # Example
 /// ```
@@ -80,8 +80,9 @@ pub trait Task: Serialize + DeserializeOwned + Send + 'static {
     type Entity: Entity;
 
     /// Does the work. After an error or a panic, it is retried indefinitely, with a pause that grows from 1 s
-    /// to 5 minutes. It can [choose](Run::retry_in) another pause. To give up, return a message that says so.
-    /// Only a task that keeps crashing its process becomes a dead letter.
+    /// to 5 minutes. It can [choose](Run::retry_in) another pause. To stop retrying, return `Ok` with a
+    /// message that reports the failure to the entity. Only a task that keeps crashing its process becomes a
+    /// dead letter.
     fn run(
         self,
         run: &Run<Self::Entity>,
@@ -131,8 +132,8 @@ impl<E: Entity> Run<E> {
     /// Sends an event to the [subscribers](crate::EntityRef::subscribe) of the entity at once, without a
     /// commit. If the task runs again, subscribers get the events of both runs, and a
     /// [watch](crate::Watch::recv_progress) tells them apart. Once a turn has cancelled or replaced the task,
-    /// its events are dropped. An event that has over 256 KiB as JSON, or cannot be written, is logged and
-    /// becomes a gap.
+    /// its events are dropped. If an event exceeds 256 KiB as JSON or cannot be serialized, a warning is
+    /// logged and subscribers receive a gap instead.
     pub fn publish(&self, event: &<E::Protocol as Protocol>::Event) {
         match serde_json::to_vec(event) {
             Ok(json) if json.len() <= crate::MAX_JSON_BYTES => {

@@ -38,7 +38,7 @@ use std::{
 /// One entity without a node, network or storage, to test its handlers. [`call!`](leasehold_service::call)
 /// works with it.
 ///
-/// A turn runs as it does at an owner: all values pass through JSON, the limits of size apply, and a turn
+/// A turn runs as it does in production: all values pass through JSON, the limits of size apply, and a turn
 /// that fails changes nothing. But it has no time limit, and [`Turn::committed`](crate::Turn::committed)
 /// returns at once. To deliver a message from another entity, pass it to [`receive`](Self::receive).
 ///
@@ -93,7 +93,7 @@ pub struct TestEntity<E: Entity> {
 }
 
 impl<E: Entity> TestEntity<E> {
-    /// Creates an entity that has no row yet. Its turns get `shared` as from
+    /// Creates an entity with no stored state. `shared` is available to its handlers, as with
     /// [`Storage::host`](crate::Storage::host).
     pub fn new(key: impl AsRef<str>, shared: E::Shared) -> Self {
         let clock = Arc::new(TestWallClock::starting_at(SystemWallClock.time()));
@@ -191,7 +191,8 @@ impl<E: Entity> TestEntity<E> {
         self.deliver(name, RowType::Timer { name: name.into() }, body).await
     }
 
-    /// Runs the turn in which a task's result arrives. Tasks never run here.
+    /// Completes the task `name` by delivering `result` to the handler. A `TestEntity` never runs the task
+    /// itself.
     ///
     /// # Errors
     /// [`CallError::Failed`] if the turn fails; [`CallError::NotDelivered`] if there is no task of that name,

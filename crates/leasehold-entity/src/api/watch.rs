@@ -15,8 +15,8 @@ use std::fmt;
 /// What a [`Watch`] yields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Update<T, E> {
-    /// The reply to the request. It comes first, and again wherever events may be missing. It replaces all
-    /// earlier updates.
+    /// The reply to the request. This is always the first update. A new reply follows whenever events may
+    /// have been lost, and supersedes all earlier updates.
     Reply(T),
     /// The next event since that reply.
     Event(E),
@@ -30,8 +30,8 @@ pub enum Progress<T, E> {
     Reply(T),
     /// Like [`Update::Event`].
     Event(E),
-    /// The task of this name has begun a run, whose first [event](crate::Run::publish) follows. Forget those
-    /// of its earlier runs.
+    /// The named task has started a new run, and the run's first [event](crate::Run::publish) follows.
+    /// Discard any events from its earlier runs.
     TaskStarted(String),
 }
 
@@ -126,8 +126,8 @@ impl<T, E: DeserializeOwned + Send + 'static> Watch<T, E> {
     /// Waits for the next update. Cancel safe.
     ///
     /// # Errors
-    /// Like [`EntityRef::watch`](crate::EntityRef::watch), if there is no fresh reply after a gap. The next
-    /// `recv` asks again at once, so pause before it.
+    /// Like [`EntityRef::watch`](crate::EntityRef::watch), if events were lost and repeating the request
+    /// failed. The next call to `recv` retries immediately, so back off before calling it again.
     pub async fn recv(&mut self) -> Result<Update<T, E>, CallError> {
         loop {
             match self.recv_progress().await? {

@@ -43,11 +43,11 @@ const MAX_BATCH_CHANGES: usize = 1024;
 /// How long a shard that is being handed over waits for a change that fails. A longer wait would hold up a
 /// successor that may be able to commit.
 const HANDOFF_COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Unless the database has refused its row, a change is rejected only after it has failed alone this many
-/// times. Fewer may be chance.
+/// How many times a change must fail in a batch without other keys before it is rejected. Fewer failures
+/// could be a coincidence. This does not apply if the database has explicitly refused the change's row.
 const REJECT_AFTER_FAILURES: u32 = 5;
-/// How long a change must fail while other keys succeed, before it is rejected. Quick failures can all fall
-/// into one short fault.
+/// How long a change must fail while other keys succeed, before it is rejected. A count alone is not enough,
+/// because one brief outage can cause several failures in a row.
 const REJECT_CAUSE_AFTER: Duration = Duration::from_secs(5);
 /// How long a change must fail before it is rejected, when no other key has succeeded in the meantime to show
 /// that this change is at fault.
@@ -169,8 +169,8 @@ impl<'a> Batcher<'a> {
         }
     }
 
-    /// Ends the changes of the latest batch. This must come before any other change ends, since those of one
-    /// key end in their order.
+    /// Runs the callbacks of the latest successful batch. Call this before completing any other change,
+    /// because the changes of a key must complete in order.
     fn confirm_written(&mut self) {
         for change in self.written_batch.drain(..) {
             change.confirm();
@@ -225,7 +225,9 @@ impl<'a> Batcher<'a> {
         self.written_batch = changes;
     }
 
-    /// Gives up the changes of a sorted batch whose owner has ended, or whose lineage is rejected.
+    /// Removes and fails the changes whose owner has ended, or whose lineage is rejected. `changes` must be
+    /// sorted. Owners that have lost their lease are ended first. The previous batch is confirmed before any
+    /// change fails, to keep the callbacks in order.
     fn remove_aborted(&mut self, changes: &mut Vec<Change>) {
         for group in changes.chunk_by(Change::has_same_owner) {
             group[0].owner.end_if_lost();
@@ -236,8 +238,8 @@ impl<'a> Batcher<'a> {
         }
     }
 
-    /// Ends a sorted batch before the second owner of the same row, and returns the rest to the queue. One
-    /// statement cannot change an owner row twice.
+    /// Truncates a sorted batch before the second owner of the same row, and returns the rest to the queue.
+    /// One statement cannot change an owner row twice.
     fn defer_successor(&mut self, changes: &mut Vec<Change>) {
         let is_successor = |pair: &[Change]| {
             !pair[0].has_same_owner(&pair[1])
@@ -328,8 +330,8 @@ impl<'a> Batcher<'a> {
         }
     }
 
-    /// Records a failure in its changes, and puts each part in doubt that may have been written. Returns the
-    /// number of these parts, which go ahead of the older ones.
+    /// Records the failed attempt on each change, and marks the parts that may have been written as in doubt.
+    /// Returns the number of such parts. They are queued to be settled before older ones.
     fn record_failed_attempt(
         &mut self,
         changes: &mut [Change],

@@ -4,10 +4,10 @@
 //! A [`MemoryBudget`] has the limit, and hands out a [`Reservation`] for each request. Each request is made
 //! for a [`Party`].
 //!
-//! A party may reserve more as long as it holds fewer bytes than are still free. So a single party can get
-//! half of the budget, a second one half of the rest, and so on. Released bytes go to the waiting party that
-//! holds the least, and the requests of one party are served in order. The size of a request does not decide
-//! whether it is granted, so the last one can exceed the limit.
+//! A party may reserve more as long as it holds fewer bytes than are still free. With a budget of 16 MiB, for
+//! example, the first party can reserve 8 MiB, a second one 4 MiB, and a third 2 MiB. Released bytes go to
+//! the waiting party that holds the least, and the requests of one party are served in order. The size of a
+//! request does not decide whether it is granted, so the last one can exceed the limit.
 
 use super::WorkClass;
 use crate::lock;
@@ -21,7 +21,8 @@ use std::{
 };
 use tokio::sync::oneshot;
 
-/// Requests for more bytes than this are a party of their own, so that small ones do not wait behind them.
+/// Requests larger than this are accounted to a separate [`Party`], so that small ones do not wait behind
+/// them.
 pub(crate) const LARGE: usize = 128 << 10;
 /// The owner of a [`Party`] that belongs to no particular shard. The numbers of real owners begin at 1.
 pub(crate) const NO_OWNER: u64 = 0;
@@ -156,7 +157,7 @@ impl MemoryBudget {
         }
     }
 
-    /// Counts bytes that cannot wait, even beyond the limit.
+    /// Reserves `bytes` immediately, even if that exceeds the limit.
     pub(crate) fn charge(self: &Arc<Self>, party: Party, bytes: usize) -> Reservation {
         lock(&self.accounts).update(party, |account| self.grant(account, party, bytes))
     }
@@ -218,8 +219,8 @@ impl Reservation {
         lock(&self.budget.accounts).parties.get(&self.party).is_some_and(|account| !account.queue.is_empty())
     }
 
-    /// Sets the reservation to its true size, even beyond the limit. What it gives back goes to the requests
-    /// that wait.
+    /// Resizes the reservation to `bytes`, even if that exceeds the limit. Freed bytes are granted to waiting
+    /// requests.
     pub(crate) fn resize(&mut self, bytes: usize) {
         let previous = self.bytes;
         if previous == bytes {

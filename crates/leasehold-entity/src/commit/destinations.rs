@@ -28,8 +28,8 @@ use tokio::time::{Instant, sleep};
 /// A kind is full with this many waiting messages. Calls that send to it are then refused, so that its
 /// backlog cannot grow without end.
 const MAX_WAITING: i64 = 1_000_000;
-/// The pause after a count is this many times as long as the count, so that counting takes about a twentieth
-/// of the time.
+/// The ratio of the pause between counts to the duration of the last count. A count that takes 200 ms is
+/// followed by a pause of 4 s, so counting uses about 5% of the time.
 const COUNT_PAUSE_FACTOR: u32 = 20;
 /// The shortest pause between counts. Without it, a process would count small backlogs all the time.
 const MIN_COUNT_PAUSE: Duration = Duration::from_secs(2);
@@ -182,7 +182,7 @@ impl Backend {
         Ok(())
     }
 
-    /// Reads and remembers the group of a kind. Returns false if the database has none.
+    /// Reads and remembers the group of a kind. Returns `false` if the database has no valid group for it.
     async fn refresh_group(&self, kind: &str) -> Result<bool, Fault> {
         let Some(row) = group_of(&*self.database, kind).await? else { return Ok(false) };
         let Ok(group) = Layout::new(row.name, row.shard_count) else { return Ok(false) };
@@ -190,7 +190,8 @@ impl Backend {
         Ok(true)
     }
 
-    /// Counts the waiting messages of `kind`, and updates the metrics and the cache.
+    /// Counts the waiting messages of `kind`, and updates the metrics and the cache. Also refreshes the
+    /// kind's group, and evicts a kind that no longer exists unless this process serves it.
     async fn refresh_count(&self, kind: Arc<str>) -> Result<(), Fault> {
         let destinations = &self.destinations;
         let exists = self.refresh_group(&kind).await?;

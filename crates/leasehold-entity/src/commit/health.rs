@@ -28,14 +28,14 @@ const FORGET_AFTER: Duration = Duration::from_secs(15);
 /// How often the log repeats that an outage lasts. Logging each failure would be too noisy, because requests
 /// are retried twice a second.
 const REMIND_EVERY: Duration = Duration::from_secs(30);
-/// The period of the watchdog. Waits are counted in ticks, because a pause of the process is then only one
-/// tick.
+/// The period of the watchdog. Waits are counted in ticks, so that a process pause of any length counts as
+/// one tick and is not mistaken for a hanging request.
 const TICK: Duration = Duration::from_secs(1);
-/// After how many ticks a request without an answer counts as failing. The first tick can come at once, so
-/// six are at least 5 s.
+/// After how many ticks a request without an answer counts as failing. The first tick can come at once, so it
+/// takes six ticks to guarantee that 5 s have passed.
 const HANGS_AFTER_TICKS: u32 = 6;
-/// After how many ticks a request without an answer prolongs an outage that has begun. Two are at least a
-/// whole second.
+/// After how many ticks a request without an answer prolongs an outage that has begun. Two ticks guarantee
+/// that a full second has passed.
 const STILL_HANGS_AFTER_TICKS: u32 = 2;
 
 /// The health of one database, as this process sees it.
@@ -50,7 +50,8 @@ pub(crate) struct Health {
     is_down: watch::Sender<bool>,
 }
 
-/// Reports on one type of request. Each can fail alone, so the success of another proves nothing.
+/// Tracks the health of one type of request, such as reads or commits. Each type has its own check, because
+/// one can fail while the others succeed.
 pub(crate) struct Check {
     health: Arc<Health>,
     number: u64,
@@ -228,8 +229,8 @@ impl Check {
         OutageGuard(self.health.clone())
     }
 
-    /// Awaits an answer, which the caller records. While it takes too long, the watchdog counts that as a
-    /// failure.
+    /// Awaits `request` under the watchdog, which records a failure if it hangs. If a hanging request
+    /// eventually succeeds, this method clears that failure. The caller must record all other outcomes.
     pub(crate) async fn wait<T>(&self, request: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
         self.replace_pending_ticks(Some(0));
         let answer = request.await;

@@ -1,7 +1,7 @@
 //! Adaptive limits for the size of a request to the database.
 //!
-//! The time of a request is its latency, which any request pays, and a part that grows with its size. Only
-//! that part is limited, so a distant database keeps large batches, and a narrow link gets small ones.
+//! The duration of a request is a fixed latency plus a transfer time that grows with its size. Only the
+//! transfer time is limited, so a distant database keeps large batches, and a narrow link gets small ones.
 
 use super::health::Check;
 use crate::database::{Answer, Fault};
@@ -13,8 +13,8 @@ use tokio::time::Instant;
 /// timeout.
 pub(crate) const BUDGET: Duration = Duration::from_millis(500);
 
-/// One batch shrinks the limit by at least this factor if it fails, and raises it to at most this multiple of
-/// its own size.
+/// Controls how fast the limit changes. If a batch of size 100 fails, the limit drops to 25 or less. If it
+/// succeeds, it can raise the limit to at most 400.
 const RESIZE_FACTOR: usize = 4;
 /// The lowest value of the [`ShortLimit`]. Smaller batches would be dominated by per-request overhead.
 const MIN_SHORT_LIMIT: usize = 32;
@@ -30,7 +30,8 @@ pub(crate) struct Limit {
     /// The estimated fixed cost of a request: the duration of the latest single-item batch, or of a quicker
     /// batch since then.
     latency: Duration,
-    /// A batch that took too long. A single item goes next, and shows how much of that time was latency.
+    /// A batch that took too long. The next request contains a single item, to measure how much of that time
+    /// was latency.
     slow_batch: Option<SlowBatch>,
     /// Whether the latest page has failed. A single row is asked for next, and shows whether the size was the
     /// cause.
@@ -64,8 +65,8 @@ impl Limit {
         self.has_failed
     }
 
-    /// Lowers the limit to a quarter of a batch that has failed, or further if that would still exceed the
-    /// budget.
+    /// Lowers the limit to a quarter of `failed_size`, or further if a batch of that size would still exceed
+    /// [`BUDGET`]. For example, a failure after 5 s (ten budgets) lowers it to a tenth.
     pub(crate) fn shrink(&mut self, failed_size: usize, took: Duration) {
         let budgets_taken = (took.as_millis() / BUDGET.as_millis()) as usize;
         let divisor = budgets_taken.max(RESIZE_FACTOR);
@@ -119,7 +120,8 @@ impl Limit {
     }
 }
 
-/// Returns the size that would take the time `target`, if `size` has taken `took`.
+/// Estimates the batch size that would complete in `target`, given that a batch of `size` needed `took`. If
+/// 100 items took 2 s, then 25 fit into 500 ms.
 fn scale(size: usize, took: Duration, target: Duration) -> usize {
     let scaled_size = size as u128 * target.as_micros() / took.as_micros().max(1);
     usize::try_from(scaled_size).unwrap_or(usize::MAX)

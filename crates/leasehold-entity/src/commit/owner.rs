@@ -137,8 +137,8 @@ impl Owner {
     /// Queues a change, and calls `callback` when it has ended. Without a `reservation`, the change's memory
     /// is charged even if that exceeds the budget.
     ///
-    /// An error is [`StorageError::Invalid`] if the change was rejected. After any other, its outcome is
-    /// unknown, and the owner has [ended](Self::ended).
+    /// The callback receives [`StorageError::Invalid`] if the change was rejected. After any other error, the
+    /// change's outcome is unknown, and the owner has [ended](Self::ended).
     pub(crate) fn submit(
         self: &Arc<Self>,
         lineage: &Arc<Lineage>,
@@ -240,7 +240,7 @@ impl Owner {
     }
 
     /// Handles a part that the latest attempt has not written. Ends the owner, unless `row` shows that an
-    /// earlier attempt has.
+    /// earlier attempt already wrote the part.
     pub(super) fn end_unless_written(&self, part: &Part, row: Option<OwnerRow>) {
         if let Err(error) = self.check_unwritten(part, row) {
             self.end(error);

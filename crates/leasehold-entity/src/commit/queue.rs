@@ -23,8 +23,8 @@
 //! **A batch fails as a whole**, and the database does not say which key is the cause. So all keys of that
 //! batch are *isolated*:
 //!
-//! 1. Their items, also the later ones, go into batches of their own. These alternate with the ordinary
-//!    batches, so other keys go on.
+//! 1. Their items, including later arrivals, are sent in separate batches. These alternate with ordinary
+//!    batches, so other keys keep making progress.
 //! 2. Each failure splits the batch further, until an item fails alone. After a refused row, 100 items go in
 //!    batches of 25, then 7, 2 and 1. The quarters that have not been tried keep their size.
 //! 3. A key that fails alone pauses for longer each time. If the database has refused its row, or other keys
@@ -54,8 +54,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(10);
 /// The limit of a key's pause, which doubles each time that the key fails alone. Other requests to the
 /// database are retried at the same pace.
 const LONGEST_BACKOFF: Duration = Duration::from_millis(500);
-/// A key whose failures are slow pauses up to this many times as long as they take. It then costs the others
-/// a quarter of the time.
+/// The maximum ratio of a key's pause to the duration of its failed request. A key whose requests keep
+/// failing after 2 s pauses for 6 s, so it blocks other keys for only a quarter of the time.
 const SLOW_PAUSE_FACTOR: u32 = 3;
 /// The limit of the pause after slow failures: three times the 5 s after which a request times out by
 /// default.
@@ -133,7 +133,7 @@ pub(crate) struct Queue<'a, T> {
     successes: u64,
     /// How many batches have failed. This is also the number of the latest failure.
     failures: u64,
-    /// How many items a batch may have if it has a key of the latest failure.
+    /// The maximum number of items in a batch that retries a key from the most recent failed batch.
     max_retry_items: usize,
 }
 
@@ -152,8 +152,9 @@ pub(crate) struct IsolatedKey<T> {
     last_failure: Option<u64>,
     /// The queue's count of successes at the key's latest failure.
     successes_at_failure: u64,
-    /// How many items a batch with this key may have, once another batch has failed after the key's own. Only
-    /// a refused row leaves such a limit, because any other trouble may have passed by then.
+    /// The maximum number of items in a batch with this key. It replaces `Queue::max_retry_items` once a
+    /// later batch has failed. It is unlimited unless the database refused a row, because other failures may
+    /// be transient.
     max_batch_items: usize,
     /// How often the key has failed in a batch of one item, since a request for its rows last succeeded.
     pub(crate) failed_alone: u32,
@@ -252,19 +253,21 @@ impl<'a, T: Item> Queue<'a, T> {
         }
     }
 
-    /// Whether there is nothing to choose: no other item waits, and all that have arrived fit into one batch.
-    /// `calls` of them are calls.
+    /// Returns whether fair scheduling can be skipped, because there is no backlog and all new items fit into
+    /// one batch. `calls` is the number of new items of class [`WorkClass::Call`].
     fn can_skip_lanes(&self, calls: usize) -> bool {
         let others = self.arrived.len() - calls;
         self.isolated.is_empty()
             && self.waiting.is_empty()
             && total_size(&self.arrived) <= self.limit.get()
-            // Other items may go along, if they do not make the batch more than twice as long for its calls.
+            // Background items delay the calls in their batch. Allow them only up to the short limit or the
+            // number of calls, whichever is greater.
             && others <= self.short_limit.get().max(calls)
     }
 
-    /// Takes the oldest new items, up to half of the items in circulation. If one batch had them all, the
-    /// senders and the database would take turns, and each would idle while the other works.
+    /// Takes the oldest new items, up to half of the items in circulation (new plus `answered`). If one batch
+    /// had them all, the senders and the database would take turns, and each would idle while the other
+    /// works.
     fn next_arrived(&mut self, answered: usize) -> Vec<T> {
         let count = self.arrived.len();
         let in_circulation = count.saturating_add(answered);

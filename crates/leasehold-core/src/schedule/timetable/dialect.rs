@@ -167,7 +167,8 @@ impl FieldValues {
             return None;
         }
 
-        // The step continues across the wrap-around.
+        // The step continues across the wrap-around. For example, the hours `22-5/3` are 22, 1 and 4, so the
+        // second range starts at 1.
         let wrapped_start = first + (step - (last + 1 - from) % step) % step;
         let halves = [(from, last), (wrapped_start, to)].into_iter().filter(|(from, to)| from <= to);
         Some(halves.map(|(from, to)| format!("{from}-{to}{suffix}")).collect::<Vec<_>>().join(","))
