@@ -38,9 +38,9 @@
 //! * Reads by other means can see a partial append.
 //! * A network file system must support locks between hosts. NFS 4 does, unless its server is configured
 //!   otherwise.
-//! * `NAME.fence` contains the mark, and `NAME.lock` is the lock file. If the first is deleted, the next
-//!   write is accepted under any fencing token. If the second is deleted during a write, two processes can
-//!   write at once. Copy, move and restore all three files together.
+//! * The two helper files must not be deleted. Copy, move and restore them together with the file itself. If
+//!   `NAME.fence`, which stores the mark, is deleted, the next write is accepted under any fencing token. If
+//!   the lock file `NAME.lock` is deleted during a write, two processes can write at once.
 
 mod folder;
 mod lock;
@@ -94,11 +94,11 @@ struct Admission {
 
 impl Fenced {
     /// Creates a handle for the file at `path`, which need not exist yet. `mark` names the resource and the
-    /// lease whose tokens it accepts. Symbolic links are resolved now, so that they share the mark of their
+    /// lease whose tokens it accepts. This call resolves symbolic links, so a link shares the mark of its
     /// target.
     ///
     /// # Errors
-    /// [`FencedError::Failed`] if there cannot be a file: `path` is a folder, or its folder does not exist.
+    /// Returns [`FencedError::Failed`] if `path` is a folder, or if its parent folder does not exist.
     pub fn new(path: impl AsRef<Path>, mark: Mark) -> Result<Self, FencedError> {
         let path = canonicalize(path.as_ref()).map_err(FencedError::failed)?;
         Ok(Self { path, mark, write_order: Arc::default() })
@@ -107,7 +107,8 @@ impl Fenced {
     /// Replaces the content of the file. The new file has the same permissions, but may have another owner.
     ///
     /// # Errors
-    /// [`FencedError`].
+    /// Returns a [`FencedError`] if the writer is refused or an I/O operation fails. After `Unknown`, the
+    /// file has either the old or the new content.
     pub fn replace(&self, writer: &impl Writer, content: impl AsRef<[u8]>) -> Result<(), FencedError> {
         let Admission { lock, fence, last_record } = self.admit(writer)?;
 
@@ -155,26 +156,34 @@ impl Fenced {
             .map_err(FencedError::unknown)
     }
 
-    /// Reads the whole file, without partial writes. Waits for a write in progress.
+    /// Reads the whole file.
+    ///
+    /// The result never contains a partial write: this call first waits for a write in progress, and
+    /// completes an interrupted append.
     ///
     /// # Errors
-    /// [`FencedError::Failed`] if the file is missing or cannot be read; [`FencedError::Unreadable`].
+    /// * [`FencedError::Failed`] if the file is missing or cannot be read.
+    /// * [`FencedError::Unreadable`] if the stored mark cannot be read or is invalid.
     pub fn read(&self) -> Result<Vec<u8>, FencedError> {
         let _lock = Lock::acquire(&self.sibling_path(LOCK_SUFFIX), None)?;
         self.recover()?;
         fs::read(&self.path).map_err(FencedError::failed)
     }
 
-    /// Returns the highest accepted fencing token; `None` before the first write.
+    /// Returns the highest accepted fencing token, or `None` before the first write.
+    ///
+    /// Like [`read`](Self::read), this takes the file lock and completes an interrupted append.
     ///
     /// # Errors
-    /// [`FencedError::Unreadable`], and [`FencedError::Failed`] if the lock cannot be acquired.
+    /// * [`FencedError::Failed`] if the lock cannot be acquired, or an append cannot be completed.
+    /// * [`FencedError::Unreadable`] if the stored mark cannot be read or is invalid.
     pub fn highest(&self) -> Result<Option<Fence>, FencedError> {
         let _lock = Lock::acquire(&self.sibling_path(LOCK_SUFFIX), None)?;
         Ok(self.recover()?.map(|last| last.fence))
     }
 
-    /// Acquires the lock, and compares the fencing token. The mark is raised later, together with the write.
+    /// Acquires the lock, completes an interrupted append, and checks the writer's token against the mark.
+    /// The mark is raised later, together with the write.
     fn admit(&self, writer: &impl Writer) -> Result<Admission, FencedError> {
         let (fence, trusted_for) = self.mark.present(writer)?;
         let lock = Lock::acquire(&self.sibling_path(LOCK_SUFFIX), trusted_for)?;

@@ -35,13 +35,13 @@
 //! ```
 //!
 //! # What is guaranteed
-//! * A recorded request is sent until a holder finishes it, always with the same key.
+//! * A recorded request stays in the journal, with the same key, until a holder finishes it.
 //! * After the journal was opened under a higher fencing token, a former holder cannot record new requests.
 //!   If it still sends an old one, its successor uses the same key.
 //!
 //! # What is not guaranteed
-//! * A journal has one holder at a time. It refuses the term of a sharer, but cannot tell that a bare
-//!   [`Fence`] is a sharer's.
+//! * A journal supports only one holder at a time, so it refuses the term of a shared lease. It cannot detect
+//!   a shared lease if you pass a bare [`Fence`].
 //! * Services forget keys, often after a day. A holder that takes over later than that would repeat the
 //!   effect, so check the service first.
 //! * Requests of a former holder and of its successor may reach the service in any order. Finish a request
@@ -127,8 +127,9 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
     /// Records a request, and returns the key to send it with. Send nothing before this has succeeded.
     ///
     /// # Errors
-    /// [`FencedError`]. After `Unknown`, the request may be in the journal: the next change removes it, but a
-    /// holder that opens the journal earlier finds it.
+    /// Returns a [`FencedError`] if the writer is refused or the journal cannot be written. After `Unknown`,
+    /// the request may have been stored. The next change to the journal removes it, but a holder that takes
+    /// over before that change sees it as unfinished.
     pub async fn note(&mut self, writer: &impl Writer, request: T) -> Result<Key, FencedError> {
         let fence = present_exclusive(&self.mark, writer)?;
         let entry = Entry { fence, sequence: self.state.next, request, unknown: Map::new() };
@@ -148,7 +149,8 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
     /// Removes a request, after the service has given a final answer.
     ///
     /// # Errors
-    /// [`FencedError`]. The request may then be sent again, which has no further effect.
+    /// Returns a [`FencedError`] if the writer is refused or the journal cannot be written. The next holder
+    /// may then send the request again, which is harmless because it uses the same key.
     pub async fn finish(&mut self, writer: &impl Writer, key: &Key) -> Result<(), FencedError> {
         present_exclusive(&self.mark, writer)?;
         self.state.unfinished.retain(|entry| entry.key(&self.mark) != *key);

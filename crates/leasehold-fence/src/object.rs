@@ -32,7 +32,8 @@
 //!   write is made under a lower fencing token than an accepted one.
 //! * A write that was applied is reported as successful, even if the store refused its retry, or if other
 //!   writes followed. The writer recognises its write by the id in the object's first line. The object
-//!   remembers 16 ids: a refused write that 16 others overtook ends as [`FencedError::Unknown`].
+//! keeps the ids of its last 16 writes. If the store returns an error, and 16 other writes follow before the
+//! writer can look for its id, the result is [`FencedError::Unknown`].
 //!
 //! # What is not guaranteed
 //! * Two objects cannot be written in one step. Write one object last, and let it list which other objects
@@ -41,14 +42,18 @@
 //!   `leasehold doctor --store s3://…` tests for that.
 //! * Deleting the object deletes its mark. Write an empty content instead, and exclude the object from expiry
 //!   rules of the bucket.
-//! * Writes by other means are not compared. They remove the mark, and all later writes are refused.
+//! * Writes that bypass this module are not checked. They overwrite the mark, after which all fenced writes
+//!   are refused.
 //!
-//! S3 reports a missing object only to clients that may list the bucket. So the writer also needs
-//! `s3:ListBucket`; otherwise its first write fails. If `ring` is your only cryptography provider, use
-//! `object_store` with the features `aws-base`, `reqwest` and `ring` and without the default ones, and
-//! `reqwest` with the feature `rustls-no-provider`; and call
-//! `rustls::crypto::ring::default_provider().install_default()` at the start of `main`, because `reqwest`
-//! panics without it.
+//! # Setup
+//! On S3, the writer also needs the `s3:ListBucket` permission. Without it, S3 does not report that an object
+//! is missing, and the first write fails.
+//!
+//! If `ring` is your only cryptography provider:
+//! * Disable the default features of `object_store`, and enable `aws-base`, `reqwest` and `ring`.
+//! * Enable the `rustls-no-provider` feature of `reqwest`.
+//! * Call `rustls::crypto::ring::default_provider().install_default()` at the start of `main`. Otherwise,
+//!   `reqwest` panics.
 
 mod header;
 
@@ -91,8 +96,9 @@ impl Fenced {
     /// Opens the object at `path`, which need not exist yet. `mark` names the resource and the lease whose
     /// tokens it accepts.
     ///
-    /// Sends a write whose condition cannot hold, to `path` followed by `.probe`, because some servers ignore
-    /// conditions, and fencing tokens would have no effect there.
+    /// Some servers ignore the conditions of a write, which would defeat fencing. To detect them, this call
+    /// sends a write with an impossible condition to `{path}.probe`. On MinIO, that leaves an empty object
+    /// behind.
     ///
     /// # Errors
     /// [`FencedError::Failed`] if the store does not support conditional writes (such as `LocalFileSystem`),
@@ -110,7 +116,8 @@ impl Fenced {
     /// Replaces the content.
     ///
     /// # Errors
-    /// [`FencedError`].
+    /// Returns a [`FencedError`] if the writer is refused or a request fails. After `Unknown`, the write may
+    /// have been applied.
     pub async fn put(&self, writer: &impl Writer, content: impl Into<Bytes>) -> Result<(), FencedError> {
         let content = content.into();
         self.write(writer, ReadScope::Header, |_| content.clone()).await
@@ -121,7 +128,7 @@ impl Fenced {
     /// result is discarded.
     ///
     /// # Errors
-    /// [`FencedError`].
+    /// Like [`Self::put`].
     pub async fn update(
         &self,
         writer: &impl Writer,
@@ -133,7 +140,8 @@ impl Fenced {
     /// Returns the content; `None` before the first write.
     ///
     /// # Errors
-    /// [`FencedError::Failed`] if the store does not return it; [`FencedError::Unreadable`].
+    /// * [`FencedError::Failed`] if the request to the store fails.
+    /// * [`FencedError::Unreadable`] if the object does not begin with a valid header for this mark.
     pub async fn get(&self) -> Result<Option<Bytes>, FencedError> {
         Ok(self.read(ReadScope::Whole).await?.map(|object| object.content))
     }
@@ -231,7 +239,7 @@ async fn check_conditional_writes(store: &Arc<dyn ObjectStore>, path: &Path) -> 
         ))),
         Err(error) => Err(FencedError::failed(error)),
         Ok(_) => {
-            // The probe object is not needed. If it cannot be deleted, the error is the same.
+            // The cleanup is best effort: the caller needs the error below, not that of the deletion.
             let _ = store.delete(&probe).await;
             Err(FencedError::failed(format!(
                 "{store} ignores the condition of a write (If-Match), so fence tokens cannot be checked there"

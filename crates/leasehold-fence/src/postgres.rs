@@ -1,4 +1,4 @@
-//! Rows of a PostgreSQL database that check fencing tokens, in the transaction that writes them.
+//! Fenced writes to PostgreSQL. The fencing token is checked in the same transaction as the write.
 //!
 //! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`](crate::Mark)
 //! identifies one by resource and lease. A *term* is the time for which one holder has the lease, under one
@@ -19,9 +19,9 @@
 //! * A transaction with a higher fencing token waits for those with lower tokens; transactions with the same
 //!   token run concurrently. Later ones queue behind a waiting one, so a former holder cannot keep the new
 //!   one out.
-//! * After 5 s, the waiting transaction ends the sessions of those with lower fencing tokens, if its role
-//!   may. After 30 s, or after its own `lock_timeout`, it fails with SQLSTATE `55P03`, and names the sessions
-//!   in its way.
+//! * After 5 s, the waiting transaction terminates the sessions with lower fencing tokens, if its role has
+//!   the privilege. After 30 s, or after its own `lock_timeout`, it fails with SQLSTATE `55P03`, and the
+//!   error lists the blocking sessions.
 //! * The server ends the transaction of a paused writer when it has been idle for as long as the writer's
 //!   lease could be trusted.
 //!
@@ -39,10 +39,16 @@
 //! | 5 s | ends the sessions of those transactions, in whatever state they are. The role may end its own sessions, and with `pg_signal_backend` those of other roles. |
 //! | 30 s | fails with SQLSTATE `55P03`. The error names the process, user, application and state of each session in its way, or the prepared transaction. The state of another role's session needs `pg_read_all_stats`. |
 //!
-//! If you set `lock_timeout`, it replaces the 30 s limit. So does 90% of `statement_timeout`, if that is
-//! shorter. The 5 s delay is capped at a third of the resulting limit. Only transactions that have presented
-//! a lower token to this mark are terminated. Other blockers, such as an operator who has locked the mark's
-//! row, are only listed in the error.
+//! The session's settings change these two times:
+//! * `lock_timeout`, if set, replaces the 30 s limit.
+//! * The limit is capped at 90% of `statement_timeout`, if that is set.
+//! * The 5 s delay is capped at a third of the resulting limit.
+//!
+//! For example, with a `statement_timeout` of 10 s, the new holder terminates sessions after 3 s and fails
+//! after 9 s.
+//!
+//! Only transactions that have presented a lower token to this mark are terminated. Other blockers, such as
+//! an operator who has locked the mark's row, are only listed in the error.
 //!
 //! In triggers, and if the SQL function `fenced` is called without casting the resource to `varchar`,
 //! sessions are ended with the rights of the functions' owner instead of the caller's. Schemas of release
@@ -50,8 +56,10 @@
 //!
 //! # Isolation, and other programs
 //! Above `READ COMMITTED`, a transaction fails with a serialization failure if the mark was raised since its
-//! snapshot. Repeat it, and it is accepted or fails as stale. A process remembers for each `Mark` that it has
-//! raised it, so give the resources of different databases different names.
+//! snapshot. Retry the transaction: its token is then either accepted or refused as stale.
+//!
+//! Give resources in different databases different names. Each process caches which marks it has raised, and
+//! the cache does not distinguish between databases.
 //!
 //! A table with a [`FenceTrigger`] also refuses stale tokens if a program sets `leasehold.fence` without
 //! calling `fenced` first. But its first write and the reads before it can then miss the old holder's last
@@ -85,10 +93,11 @@ pub(crate) const SCHEMA: &str = "\"leasehold\"";
 /// The column in which the queries that accept a fencing token report whether they have raised the mark.
 pub(crate) const HAS_RAISED_COLUMN: usize = 1;
 
-/// Returns the statements that create the tables of fence marks and slot marks, and the functions that check
-/// fencing tokens, in an existing schema, such as `leasehold`, which the lease store also uses. They keep the
-/// marks, and replace the functions of earlier releases. [`install_marks`] runs them, and so does
-/// `leasehold doctor --migrate`.
+/// Returns the SQL that installs fencing in an existing schema, such as the lease store's `leasehold`.
+///
+/// The SQL creates the tables of fence marks and slot marks, and the functions that check fencing tokens. It
+/// keeps existing marks, and replaces the functions of earlier releases. [`install_marks`] and
+/// `leasehold doctor --migrate` both run it.
 ///
 /// Marks are raised with the rights of the role that creates the functions, so that other roles cannot lower
 /// a mark.

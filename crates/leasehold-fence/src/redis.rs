@@ -1,4 +1,4 @@
-//! Data in Redis or Valkey that checks fencing tokens: one script compares and writes.
+//! Fenced writes to Redis or Valkey. A single script checks the fencing token and performs the write.
 //!
 //! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] identifies one
 //! by resource and lease.
@@ -72,8 +72,8 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
     /// Sets a string.
     ///
     /// # Errors
-    /// [`FencedError`]. If the writer knows how long its lease can be trusted, this waits no longer than that
-    /// for the answer.
+    /// Returns a [`FencedError`] if the writer is refused, or if the request fails or times out. The timeout
+    /// is the time for which the writer's lease can still be trusted. A bare fencing token sets no timeout.
     pub async fn set(
         &self,
         writer: impl Writer,
@@ -83,7 +83,7 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
         self.send_command(writer, "SET", key, |cmd| cmd.arg(value)).await.map(drop)
     }
 
-    /// Sets a string that expires after `ttl`, at least 1 ms.
+    /// Sets a string that expires after `ttl`. A `ttl` below 1 ms is rounded up to 1 ms.
     ///
     /// # Errors
     /// Like [`Self::set`].

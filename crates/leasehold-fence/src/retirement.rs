@@ -9,12 +9,12 @@ use std::time::Duration;
 /// count their tokens from 1 never get this far.
 const MIN_CLOCK_TOKEN: i64 = 1_000_000_000_000;
 
-/// Selects marks to remove, for leases whose names come and go, such as one for each order.
+/// Selects the marks to remove. Use it if lease names are short-lived, such as one name per order.
 ///
-/// A resource that has forgotten a mark would accept the token of a former holder. So it keeps one number for
-/// the prefix instead, its *floor*: the highest token of any mark that was removed. For a lease that begins
-/// with the prefix and has no mark, a lower token is refused as stale. This is safe whatever is selected, and
-/// whatever any clock says.
+/// Simply deleting a mark would let a former holder write again. The resource therefore keeps a *floor* for
+/// the prefix: the highest token of any removed mark. If a lease's name begins with the prefix and the lease
+/// has no mark, tokens below the floor are refused as stale. Safety thus depends neither on the selection nor
+/// on any clock.
 ///
 /// # Examples
 /// ```
@@ -62,10 +62,10 @@ impl Retirement {
         Ok(Self { prefix: LeaseName::new(prefix.as_ref())?, min_token: 1, max_token: Fence::MAX.into() })
     }
 
-    /// Selects only marks whose token was issued longer ago than `age`, by this host's clock. Choose it
-    /// longer than the longest term.
+    /// Selects only marks whose token is older than `age`, according to this host's clock. `age` should
+    /// exceed the longest time for which a holder keeps a lease.
     ///
-    /// This requires a store that derives its tokens from the clock, as `leasehold prune --unused-for` does.
+    /// Like `leasehold prune --unused-for`, this requires a store that derives its tokens from the clock.
     /// The memory, SQLite and etcd stores use a counter instead, so this selects none of their marks: put a
     /// date into the names of such leases, and retire that prefix.
     #[must_use]

@@ -3,8 +3,8 @@
 //! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] identifies one
 //! by resource and lease. A *term* is the time for which one holder has the lease, under one token.
 //!
-//! The marks, statements and locks are those of [`postgres`](crate::postgres), and so are the guarantees and
-//! their limits. Programs with either client can share one database.
+//! This module uses the same marks, statements and locks as [`postgres`](crate::postgres), and gives the same
+//! guarantees. Programs that use sqlx and tokio-postgres can share one database.
 //!
 //! | for | use |
 //! |---|---|
@@ -16,9 +16,9 @@
 //! - `write` fails with `FencedError`, and `exactly_once`, `exclusive` and `locked` with
 //!   `TransactionError<E>`.
 //! - Before the commit, one extra round trip checks that the work has not ended or aborted the transaction.
-//! - A dropped call closes its connection, so no open transaction returns to the pool. Its wait for the lock
-//!   of `exclusive` is cancelled, through one more connection. Any other statement is not cancelled: it
-//!   counts against the pool until it ends, for at most a minute.
+//! - Dropping the future of a call closes its connection, so no open transaction returns to the pool.
+//! - If the dropped call was waiting for the lock of `exclusive`, a second connection cancels the wait. Any
+//!   other statement keeps running, and counts against the pool's size until it ends, for at most a minute.
 //! - The calls work behind PgBouncer in transaction mode. sqlx itself needs
 //!   `ignore_startup_parameters = extra_float_digits` there.
 //! - The feature also builds tokio-postgres. Fence columns, session locks and row claims need that client.
@@ -86,8 +86,9 @@ impl Database {
     /// Creates the schema, and the tables of fence marks and slot marks, unless they exist. Any number of
     /// processes may call this at once.
     ///
-    /// If everything is installed, the rights of [`grants_sql`](crate::postgres::grants_sql) are enough. With
-    /// them, the functions of release 0.1.3 stay as they are.
+    /// If everything is already installed, this call needs only the privileges that
+    /// [`grants_sql`](crate::postgres::grants_sql) grants. A role with only those privileges does not upgrade
+    /// the functions that release 0.1.3 installed.
     ///
     /// # Errors
     /// [`FencedError`] with the server's message. The call can be repeated.
@@ -147,8 +148,8 @@ impl Database {
     /// Begins a transaction, [accepts](Self::accept) the writer's fencing token, runs `work`, and commits.
     ///
     /// The transaction is always `READ COMMITTED`, so `work` sees everything that was committed under lower
-    /// fencing tokens. The first write under a new token commits the raised mark before `work` begins, so it
-    /// keeps no other write waiting.
+    /// fencing tokens. The first write under a new token commits the raised mark before `work` begins, so
+    /// that other writes do not have to wait for `work`.
     ///
     /// # Errors
     /// [`FencedError`]. The transaction was rolled back, unless the error is `Unknown`, in which case it may
@@ -180,12 +181,14 @@ impl Database {
         result.map_err(TransactionError::into_fenced)
     }
 
-    /// Accepts and remembers the writer's fencing token, or fails. Call this first in your own transaction.
-    /// That may then also write to the tables that have a [`FenceTrigger`](crate::postgres::FenceTrigger) of
-    /// this lease.
+    /// Checks the writer's fencing token against the mark, and raises the mark if the token is higher.
     ///
-    /// At the start of a term, call it before the transaction too;
-    /// [`Marks::accept`](crate::postgres::Marks::accept) says why.
+    /// Call this first in your own transaction. The transaction may then also write to tables that have a
+    /// [`FenceTrigger`](crate::postgres::FenceTrigger) for this lease.
+    ///
+    /// At the start of a term, also call this once outside of a transaction. Otherwise, the transaction that
+    /// raises the mark blocks all others until it ends. See
+    /// [`Marks::accept`](crate::postgres::Marks::accept).
     ///
     /// # Errors
     /// [`FencedError`]. The transaction can then only be rolled back.
@@ -198,8 +201,8 @@ impl Database {
         self.check(tx, mark, writer).await.map(drop)
     }
 
-    /// Accepts the fencing token. In a transaction that has done nothing else, returns whether it raised the
-    /// mark.
+    /// Accepts the fencing token, limits the transaction's idle time, and returns whether the mark was
+    /// raised. The result is valid only if the transaction has done nothing else.
     async fn check(
         &self,
         tx: &mut PgConnection,

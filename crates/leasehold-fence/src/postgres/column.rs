@@ -18,9 +18,9 @@ const DEFAULT_LOCK_TIMEOUT: &str = "30s";
 
 /// A column in the user's own table that contains, for each row, the highest fencing token that wrote it.
 ///
-/// Use this for rows that belong to different leases (one per tenant or shard), in a database where the
-/// schema of the marks is not wanted. Each row belongs to one lease. The column is a `bigint`. It is NULL
-/// until a fencing token was accepted:
+/// Use this if rows belong to different leases (one per tenant or shard), and you do not want to install
+/// leasehold's schema in the database. Each row must belong to one lease. The column is a `bigint`, and is
+/// NULL until the row first accepts a fencing token:
 ///
 /// ```sql
 /// ALTER TABLE shard ADD COLUMN fence bigint CHECK (fence BETWEEN 1 AND 9007199254740991);
@@ -67,10 +67,13 @@ impl FenceColumn {
         }
     }
 
-    /// Accepts and remembers the writer's fencing token for one row, or fails. Call this in your own
-    /// transaction, before its writes. Until the transaction ends, no other token is accepted for this row.
-    /// If another transaction has locked the row, this waits for 30 s, or for the session's own
-    /// `lock_timeout`, and then fails with an error that lists the oldest transactions writing to the table.
+    /// Checks the writer's fencing token against one row, and stores it in that row.
+    ///
+    /// Call this in your own transaction, before its writes. Until the transaction ends, no other token is
+    /// accepted for this row.
+    ///
+    /// If another transaction has locked the row, this waits for up to 30 s, or for the session's own
+    /// `lock_timeout`. The timeout error lists the oldest transactions that are writing to the table.
     ///
     /// `mark` names the row and its lease in errors and logs. `key_type` is the type of the key column, such
     /// as [`Type::INT8`].

@@ -20,7 +20,7 @@ use std::{error::Error, pin::pin};
 use tokio_postgres::{Client, GenericClient, IsolationLevel, Transaction, types::Type};
 
 /// An SQL expression for whether the mark was raised. It tests whether the transaction has written anything,
-/// so it is valid only if that has done nothing but accept a fencing token.
+/// so it is valid only if the transaction has done nothing but accept a fencing token.
 pub(super) const HAS_RAISED_SQL: &str = "pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL";
 
 /// Runs `work` in a new transaction, and commits it if the writer's fencing token is accepted and `work`
@@ -54,8 +54,10 @@ where
     Marks::default().write(client, mark, writer, work).await
 }
 
-/// Accepts and remembers the writer's fencing token, or fails. Call this in your own transaction, before its
-/// writes. Short for [`Marks::accept`] with the schema `leasehold`.
+/// Checks the writer's fencing token against the mark, and raises the mark if the token is higher.
+///
+/// Call this in your own transaction, before its writes. Short for [`Marks::accept`] with the schema
+/// `leasehold`.
 ///
 /// # Errors
 /// Like [`Marks::accept`].
@@ -98,12 +100,12 @@ impl Marks {
     /// Begins a transaction, accepts the writer's fencing token, runs `work`, and commits. `Ok` means
     /// committed.
     ///
-    /// The first write under a new fencing token commits the raised mark before `work` begins. So it keeps no
-    /// other write waiting, and lower tokens are refused from then on, even if `work` fails.
+    /// The first write under a new fencing token commits the raised mark before `work` begins. Other writes
+    /// therefore need not wait for `work`, and lower tokens stay refused even if `work` fails.
     ///
-    /// Later writes of a term send the fencing token together with the first statement of `work`, so it costs
-    /// no extra round trip. The server compares it first: if it is refused, no statement of `work` changes
-    /// anything, and the future of `work` is dropped. Other effects of `work` may have begun by then.
+    /// Later writes of a term pipeline the check with the first statement of `work`, which saves a round
+    /// trip. The server runs the check first. If it refuses the token, no statement of `work` takes effect,
+    /// and the future of `work` is dropped. Side effects outside of the database may have begun by then.
     ///
     /// The transaction is always `READ COMMITTED`, so `work` sees everything that was committed under lower
     /// fencing tokens. For another isolation level, call [`accept`](Self::accept) in your own transaction.
@@ -130,9 +132,9 @@ impl Marks {
         let tx = begin.await.map_err(refused)?;
 
         let cache_entry = KnownFence::new(fence, &self.schema, mark);
-        // If the mark is known to have this token already, `work` need not wait for the check. A bare token,
-        // which has no time limit, never uses the cache: it may be a small number that is used for many
-        // databases.
+        // If the mark is known to have this token already, `work` need not wait for the check. A bare token
+        // (`trusted_for` is `None`) never relies on the cache: the same small number may be used with several
+        // databases, which the cache cannot tell apart.
         let can_pipeline = trusted_for.is_some() && cache_entry.is_known();
         let work_result = if can_pipeline {
             transaction::begin(&tx, pin!(self.accept_pipelined(&tx, mark, writer, work))).await
@@ -197,8 +199,8 @@ impl Marks {
         work_result.map_err(refused)
     }
 
-    /// Accepts and remembers the writer's fencing token, or fails. Call this in your own transaction, before
-    /// its writes.
+    /// Checks the writer's fencing token against the mark, and raises the mark if the token is higher. Call
+    /// this in your own transaction, before its writes.
     ///
     /// Earlier writes in the same transaction are covered too, but are rolled back if this fails.
     ///
@@ -215,17 +217,17 @@ impl Marks {
         self.check(tx, mark, writer).await.map(drop)
     }
 
-    /// Removes the selected marks of all resources in one transaction, and returns how many. [`Retirement`]
-    /// says how former holders stay refused. The server checks that, so it also holds for programs of earlier
-    /// releases.
+    /// Removes the selected marks of all resources in one transaction, and returns how many were removed.
     ///
-    /// The marks must have been [installed](super::install_marks) by release 0.1.4 or later. A role that does
-    /// not own them needs `GRANT EXECUTE ON FUNCTION leasehold.retire_marks`. Above `READ COMMITTED`, the
-    /// first write under a new name fails with a serialization failure if marks were removed since its
-    /// snapshot.
+    /// Former holders are still refused afterwards; see [`Retirement`]. The server enforces this, so it also
+    /// applies to programs built with earlier releases.
     ///
-    /// The first call adds a trigger to the table of the marks. It waits up to 5 s for transactions that are
-    /// raising a mark, and keeps further ones waiting until it ends.
+    /// * The marks must have been [installed](super::install_marks) by release 0.1.4 or later.
+    /// * A role that does not own them needs `GRANT EXECUTE ON FUNCTION leasehold.retire_marks`.
+    /// * Above `READ COMMITTED`, the first write under a new lease name fails with a serialization failure if
+    ///   marks were removed since its snapshot.
+    /// * The first call adds a trigger to the table of marks. That call waits up to 5 s for transactions that
+    ///   are raising a mark, and blocks new ones until it finishes.
     ///
     /// # Errors
     /// [`FencedError`] with the server's message. The call can be repeated.
@@ -249,7 +251,8 @@ impl Marks {
         commit(tx).await.map(|()| removed.unsigned_abs())
     }
 
-    /// Accepts the fencing token, and returns whether that raised the mark ([`HAS_RAISED_SQL`]).
+    /// Accepts the fencing token, and returns whether that raised the mark ([`HAS_RAISED_SQL`]). Also limits
+    /// the transaction's idle time to the time for which the lease can be trusted.
     async fn check<C>(&self, tx: &C, mark: &Mark, writer: impl Writer) -> Result<bool, FencedError>
     where
         C: GenericClient + Sync,

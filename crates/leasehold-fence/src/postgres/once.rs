@@ -108,8 +108,8 @@ impl SlotTransaction {
     /// Sets how long to keep the mark: one day to a hundred years; other values are clamped. Default: 90
     /// days.
     ///
-    /// A run that is repeated later than this repeats the effect. Keep marks for longer than missed slots can
-    /// be caught up.
+    /// If a slot runs again after its mark has expired, the effect is repeated. Choose a duration longer than
+    /// the period for which the schedule catches up on missed slots.
     pub fn keep_for(mut self, keep: Duration) -> Self {
         self.retention = keep::clamp(keep);
         self
@@ -121,8 +121,10 @@ impl SlotTransaction {
         self
     }
 
-    /// Marks the slot, runs `effect` in the same transaction, and commits both. If the mark exists already,
-    /// it changes nothing.
+    /// Marks the slot, runs `effect` in the same transaction, and commits both. If the slot is already
+    /// marked, `effect` is not called.
+    ///
+    /// Each call first tries to delete the expired marks of all schedules, in a separate transaction.
     ///
     /// # What is guaranteed
     /// * `effect` is committed once per slot, however often and wherever this is called, at every isolation
@@ -144,9 +146,9 @@ impl SlotTransaction {
     /// mode.
     ///
     /// # Errors
-    /// [`OnceError`]. Unless `effect` has ended the transaction itself, the call can be repeated, on this
-    /// client or, if its connection is lost, on another one. This includes a commit whose answer was lost:
-    /// the repetition waits for that commit, and finds the mark.
+    /// Returns an [`OnceError`]. It is safe to retry the call, unless `effect` has ended the transaction
+    /// itself. Use another client if the connection was lost. A retry is safe even if the response to the
+    /// commit was lost: the retry waits for that commit, and then finds the mark.
     pub async fn run<T, E, F>(self, client: &mut Client, effect: F) -> Result<Committed, OnceError<E>>
     where
         F: AsyncFnOnce(&Transaction<'_>) -> Result<T, E>,
@@ -183,7 +185,8 @@ impl SlotTransaction {
         Ok(Committed::new(self.id))
     }
 
-    /// Describes the session that is running this slot, for an error message.
+    /// Describes the session that is running this slot, for an error message. A failed lookup returns a
+    /// placeholder, so that it does not hide the error being reported.
     async fn describe_blocking_session(&self, client: &Client) -> String {
         let params: [(&(dyn ToSql + Sync), Type); 2] =
             [(&self.id.schedule.as_str(), Type::TEXT), (&self.id.slot.unix(), Type::INT8)];
