@@ -18,7 +18,7 @@ use tower::ServiceExt;
 /// The shortest ttl that etcd grants with its default election timeout of 1 s.
 pub(crate) const MIN_TTL: Duration = Duration::from_secs(2);
 
-/// How often an idle connection is probed. Servers disconnect clients that do so more often than every 5 s.
+/// The interval of HTTP/2 keepalive pings. etcd disconnects clients that ping more often than every 5 s.
 const PING_INTERVAL: Duration = Duration::from_secs(6);
 
 /// The round trips of a TCP handshake, which is all that the connect timeout of an endpoint covers.

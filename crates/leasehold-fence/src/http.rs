@@ -45,8 +45,8 @@
 //! | 503 | the mark cannot be read or raised, or handlers under lower fences have not ended within 30 s | `UNAVAILABLE` |
 //!
 //! Each of these responses carries a problem document (RFC 9457), with `presented` and `highest` if they are
-//! known. If the handler had begun and was stopped, [`is_unknown`] is true. After all other refusals, it has
-//! not run.
+//! known. If the handler was started and then cancelled, [`is_unknown`] returns `true`. After any other
+//! refusal, the handler has not run.
 //!
 //! # What is guaranteed
 //! After a fencing token was accepted, no handler starts under a lower one. A handler under a higher token
@@ -54,19 +54,19 @@
 //! interleave, although comparing and handling are two steps. Requests with the same token run concurrently,
 //! also on several replicas.
 //!
-//! An admitted handler runs to its end, even if its client disconnects. If it waits for the body of its
-//! request while a higher fencing token waits, the body fails, and the response is 409; for servers other
-//! than axum and tonic, see [`interruptible`].
+//! An admitted handler runs to completion, even if its client disconnects. A stalled upload cannot block a
+//! higher fencing token, however: reading the request body then fails, and the response is 409. For servers
+//! other than axum and tonic, see [`interruptible`].
 //!
 //! # What is not guaranteed
 //! * Tasks that a handler spawns, and the body of its response, are not waited for.
 //! * A handler that never ends makes all requests with higher fencing tokens fail. Set a timeout in the
 //!   system that it writes to, such as PostgreSQL's `statement_timeout`.
-//! * A timeout layer between this one and the handlers drops them, while their statements run on unguarded.
-//!   Put it outside of this layer.
-//! * If the store of the marks is not reached for 8 s, or has lost the gate (noticed within 2 s), the handler
-//!   is dropped, and the response is 503. What it has sent by then may still take effect, as after a crash of
-//!   the service. To exclude that, compare the token where the data is stored.
+//! * A timeout layer inside the fence layer can drop a handler whose statements are still running, which
+//!   leaves those statements unfenced. Put timeout layers outside of the fence layer.
+//! * The handler is dropped, with a 503 response, if the store of the marks is unreachable for 8 s, or within
+//!   2 s after the gate is lost. Requests that the handler has already sent may still take effect, as after a
+//!   crash. To prevent that, also check the token where the data is stored.
 //! * [`InProcess`], the default, covers only one process, and is lost when that ends. For several replicas,
 //!   or for lasting marks, pass a leasehold store to [`FenceLayer::marks`], or compare again where the data
 //!   is stored.

@@ -32,8 +32,8 @@
 //!   write is made under a lower fencing token than an accepted one.
 //! * A write that was applied is reported as successful, even if the store refused its retry, or if other
 //!   writes followed. The writer recognises its write by the id in the object's first line. The object
-//! keeps the ids of its last 16 writes. If the store returns an error, and 16 other writes follow before the
-//! writer can look for its id, the result is [`FencedError::Unknown`].
+//!   keeps the ids of its last 16 writes. If the store returns an error, and 16 other writes follow before
+//!   the writer can look for its id, the result is [`FencedError::Unknown`].
 //!
 //! # What is not guaranteed
 //! * Two objects cannot be written in one step. Write one object last, and let it list which other objects

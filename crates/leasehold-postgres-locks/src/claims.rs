@@ -40,8 +40,10 @@ pub struct RowClaim<K> {
     /// Whether the previous claim expired. Its worker was killed or is paused, and may have done part of the
     /// work.
     pub reclaimed: bool,
-    /// Until when the claim can be trusted, on [`BootClock`]. Counted from when the claim, or its last
-    /// renewal, was sent.
+    /// The time on [`BootClock`] until which the claim can be trusted.
+    ///
+    /// This is 90% of the ttl after the claim or its last renewal was sent, such as 54 s for a ttl of 60 s.
+    /// The rest allows for clock drift.
     pub trusted_until: Moment,
 }
 
@@ -64,9 +66,10 @@ pub struct Renewed<K> {
 }
 
 impl<K: RowKey> ClaimTable<K> {
-    /// Claims up to `at_most` rows that are ready, and whose claim is free or has expired, for `ttl` as
-    /// measured by the database's clock. `by` identifies the worker, and is stored in the `claimed_by`
-    /// column.
+    /// Claims up to `at_most` rows that are ready and have no unexpired claim.
+    ///
+    /// The claims last for `ttl` on the database's clock, which must be between 1 ms and [`MAX_CLAIM_TTL`].
+    /// `by` identifies the worker, and is stored in the `claimed_by` column.
     ///
     /// Skips rows that other workers are claiming at this moment, and does not wait for them. If the
     /// connection is lost or the future is dropped, rows may stay claimed without a worker until their ttl
@@ -114,11 +117,11 @@ impl<K: RowKey> ClaimTable<K> {
 
     /// Renews claims for `ttl` from now, all in one statement.
     ///
-    /// This includes expired claims that were not taken over, because no other worker has touched their rows.
+    /// An expired claim is renewed too, as long as no other worker has claimed its row.
     ///
     /// # Errors
-    /// [`ClaimError`] if the ttl is out of range, or if the server failed. It is then unknown which claims
-    /// were renewed, so none counts as renewed.
+    /// Returns a [`ClaimError`] if the ttl is out of range, or if the request fails. After an error, assume
+    /// that no claim was renewed.
     pub async fn renew<C>(
         &self,
         client: &C,
@@ -156,7 +159,7 @@ impl<K: RowKey> ClaimTable<K> {
         Ok(renewed)
     }
 
-    /// Ends a claim because its work is done, in the transaction that writes the result.
+    /// Marks a claim as finished. Call this in the transaction that writes the row's result.
     ///
     /// # What is guaranteed
     /// Only one claim of a row is ever finished. If this claim was taken over, it is refused here, and its

@@ -53,7 +53,7 @@ where
     TransactionLock::exclusive(key).run(client, work).await
 }
 
-/// Like [`exclusive`], with a shared lock, which other transactions may hold shared at the same time.
+/// Like [`exclusive`], but takes the lock in shared mode, so other shared holders can run concurrently.
 ///
 /// # Errors
 /// Like [`TransactionLock::run`].
@@ -81,7 +81,7 @@ impl TransactionLock {
         Self { key: key.into(), shared: false, wait: Some(DEFAULT_WAIT), interrupt: None }
     }
 
-    /// Creates the settings for a shared lock, which other sessions may hold shared, but not exclusively.
+    /// Creates the settings for a shared lock, which conflicts only with an exclusive lock on the same key.
     pub fn shared(key: impl Into<Key>) -> Self {
         Self { shared: true, ..Self::exclusive(key) }
     }
@@ -93,8 +93,8 @@ impl TransactionLock {
         self
     }
 
-    /// Tries to acquire the lock once, without waiting. Waiting transactions are served in order, and this
-    /// does not overtake them.
+    /// Tries to acquire the lock once, without waiting. The attempt does not overtake transactions that are
+    /// already waiting for the lock.
     pub const fn try_once(mut self) -> Self {
         self.wait = None;
         self
@@ -131,7 +131,8 @@ impl TransactionLock {
     /// mode.
     ///
     /// # Errors
-    /// [`LockError`] says whether the lock was held, and what is known of the work.
+    /// Returns a [`LockError`] if the lock cannot be acquired, or if `work` or the commit fails. Each variant
+    /// documents what is known about the outcome.
     pub async fn run<T, E, F>(&self, client: &mut Client, work: F) -> Result<T, LockError<E>>
     where
         F: AsyncFnOnce(&Transaction<'_>) -> Result<T, E>,
@@ -159,14 +160,17 @@ impl TransactionLock {
         work::finish(tx, work_result).await?.map_err(LockError::Work)
     }
 
-    /// Acquires the lock in a transaction that the caller has begun, until that transaction ends. Call this
+    /// Acquires the lock in an existing transaction. The lock is held until that transaction ends. Call this
     /// before any other statement.
     ///
     /// # Errors
-    /// [`LockError::Busy`] if the lock was not free in time; [`LockError::Snapshot`] if the transaction is
-    /// not `READ COMMITTED`, and so would read a state from before the lock was granted; or an error of the
-    /// server. After `Busy` or an error of the server, the transaction can only be rolled back, unless the
-    /// lock was only [tried](Self::try_once).
+    /// * [`LockError::Busy`] if the lock did not become free in time.
+    /// * [`LockError::Snapshot`] if the transaction is not `READ COMMITTED`. It would then read a snapshot
+    ///   from before the lock was granted.
+    /// * [`LockError::Postgres`] if a statement fails.
+    ///
+    /// After `Busy` or a failed statement, the transaction can only be rolled back. The exception is `Busy`
+    /// with [`try_once`](Self::try_once), which leaves the transaction usable.
     pub async fn lock(&self, tx: &Transaction<'_>) -> Result<(), LockError<Infallible>> {
         let rows = tx
             .query_typed("SELECT current_setting('transaction_isolation')", &[])

@@ -13,10 +13,11 @@ const DOMAIN: &[u8] = b"leasehold advisory key 1\0";
 /// collide. Locks belong to one database, and all programs that use it share them.
 ///
 /// # From names
-/// A name becomes the first eight bytes, big-endian, of the SHA-256 of `leasehold advisory key 1`, a zero
-/// byte, and the name in UTF-8. Two names with the same key would exclude each other, which costs time but is
-/// safe. The probability that any two of 1,000 names collide is one in 37 trillion; of a million
-/// names, one in 37 million.
+/// To derive a key, the text `leasehold advisory key 1`, a zero byte and the UTF-8 name are concatenated and
+/// hashed with SHA-256. The key is the first eight bytes of the hash, read as a big-endian integer.
+///
+/// Two names with the same key would block each other, which is slow but safe. The probability of any
+/// collision is one in 37 trillion among 1,000 names, and one in 37 million among a million names.
 ///
 /// A collision with a small number that a program has chosen itself (1, 2, 42) is just as unlikely.
 ///
@@ -53,7 +54,7 @@ pub(crate) struct LockTag {
 }
 
 impl Key {
-    /// Returns the key of a name: any text, of any length.
+    /// Derives a key from a name. The name can be any text, of any length.
     #[must_use]
     pub fn named(name: &str) -> Self {
         let hash = Sha256::new().chain_update(DOMAIN).chain_update(name).finalize();
@@ -68,7 +69,7 @@ impl Key {
         self.name.as_deref()
     }
 
-    /// Returns the key without its name: `advisory key 42` or `advisory key (1, 42)`.
+    /// Formats the numeric key for display, without its name: `advisory key 42` or `advisory key (1, 42)`.
     #[must_use]
     pub fn number(&self) -> String {
         match self.number {

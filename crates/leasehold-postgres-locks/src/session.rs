@@ -26,8 +26,8 @@ use std::{
 use tokio::time::{sleep, timeout};
 use tokio_postgres::types::Type;
 
-/// The timeout of an unlock, which is longer than any server needs. The server also releases the lock when
-/// the connection is closed.
+/// How long to wait for the response to an unlock. If it times out, the server still releases the lock when
+/// the connection closes.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Selects the backend process id of the current session, and whether that session holds the lock.
@@ -70,9 +70,9 @@ struct Proof {
 /// # What is guaranteed
 /// * There is one holder, according to the server. The connection is not pooled, never in a transaction, and
 ///   used for nothing else. So the same session cannot acquire the lock twice.
-/// * The holder notices a loss: at once if the connection ends, otherwise by the proofs that
-///   [`lost`](Self::lost) or [`prove`](Self::prove) requests. [`check`](Self::check) compares the clock at
-///   the moment of the call.
+/// * The holder notices when the lock is lost. A closed connection is noticed at once. Other losses are
+///   noticed when [`lost`](Self::lost) or [`prove`](Self::prove) requests a *proof*, a query that confirms
+///   the lock. [`check`](Self::check) fails as soon as the last proof is too old.
 /// * The server gives up on an unreachable host after [`silence`](WantedLock::silence), and not earlier. By
 ///   then, that host has stopped trusting the lock. (This uses TCP settings. A server that does not support
 ///   them, such as one on Windows, waits for the system's default of two hours.)
@@ -80,9 +80,9 @@ struct Proof {
 /// * The connection is never reopened: a lost lock stays lost.
 ///
 /// # What is not guaranteed
-/// * If the server ends the session (a restart, `pg_terminate_backend`), the old holder and a new one may
-///   both run until the old one notices: for the time of one packet or, if the network fails at the same
-///   moment, for `silence`. Send the fencing token with each write.
+/// * If the server ends the session (a restart, `pg_terminate_backend`), the old and the new holder may both
+///   run until the old one notices. That normally takes as long as one packet travels, but takes up to
+///   `silence` if the network fails at the same moment. Send the fencing token with each write.
 /// * After a failover, the new primary does not know the old one's locks.
 ///
 /// # Where it works
@@ -105,33 +105,37 @@ impl SessionLock {
         &self.key
     }
 
-    /// Returns the fencing token of this lock: the server's transaction id at its beginning. It only grows,
-    /// and is forced to disk before the lock is used. After a restore into a *new* cluster, it may be lower
-    /// than before.
+    /// Returns the fencing token of this lock.
+    ///
+    /// The token is a transaction id that the server assigns, and flushes to disk, when the lock is acquired.
+    /// Tokens only grow, unless the database is restored into a *new* cluster.
     #[must_use]
     pub const fn fence(&self) -> Fence {
         self.fence
     }
 
-    /// Returns the server process that holds the lock, as shown by `pg_stat_activity` and `pg_locks`.
+    /// Returns the pid of the server process that holds the lock, as in `pg_stat_activity` and `pg_locks`.
     #[must_use]
     pub const fn backend(&self) -> i32 {
         self.session.backend
     }
 
-    /// Returns how long the server waits for an unreachable host.
+    /// Returns the session timeout: how long this host may be unreachable before the server frees the lock.
     #[must_use]
     pub const fn silence(&self) -> Duration {
         self.silence
     }
 
-    /// Returns until when the lock can be trusted without another proof, on [`BootClock`].
+    /// Returns the time on [`BootClock`] until which the lock can be trusted without another proof.
+    ///
+    /// Each successful [`prove`](Self::prove) extends it to 90% of [`silence`](Self::silence) after the
+    /// request was sent, such as 27 s for a `silence` of 30 s.
     #[must_use]
     pub fn trusted_until(&self) -> Moment {
         Moment::from_nanos(self.trusted_until.load(Ordering::Acquire))
     }
 
-    /// Checks that the lock can be trusted now. This compares the clock at the moment of the call.
+    /// Checks that the lock can still be trusted. This reads the clock, and sends no request to the server.
     ///
     /// # Errors
     /// [`SessionLost`] if the connection has ended, or if the last proof is too old.
@@ -212,8 +216,8 @@ impl SessionLock {
     /// Unlocks, and closes the connection. After `Ok`, the lock is free, or another session already holds it.
     ///
     /// # Errors
-    /// [`SessionLost`] if the lock was no longer held, or if the server did not confirm. It then releases the
-    /// lock when it notices that the connection is closed.
+    /// Returns [`SessionLost`] if the lock was no longer held, or if the server did not confirm the unlock
+    /// within 5 s. In the second case, the server releases the lock when it notices the closed connection.
     pub async fn release(self) -> Result<(), SessionLost> {
         let unlock = format!("SELECT pg_advisory_unlock({})", self.key.args());
         let result = timeout(RELEASE_TIMEOUT, self.session.client.query_typed(&unlock, &[])).await;

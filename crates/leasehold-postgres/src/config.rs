@@ -17,8 +17,8 @@ use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 use tokio_postgres::config::{Host, SslMode, SslNegotiation};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-/// How long a connection may be idle before the operating system probes it, and how long it may then be
-/// silent.
+/// The idle time before the first TCP keepalive probe. It is also the TCP user timeout, after which an
+/// unresponsive connection is closed.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 /// How many keepalive probes may go unanswered. They are spaced so that all fit within [`KEEPALIVE`].
 const KEEPALIVE_PROBES: u32 = 3;
@@ -65,10 +65,10 @@ impl Config {
         &self.schema
     }
 
-    /// Returns the settings for a connection of your own to this server. Passwords, certificates and keys are
-    /// read from their files now, so call this again for each connection. Call
-    /// [`connect`](tokio_postgres::Config::connect) on the returned settings with the returned TLS connector,
-    /// which enforces `sslmode`.
+    /// Returns the settings and the TLS connector with which to open your own connection to this server.
+    ///
+    /// Pass the connector, which enforces `sslmode`, to [`connect`](tokio_postgres::Config::connect). Call
+    /// this method again for each connection: it rereads passwords, certificates and keys from their files.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {

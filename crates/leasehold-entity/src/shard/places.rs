@@ -2,10 +2,11 @@
 //! permit of a semaphore. These rules keep any key or task type from starving the others (I21 in
 //! `docs/invariants.md`):
 //!
-//! * A key gets another place only while it holds fewer than are still available to it.
-//! * The same applies to a task type, if there are several.
+//! * A key gets another place only if it holds fewer places than its task type can still take.
+//! * If there are several task types, a type gets another place only if it holds fewer places than are free.
 //! * The last quarter of a type's places is reserved for keys that hold none.
-//! * A free place goes to the type that holds the fewest, and there to the first eligible key in its queue.
+//! * A free place goes to the type that holds the fewest, and within that type to the first eligible key in
+//!   the queue.
 //!
 //! The key is then woken, and reads a task from the database for that place.
 
@@ -25,7 +26,8 @@ use tokio::time::Instant;
 
 /// How many keys may wait in the queue of a type. Further tasks wait in the database, and cost no memory.
 const MAX_WAITING: usize = 1024;
-/// New tasks fill only half of a queue, so that the search can always bring in the oldest.
+/// Newly started tasks may fill only half of a queue. The other half is kept for the older tasks that the
+/// database search finds.
 const MAX_WAITING_FOR_NEW: usize = MAX_WAITING / 2;
 
 /// The places of one kind in this process.
@@ -34,8 +36,7 @@ pub(crate) struct TaskPlaces {
     due: Weak<DueKeys>,
 }
 
-/// The right to run one task. It is kept for its key until a task occupies it, and is free when it is
-/// dropped.
+/// A permit to run one task. It is reserved for its key until a task occupies it, and is released on drop.
 pub(crate) struct TaskPlace {
     /// The type of the task.
     pub(crate) task: Arc<str>,
@@ -127,8 +128,8 @@ impl Allocation {
         let free = self.free;
         let is_shared = self.registered_types > 1;
         let candidates = self.types.iter_mut().filter_map(|(task, share)| {
-            // One of several types stops when it holds as many places as are free, so half of the difference
-            // is left for it.
+            // With several types, a type stops growing once it holds as many places as are free. Each grant
+            // narrows that gap by two: with 10 free and 4 held, the type can take 3 more.
             let available = if is_shared { free.saturating_sub(share.held).div_ceil(2) } else { free };
             let key = share.next_key(available)?.clone();
             Some((task, share, key))

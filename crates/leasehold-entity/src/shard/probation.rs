@@ -39,26 +39,28 @@ use tokio::{
 /// Work becomes a dead letter after this many crashes during its steps. Unrelated kills are very unlikely to
 /// hit its steps so often.
 pub(crate) const MAX_CRASHES: i64 = 4;
-/// How many suspects without a crash step together, and share one write of their marks. A crash counts
-/// against all of them, and they then step alone. So a larger group would slow down more innocent work.
+/// The maximum number of suspects that are polled as a group, and share one write of their marks. Only
+/// suspects with a crash count of zero are grouped. A crash counts against the whole group, whose members are
+/// then polled one at a time, so a larger group would slow down more innocent work.
 const GROUP_SIZE: usize = 16;
-/// The rest after a lone step is this many times as long as the step. A kill at a random moment then has a 1
-/// in 20 chance of hitting a step.
+/// After polling a suspect alone, the scheduler pauses such polls for this multiple of the step's duration:
+/// 190 ms after a step of 10 ms. A kill at a random moment then has a 1 in 20 chance of hitting a step.
 const REST_FACTOR: u32 = 19;
 /// A step counts as at least this long, because that is the timer resolution.
 const SHORTEST_STEP: Duration = Duration::from_millis(1);
 /// The longest rest after a lone step. Without a limit, one stall of the database would stop the lone
 /// suspects for minutes.
 const LONGEST_REST: Duration = Duration::from_secs(3);
-/// The time between two steps of one suspect, by its crashes. Each further crash is less likely to be chance.
+/// The delay between two steps of one suspect, indexed by its crash count. The delay grows so that each
+/// further crash during a step is less likely to be a coincidence.
 const STEP_DELAY_BY_CRASHES: [Duration; MAX_CRASHES as usize] =
     [Duration::ZERO, Duration::ZERO, Duration::from_millis(200), Duration::from_secs(1)];
 /// The first lone step is delayed by a random time up to this. Otherwise anything that always kills the
 /// process just after its start would be blamed on the suspect.
 const FIRST_STEP_WITHIN: Duration = Duration::from_secs(1);
 
-/// The handle of the one background task of a process that lets suspects step. That task waits while there
-/// are none.
+/// A handle to the background task that schedules the steps of all suspects in this process. The task is idle
+/// while there are no suspects.
 #[derive(Clone)]
 pub(crate) struct Probation {
     requests: mpsc::UnboundedSender<Request>,
@@ -73,7 +75,7 @@ enum Request {
 struct StepRequest {
     /// The mark during the step, which counts a crash in advance.
     during: Mark,
-    /// The mark after the step, which takes that crash back.
+    /// The mark after the step, which restores the previous crash count.
     after: Mark,
     grant: oneshot::Sender<Step>,
 }
@@ -83,7 +85,7 @@ pub(crate) struct Step {
     _ended: oneshot::Sender<()>,
 }
 
-/// What one term knows of the suspects of its kind.
+/// The suspects of one entity type, as read for one term (one holder's tenure of a shard's lease).
 #[derive(Clone)]
 pub(crate) struct Suspects {
     /// `None` if the marks could not be read. Nothing is suspect then.
@@ -95,13 +97,12 @@ struct MarkSnapshot {
     kind: Arc<str>,
     /// Whether the term before this one has ended without a release.
     follows_crash: bool,
-    /// The marks that the table had, by the names of their work.
+    /// The marks that were read from the table, keyed by the name of their work.
     listed: Mutex<HashMap<Arc<str>, ListedMark>>,
     began: Instant,
 }
 
-/// One run of suspect work. If it is dropped before it is [cleared](Self::clear), its mark is as it was
-/// before.
+/// One run of suspect work. Dropping it without calling [`clear`](Self::clear) restores its previous mark.
 pub(crate) struct Suspect {
     snapshot: Arc<MarkSnapshot>,
     /// The mark before this run.
@@ -114,7 +115,7 @@ pub(crate) struct Suspect {
 /// What the mark of a suspect says of its earlier runs.
 #[derive(Clone, Copy)]
 pub(crate) struct CrashCounts {
-    /// How many crashes have come within its steps.
+    /// How many times the process crashed while polling this suspect.
     pub(crate) crashes: i64,
     /// How many of its runs were cut short by a crash, whatever caused it.
     pub(crate) interruptions: i64,
@@ -183,8 +184,10 @@ async fn list_marks(
 }
 
 impl Suspects {
-    /// Returns a row as a suspect if it has a mark, or needs one. `may_have_run` says whether the term before
-    /// this one could have been running the row at its end.
+    /// Returns a [`Suspect`] for `row` if the row has a mark or needs one. Also deletes a mark that an
+    /// earlier alarm of the same key left behind.
+    ///
+    /// `may_have_run` is true if the row could have been running when the previous term ended.
     pub(crate) fn of(&self, key: &str, row: &Message, may_have_run: bool) -> Option<Suspect> {
         let snapshot = self.snapshot.as_ref()?;
         let needs_mark = snapshot.follows_crash && may_have_run;
@@ -209,9 +212,10 @@ impl Suspects {
 }
 
 impl MarkSnapshot {
-    /// Whether a mark belongs to an earlier alarm of the same key. All alarms of a key share the name of
-    /// their mark. One that has become due since the mark is another alarm, unless it has only paused after a
-    /// failure. Other rows have ids, which tell them apart.
+    /// Returns whether a mark belongs to an earlier alarm of the same key.
+    ///
+    /// Other rows have ids, but all alarms of a key share one mark name, so they are told apart by time. An
+    /// alarm that became due after the mark was written is a new one, unless it is a retry after a failure.
     fn is_of_earlier_alarm(&self, listed: &ListedMark, row: &Message) -> bool {
         row.is_in_alarm_table() && row.failures == 0 && row.late < listed.age + self.began.elapsed()
     }
@@ -222,8 +226,8 @@ impl Suspect {
         CrashCounts { crashes: self.before.crashes, interruptions: self.before.interruptions }
     }
 
-    /// Waits until a crash would be counted against the suspect. Returns `None` if the task for that has
-    /// ended.
+    /// Waits for permission to poll the suspect once, which the scheduler grants after raising its crash
+    /// count. Returns `None` if the scheduler has stopped.
     pub(crate) async fn step(&self) -> Option<Step> {
         let CrashCounts { crashes, interruptions } = self.counts();
         let has_begun = self.has_begun.swap(true, Relaxed);
@@ -289,7 +293,7 @@ impl StepScheduler {
             }
             let group = take_waiting(&mut self.together, GROUP_SIZE);
             if !group.is_empty() {
-                // The next write takes the crashes of this group back.
+                // The next write restores the crash counts of this group.
                 self.run_steps(database, group).await;
                 continue;
             }
@@ -323,7 +327,7 @@ impl StepScheduler {
     async fn step_alone(&mut self, database: &dyn Database, lone: Vec<StepRequest>) {
         let began = Instant::now();
         self.run_steps(database, lone).await;
-        // The crash is taken back before any other code steps.
+        // Restore the crash count before any other suspect is polled.
         self.flush_marks(database).await;
         let took = began.elapsed().max(SHORTEST_STEP);
         let rest = (took * REST_FACTOR).min(LONGEST_REST);

@@ -1,6 +1,8 @@
-//! Decides when a running group takes its kind over from a group that it replaces. That happens if it was not
-//! ready at its start, or if it has lost the kind while it was unfit. It must take the kind again after
-//! recovering, because the former program may be unable to read what the new one has written.
+//! Decides when a running group takes its kind over from the group that it replaces. There are two cases:
+//!
+//! * The group was not ready to take the kind at startup.
+//! * The group lost the kind while it was unfit. It must take the kind back after recovering, because the old
+//!   program may be unable to read what the new one has written.
 //!
 //! A *kind* is all entities of one type, and one *group* of shards serves it at a time. A group is *unfit* if
 //! its replicas cannot be called, or cannot use the database.
@@ -13,8 +15,8 @@ use tokio::time::Instant;
 /// takeover, because a group without work can seem fitter than it is.
 const INITIAL_BACKOFF: Duration = Duration::from_secs(30);
 const MAX_BACKOFF: Duration = Duration::from_mins(16);
-/// Losing the kind within this time of being unfit is attributed to that fault. A later loss is taken for a
-/// deliberate rollback, and is not undone.
+/// If the group loses the kind within this time after it was last unfit, the loss is attributed to that
+/// fault. A later loss is treated as a deliberate rollback, and is not undone.
 const FAULT_WINDOW: Duration = Duration::from_secs(10);
 
 pub(super) struct TakeoverPolicy {
