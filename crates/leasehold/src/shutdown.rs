@@ -12,25 +12,30 @@ use std::{io, time::Duration};
 
 /// Waits for SIGTERM or SIGINT, then [shuts the node down](Node::shutdown) within the given time.
 ///
-/// The call itself installs the handlers, before the future is first polled. Before the call, a signal ends
-/// the process at once. So call this before the work starts, or [install](Signals::install) the handlers at
-/// the start of the program. The shutdown begins only when the future is polled, so spawn the future if you
-/// await something else first.
+/// The signal handlers are installed by this call, not by the first poll of the future. Until they are
+/// installed, a signal ends the process at once. Call this function before the work starts, or call
+/// [`Signals::install`] at the start of the program.
+///
+/// The shutdown runs only while the future is polled. Spawn the future if you await something else first.
 ///
 /// A node that is shutting down refuses new locks. If your application's request handlers take locks, wait on
 /// [`Signals`] instead, drain the requests in flight, and then call [`Node::shutdown`].
 ///
-/// Flush telemetry after this, so that the leases are released first.
+/// Flush telemetry after the future has resolved, so that flushing does not delay the release of the leases.
 ///
 /// # Errors
-/// If the signal handlers cannot be installed. The node then continues to run.
+/// Fails if the signal handlers cannot be installed. The node then keeps running.
 ///
-/// Also fails, without waiting for a signal, if the node has [ended](Node::stopped) by itself, or if an
-/// election whose handle still exists has [failed](crate::Position::Failed). The node is shut down first. The
-/// process would otherwise run on and never lead. To wait for a signal alone, use [`signalled`].
+/// In two further cases, the future shuts the node down and fails without waiting for a signal, because the
+/// process would otherwise keep running but never lead:
+///
+/// - The node has [ended](Node::stopped) by itself.
+/// - An election has [failed](crate::Position::Failed), and its handle still exists.
+///
+/// To wait only for a signal, use [`signalled`].
 ///
 /// # Panics
-/// Outside a tokio runtime, or in a runtime without I/O.
+/// Panics if called outside a tokio runtime, or in a runtime without I/O enabled.
 pub fn on_signal(node: &Node, within: Duration) -> impl Future<Output = io::Result<Stopped>> + Send + use<> {
     let install_result = Signals::install();
     let node = node.clone();
@@ -60,7 +65,7 @@ pub fn on_signal(node: &Node, within: Duration) -> impl Future<Output = io::Resu
 /// If the signal handlers cannot be installed.
 ///
 /// # Panics
-/// Like [`on_signal`].
+/// Panics if called outside a tokio runtime, or in a runtime without I/O enabled.
 pub fn signalled() -> impl Future<Output = io::Result<()>> + Send + use<> {
     let install_result = Signals::install();
     async move {
@@ -69,11 +74,15 @@ pub fn signalled() -> impl Future<Output = io::Result<()>> + Send + use<> {
     }
 }
 
-/// Installed handlers for SIGTERM and SIGINT. A signal that arrives while
-/// nothing waits for it is remembered. Several signals are remembered as one.
+/// A listener for SIGTERM and SIGINT.
 ///
-/// The handlers stay installed for the life of the process, even after this value is dropped. From then on,
-/// such a signal has no effect on Unix. On Windows, it ends the process unless another `Signals` exists.
+/// If a signal arrives while no task is waiting, the next wait returns at once. Several such signals are
+/// coalesced into one.
+///
+/// The handlers stay installed for the life of the process. After this value is dropped:
+///
+/// - On Unix, the signals no longer end the process.
+/// - On Windows, a signal ends the process unless another `Signals` exists.
 #[derive(Debug)]
 #[must_use = "once it is dropped, the signals are ignored"]
 pub struct Signals {
@@ -84,10 +93,10 @@ impl Signals {
     /// Installs the handlers.
     ///
     /// # Errors
-    /// If the operating system refuses.
+    /// Fails if the operating system refuses to register a handler.
     ///
     /// # Panics
-    /// Like [`on_signal`].
+    /// Panics if called outside a tokio runtime, or in a runtime without I/O enabled.
     pub fn install() -> io::Result<Self> {
         Ok(Self { handlers: Handlers::install()? })
     }

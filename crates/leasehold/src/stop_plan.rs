@@ -58,8 +58,8 @@ impl StopPlan {
         }
     }
 
-    /// Plans a node shutdown, which reserves up to a quarter of `within` for joining workers and releasing
-    /// their leases.
+    /// Plans a node shutdown. A quarter of `within`, capped at [`MAX_RELEASE_TIME`], is reserved for joining
+    /// workers and releasing their leases. For example, workers get 3 s of 4 s, or 18 s of 20 s.
     pub(crate) fn of_shutdown(now: Instant, within: Duration) -> Self {
         let within = within.min(MAX_TTL);
         let release_time = (within / 4).min(MAX_RELEASE_TIME);

@@ -51,8 +51,8 @@ use std::{fmt, sync::Arc, time::Duration};
 /// The cap on the load of one shard, which keeps sums of loads finite.
 const MAX_LOAD: f64 = 1e30;
 
-/// The time during which this replica holds a lease without a break, under one fencing token. Each worker is
-/// given its term.
+/// A handle to one term: an unbroken period in which this replica holds a lease under one fencing token. Each
+/// worker receives the term in which it runs.
 ///
 /// Call [`Term::check`] before each unit of work, and send [`Term::fence`] with every write to the protected
 /// resource. `Term` is cheap to clone, and clones share the same term.
@@ -77,17 +77,19 @@ const MAX_LOAD: f64 = 1e30;
 /// * The fencing token is higher than that of every previous term (invariant I2).
 /// * [`Term::check`] fails as soon as the lease can no longer be trusted, even if nothing else has noticed
 ///   that yet (I4).
-/// * When the term is over, the worker is dropped at its next `.await`, together with what it started by
-///   [`Term::spawn`], [`Term::spawn_actor`] and [`Term::spawn_child`], and with the linked descendants of
-///   these actors and of the worker. The lease is released after all of that has ended, and also after the
-///   calls of [`Term::spawn_blocking`] have returned (I6).
+/// * When the term is over, the worker is dropped at its next `.await`. So is everything that it started with
+///   [`Term::spawn`], [`Term::spawn_actor`] or [`Term::spawn_child`]. The linked descendants of these actors
+///   and of the worker end too.
+/// * The lease is released only after all of these have ended, and every [`Term::spawn_blocking`] call has
+///   returned (I6).
 ///
 /// # Limits
 /// * Code that blocks its thread cannot be stopped from outside. It has to call [`Term::check`] itself.
-/// * What the worker starts in other ways outlives the term, and may write while the next holder works.
-///   Examples are `tokio::spawn`, `tokio::task::spawn_blocking` and `Actor::spawn`.
-/// * A linked actor can escape if its parent ends within a second of starting it, or if that parent is still
-///   in its `pre_start`. So can an actor in the `pre_start` of `spawn_linked_instant`.
+/// * Tasks and actors that the worker starts in other ways outlive the term, and may write while the next
+///   holder works. Examples are `tokio::spawn`, `tokio::task::spawn_blocking` and `Actor::spawn`.
+/// * A linked actor can outlive the term if its parent ends within a second of starting it, or if that parent
+///   is still in its `pre_start`.
+/// * An actor started with `spawn_linked_instant` can outlive the term if it is still in its own `pre_start`.
 #[derive(Clone)]
 pub struct Term {
     pub(crate) claim: Arc<ClaimState>,
@@ -149,8 +151,8 @@ impl Term {
         Some(Self::of_claims(claims, self.work.clone()))
     }
 
-    /// Whether the lease is [shared](crate::Lease::shared). Other holders may then have the same fencing
-    /// token now.
+    /// Returns whether the lease is [shared](crate::Lease::shared). If so, other replicas may hold it at the
+    /// same time, with the same fencing token.
     #[must_use]
     pub fn is_shared(&self) -> bool {
         self.grant().is_shared()
@@ -207,8 +209,10 @@ impl Term {
         self.grant().remaining()
     }
 
-    /// Checks that the lease can be trusted now. This compares the clock with the end of trust at the moment
-    /// of the call, and costs about as much as reading a clock.
+    /// Checks that the lease can still be trusted.
+    ///
+    /// Each call compares the current time with the lease's local deadline, and costs about as much as
+    /// reading a clock.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -230,7 +234,8 @@ impl Term {
         self.grant().check()
     }
 
-    /// Returns permission to begin an operation that takes at most `op_budget`.
+    /// Checks that the lease can be trusted for long enough to finish an operation that takes at most
+    /// `op_budget`.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -252,7 +257,8 @@ impl Term {
         self.grant().permit(op_budget)
     }
 
-    /// The grant behind this term, for code that only has to check the lease.
+    /// Returns the lease's local state: its fencing token and its deadline. Pass it to code that only needs
+    /// to check the lease.
     #[must_use]
     pub fn grant(&self) -> &Grant {
         self.combined.as_ref().map_or_else(|| self.claim.grant.grant(), |combined| &combined.grant)
@@ -260,18 +266,20 @@ impl Term {
 
     /// How the previous term ended.
     ///
-    /// * Unless its [work finished](Predecessor::work), something may be half done. Repair it before you
-    ///   begin.
-    /// * Unless it [has stopped](Predecessor::has_stopped), its worker may still run somewhere, and only the
-    ///   fencing token keeps its writes out.
+    /// * If [`Predecessor::work`] does not report finished work, the previous worker may have left something
+    ///   half done. Repair that before you begin.
+    /// * If [`Predecessor::has_stopped`] is `false`, the previous worker may still be running. Only the
+    ///   fencing token then protects the resource from its writes.
     #[must_use]
     pub fn predecessor(&self) -> &Predecessor {
         &self.claim.predecessor
     }
 
-    /// The trace in which the lease was acquired. Spans of the work can link to it. Use it as a parent only
-    /// for what belongs to the takeover, such as the first write, because a term may last for months. Empty
-    /// without a [propagator](crate::observe::Propagator).
+    /// Returns the trace context in which the lease was acquired. It is empty without a
+    /// [propagator](crate::observe::Propagator).
+    ///
+    /// A term may last for months, so link the worker's spans to this context. Use it as a parent only for
+    /// spans of the takeover itself, such as the first write.
     #[must_use]
     pub fn trace(&self) -> &TraceContext {
         &self.claim.acquired_in
@@ -283,14 +291,18 @@ impl Term {
         self.claim.inherited.as_ref()
     }
 
-    /// The value that the previous term left with [`Self::leave_as`], if there is one. `version` is the
-    /// version of its schema.
+    /// Decodes the value that the previous term left with [`Self::leave_as`], or returns `None` if there is
+    /// no note. `version` is the schema version that you expect.
     ///
     /// # Errors
-    /// [`UnreadableNote`] if the note is plain bytes, if it has another version of the schema, or if its
-    /// value does not fit `T`. The error contains the note, and a warning is logged. Do not let it fail an
-    /// actor's start: the next term would get the same note. To read several versions without a warning, use
-    /// [`Note::version`] and [`Note::decode`].
+    /// Logs a warning and returns [`UnreadableNote`], which contains the note, if:
+    ///
+    /// * the note is plain bytes,
+    /// * the note has another schema version, or
+    /// * the value cannot be deserialized as `T`.
+    ///
+    /// Do not fail an actor's start with this error, because the next term would get the same note. To read
+    /// several versions without a warning, use [`Note::version`] and [`Note::decode`].
     pub fn inherited_as<T: DeserializeOwned>(&self, version: u32) -> Result<Option<T>, UnreadableNote> {
         let result = self.inherited().map(|note| note.decode(version)).transpose();
         result.inspect_err(
@@ -298,9 +310,10 @@ impl Term {
         )
     }
 
-    /// Takes the result of [`warm_up`](crate::ElectionBuilder::warm_up), if a warm-up ran for this term and
-    /// returned a `T`. Later calls return `None`. A value of another type is not consumed, and a warning
-    /// names both types.
+    /// Takes the value that [`warm_up`](crate::ElectionBuilder::warm_up) returned for this term.
+    ///
+    /// Returns `None` if no warm-up ran, if the value was already taken, or if it is not a `T`. In the last
+    /// case, the value stays available, and a warning with both type names is logged.
     #[must_use]
     pub fn take_warmed<T: Send + 'static>(&self) -> Option<T> {
         self.work.leadership()?.take_warmed(self.name())
@@ -326,8 +339,8 @@ impl Term {
         *lock(&self.work.leadership()?.load)
     }
 
-    /// Waits until this worker is asked to stop, and returns how long it has for that. If the worker has not
-    /// ended by then, it is dropped.
+    /// Waits until this worker is asked to stop, and returns its grace period. A worker that is still running
+    /// after that period is dropped.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -353,9 +366,11 @@ impl Term {
     /// ```
     ///
     /// # Repeated calls and guards
-    /// Once the worker has been asked, every call returns at once, unless the request was
-    /// [withdrawn](Self::is_quiescing). Code under a guard cannot be dropped, so under a guard this method
-    /// also returns when the term is over, with a duration of zero.
+    /// Once the worker has been asked to stop, every call returns at once, unless the request was
+    /// [withdrawn](Self::is_quiescing).
+    ///
+    /// If the term belongs to a guard, this method also returns when the term is over, with a duration of
+    /// zero. The code that holds a guard cannot be cancelled, so it must stop by itself.
     pub async fn quiescing(&self) -> Duration {
         self.work.quiesce.wait().await
     }
@@ -387,8 +402,12 @@ impl Term {
     /// The note is lost if the term ends without a release, by a crash or an expiry.
     ///
     /// # Errors
-    /// [`NoteTooLarge`] above 256 KiB, on Kubernetes above 184 KiB. An earlier note is kept. A
-    /// [sharer](Self::is_shared) has a limit of 0 bytes.
+    /// Returns [`NoteTooLarge`] if the note exceeds the size limit. Any earlier note is then kept. The limit
+    /// is:
+    ///
+    /// * 256 KiB by default,
+    /// * 184 KiB on Kubernetes,
+    /// * 0 bytes if the lease is [shared](Self::is_shared).
     pub fn leave_note(&self, bytes: impl Into<Arc<[u8]>>) -> Result<(), NoteTooLarge> {
         self.claim.leave_note(Note::new(self.fence(), bytes)?)
     }
@@ -408,10 +427,13 @@ impl Term {
         self
     }
 
-    /// Marks the term as unused, for work that could not begin. The next term then gets what this term was
-    /// given: the [note](Self::inherited), and how the previous work [ended](Predecessor::work). Without this
-    /// call, only one term gets them. A note that this term leaves replaces the inherited one. In a hold of
-    /// several names, this applies to all of them.
+    /// Passes what this term inherited on to the next term. Call this if the work could not begin.
+    ///
+    /// The next term then gets the same [note](Self::inherited) and the same [outcome of the previous
+    /// work](Predecessor::work) as this one. Without this call, both reach only one term. If this term leaves
+    /// its own note, that note replaces the inherited one.
+    ///
+    /// If the work holds several leases, the call applies to all of them.
     pub fn pass_on(&self) {
         for claim in self.claims() {
             claim.pass_on();
@@ -465,9 +487,11 @@ impl Term {
     /// ```
     ///
     /// # Failures and tracing
-    /// If the task panics, the term ends as if the worker had panicked. With a
-    /// [propagator](crate::observe::Propagator), the task's spans are children of the current span, which is
-    /// not kept open for that. Outside of any span, they are linked to the start of the term.
+    /// If the task panics, the term ends as if the worker had panicked.
+    ///
+    /// With a [propagator](crate::observe::Propagator), the task's spans are children of the current span.
+    /// The task does not keep that span open. If there is no current span, the task's spans are linked to the
+    /// start of the term.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let work = Arc::downgrade(&self.work);
         let is_stopping = move || work.upgrade().is_some_and(|work| work.quiesce.is_pending());
@@ -551,21 +575,25 @@ impl Term {
         self.work.children.spawn_actor(actor, args, Some(Reply::new(on_end)))
     }
 
-    /// Reports that the worker makes progress. You need this in two cases, in which the worker would
-    /// otherwise be considered stuck:
+    /// Reports that the worker is making progress, so that it is not considered stuck.
     ///
-    /// * code that blocks its thread for longer than a ttl;
-    /// * with [`max_silence`](crate::ElectionBuilder::max_silence), a future, or a single message of an
-    ///   actor, that takes longer than that.
+    /// Call this periodically in two cases:
+    ///
+    /// * The worker blocks its thread for longer than the ttl.
+    /// * [`max_silence`](crate::ElectionBuilder::max_silence) is set, and the worker's future, or an actor's
+    ///   handling of one message, runs for longer than that limit.
     pub fn heartbeat(&self) {
         self.work.liveness.heartbeat();
     }
 
     /// Reports that a fenced resource refused this term's fencing token as stale. The term ends now.
     ///
-    /// The store's counter is raised with the release, so the next term of any process gets a higher token
-    /// than the one that the resource has accepted. This repairs a store that has lost its counter. If that
-    /// token is absurdly high, the resource's record of it is corrupt, and must be repaired by hand.
+    /// Releasing the lease then raises the store's token counter above the token that the resource has
+    /// accepted, so the next term, in any process, can write again. This repairs a store that has lost its
+    /// counter.
+    ///
+    /// If the accepted token is implausibly high, the resource's record of it is corrupt, and you must repair
+    /// that record by hand.
     pub fn outranked(&self, stale: leasehold_core::Stale) {
         self.claim.report_outranked(stale);
     }

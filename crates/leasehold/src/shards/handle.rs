@@ -63,8 +63,10 @@ impl<K> Shards<K> {
         &self.names.group
     }
 
-    /// Returns the shards that this replica leads, sorted. A term may be over by the time you use the result,
-    /// so a worker calls [`Term::check`](crate::Term::check) before a write.
+    /// Returns the shards that this replica leads, in ascending order.
+    ///
+    /// This is a snapshot, and a term may end at any time. Call [`Term::check`](crate::Term::check) in the
+    /// worker before a write.
     #[must_use]
     pub fn leading(&self) -> Vec<K>
     where
@@ -77,19 +79,26 @@ impl<K> Shards<K> {
         keys
     }
 
-    /// Changes this replica's [weight](super::ShardsBuilder::weight). Zero drains it at once; other weights
-    /// take effect after the [settle time](super::ShardsBuilder::settle). A drained replica keeps the shards
-    /// that no other takes.
+    /// Changes this replica's [weight](super::ShardsBuilder::weight).
+    ///
+    /// A weight of zero drains the replica: it starts to hand its shards over at once, and keeps only those
+    /// that no other member takes. Any other weight takes effect after the [settle
+    /// time](super::ShardsBuilder::settle).
     pub fn set_weight(&self, weight: u16) {
         let _ = self.actor.cast(GroupMsg::Weight(weight));
     }
 
-    /// Waits until the group fails permanently on this replica. Outages and failures of workers do not count.
+    /// Waits until the group fails permanently on this replica, and returns the error.
     ///
-    /// The future resolves if the election of a shard has given up after a permanent error of the store. It
-    /// also resolves, with the kind `Config`, if this replica leaves because the store had lost the group,
-    /// which now runs with a different shard count. [`on_signal`](crate::shutdown::on_signal) notices that
-    /// too.
+    /// The future resolves in two cases:
+    ///
+    /// - The election of a shard has given up after a permanent store error.
+    /// - The store lost the group's data, and the group now runs with a different shard count. This replica
+    ///   then leaves the group, and the error has the kind `Config`.
+    ///   [`on_signal`](crate::shutdown::on_signal) also detects this failure.
+    ///
+    /// The future stays pending during a store outage, when a worker fails, and after the group has stopped
+    /// normally.
     pub async fn failed(&self) -> StoreError {
         let mut report = self.report.clone();
         let failed = report.wait_for(|report| report.failure.is_some());
@@ -101,9 +110,10 @@ impl<K> Shards<K> {
         }
     }
 
-    /// Hands all shards over, and leaves the group. The handoffs begin in the first sixth of `within`.
-    /// Otherwise, each follows the same deadlines as [`Election::stop`](crate::Election::stop). The result is
-    /// the worst of all shards.
+    /// Hands all shards over to other members, and leaves the group. Returns the worst result of any shard.
+    ///
+    /// All handoffs begin in the first sixth of `within`: in the first 5 s of 30 s, for example. Each then
+    /// has the same deadlines as in [`Election::stop`](crate::Election::stop).
     ///
     /// If you drop the future, the replica still leaves.
     pub async fn stop(mut self, within: Duration) -> Stopped {

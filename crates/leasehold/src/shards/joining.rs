@@ -44,7 +44,7 @@ const TARGET: &str = "leasehold::shards::builder";
 /// A member's roster entry has the ttl of the leases, clamped to this range.
 const MIN_MEMBER_TTL: Duration = Duration::from_secs(3);
 const MAX_MEMBER_TTL: Duration = Duration::from_secs(60);
-/// How long the replicas of a large, idle group wait for each other at most, while more of them arrive.
+/// The longest that a new member of a large, idle group delays its claims while other members keep joining.
 const MAX_START_DELAY: Duration = Duration::from_secs(10);
 
 /// The settings of a `ShardsBuilder`. They have no type parameters, so that joining is compiled only once.
@@ -268,8 +268,10 @@ impl GroupOptions {
             tracing::warn!(target: TARGET, group = %names.group, crashes = crash_history.crashes(), "this replica keeps crashing; it takes no shards for a while");
         }
 
-        // Enter the roster. A replica that joins a running service takes no shards until another process has
-        // connected to it, and one that replaces a lease takes none until it holds that lease.
+        // Enter the roster. The replica takes no shards yet in these cases:
+        // - It is quarantined after crashes.
+        // - The group is already running, and the replica's health still awaits a first incoming connection.
+        // - The group replaces a plain lease, which the replica must hold first.
         let needs_connection_until =
             Instant::now() + if is_idle { Duration::ZERO } else { JOIN_GRACE_PERIOD };
         let first_weight = if replaces_lease { 0 } else { weight };

@@ -14,7 +14,9 @@ use crate::client::handle::StoreHandle;
 use leasehold_core::{LeaseName, NameError, SharedStore};
 use sha2::{Digest, Sha256};
 
-/// The name and the number of shards of a group. It maps keys to shards, also in processes that lead none.
+/// The name of a group and its number of shards.
+///
+/// Use it to map application keys to shards. A process can do that without joining the group.
 ///
 /// ```
 /// let orders = leasehold::shards::Layout::new("orders", 256)?;
@@ -32,7 +34,7 @@ impl Layout {
     /// Describes a group, without contacting the store.
     ///
     /// # Errors
-    /// If `count` is not 1 to [`MAX_SHARDS`], or the name is invalid or longer than 181 bytes.
+    /// Fails if `count` is zero or exceeds [`MAX_SHARDS`], or if `name` is invalid or longer than 181 bytes.
     pub fn new(name: impl AsRef<str>, count: u32) -> Result<Self, ShardsError> {
         let group = LeaseName::new(name.as_ref())?;
         if !(1..=MAX_SHARDS).contains(&count) {
@@ -53,8 +55,10 @@ impl Layout {
         self.count
     }
 
-    /// Returns the shard of an application key, such as a customer id: the first eight bytes of its SHA-256,
-    /// as a big-endian number, modulo the count.
+    /// Returns the shard that an application key, such as a customer id, belongs to.
+    ///
+    /// The first eight bytes of the key's SHA-256 are read as a big-endian number. The shard is that number
+    /// modulo the shard count.
     #[must_use]
     pub fn shard_of(&self, key: impl AsRef<[u8]>) -> u32 {
         (hash(key) % u64::from(self.count)) as u32
@@ -70,10 +74,13 @@ impl Layout {
         self.names.lease(&shard.to_string()).expect("shorter than the name of the marker")
     }
 
-    /// Compares this layout with the stored one. Returns `false` if no replica has created the group yet.
+    /// Checks that this layout matches the one in the store.
+    ///
+    /// Returns `true` if it matches, and `false` if no replica has created the group yet.
     ///
     /// # Errors
-    /// [`ShardsError::Mismatch`], or [`ShardsError::Store`] if the store fails or does not answer in time.
+    /// Returns [`ShardsError::Mismatch`] if the layouts differ, and [`ShardsError::Store`] if the store fails
+    /// or does not answer in time.
     pub async fn check(&self, store: &SharedStore) -> Result<bool, ShardsError> {
         self.names.check(&StoreHandle::new(store.clone())).await
     }

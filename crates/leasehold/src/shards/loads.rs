@@ -29,8 +29,8 @@ use tokio::{
 
 /// The shortest time between two reads. Members change in bursts, and each change asks for a read.
 const MIN_READ_INTERVAL: Duration = Duration::from_millis(250);
-/// For this many rounds after its traffic has changed, a member reads whether the traffic of the others has
-/// changed too. Until it knows that the group is quiet, its averages keep falling.
+/// After its traffic state changes, a member rereads the loads in each of this many rounds. It must learn
+/// quickly whether the whole group is quiet, because its averages keep falling until then.
 const EAGER_ROUNDS: u64 = 2;
 /// An entry lasts this many times as long as the membership of its writer, and at least [`MIN_ENTRY_TTL`].
 const ENTRY_TTL_FACTOR: u32 = 6;

@@ -23,7 +23,7 @@ use tracing::warn;
 /// crashed.
 const MIN_TTL: Duration = Duration::from_secs(10);
 const MAX_TTL: Duration = Duration::from_secs(60);
-/// The range of the time that living members have to object to the creation of their group.
+/// The bounds on how long the creator of a group waits for running members to restore a lost marker.
 const MIN_OBJECTION_TIME: Duration = Duration::from_millis(500);
 const MAX_OBJECTION_TIME: Duration = Duration::from_secs(4);
 /// How often a member reads its marker if nothing prompts it to. Releases up to 0.1.3 make only these
@@ -187,7 +187,8 @@ impl Marker {
                 *is_restoring = true;
                 warn!(group = %self.names.group, "the store has lost the layout of the group; it is stored again");
             }
-            // Write without the lock, because its holder is waiting for this very objection.
+            // Write without the lock. Its holder may be creating the group, and keeps the lock while it waits
+            // to see whether a member restores the marker.
             self.write().await?;
         }
         if *is_restoring {

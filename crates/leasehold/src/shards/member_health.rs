@@ -185,7 +185,8 @@ impl MemberHealth {
         self.avoided_until.entry(to.clone()).or_insert(now + PAUSE_AFTER_REFUSAL);
     }
 
-    /// Evaluates the evidence, and returns this replica's share.
+    /// Evaluates and consumes the collected evidence, which may begin or shorten a quarantine. Returns this
+    /// replica's share, and any new penalty.
     ///
     /// `blocks_others` tells whether the other members would move shards among themselves if this one took
     /// none.

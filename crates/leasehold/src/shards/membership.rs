@@ -174,7 +174,8 @@ impl Membership {
 
     /// Records a change that delays only the moves that follow from it, in case it is soon undone.
     ///
-    /// Such changes may never stop, so one is ignored if a move is already waiting.
+    /// The change is ignored if a move is already waiting. Otherwise a steady stream of small changes could
+    /// delay that move forever.
     pub(super) fn record_small_change(&mut self, trigger: String, now: Instant) {
         if !self.has_moves {
             self.small_change_at = Some(now);

@@ -18,8 +18,9 @@ use tokio::time::Instant;
 const MAX_MOVES: usize = 8;
 /// How many shards a replica that leaves moves at once, unless it falls behind schedule.
 const MAX_MOVES_WHEN_LEAVING: usize = 32;
-/// Roughly how many shards all owners together move to one replica at once. The limit keeps their proposals
-/// from overflowing the receiver's inbox, which holds 256 messages.
+/// The approximate limit on concurrent balancing moves to one replica, from all members together. Each member
+/// gets an equal part, and at least one: 4 moves in a group of 8. The limit keeps their proposals from
+/// overflowing the receiver's inbox, which holds 256 messages.
 const MAX_ARRIVALS: usize = 32;
 /// The first pause after a failed move. It doubles with each further failure.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);

@@ -46,8 +46,8 @@ pub(super) struct GroupHoldSettings {
 }
 
 impl GroupHoldSettings {
-    /// Derives the settings from those of the shards. With the same timing, the shards get their whole grace
-    /// when renewals of the hold fail.
+    /// Derives the hold's settings from those of the shards. The timing is the same, so that the shards get
+    /// their full grace period if the hold cannot be renewed.
     pub(super) fn new(shard_options: &LeaseOptions, release_timeout: Duration) -> Self {
         let options = LeaseOptions {
             priority: PRIORITY,
@@ -111,9 +111,9 @@ impl GroupHold {
 
 /// Answers each proposal of a handoff with `Ready`, until it is dropped.
 ///
-/// A waiting hold does not answer proposals. So a leader of the other program would wait for each member in
-/// vain, and then hand over to its own standby. The hold takes the lease once it is reserved for this
-/// replica.
+/// A hold that is waiting for its lease does not answer proposals by itself. Without this responder, the
+/// unsharded program's leader would time out on each member, and then hand over to its own standby. With it,
+/// the leader reserves the lease for this replica, and the waiting hold acquires it.
 pub(super) struct AcceptHandoffs {
     messenger: ActorRef<MessengerMsg>,
     name: LeaseName,
@@ -237,7 +237,7 @@ impl Drop for EndShardsOnDrop<'_> {
 }
 
 /// Warns if the lease with the group's name has an exclusive holder. This is not an error: a program may
-/// use the name for both on purpose.
+/// use the name for both on purpose. The check is only advisory, so store errors are ignored.
 pub(super) async fn warn_of_holder(store: StoreHandle, names: Names, me: ReplicaId, replaces_lease: bool) {
     let Ok(record) = store.inspect(&names.group).await else { return };
     let Some(holder) = record.claim().map(|claim| &claim.replica) else { return };

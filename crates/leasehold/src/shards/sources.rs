@@ -31,8 +31,9 @@ use tracing::{error, warn};
 
 /// The kind of message that makes a member read the roster now.
 const MEMBERS_CHANGED: &str = "members-changed";
-/// The shortest time between two reads of the roster, for each [`MEMBERS_PER_INTERVAL`] members. It limits
-/// the reads when many members start together, because each of them notifies all others.
+/// The shortest time between two reads of the roster, per [`MEMBERS_PER_INTERVAL`] members: 20 ms for up to 8
+/// members, 40 ms for up to 16, and so on. It limits the reads when many members start together, because each
+/// of them notifies all others.
 const MIN_READ_INTERVAL: Duration = Duration::from_millis(20);
 const MEMBERS_PER_INTERVAL: usize = 8;
 /// How often the roster is read within the ttl of an entry, if nothing changes.
@@ -55,8 +56,10 @@ pub(super) struct Presence {
 }
 
 impl Presence {
-    /// Adds this replica to the roster, and returns all entries. With a `start_period`, it also adds an entry
-    /// that tells the members for that long that the group has just started.
+    /// Adds this replica to the roster, and returns all entries. Also withdraws the entries of other
+    /// processes with this replica id.
+    ///
+    /// If `start_period` is set, a second entry with that ttl marks the group as just started.
     pub(super) async fn enter(
         node: &Node,
         names: &Names,

@@ -48,7 +48,7 @@ const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How many entries are withdrawn at once.
 const MAX_CONCURRENT_WITHDRAWALS: usize = 16;
-/// How many rounds run in each ttl of a member while there are suspects. Otherwise there is one.
+/// While there are suspects, this many rounds run per `member_ttl`. Without suspects, one round does.
 const BUSY_ROUNDS_PER_TTL: u32 = 3;
 
 /// Returns whether a term has expired or crashed, so that its holder may have died.

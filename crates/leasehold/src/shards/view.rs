@@ -661,8 +661,9 @@ impl View {
 
     /// Returns whether this replica should campaign for a shard that its target has left vacant.
     ///
-    /// The target may be cut off, or may not know the partition. So two more members campaign, then four, and
-    /// so on. If all did at once, they would overload a store that is only slow.
+    /// The target may be disconnected, or may not know the partition. After `step_in_after`, the two
+    /// highest-ranked members therefore campaign too. Their number doubles with each further `step_in_after`.
+    /// If all members campaigned at once, they would overload a store that is only slow.
     fn should_step_in(&self, shard: &Shard, me: Member, vacant_since: Instant, now: Instant) -> bool {
         let Some(reliable_since) = self.membership.reliable_since(now) else { return false };
         if shard.target.as_ref().is_some_and(|target| self.last_claim_at.contains_key(target)) {
@@ -761,8 +762,8 @@ impl View {
             && !self.is_pinned(shard)
     }
 
-    /// Counts all vacancies from now on. Before the members begin to claim shards, a vacancy is no sign of a
-    /// fault.
+    /// Restarts the timer of each vacant shard at `now`. The time before the members begin to claim shards
+    /// must not count, because a vacancy is normal then.
     pub(super) fn restart_vacancies(&mut self, now: Instant) {
         for shard in self.shards.values_mut().filter(|shard| shard.is_vacant()) {
             shard.vacant_since = Some(now);
@@ -803,8 +804,8 @@ fn stickiness_after(term: &Predecessor) -> Stickiness {
 fn expired_on(term: &Predecessor) -> Option<&ReplicaId> {
     match term {
         Predecessor::Expired(ended) => Some(&ended.replica),
-        // A holder that wakes within the margin of its lease kills the worker, and is still in time to
-        // release.
+        // A stalled holder may resume after its local deadline, but before the lease expires in the store. It
+        // then kills the worker and releases the lease, which also counts as a missed renewal.
         Predecessor::Released(ended) if ended.work == WorkEnd::Killed => Some(&ended.replica),
         _ => None,
     }

@@ -100,8 +100,9 @@ impl Forest {
         })
     }
 
-    /// Records whether the worker is stopping or asked to stop, and restarts the walks at the matching
-    /// interval.
+    /// Records whether the worker is stopping or asked to stop, walks the trees once, and restarts the
+    /// periodic walks at the matching interval. Passing `false` also cancels the deadlines of
+    /// [`Self::limit_stop`].
     pub(super) fn set_stopping(self: &Arc<Self>, is_stopping: bool) {
         let mut state = lock(&self.state);
         state.is_stopping = is_stopping;

@@ -144,8 +144,9 @@ impl Leadership {
 
     /// Returns whether the inherited note is passed to the next term if the worker has left none.
     ///
-    /// An actor that never finished starting passes the note on, but its term does not count as unused: the
-    /// start may have written something, and shard groups use such failures to avoid a replica.
+    /// The note is passed on if the worker failed and `keeps_note_after_failure` is set, or if the worker is
+    /// an actor that never finished starting. A failed start still does not mark the term as unused: the
+    /// actor may have written something, and shard groups use such failures to avoid a replica.
     pub(crate) fn keeps_note(&self, end: WorkEnd) -> bool {
         self.is_actor_starting()
             || (end == WorkEnd::Failed && self.keeps_note_after_failure.load(Ordering::Relaxed))

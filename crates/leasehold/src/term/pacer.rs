@@ -202,15 +202,17 @@ impl State {
             let operations_used = self.limit.map_or(budget::FULL, |limit| limit.operations);
             let operations_per_slice =
                 (f64::from(operations_used) * TIME_SLICE.div_duration_f64(poll_time)) as u32;
-            // Round down to a power of two.
+            // Round down to a power of two. For example, if 128 operations took 40 ms, then 12 fit into a
+            // slice of 4 ms, and the limit becomes 8.
             let operations = 1 << operations_per_slice.max(MIN_LIMIT).ilog2();
             self.limit = Some(Limit { operations, until: now + LIMIT_LIFETIME });
         } else if let Some(Limit { operations, .. }) = &mut self.limit
             && poll_time <= TIME_SLICE
             && (is_exhausted || *operations < FEW_OPERATIONS)
         {
-            // A small limit grows even if it was not exhausted: an operation that needs several units at once
-            // returns them if one is missing, and so never exhausts the limit.
+            // A small limit grows even if it was not exhausted. An operation that needs several units of
+            // budget gives them all back if it cannot get the last one, so it can stall without exhausting
+            // the limit.
             *operations = (*operations * 2).min(budget::FULL);
         }
     }

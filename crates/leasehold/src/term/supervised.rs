@@ -256,8 +256,10 @@ impl<A: Actor> Actor for Supervised<A> {
 
 /// Sends the actor a *probe*: a supervision event that it receives only if it keeps running.
 ///
-/// ractor cannot be asked whether a stop is pending. But a stop overtakes all events, and no child can be
-/// linked to a draining actor.
+/// ractor has no way to ask whether an actor is about to stop. The probe shows it indirectly:
+///
+/// - A pending stop is handled before any supervision event, so the actor never sees the probe.
+/// - A draining actor refuses new children, so the probe cannot be linked to it.
 fn send_probe(to: ActorCell) -> HookResult {
     let (probe, _) = ActorRuntime::spawn_instant(None, StopProbe, ())?;
     probe.link(to.clone());

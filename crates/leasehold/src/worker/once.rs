@@ -27,8 +27,8 @@ impl<T> ResultSlot<T> {
         Self { state: Arc::new(Mutex::new(State { may_start: true, result: None })) }
     }
 
-    /// Takes the right to start the work. Returns `true` only for the first caller, so calling this before
-    /// the worker does cancels the work.
+    /// Takes the right to start the work, and returns `true` only to the first caller. To cancel work that
+    /// has not started yet, call this before the worker does.
     pub(crate) fn take_start(&self) -> bool {
         std::mem::take(&mut lock(&self.state).may_start)
     }

@@ -38,35 +38,46 @@ use tokio::{runtime::Handle, task::JoinHandle};
 /// A `thread_local` actor cannot be a root. Link it below an ordinary actor.
 ///
 /// # Time limits
-/// * If the root stops by itself, descendants that drain or have begun their `post_stop` get one ttl. Only
-///   with `lead_tree` does this limit also apply to the root's own `post_stop`.
-/// * A descendant's time to stop counts from when the term first sees it stop or drain. A descendant that
-///   exceeds this time is killed, but not before the root stops.
-/// * The term's own tasks end with the root. [`Term::spawn_blocking`] takes calls until the last descendant
-///   has ended.
-/// * With the election's `grace`, the root is asked to stop that long before the lease is lost in an outage.
-/// * A kill takes effect at the next `.await`. If an actor blocks for longer than `join_within`, 2 s by
-///   default, renewals stop. The lease is released when that actor ends, unless it has expired before.
-/// * With `max_silence`, the term ends if the root's start, or one of its messages, takes longer. Descendants
-///   are not watched.
-/// * The descendants of a hold or a scheduled job have one ttl after its work has succeeded, and those of a
-///   session lock 10 s. If one is then killed, a warning names it, and a hold's result is `interrupted`. A
-///   scheduled run is recorded as done before that, so a job should wait for its actors.
+/// * If the root stops by itself, descendants that are draining or in their `post_stop` have one ttl to
+///   finish. This limit also covers the root's own `post_stop`, but only if `lead_tree` started the root.
+/// * A descendant's stop timeout begins when the term first sees it stopping or draining. A descendant that
+///   exceeds the timeout is killed, but not before the root stops.
+/// * Tasks started with [`Term::spawn`] end with the root. [`Term::spawn_blocking`] stays available until the
+///   last descendant has ended.
+/// * If the election sets `grace` and the lease cannot be renewed, the root is asked to stop `grace` before
+///   the lease is lost.
+/// * A kill takes effect at the next `.await`. If a killed actor blocks for longer than `join_within` (2 s by
+///   default), the lease is no longer renewed. It is released when that actor ends, unless it expires first.
+/// * If the election sets `max_silence`, the term ends when the root takes longer than that to start or to
+///   handle one message. This limit does not apply to descendants.
+///
+/// Linked descendants also have limited time to finish after other kinds of work have succeeded:
+///
+/// * one ttl after a hold or a scheduled job,
+/// * 10 s after work under a session lock.
+///
+/// A descendant that takes longer is killed, and a warning names it. The result of a hold is then marked
+/// `interrupted`. A scheduled run is already recorded as done at that point, so a job should wait for its
+/// actors before it returns.
 ///
 /// # What can outlive the term
-/// The term looks for descendants before it ends them, and once a second; less often if its node has over
-/// 20,000 of them. An actor that it has not seen is left to ractor, and keeps running if it is already
-/// stopping, draining or blocking its thread. That can happen in these cases:
+/// The term scans the tree for descendants once a second, and again just before it ends them. The periodic
+/// scans are less frequent if the node has more than 20,000 descendants in total.
 ///
-/// * It is less than a second old when a supervisor below the root ends without waiting for it, or when you
-///   `kill` the root yourself.
-/// * Its supervisor is not the root, and is still in its `pre_start`. ractor links that supervisor only
-///   afterwards.
-/// * It is linked just while another thread kills its parent.
+/// An actor that no scan has found is cleaned up only by ractor. It keeps running if it is already stopping,
+/// draining or blocking its thread. The scans can miss an actor in these cases:
 ///
-/// The term awaits neither the `pre_start` of `spawn_linked_instant`, nor the `Drop` of a killed descendant's
-/// state. To let a linked actor survive, link it to a supervisor outside the tree; `unlink` alone may not be
-/// enough.
+/// * The actor is less than a second old when a supervisor below the root ends without waiting for it, or
+///   when you `kill` the root yourself.
+/// * The actor's supervisor is not the root, and is still in its `pre_start`. ractor links that supervisor
+///   into the tree only after `pre_start`.
+/// * The actor is linked at the moment when another thread kills its parent.
+///
+/// The term does not wait for the `pre_start` of an actor started with `spawn_linked_instant`. Nor does it
+/// wait for the state of a killed descendant to be dropped.
+///
+/// To let a linked actor outlive the term on purpose, link it to a supervisor outside the tree. Calling
+/// `unlink` alone may not be enough.
 #[must_use = "a tree is started only by `lead_tree`"]
 pub struct Tree<A: Actor> {
     root: A,

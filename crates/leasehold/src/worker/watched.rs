@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-/// A slow startup step is logged after this time, and again each time its duration has doubled.
+/// A startup step that is still running is logged after 10 s, 20 s, 40 s, and so on.
 const SLOW_START_THRESHOLD: Duration = Duration::from_secs(10);
 
 /// Wraps the user's worker actor, and has the same message and state types.

@@ -36,9 +36,9 @@ pub(super) struct Leaving {
     hedging: Hedging,
     /// Whether the roster shows that this replica is leaving.
     pub(super) is_announced: bool,
-    /// Whether another member may start to take shards because this replica leaves: a departure suspends a
-    /// quarantine for failed warm-ups. The moves then wait, so that this member can become a standby first.
-    /// Otherwise the old standbys would win all shards that are released without a handoff.
+    /// Whether a quarantined member may start to take shards, because a quarantine for failed warm-ups is
+    /// suspended while any member leaves. If so, the moves wait for that member to become a standby.
+    /// Otherwise the existing standbys would win all shards that are released without a handoff.
     expects_new_taker: bool,
     /// The worst result of the elections that have stopped so far.
     pub(super) worst_result: Stopped,
@@ -55,7 +55,7 @@ impl Group {
         self.view.destination(self.view.shards.get(name)?)
     }
 
-    /// Begins the moves that are due. Returns whether this replica leads only shards that it should.
+    /// Begins the moves that are due. Returns `true` if none of this replica's shards needs to move.
     pub(super) fn balance(&mut self, now: Instant) -> bool {
         let mut due = self.destinations();
         due.retain(|(_, to)| to.is_some());
@@ -174,8 +174,11 @@ impl Group {
         log_or_count!(warn, target: TARGET, incidents, name, cause: why, "a shard was not moved; if this repeats, check the log and the warm-up of its destination, that this replica can reach it, and that all members have the same partitions and different replica ids", why);
     }
 
-    /// Returns for how long a move is retried before it counts as failed, if one attempt `took` this long. A
-    /// member with `keep_warm` continues a slow warm-up, so a later attempt may succeed.
+    /// Returns how long to retry a move before it counts as failed. `took` is the duration of the last
+    /// attempt.
+    ///
+    /// With `keep_warm`, the receiver continues a slow warm-up after the attempt, so a retry may succeed. Any
+    /// other failure counts at once.
     fn retry_budget(&self, took: Duration) -> Duration {
         match &self.settings.warm_up_pool {
             Some(pool) if took >= WarmUpObserver::overdue_after(self.settings.move_within) => {

@@ -19,12 +19,14 @@ pub(super) const SAMPLE_EVERY: Duration = Duration::from_secs(5);
 const STARTUP_ROUNDS: usize = 6;
 /// The number of samples that are needed before a load is published.
 const MIN_SAMPLES: usize = 6;
-/// The span of the average. An inherited load lasts as long if the new worker reports none.
+/// The number of samples in the moving average. If a new worker reports no load, the load inherited from the
+/// previous holder is dropped after this many rounds.
 const WINDOW: usize = 60;
 /// How long the load of a shard that has left stays published, so that its next holder finds it.
 const ROUNDS_KEPT_AFTER_TERM: usize = 6;
-/// A published load is replaced if it is off by this fraction of itself, or of the mean load if that is
-/// larger.
+/// A published load is replaced when the average differs from it by more than `TOLERANCE * max(published
+/// load, mean load of the group)`. For example, with a mean of 5, a load of 10 stays published while the
+/// average is between 8 and 12.
 const TOLERANCE: f64 = 0.2;
 /// A member is quiet while its reports add up to at most this fraction of its published loads.
 const MAX_QUIET_FRACTION: f64 = 0.25;
@@ -81,8 +83,9 @@ impl Averages {
         self.shards.insert(shard, Average::default());
     }
 
-    /// Takes one round of samples: each running term, with its report if it has made one. Returns the state
-    /// of the traffic that this member should announce.
+    /// Adds one round of samples, and returns the traffic state that this member should announce.
+    ///
+    /// `samples` has an entry for each running term. The value is `None` if the worker has reported no load.
     pub(super) fn add(
         &mut self,
         samples: &BTreeMap<ShardKey, Option<f64>>,

@@ -97,7 +97,8 @@ impl PublishedLoads {
         self.loads.get(&ShardKey::of_lease(lease)).copied().map(f64::from)
     }
 
-    /// Returns whether the member whose entry in `GROUP/members` has this id balances by load.
+    /// Returns whether a member has enabled `balance_by_load`. `member` is the id of its entry in
+    /// `GROUP/members`.
     #[must_use]
     pub fn has_setting(&self, member: AttemptId) -> bool {
         self.flags.contains(&member)

@@ -14,8 +14,8 @@ use tokio::time::Instant;
 /// For how many reads a load is kept after it has vanished from the store. After an outage or a loss of data,
 /// the members publish their loads again one by one, so a read may be incomplete.
 const MAX_MISSED_READS: u32 = 6;
-/// Departed processes that had the setting are remembered until the table has more processes than this. A
-/// process that was cut off may return before its flag does.
+/// The table size above which departed members are forgotten. Up to this size, the table remembers those that
+/// balanced by load, because a disconnected member may rejoin before it has stored its flag again.
 const MAX_REMEMBERED: usize = 1_024;
 
 /// What a group balances.

@@ -11,7 +11,7 @@ use std::{
 use tokio::time::Instant;
 
 /// A shard that failed on this replica counts as working on another member once it has run there twice as
-/// long, plus this margin.
+/// long as it ran here, plus this margin. For example, after a failure at 3 s it must run for 8 s.
 const COMPARISON_MARGIN: Duration = Duration::from_secs(2);
 
 /// The recent failures of workers in the group.

@@ -84,14 +84,13 @@ impl Quarantine {
         })
     }
 
-    /// Shortens a quarantine that other members share.
+    /// Shortens this replica's quarantine once either condition has held for [`COMMON_CAUSE_AFTER`]:
     ///
-    /// The quarantine ends if all members are in one, because the others may be unfit, and this replica is
-    /// then the best choice.
-    ///
-    /// Unlike faults, crashes are not compared with other members. If at least half of the members are in
-    /// quarantine, the cause is probably a release or a shard, so a quarantine for crashes ends within a
-    /// further [`MIN_LENGTH`].
+    /// - Other members are in quarantine, and none is active. The quarantine ends now, because the others may
+    ///   be unhealthy, which would make this replica the best choice.
+    /// - The quarantine is for crashes, and at least two members, making up half of the group or more, are in
+    ///   quarantine. It ends within [`MIN_LENGTH`], because the cause is probably a bad release or a shard.
+    ///   Faults need no such rule: they count only after a comparison with other members.
     pub(super) fn on_peers(&mut self, peers: Peers, now: Instant) {
         let quarantined_with_self = peers.quarantined + 1;
         let is_widespread = matches!(self.begun_by, Cause::Crashes) && quarantined_with_self >= peers.active;

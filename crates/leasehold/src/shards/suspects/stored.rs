@@ -19,7 +19,7 @@ use leasehold_core::{
 };
 use std::{collections::BTreeMap, time::Duration};
 
-/// The number of strikes from which a shard is paused.
+/// A shard is paused once it has at least this many strikes.
 pub(super) const PAUSED_FROM: u16 = 2;
 
 /// A decoded strike or pause.
@@ -91,16 +91,18 @@ impl Entry {
     }
 }
 
-/// The strikes and pauses of the shards of a group.
+/// A snapshot of the shards of a group that are suspected of crashing their holders.
+///
+/// A *strike* records that a shard may have crashed its holder. Repeated strikes lead to a [`Pause`].
 #[derive(Debug, Default)]
 pub struct Suspects(BTreeMap<u64, Vec<Entry>>);
 
-/// The pause of a shard whose holders have died.
+/// A period in which a shard is kept vacant, because several of its holders have died in a row.
 #[derive(Debug, Clone, Copy)]
 pub struct Pause {
     /// How many holders have died in a row.
     pub crashes: u32,
-    /// The whole length of the pause. The store does not tell how much of it is left.
+    /// The total length of the pause. The store does not report the remaining time.
     pub length: Duration,
     entry: Entry,
 }

@@ -56,9 +56,12 @@ impl Trial {
 
     /// Returns the length of the pause for a shard with this number of `strikes`.
     ///
-    /// The length is random, between half of the maximum and all of it. That separates the fatal shard from
-    /// those that only ran on the same replica. The `shared_strikes`, which most shards have, point to a
-    /// fault of the program, and so make no pause longer.
+    /// The maximum is 30 s at the second strike, and doubles with each further strike, up to 16 minutes. The
+    /// length is random, between half of the maximum and all of it. Shards that crashed together therefore
+    /// resume at different times, which isolates the faulty one.
+    ///
+    /// `shared_strikes` is the count that most shards have reached. Those strikes point to a fault of the
+    /// whole program, so only strikes beyond them double the maximum.
     fn pause_seconds(&self, strikes: u16, shared_strikes: u16) -> u16 {
         let doublings = strikes.saturating_sub(shared_strikes.max(PAUSED_FROM)).min(MAX_DOUBLINGS);
         let max_seconds = FIRST_PAUSE_SECONDS << doublings;

@@ -63,8 +63,8 @@ impl Shard {
         }
     }
 
-    /// Returns when the lease should be read next. A shard that never had a leader is read late, because
-    /// digests show the first terms of a group.
+    /// Returns when the lease should be read next, or `None` if it needs no read. A shard that never had a
+    /// leader is polled only every `step_in_after`, because the digests will reveal its first holder.
     fn read_due(&self, step_in_after: Duration) -> Option<Instant> {
         if self.outdated_since.is_some() || self.is_watched {
             return self.outdated_since;
@@ -236,7 +236,8 @@ impl View {
         self.shards.values().filter_map(|shard| shard.read_due(self.step_in_after)).min()
     }
 
-    /// Takes at most `limit` shards to read now, beginning with those that have waited longest.
+    /// Returns at most `limit` shards whose read is due, longest overdue first, and records that their reads
+    /// have begun.
     pub(in crate::shards) fn take_reads(&mut self, limit: usize, now: Instant) -> Vec<LeaseName> {
         let mut due = Vec::new();
         for (name, shard) in &mut self.shards {

@@ -147,8 +147,9 @@ impl View {
 
     /// Returns whether a shard is a suspect that must not move for balance.
     ///
-    /// A handoff would clear its first strike, so a fatal shard would never be paused. But if all shards of
-    /// this replica are suspects, as after an outage, a first strike says nothing about any of them.
+    /// A shard with repeated strikes is always pinned. A shard with one strike is pinned too, because a
+    /// handoff would clear that strike, and a faulty shard would never be paused. The exception is when all
+    /// of this replica's shards are suspects, as after an outage: one strike then singles out none of them.
     pub(super) fn is_pinned(&self, shard: &Shard) -> bool {
         let Some(snapshot) = self.suspects.as_ref().filter(|snapshot| snapshot.has_entries(shard)) else {
             return false;

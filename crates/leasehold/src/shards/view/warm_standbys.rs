@@ -85,7 +85,9 @@ impl View {
         shard.target.as_ref() != Some(&self.me)
     }
 
-    /// Returns how many [extra](Self::is_extra_copy) copies this replica may keep.
+    /// Returns how many [extra](Self::is_extra_copy) copies this replica may keep: twice its fair share of
+    /// the shards. For example, each of 4 equally weighted members may keep 50 copies in a group of 100
+    /// shards.
     pub(in crate::shards) fn max_copies(&self) -> usize {
         let Some(me) = self.taker() else { return 0 };
         let total_weight: usize = self.takers.iter().map(|(_, member)| usize::from(member.weight)).sum();

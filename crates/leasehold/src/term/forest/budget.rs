@@ -9,8 +9,8 @@ use std::{
     time::Duration,
 };
 
-/// How much each actor lengthens the interval between walks. The walks then take about 1% of a core for each
-/// of the two [`Counts`].
+/// How much each actor lengthens the interval between walks. For example, 100,000 actors are walked at most
+/// every 5 s. Running trees then cost about 1% of a core, and stopping trees another 1%.
 const INTERVAL_PER_ACTOR: Duration = Duration::from_micros(50);
 
 /// Counts the actors that a node walks. Clones share the count.

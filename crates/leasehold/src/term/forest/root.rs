@@ -152,8 +152,8 @@ impl Root {
         if self.has_tree() {
             state.tree_of(self.actor()).kill(Kill::Running);
         }
-        // The outcome is set only for an unlinked worker. That of a linked one reaches the renewer as an
-        // event.
+        // Only an unlinked worker has a `worker_outcome`. The renewer learns the outcome of a linked worker
+        // from a supervision event.
         if self.is_worker() && state.worker_outcome.is_some() {
             state.worker_outcome = Some(outcome);
         }

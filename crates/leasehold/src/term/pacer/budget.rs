@@ -41,8 +41,9 @@ pub(super) fn remaining() -> u32 {
 /// Runs `poll` with a budget of about `units`. If `poll` exhausts it, the task has to yield. Otherwise the
 /// withheld units are restored.
 ///
-/// A multiple of `units` is withheld, so a loop whose operations divide `units` yields where it would have
-/// anyway.
+/// The withheld amount is rounded down to a multiple of `units`. For example, with 125 units left and a limit
+/// of 8, 112 are withheld and `poll` gets 13. If the cost of a loop's iteration divides `units`, the loop
+/// therefore yields at the same `.await` as it would without the limit.
 pub(super) fn limit<T>(units: u32, poll: impl FnOnce() -> T) -> T {
     let units_before = remaining();
     let units_withheld = units_before.saturating_sub(units) / units * units;

@@ -34,8 +34,8 @@ thread_local! {
 pub(super) fn on_long_poll(now: Instant, poll_time: Duration) {
     let busy = BUSY_TIME.take() + poll_time;
     if busy >= PAUSE_AFTER {
-        // The pause grows with the polls: a renewal can afford to wait for only a few very long ones, so its
-        // round trips must fit into one pause.
+        // Longer polls get a longer pause: 10 ms after 400 ms of polling, and 110 ms after 1.4 s. A renewal
+        // can wait behind only a few very long polls, so all its round trips must fit into one pause.
         let pause = MIN_PAUSE + (busy - PAUSE_AFTER) / EXCESS_DIVISOR;
         PAUSED_UNTIL.set(Some(now + pause.min(MAX_PAUSE)));
     } else {
@@ -68,7 +68,8 @@ pub(super) fn resume_at(
     if now < end { Some(end) } else { None }
 }
 
-/// Returns the extra pause for a task whose last long poll was `age` before the end of the thread's pause.
+/// Returns the extra pause for a task whose last long poll ended `age` before the end of the thread's pause:
+/// 16 ms at age zero, 8 ms at 4 s, and 4 ms at 12 s.
 fn penalty(age: Duration) -> Duration {
     MAX_PENALTY.div_f64(1.0 + age.div_duration_f64(PENALTY_HALVED_AFTER))
 }
