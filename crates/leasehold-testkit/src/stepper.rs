@@ -32,8 +32,8 @@ impl Stepper {
         Self { polls }
     }
 
-    /// Returns the output if the future was ready within the allowed polls. Otherwise the future is dropped
-    /// halfway.
+    /// Polls `future`, and returns its output. If it is still pending after the allowed number of polls,
+    /// drops it and returns `None`.
     ///
     /// # Panics
     /// If the future is not woken in time: all polls together must end within [`PATIENCE`].

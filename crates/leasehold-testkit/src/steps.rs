@@ -16,11 +16,13 @@ use tokio::time::Instant;
 
 /// The ttl of [`request`] and [`renew`]. It is long, so that nothing expires in a test by accident.
 pub const TTL: Duration = Duration::from_secs(180);
-/// How long a test waits for an expected event. It is three times the default timeout of a call or a handoff,
-/// so that a test sees how those end, and only a hang fails. It is below what is left of [`TTL`] when a
-/// renewal is due, so that nothing passes because a lease expired meanwhile.
+/// The timeout for an event that a test expects.
 ///
-/// For work whose time grows with its amount, use [`count_down`].
+/// It is three times the default timeout of a call or a handoff, so a test can observe those timeouts. It is
+/// shorter than the time left on a lease of [`TTL`] when its renewal is due, so a wait cannot succeed merely
+/// because that lease has expired.
+///
+/// To wait for a large amount of work, use [`count_down`], which restarts the timeout on progress.
 pub const PATIENCE: Duration = Duration::from_secs(90);
 /// The pause between two checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -85,10 +87,10 @@ pub async fn renew(store: &impl LeaseStore, claim: &Claim) -> Renew {
         .expect("an answer for each renewal")
 }
 
-/// Repeats a renewal until the store answers, as a holder does while its server fails.
+/// Renews a claim, and retries until the renewal succeeds, as a holder does during an outage.
 ///
 /// # Panics
-/// If the claim is lost, or if there is no answer within [`PATIENCE`].
+/// If the claim is lost, or if no renewal succeeds within [`PATIENCE`].
 pub async fn keep(store: &impl LeaseStore, claim: &Claim) {
     eventually("the claim is renewed", async || match renew(store, claim).await {
         Renew::Renewed { .. } => true,
@@ -190,7 +192,7 @@ pub fn refused(answer: Acquire) -> StoreErrorKind {
 /// Polls `holds` until it returns `true`. Use this when there is no event to wait for.
 ///
 /// # Panics
-/// If it does not within [`PATIENCE`]; `what` says what was awaited.
+/// If `holds` does not return `true` within [`PATIENCE`]. The panic message includes `what`.
 pub async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let poll_loop = async {
         while !holds().await {
@@ -204,7 +206,7 @@ pub async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
 /// slow machine passes, while work that makes no progress fails.
 ///
 /// # Panics
-/// If there is no such progress within [`PATIENCE`]; `what` says what was awaited.
+/// If there is no such progress within [`PATIENCE`]. The panic message includes `what`.
 pub async fn count_down(what: &str, left: impl AsyncFnMut() -> usize) {
     if let Err(minimum) = try_count_down(left).await {
         panic!("never: {what}; at least {minimum} were left");
@@ -215,7 +217,7 @@ pub async fn count_down(what: &str, left: impl AsyncFnMut() -> usize) {
 /// [`count_down`]. `question` is used only in the panic message.
 ///
 /// # Panics
-/// If there is no progress within [`PATIENCE`], with the last answer.
+/// If there is no progress within [`PATIENCE`]. The panic message includes the last answer.
 pub async fn until_answer(question: &str, wanted: &str, mut ask: impl AsyncFnMut() -> String) {
     let mut last = None;
     let distance = async || {
@@ -251,11 +253,13 @@ async fn try_count_down(mut left: impl AsyncFnMut() -> usize) -> Result<(), usiz
     Err(minimum)
 }
 
-/// As [`eventually`], for a check that blocks its thread, such as one that runs a server's client. The tasks
-/// that it waits for may share that thread, and get most of the time however slow the check is.
+/// Like [`eventually`], but for a check that blocks its thread, such as one that runs a command-line client.
+///
+/// After each failed check, this sleeps three times as long as the check took, so that other tasks on the
+/// same thread can make progress.
 ///
 /// # Panics
-/// If it does not hold within [`PATIENCE`].
+/// If `holds` does not return `true` within [`PATIENCE`].
 pub async fn eventually_beside(what: &str, mut holds: impl FnMut() -> bool) {
     let check = async || {
         let start = Instant::now();
@@ -268,10 +272,10 @@ pub async fn eventually_beside(what: &str, mut holds: impl FnMut() -> bool) {
     eventually(what, check).await;
 }
 
-/// As [`eventually`], for a test without a runtime.
+/// Like [`eventually`], for a test without a runtime.
 ///
 /// # Panics
-/// If it does not hold within [`PATIENCE`].
+/// If `holds` does not return `true` within [`PATIENCE`].
 #[track_caller]
 pub fn blocking_eventually(what: &str, mut holds: impl FnMut() -> bool) {
     blocking_poll(what, || holds().then_some(()));
@@ -280,7 +284,7 @@ pub fn blocking_eventually(what: &str, mut holds: impl FnMut() -> bool) {
 /// Calls `ask` until it returns a value, and returns that value.
 ///
 /// # Panics
-/// If there is none within [`PATIENCE`]; `what` says what was awaited.
+/// If `ask` returns no value within [`PATIENCE`]. The panic message includes `what`.
 pub async fn poll<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T {
     let poll_loop = async {
         loop {
@@ -293,7 +297,7 @@ pub async fn poll<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T {
     tokio::time::timeout(PATIENCE, poll_loop).await.unwrap_or_else(|_| panic!("never: {what}"))
 }
 
-/// As [`poll`], for a test without a runtime.
+/// Like [`poll`], for a test without a runtime.
 ///
 /// # Panics
 /// If there is no answer within [`PATIENCE`].
@@ -322,7 +326,8 @@ pub fn blocking_poll_within<T>(within: Duration, mut ask: impl FnMut() -> Option
 /// ignored.
 ///
 /// # Panics
-/// If none comes within [`PATIENCE`], with the line that called this; or if the watch ends.
+/// If the watch ends, or if no matching state arrives within [`PATIENCE`]. After a timeout, the panic message
+/// includes the caller's location.
 #[track_caller]
 pub fn until(watch: &mut Watch, wanted: impl Fn(&LeaseRecord) -> bool) -> impl Future<Output = LeaseRecord> {
     within(async move {
@@ -338,14 +343,15 @@ pub fn until(watch: &mut Watch, wanted: impl Fn(&LeaseRecord) -> bool) -> impl F
 /// Awaits a future that must complete within [`PATIENCE`].
 ///
 /// # Panics
-/// If it does not, with the line that called this.
+/// If the future times out. The panic message includes the caller's location.
 #[track_caller]
 pub fn within<F: Future>(fut: F) -> impl Future<Output = F::Output> {
     let caller = Location::caller();
     async move { tokio::time::timeout(PATIENCE, fut).await.unwrap_or_else(|_| panic!("it hangs: {caller}")) }
 }
 
-/// Returns `Ok` with an error type, for work that cannot fail.
+/// Wraps `value` in `Ok` with the error type `Infallible`, which saves a type annotation in work that cannot
+/// fail.
 pub const fn ok<T>(value: T) -> Result<T, std::convert::Infallible> {
     Ok(value)
 }

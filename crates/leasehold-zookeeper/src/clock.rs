@@ -3,9 +3,9 @@
 //! ZooKeeper reports its time only for writes: the leader stamps each changed node with an `mtime`. This
 //! module therefore writes a node to read the clock, and extrapolates between readings.
 //!
-//! The clocks of two leaders may differ. So an entry from an earlier leader counts as written at the start of
-//! the current leader's epoch, unless it is older by more than the largest clock skew. The start of an epoch
-//! is the time of its first write to `/term`.
+//! The clocks of two leaders may differ, so a change of leader restarts each TTL at the start of the new
+//! leader's epoch. This extends a TTL by at most [`MAX_CLOCK_SKEW`], so that long-expired entries stay
+//! expired. An epoch starts with its first write to `/term`.
 
 use crate::link::Link;
 use leasehold_core::{

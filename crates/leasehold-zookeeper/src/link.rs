@@ -34,8 +34,8 @@ use tokio::{
 };
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, SaslOptions, SessionState};
 
-/// How long the ensemble keeps a session without hearing from it. The client gives up a connection after 2/5
-/// of it.
+/// How long the ensemble keeps the session of a silent client. The client drops a silent connection after 2/5
+/// of this time, which is 16 s.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(40);
 /// The first pause before a throttled request is repeated.
 const MIN_THROTTLE_PAUSE: Duration = Duration::from_millis(50);
@@ -43,6 +43,9 @@ const MIN_THROTTLE_PAUSE: Duration = Duration::from_millis(50);
 const MAX_THROTTLE_PAUSE: Duration = Duration::from_secs(1);
 
 /// The time limit for logging in at one member, in round trips.
+///
+/// This limit and the next two apply only by default. If `connect_timeout` is configured, that timeout is
+/// used instead, and is not multiplied.
 const LOGIN_ROUND_TRIPS: u32 = 3;
 /// The limit for trying all members. It is longer, so that a silent member does not hide another's refusal.
 const OPEN_ROUND_TRIPS: u32 = LOGIN_ROUND_TRIPS + 1;
@@ -102,8 +105,8 @@ impl Link {
         self.is_idle.swap(true, Relaxed)
     }
 
-    /// Returns a connected client. A client without a connection would queue requests, and send them after
-    /// their callers have given up.
+    /// Returns a connected client, and opens a new session if necessary. A disconnected client is never
+    /// reused, because it would queue requests and send them after their callers have given up.
     pub(crate) async fn client(&self) -> Result<Client, DriverError> {
         if let Some(client) = self.connected_client() {
             return Ok(client);
@@ -152,6 +155,8 @@ impl Link {
     fn replace_session_if_silent(&self, response_count: usize) {
         let Some(link) = self.weak_self.upgrade() else { return };
         tokio::spawn(async move {
+            // If the lock is taken, another task is already opening a session. A failure to open one is
+            // ignored, because the next late response tries again.
             let is_silent = || link.response_count.load(Relaxed) == response_count;
             if is_silent()
                 && let Ok(_opening) = link.opening.try_lock()

@@ -153,6 +153,7 @@ impl Subscription for ZooKeeperSubscription {
         self.restart_if_lost().await?;
         if self.link.take_idle() {
             let link = self.link.clone();
+            // The result is not needed, because the link itself replaces a session that does not respond.
             self.tasks.spawn(async move { drop(link.send(|| client.check_stat("/")).await) });
             self.reap_finished_tasks();
         }

@@ -118,9 +118,9 @@ async fn relay(mut client: TcpStream, member: impl AsyncRead + AsyncWrite) -> io
     let (mut answers, mut to_member) = tokio::io::split(member);
     let (mut requests, mut to_client) = client.split();
 
-    // The client sends its login right behind the request for a session. A server on Netty, as each one with
-    // TLS is, may answer the login first, which the client cannot read. So the login waits until the first
-    // answer has begun.
+    // The client sends its login without waiting for the response to its session request. A server that uses
+    // Netty, as all TLS servers do, may answer the login first, and the client cannot handle that order. So
+    // hold the login back until the session response starts to arrive.
     let handshake = async {
         // Forward one length-prefixed request, and then the first byte of its answer.
         let length = requests.read_u32().await?;

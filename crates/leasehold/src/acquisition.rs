@@ -200,7 +200,8 @@ impl Acquisition {
         StoreClientMsg::Acquire { call, is_repeat, done }
     }
 
-    /// Carries out [`Action::Undo`].
+    /// Cancels the latest attempt, for [`Action::Undo`]. The store client releases the lease in the
+    /// background if it was granted.
     pub(crate) fn undo(&mut self) {
         if let Some(attempt) = self.attempt.take() {
             let name = self.options.name.clone();
@@ -217,7 +218,8 @@ impl Acquisition {
         self.attempt = None;
     }
 
-    /// Carries out [`Action::Won`]. From now on, the holder is responsible for the attempt.
+    /// Turns a grant into a [`Win`] and emits the `Acquired` event, for [`Action::Won`]. From now on, the
+    /// holder is responsible for releasing the lease.
     pub(crate) fn win(&mut self, sent: Moment, granted: Granted) -> Win {
         self.attempt = None;
         let ctx = &self.ctx;
@@ -235,7 +237,8 @@ impl Acquisition {
         }
     }
 
-    /// Leaves an obstacle in the metrics after the campaign has ended.
+    /// Reports the error that ended the campaign to the metrics. Unlike other obstacles, it is not cleared on
+    /// drop.
     pub(crate) fn report_lasting_obstacle(&mut self, obstacle: &Obstacle) {
         self.obstacle_log.end(&self.ctx, &self.options.name);
         obstacle_log::report(&self.ctx, &self.options.name, Some(obstacle));

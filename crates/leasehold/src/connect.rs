@@ -195,7 +195,8 @@ fn unsupported_scheme(scheme: &str) -> StoreError {
 /// [`NodeBuilder::renew_on`](crate::NodeBuilder::renew_on), if you set one.
 ///
 /// # Errors
-/// Like [`connect`]; also an error of the kind `Closed` if that runtime has ended.
+/// Returns the same errors as [`connect`]. The kind is `Closed` if `runtime` has shut down or the connecting
+/// task panics.
 pub async fn connect_on(runtime: &Handle, url: &str) -> Result<SharedStore, StoreError> {
     let address = url.to_owned();
     let result = runtime.spawn(async move { connect(&address).await }).await;

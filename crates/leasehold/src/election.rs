@@ -99,8 +99,8 @@ pub(crate) enum ElectionMsg {
     StepDown(Box<Departure>),
     /// End the present term, and then the election.
     Leave(Box<Departure>),
-    /// End the election now, unless this replica's involvement is at least `unless`. The actor decides,
-    /// because only it knows whether a leader relies on this replica.
+    /// End the election now if this replica's [`Involvement`] is below the threshold `unless`. The actor
+    /// makes the comparison, because only it knows whether a leader is waiting for this replica.
     Withdraw { unless: Involvement, why: &'static str },
     /// A deadline of the lifecycle may have passed.
     Wake,
@@ -398,8 +398,8 @@ impl ElectionState {
     /// takeover costs an extra start and stop of the worker, which pays off only if it gives another replica
     /// time to warm up.
     fn avoid_needless_takeover(&mut self, me: &ActorRef<ElectionMsg>) {
-        // After the release, it is too late to decline. An undone grant would look like a lost leader to
-        // subscribers.
+        // Once the old leader has released the lease, it is too late to decline. If this replica acquired the
+        // lease and released it unused, watchers would conclude that a leader had failed.
         if self.involvement() != Involvement::Ready || self.succession.is_acquiring {
             return;
         }
@@ -721,7 +721,8 @@ impl ElectionState {
         self.publish_leader(leader, latest_fence);
     }
 
-    /// Publishes the leader, unless a later term than `as_of` is known.
+    /// Publishes `leader`, unless the observation is outdated. `as_of` is the latest fencing token at the
+    /// time of the observation, and must be at least the token of the leader that is already published.
     fn publish_leader(&self, leader: Option<Leader>, as_of: Option<Fence>) {
         self.args.leader.send_if_modified(|current_leader| {
             let is_older =

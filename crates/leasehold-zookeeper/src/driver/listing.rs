@@ -16,8 +16,10 @@ use zookeeper_client::Error;
 const UNKNOWN_CZXID: i64 = 0;
 
 impl ZooKeeperDriver {
-    /// Reads entries, and returns them in the order of their creation. Entries that cease to exist on expiry
-    /// are omitted once expired and, except for gates, deleted.
+    /// Reads entries, and returns them in the order of their creation.
+    ///
+    /// Unless the collection is permanent, expired entries are omitted. This also deletes their nodes, except
+    /// those of gates.
     pub(super) async fn read_entries(
         &self,
         collection: Collection,

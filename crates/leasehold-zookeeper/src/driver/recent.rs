@@ -26,8 +26,9 @@ struct CachedEntry {
     until: Moment,
 }
 
-/// Whether a swap renews a shared lease. Such a renewal rewrites the value, while that of an exclusive lease
-/// only extends the TTL. The swap alone looks like any other put, so [`is_renewal`] asks the calling task.
+/// Returns whether `swap` renews a shared lease. Such a renewal rewrites the value instead of only extending
+/// the TTL, so it looks like any other put. [`is_renewal`] tells them apart by checking whether the current
+/// task is sending renewals.
 fn is_shared_renewal(swap: &Swap) -> bool {
     matches!(swap.write, Write::Put(_))
         && swap.key.collection == Collection::Lease

@@ -35,8 +35,8 @@ use tokio::{
 /// For this long, an admitted hold counts as a request in flight, so that a burst is not admitted at once.
 /// The reservation expires because the hold may never make a request.
 const START_WITHIN: Duration = Duration::from_millis(20);
-/// One hold is admitted in this time even at the limit, because the requests in flight may hang while the
-/// store works.
+/// The interval at which one hold is admitted even if the limit is reached. Otherwise hung requests could
+/// block all new holds although the store is healthy.
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 /// A store that answers within this time is not slow, even if it is saturated.
 pub(crate) const QUICK_ANSWER: Duration = Duration::from_millis(500);
@@ -117,9 +117,11 @@ impl State {
 }
 
 impl Admission {
-    /// Returns whether a hold may begin at once. A hold that only queues behind other callers of its name
-    /// makes no request yet, and does not count against the limit. `makes_request` returns `false` for such a
-    /// hold. It costs a lookup, so it is called only in a burst.
+    /// Admits a hold if there is capacity and no backlog, and returns whether it was admitted.
+    ///
+    /// An admission normally reserves capacity for the hold's first request. `makes_request` returns `false`
+    /// if the hold needs no reservation, because it will only queue behind other callers of the same lease.
+    /// That check costs a lookup, so it is made only during a burst.
     pub(crate) fn try_admit(&self, makes_request: impl FnOnce() -> bool) -> bool {
         let now = Instant::now();
         let mut state = lock(&self.state);
@@ -250,13 +252,17 @@ pub(crate) struct BacklogEntry {
 }
 
 impl BacklogEntry {
-    /// Separates the caller from the others of its name, because it will send a request of its own.
+    /// Makes the caller start separately from the other callers of its lease, because it will send its own
+    /// request.
     pub(crate) fn leave_queue(&self) {
         lock(&self.admission.state).backlog.leave_queue(self.caller_id);
     }
 
-    /// Reports that the caller stays only because a slow store might need more time. If the store answers
-    /// quickly, this counts as giving up, so that an overload is noticed before that extra time has passed.
+    /// Reports that the caller has used up its normal wait, and is in the extra time allowed for a slow
+    /// store.
+    ///
+    /// If the store is in fact answering quickly, the backlog reacts as if the caller had given up. This
+    /// detects an overload without waiting for the extra time to pass.
     pub(crate) fn on_overdue(&self) {
         let now = Instant::now();
         let mut state = lock(&self.admission.state);

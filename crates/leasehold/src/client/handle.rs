@@ -113,8 +113,17 @@ impl StoreHandle {
         self.recovery.answered.notify_waiters();
     }
 
-    /// Returns the timeout for operations of the kind `verb`. It varies with the store's own timeout, which
-    /// depends on the ttls in use.
+    /// Returns the timeout for operations of the kind `verb`.
+    ///
+    /// The timeout depends on this handle's minimum (`min`, 10 s by default) and on the store's own timeout
+    /// (`store`), which varies with the ttls in use.
+    ///
+    /// | Operation | Timeout | If `store` is 5 s |
+    /// |---|---|---|
+    /// | `Watch`, `Inbox` | `max(min, 3 * store)` | 15 s |
+    /// | `Diagnose` | `max(min, store) + store` | 15 s |
+    /// | `List` | `max(3 * min, store)` | 30 s |
+    /// | Any other | `max(min, store)` | 10 s |
     #[must_use]
     pub fn limit(&self, verb: Verb) -> Duration {
         let min_timeout = self.min_timeout;
@@ -222,7 +231,8 @@ impl StoreHandle {
         answer
     }
 
-    /// Like [`acquire`](Self::acquire), but `None` for a free lease that was held before.
+    /// Like [`acquire`](Self::acquire), but takes only a lease that has never been held. `None` means that
+    /// nothing was changed, and that the caller must fall back to `acquire`.
     pub(crate) async fn acquire_new(&self, request: &AcquireRequest, within: Duration) -> Option<Acquire> {
         let within = within.min(self.limit(Verb::Acquire));
         let timer = self.admission.time_request();
@@ -259,8 +269,8 @@ impl StoreHandle {
         })
     }
 
-    /// Renews claims, and returns one answer for each. Only `within` limits the request, because a late
-    /// success still counts.
+    /// Renews claims, and returns one answer for each. The timeout is `within`, without the usual cap of
+    /// [`Self::limit`], because even a slow renewal extends the lease.
     pub(crate) async fn renew(&self, renewals: &[Renewal], within: Duration) -> Vec<Renew> {
         self.renew_until(renewals, within, pending()).await
     }
@@ -294,7 +304,8 @@ impl StoreHandle {
         answers
     }
 
-    /// Releases a claim within `time_left`. With a `floor`, later fencing tokens are above it.
+    /// Releases a claim, waiting at most `time_left`. If `floor` is set, the store issues only higher fencing
+    /// tokens afterwards.
     pub(crate) async fn release(
         &self,
         claim: &Claim,

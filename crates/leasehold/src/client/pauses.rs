@@ -17,8 +17,8 @@ use tokio::{
 /// During an outage, one paused task is woken at least this often, to probe the store on behalf of the
 /// others.
 const PROBE_EVERY: Duration = Duration::from_secs(4);
-/// After an answer, the other pauses end at random points in the second half of this time, so that their
-/// tasks do not all retry at once.
+/// The longest delay between an answer from the store and the end of a pause. Each task picks a random delay
+/// between half of this value and all of it, so that the tasks do not all retry at once.
 const SPREAD: Duration = Duration::from_secs(1);
 /// The maximum number of times that [`SPREAD`] is doubled for a task that keeps failing.
 const MAX_SPREAD_DOUBLINGS: u32 = 8;

@@ -40,7 +40,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
 
-/// The minimum timeout for a waiter's read of a lease.
+/// The minimum timeout for a waiter's read of a lease. An election lowers it if its ttl is shorter.
 pub(crate) const READ_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -102,9 +102,13 @@ pub(crate) enum StoreClientMsg {
     },
     /// The tasks that `Close` waits for have ended.
     Drained,
-    /// Accept no more requests, and reply when the last one has ended. Undone attempts are checked a last
-    /// time, at least 250 ms after they were given up. Overdue releases are repeated at once, and then for as
-    /// long as that can help. The reply says whether every acquire request has ended.
+    /// Begin closing, and reply once all tasks have ended. The reply is `true` if every acquire request has
+    /// been answered.
+    ///
+    /// * Each cancelled attempt is checked for a late grant once more, at least 250 ms after its
+    ///   cancellation.
+    /// * Each unconfirmed release is retried at once, and again while its error is transient and its claim
+    ///   has not expired.
     Close {
         done: Reply<bool>,
     },

@@ -197,8 +197,9 @@ impl Subscriptions {
         }
     }
 
-    /// Publishes a record that another actor has read, but only if it confirms the known state. The watch
-    /// does not report renewals, but it reports all other changes, and in order.
+    /// Publishes a record that another actor has read, so that subscribers learn of renewals, which the watch
+    /// does not report. A record with any other change is ignored, because only the watch delivers changes in
+    /// order.
     fn on_inspected(&mut self, record: LeaseRecord) {
         if let Some(subscription) = self.by_lease.get_mut(&record.name)
             && subscription.last.as_ref().is_some_and(|(last, _)| last.same_standing(&record))

@@ -19,7 +19,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The difference in warm-up time below which two members count as equally quick.
 const TOLERANCE: Duration = Duration::from_millis(100);
-/// A hedge is sent while there is still time for this many warm-ups, because hedges compete with each other.
+/// The number of warm-up durations to reserve for a hedge before the deadline. One is not enough, because
+/// concurrent hedges slow each other down. With warm-ups of 4 s, a hedge is due 14 s before the deadline: 3 ×
+/// 4 s plus [`RESERVED_TIME`].
 const RESERVED_WARM_UPS: u32 = 3;
 /// The additional time that is reserved for the invitation and the messages of a hedge.
 const RESERVED_TIME: Duration = Duration::from_secs(2);
@@ -130,9 +132,13 @@ impl Hedging {
         self.is_late(proposal_age) && max_warm_up_time.is_some_and(is_urgent)
     }
 
-    /// Returns whether the member appears hung: it is late, and has not warmed up for any shard. If that is
-    /// true of most members and no hedge has won, the quick members probably just had small shards, and none
-    /// counts as hung.
+    /// Returns whether `member` appears hung. With `keep_warm`, its proposal only has to be older than
+    /// `late_after`. Otherwise all of the following must hold:
+    ///
+    /// * The proposal is [late](Self::is_late).
+    /// * The member has not warmed up for any shard.
+    /// * At least half of the members have warmed up, or a hedge has won. Without that evidence, the quick
+    ///   members may just have had small shards.
     pub(crate) fn appears_hung(&self, member: &ReplicaId, proposal_age: Duration) -> bool {
         if let Some(late_after) = self.late_after {
             return proposal_age > late_after;

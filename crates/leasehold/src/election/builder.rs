@@ -70,7 +70,7 @@ struct ShardGroup {
     pacer: Pacer,
 }
 
-/// An election was not started. Nothing was sent to the store.
+/// The error returned when an election cannot be started. Nothing has been sent to the store.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ElectError {
@@ -103,10 +103,12 @@ impl ElectionBuilder {
 
     lease_option_setters!(options);
 
-    /// Lets this replica hand leadership over to a candidate of higher [`priority`](Self::priority) while it
-    /// leads. The [`Preference`] has the rules that keep leadership from flapping. While leading, the replica
-    /// reads the list of candidates at an interval of between one second and one minute. Default: off, and a
-    /// priority only decides who leads next.
+    /// Makes this replica, while it leads, hand over to a candidate of higher [`priority`](Self::priority).
+    ///
+    /// The leader polls the list of candidates at an interval between one second and one minute. The
+    /// [`Preference`] sets the rules that keep leadership from flapping.
+    ///
+    /// This is off by default, in which case priorities only decide who leads next.
     pub fn prefer(mut self, preference: Preference) -> Self {
         self.preference = Some(preference);
         self
@@ -146,10 +148,16 @@ impl ElectionBuilder {
         Self { parent, ..self }
     }
 
-    /// Prepares this replica to take over, for example by filling caches or opening connections. The warm-up
-    /// runs when a leader asks this replica to take over. The leader continues to lead meanwhile. If the
-    /// warm-up takes more than 30 s, or more than a third of the time that the leader has to find a
-    /// successor, the leader asks the next candidate as well, and hands over to the first that is ready.
+    /// Sets a function that prepares this replica to lead, for example by filling caches or opening
+    /// connections.
+    ///
+    /// The warm-up runs when a leader asks this replica to take over. The leader keeps working meanwhile. It
+    /// also asks the next candidate once the warm-up exceeds either of these limits:
+    ///
+    /// * 30 s.
+    /// * A third of the time that the leader has to find a successor, such as 5 s out of 15 s.
+    ///
+    /// The leader then hands over to whichever candidate is ready first.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -179,9 +187,9 @@ impl ElectionBuilder {
     /// If the warm-up returns an error or panics, this replica does not take over. If the handoff is
     /// cancelled, the future is dropped.
     ///
-    /// The warm-up runs on the runtime of the workers, and again for each handoff. It does not run before a
-    /// term that begins without a handoff, unless the election [keeps warm](Self::keep_warm). The worker gets
-    /// its result from [`Term::take_warmed`].
+    /// The warm-up runs once for each handoff, on the same runtime as the worker. The worker gets the result
+    /// from [`Term::take_warmed`]. A term that begins without a handoff has no warm-up, unless
+    /// [`keep_warm`](Self::keep_warm) is on.
     pub fn warm_up<F, Fut>(mut self, warm_up: F) -> Self
     where
         F: Fn() -> Fut + Send + Sync + 'static,
@@ -219,23 +227,31 @@ impl ElectionBuilder {
     /// result, and the next campaign warms up again.
     ///
     /// # Retries and timeouts
-    /// * A warm-up that fails is logged, and repeated after a pause that grows from 1 s to 60 s. A warm-up
-    ///   times out after 10 minutes, and the timeout doubles each time it is reached.
-    /// * A candidate that has not warmed up yet leaves a vacant lease to the other candidates for 2 s, and
-    ///   for up to 12 s after an outage of the store, whatever its priority. A new election takes a free
-    ///   lease at once, and starts cold.
-    /// * If a term begins during a warm-up, the worker waits for the warm-up to finish. The worker starts
-    ///   cold if the warm-up fails or appears hung. A warm-up appears hung once it has run for at least a
-    ///   minute, and for twice as long as the slowest of this election's last eight successful warm-ups on
-    ///   this replica. If the term is asked to stop during the wait, the future of [`lead`](Self::lead) never
-    ///   runs, whereas an actor starts cold.
+    /// * A failed warm-up is logged, and retried with a backoff from 1 s to 60 s.
+    /// * A warm-up times out after 10 minutes. Each timeout doubles the limit for the next attempt.
+    ///
+    /// # If the lease becomes vacant before this replica is warm
+    /// Whatever its priority, this replica waits 2 s before it requests the lease, so that a warm candidate
+    /// can win. After an outage of the store, it waits up to 12 s. As an exception, a newly started election
+    /// takes a free lease at once, and starts *cold*, that is, without a warm-up result.
+    ///
+    /// If a term begins during a warm-up, the worker waits for the result, except in these cases:
+    ///
+    /// * The warm-up fails. The worker starts cold.
+    /// * The warm-up appears hung. The worker starts cold.
+    /// * The term is asked to stop. An actor starts cold, whereas the future of [`lead`](Self::lead) never
+    ///   runs.
+    ///
+    /// A warm-up appears hung after twice the duration of the slowest recent one, but no sooner than after a
+    /// minute. For example, if the slowest took 45 s, the limit is 90 s. Only this election's last eight
+    /// successful warm-ups on this replica count.
     pub fn keep_warm(self, enabled: bool) -> Self {
         // An election has no setting for the duration of a warm-up, so the pool's own minimum applies.
         let expected_duration = Duration::ZERO;
         self.with_warm_up_pool(enabled.then(|| WarmUpPool::new(expected_duration)))
     }
 
-    /// Campaigns from now on, and runs `work` whenever this replica leads.
+    /// Starts the election, and runs `work` whenever this replica leads.
     ///
     /// When the term ends, for any reason, `work` is dropped at its next `.await`. When `work` returns, the
     /// lease is released, and this replica campaigns again after a pause. The pause grows while terms end
@@ -260,9 +276,11 @@ impl ElectionBuilder {
     /// ```
     ///
     /// # Errors
-    /// [`ElectError`] for a setting that cannot work. If the store cannot be reached or does not grant the
-    /// lease, the election logs a warning and tries again. If the store can never be used as it is, the
-    /// election gives up, and [`Election::position`] is `Failed`.
+    /// Returns [`ElectError`] if a setting is invalid or the node has ended.
+    ///
+    /// Store errors are not returned here. If the store is unreachable or refuses the request, the election
+    /// logs a warning and retries. If no retry can succeed, the election ends, and [`Election::position`]
+    /// becomes `Failed`.
     // Not an `async fn`, so that the signature declares the future to be `Send`.
     pub fn lead<F, Fut>(self, work: F) -> impl Future<Output = Result<Election, ElectError>> + Send
     where
@@ -277,7 +295,7 @@ impl ElectionBuilder {
         self.start(Arc::new(factory))
     }
 
-    /// Campaigns from now on, and runs an actor as the worker whenever this replica leads. For each term,
+    /// Starts the election, and runs an actor as the worker whenever this replica leads. For each term,
     /// `make` returns the actor and its arguments.
     ///
     /// ```
@@ -319,12 +337,14 @@ impl ElectionBuilder {
         self.start(Arc::new(factory)).await
     }
 
-    /// Campaigns from now on, and runs any actor with its linked descendants whenever this replica leads. For
+    /// Starts the election, and runs any actor with its linked descendants whenever this replica leads. For
     /// each term, `make` returns the [`Tree`].
     ///
-    /// A handoff is done when the root's `post_start` has returned, and fails if its start fails. The term
-    /// ends when the root ends. In a handoff or a shutdown, the root is [asked to stop](Tree::stop_with). If
-    /// the lease is lost, the whole tree is killed.
+    /// * A handoff to this replica completes when the root actor's `post_start` returns. The handoff fails if
+    ///   the root fails to start.
+    /// * The term ends when the root exits.
+    /// * When this replica hands over or shuts down, the root is [asked to stop](Tree::stop_with).
+    /// * If the lease is lost, the whole tree is killed.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

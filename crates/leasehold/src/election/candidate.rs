@@ -357,8 +357,8 @@ impl Candidate {
 
 /// The head start that a cold or unfit candidate gives to warm ones.
 ///
-/// It counts from when the store shows the lease as vacant. Otherwise it would elapse during an outage, and
-/// the former holder, whose state ended with its term, would race its warm standby.
+/// The head start begins only when a read shows the lease as vacant. Otherwise it could elapse during an
+/// outage of the store. The former leader, which is cold after its term, would then race the warm standby.
 struct HeadStart {
     length: Duration,
     /// The extra time after an outage.

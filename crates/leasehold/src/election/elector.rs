@@ -43,10 +43,12 @@ pub struct LeaderElector {
     offer: watch::Receiver<Option<Arc<GuardedTerm>>>,
 }
 
-/// One round of a leader's work. Created by a [`LeaderElector`]; any number can exist at once.
+/// A guard that delays the release of the lease while the leader does one round of work. Created by a
+/// [`LeaderElector`]. Any number of guards can exist at once.
 ///
-/// While a guard lives, the lease can expire, but is never released (invariant I6). **A loss does not stop
-/// your code.** Call [`Term::check`] before each unit of work, and send the fencing token with each write.
+/// The lease is never released while a guard exists (invariant I6), but it can still expire. **Losing the
+/// lease does not stop your code.** Call [`Term::check`] before each unit of work, and send the fencing token
+/// with each write.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -69,9 +71,10 @@ pub struct LeaderElector {
 ///   the lease is left to expire.
 /// * After a loss, `quiescing` resolves too. The replica campaigns again once all guards of that term are
 ///   dropped.
-/// * A drop does not show whether the round has finished. So the next term is [told](Term::predecessor) that
-///   the end of the work is unknown, unless you call [`Term::work_ended`]. After a panic under a guard, the
-///   replica still leads, and the next term is told that the work has failed.
+/// * Dropping a guard does not record whether the work succeeded. The next term's [`Term::predecessor`]
+///   reports an unknown outcome, unless you call [`Term::work_ended`].
+/// * If your code panics while it holds a guard, this replica keeps leading. The next term sees the work as
+///   failed.
 #[must_use = "leadership can be handed over as soon as it is dropped; keep it for the whole round"]
 pub struct LeaderGuard(Arc<GuardedTerm>);
 
@@ -79,15 +82,15 @@ pub struct LeaderGuard(Arc<GuardedTerm>);
 #[derive(Debug)]
 struct GuardedTerm {
     term: Term,
-    /// When the worker is asked to stop, it waits for this receiver to be dropped, so that the term stays
-    /// trusted.
+    /// Keeps the internal worker running after a request to stop, so that `Term::check` still succeeds for
+    /// open guards.
     _delays_worker: watch::Receiver<()>,
     /// The lease is not released before this receiver is dropped, even if the worker is killed (I6).
     _delays_release: watch::Receiver<()>,
 }
 
 impl ElectionBuilder {
-    /// Campaigns from now on, without a worker. Your code takes a [`LeaderGuard`] for each round of the
+    /// Starts the election without a worker. Your code takes a [`LeaderGuard`] for each round of the
     /// leader's work. This returns before the election is won.
     ///
     /// If followers have nothing to do, prefer [`lead`](Self::lead). Only `lead` ends your work when the
@@ -136,7 +139,8 @@ impl LeaderElector {
     /// Drop your previous guard first, because no new term begins on this replica while a guard of the last
     /// one lives.
     pub async fn guard(&self) -> Option<LeaderGuard> {
-        // A loop whose rounds never wait must still let the election run.
+        // Yield now and then, so that a caller that loops without any other await does not starve the
+        // election.
         tokio::task::coop::consume_budget().await;
         let mut offer = self.offer.clone();
         loop {
@@ -220,7 +224,8 @@ impl Drop for Offer {
 /// Runs as the elector's worker: offers guards until it is asked to stop, and returns when all of them are
 /// dropped. If the request to stop is withdrawn, it offers guards again.
 async fn offer_guards(offer: Offer, term: Term) {
-    // A kill cannot drop the code that holds a guard, so let that code see it as a request to stop.
+    // Killing this worker does not cancel the user's code that holds a guard. Make `quiescing` resolve after
+    // a kill too, so that the user's code knows to stop.
     term.work.quiesce.set_survives_kill();
     // A dropped guard does not show whether its round finished, was cancelled or returned early.
     term.work.mark_end_unknown();

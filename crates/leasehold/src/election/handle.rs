@@ -24,7 +24,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// What an election is doing.
+/// The current state of an election on this replica.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub enum Position {
@@ -40,7 +40,7 @@ pub enum Position {
         /// How the worker of the previous term ended, if that is known.
         last: Option<WorkerOutcome>,
     },
-    /// The election has given up, because the store can never be used as it is.
+    /// The election has ended after a store error that no retry can fix.
     Failed(Defeat),
     /// The election was stopped.
     Stopped,
@@ -128,10 +128,11 @@ impl Election {
         &self.name
     }
 
-    /// Returns the fencing token of the current term, if this replica leads. Use it only for display and
-    /// readiness checks, because the term may be over by the time you read it. Before a write, the worker
-    /// calls [`Term::check`](crate::Term::check). To decide whether to work, take a
-    /// [`LeaderGuard`](crate::LeaderGuard), for which a handoff waits.
+    /// Returns the fencing token of the current term, if this replica leads.
+    ///
+    /// Use the result only for display and readiness checks, because the term may be over by the time you
+    /// read it. To protect a write, call [`Term::check`](crate::Term::check) in the worker. To decide whether
+    /// to start work, take a [`LeaderGuard`](crate::LeaderGuard), which delays a handoff until it is dropped.
     #[must_use]
     pub fn leading(&self) -> Option<Fence> {
         match *self.observations.position.borrow() {
@@ -140,12 +141,14 @@ impl Election {
         }
     }
 
-    /// The actor that [`lead_actor`](crate::ElectionBuilder::lead_actor) or
-    /// [`lead_tree`](crate::ElectionBuilder::lead_tree) runs on this replica, from the end of its start to
-    /// the end of its term. `None` at other times, and if it does not take the messages of a `W`.
+    /// Returns the worker actor that [`lead_actor`](crate::ElectionBuilder::lead_actor) or
+    /// [`lead_tree`](crate::ElectionBuilder::lead_tree) is running on this replica.
     ///
-    /// Each term has a new actor, and a message is lost if the term ends first. The crate `leasehold-service`
-    /// reaches the actor on any replica, and loses no call in a handoff.
+    /// Returns `None` if the actor has not finished starting, if its term has ended, or if its message type
+    /// is not `W::Msg`.
+    ///
+    /// Each term has a new actor, so a message is lost if the term ends before the actor handles it. Use the
+    /// crate `leasehold-service` to call the actor from any replica without losing calls in a handoff.
     #[must_use]
     pub fn worker<W: ractor::Actor>(&self) -> Option<ActorRef<W::Msg>> {
         self.worker.as_ref()?.get()
@@ -167,15 +170,18 @@ impl Election {
         self.observations.leader.clone()
     }
 
-    /// Returns a receiver that follows what this election is doing. A slow reader sees only the latest value.
-    /// [`Election::standings`] is an ordered stream that contains every loss.
+    /// Returns a receiver that watches the state of this election.
+    ///
+    /// A slow reader sees only the latest value. To observe every loss of the lease, use
+    /// [`Election::standings`].
     #[must_use]
     pub fn position(&self) -> watch::Receiver<Position> {
         self.observations.position.clone()
     }
 
-    /// The standings (changes in the lease's status) of all terms of this election, in order. Every `Lost` is
-    /// in the stream. The stream has a single consumer.
+    /// Returns the ordered stream of changes in the lease's status, across all terms of this election.
+    ///
+    /// The stream never skips a `Lost` event. It has a single consumer.
     pub const fn standings(&mut self) -> &mut Standings {
         &mut self.observations.standings
     }
@@ -184,9 +190,11 @@ impl Election {
     /// candidate that is ready, or else released. Then this replica campaigns again: after one ttl, or at
     /// once if another replica leads already.
     ///
-    /// At most half of `within` is used to find a successor. The worker has the rest to finish, and is then
-    /// dropped. The lease is released after the worker has ended. `reason` is a human-readable explanation
-    /// for events and spans.
+    /// The search for a successor takes at most half of `within`. The worker is then asked to stop, and is
+    /// dropped if it is still running when `within` elapses. The lease is released after the worker has
+    /// ended.
+    ///
+    /// This method returns immediately. `reason` is a human-readable explanation for events and spans.
     pub fn step_down(&self, within: Duration, reason: &str) {
         let _ = self.actor.cast(ElectionMsg::StepDown(self.new_departure(within, reason)));
     }
@@ -225,10 +233,12 @@ impl Election {
     /// worker has started. [`docs/handoff.md`](https://docs.rs/crate/leasehold/latest/source/docs/handoff.md)
     /// describes the protocol.
     ///
-    /// `within` is the time to find a successor and for the worker to finish. The steps after that have their
-    /// own limits of some seconds, and the start of the candidate's worker may also use what is left of
-    /// `within`. If no candidate is ready in time, this replica continues to lead. After the worker was asked
-    /// to stop, its term ends in any case, unless the successor withdraws before that.
+    /// * `within` covers the search for a successor and the stop of this replica's worker.
+    /// * Each later step has its own timeout of a few seconds. The successor's worker may also use the rest
+    ///   of `within` to start.
+    /// * If no candidate is ready in time, this replica continues to lead.
+    /// * Once the worker has been asked to stop, the term ends even if the handoff fails. The term can
+    ///   continue only if the successor withdraws before the worker has ended.
     ///
     /// If you drop the future, the handoff continues.
     ///
@@ -283,9 +293,11 @@ impl Election {
         }
     }
 
-    /// Ends the election. A leader hands over first: the search for a successor may take half of `within`,
-    /// while the worker goes on. The worker has the rest to finish, and is then dropped. `within` is capped
-    /// at one day.
+    /// Ends the election. If this replica leads, it first tries to hand the lease over.
+    ///
+    /// The search for a successor takes at most half of `within`, and the worker keeps running meanwhile. The
+    /// worker is then asked to stop, and is dropped if it is still running when `within` elapses. For
+    /// example, with 10 s, the worker has at least 5 s to finish. `within` is capped at one day.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -303,14 +315,20 @@ impl Election {
     /// ```
     ///
     /// # Details
-    /// A candidate that has warmed up for a handoff still takes over, if that happens in the first half of
-    /// `within` and another candidate could follow it. It then hands the lease on. Any other request to
-    /// acquire the lease is given up; if it succeeds later, the lease is released in the background.
+    /// If this replica has already warmed up for a handoff, it still takes over and then hands the lease on,
+    /// provided that:
     ///
-    /// This takes at most `within` plus the times to wait for the worker and to release the lease. The result
-    /// is [`Stopped::Unconfirmed`] if the store did not confirm the release, and [`Stopped::Killed`] if the
-    /// worker has not ended by then, for example because it blocks its thread. The lease expires in both
-    /// cases.
+    /// * the takeover happens in the first half of `within`, and
+    /// * another candidate is available to succeed this replica.
+    ///
+    /// Any other pending acquire request is abandoned. If the store grants it later, the lease is released in
+    /// the background.
+    ///
+    /// This method takes at most `within` plus the timeouts for joining the worker, releasing the lease and
+    /// awaiting the takeover. Two results mean that the lease may stay held until it expires:
+    ///
+    /// * [`Stopped::Unconfirmed`]: the store did not confirm the release.
+    /// * [`Stopped::Killed`]: the worker did not end in time, for example because it blocks its thread.
     ///
     /// If you drop the future, the election still ends.
     pub async fn stop(mut self, within: Duration) -> Stopped {

@@ -236,6 +236,7 @@ pub(super) fn spawn_ring_updates(args: &ElectionArgs) -> Option<JoinSet<()>> {
     let mut task = JoinSet::new();
     task.spawn(async move {
         loop {
+            // If the read fails, the ring keeps its members until the next update.
             if let Ok(roster) = ctx.store.candidates(&name).await {
                 let leader = leader_rx.borrow();
                 // Hints are roster entries that do not stand for a candidate.

@@ -222,7 +222,8 @@ impl Succession {
         takeover_trace
     }
 
-    /// Takes the time for which leadership should stay on this replica, if an operator has just moved it.
+    /// Returns how long this replica should lead before it yields to a higher priority, and resets that time
+    /// to zero. The time is set by a handoff that an operator has requested.
     pub(super) fn take_stay(&mut self) -> Duration {
         std::mem::take(&mut self.stay)
     }

@@ -89,7 +89,7 @@ impl WarmUpObserver {
     ///
     /// A cancellation alone proves nothing: another member may have been quicker, or a shutdown may have had
     /// a short timeout. A rebalancing move gives a warm-up half of `move_within`, and the warm-up is overdue
-    /// once it has used 80% of that half.
+    /// once it has used 80% of that half. For example, a `move_within` of 30 s gives 12 s.
     pub(crate) fn overdue_after(move_within: Duration) -> Duration {
         move_within / 5 * 2
     }

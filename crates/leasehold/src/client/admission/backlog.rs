@@ -1,8 +1,8 @@
 //! Orders the callers that wait for admission while the store is saturated.
 //!
-//! The order is FIFO, and switches to LIFO while callers are giving up. The oldest caller is then about to
-//! leave too, and would waste its requests. This needs no deadlines, which the node does not know for a call
-//! inside a `timeout`.
+//! The order is normally FIFO. It switches to LIFO while callers are giving up, because the oldest caller
+//! would probably give up too before its answer arrives. Ordering by deadline is not possible, because the
+//! node cannot see a `timeout` that wraps a call.
 
 use leasehold_core::LeaseName;
 use std::{

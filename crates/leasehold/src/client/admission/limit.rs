@@ -17,13 +17,13 @@ const IDLE_LIMIT: f64 = 24.0;
 const IDLE_RATE: f64 = 128.0;
 /// The factor by which each answer shrinks an underused limit.
 const IDLE_DECAY: f64 = 0.9;
-/// A new sample makes up one part in this many of the average latency.
+/// The moving average gives each new latency sample a weight of `1 / SMOOTHING`.
 const SMOOTHING: u32 = 4;
 /// The lowest latency target. Every target is this value times a power of two, so that the nodes of a
 /// saturated store arrive at the same target and do not outbid each other.
 const MIN_TARGET: Duration = Duration::from_millis(100);
-/// For how long the lowest limit must miss the target before that rises. Meanwhile, the requests of other
-/// nodes drain.
+/// How long requests must miss the target at minimal concurrency before the target is raised. The delay lets
+/// the requests of other nodes drain.
 const SLOW_AFTER: Duration = Duration::from_millis(500);
 /// Replaces [`SLOW_AFTER`] while requests that need no admission keep the count above the lowest limit.
 const CROWDED_AFTER: Duration = Duration::from_secs(5);
@@ -178,19 +178,20 @@ impl ConcurrencyLimit {
         self.limit = if latency < self.target / 2 {
             self.limit.max(sample.in_flight) + 1.0
         } else {
-            self.limit.max(self.scale(sample, latency) + 1.0)
+            self.limit.max(self.limit_for_target(sample, latency) + 1.0)
         };
     }
 
     /// Lowers the limit, unless so few requests were in flight that they cannot have caused the latency.
     fn decrease(&mut self, sample: Sample, latency: Duration) {
         if sample.in_flight > MIN_LIMIT {
-            self.limit = self.limit.min(self.scale(sample, latency));
+            self.limit = self.limit.min(self.limit_for_target(sample, latency));
         }
     }
 
-    /// The limit at which a saturated store would have met the target.
-    fn scale(&self, sample: Sample, latency: Duration) -> f64 {
+    /// Returns the limit at which a saturated store would have met the target. For example, 40 requests in
+    /// flight, a latency of 200 ms and a target of 100 ms give a limit of 20.
+    fn limit_for_target(&self, sample: Sample, latency: Duration) -> f64 {
         sample.in_flight.min(sample.limit) * self.target.div_duration_f64(latency)
     }
 }

@@ -15,8 +15,8 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// For how many ttls a barrier stays listed. Its term gets no other barrier meanwhile, which limits the cost
-/// of wrong guesses.
+/// The lifetime of a barrier, as a multiple of the term's ttl. No second barrier is set for the term during
+/// that time, which limits the delays if the sharers are in fact alive.
 const LIFETIME_IN_TTLS: u32 = 5;
 /// Terms with a longer ttl get no barrier, because blocking all new sharers for that long would cost more
 /// than the failed tries of a writer.

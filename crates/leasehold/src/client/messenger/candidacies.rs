@@ -28,7 +28,8 @@ const LATENCY_FACTOR: u32 = 10;
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// The longest pause after a failed announcement.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
-/// How much earlier a refresh may come, for each second of its interval.
+/// The maximum jitter per second of the refresh interval. With an interval of 10 s, a refresh is due after 5
+/// to 10 s.
 const MAX_JITTER_PER_SECOND: Duration = Duration::from_millis(500);
 
 pub(super) struct Candidacies {
@@ -51,10 +52,10 @@ pub(super) struct Candidacies {
     latency: Duration,
 }
 
-/// How long an entry outlives its process.
+/// The ttl of a roster entry, which limits how long the entry stays listed after its process has crashed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EntryLife {
-    /// Four times the ttl of the lease, within the bounds of the refresh interval.
+    /// Four times the ttl of the lease, but at least 10 s and at most 20 minutes.
     FourTtls,
     /// Twice [`MIN_REFRESH_INTERVAL`], or longer if the store is slow or has a higher minimum ttl. Never
     /// longer than `FourTtls`.

@@ -13,7 +13,7 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 use tracing::{Instrument, Span};
 
-/// A grant that takes longer than both this and a third of its ttl, is renewed before its work begins.
+/// A grant is renewed before its work begins if the request took longer than `max(SLOW_GRANT, ttl / 3)`.
 const SLOW_GRANT: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
@@ -184,6 +184,7 @@ impl AcquireTask<'_> {
             let ttl = request.ttl;
             let renewal = [Renewal { claim: granted.claim.clone(), ttl }];
             let renew_answers = Box::pin(store.renew(&renewal, ttl / 3).instrument(span.clone())).await;
+            // If the renewal fails, the grant keeps its original deadline.
             if let [Renew::Renewed { remaining }] = &renew_answers[..] {
                 sent = renewal_sent;
                 granted.remaining = *remaining;

@@ -42,9 +42,10 @@ pub(super) enum Absence {
     Inconclusive(watch::Receiver<bool>),
 }
 
-/// Releases the claim of an attempt that is no longer needed. Keeps reading the lease to search for that
-/// claim until the outcome is certain, for at most one ttl, by when a claim should have expired. Returns
-/// whether the outcome is certain.
+/// Releases any claim that a cancelled attempt has left in the store.
+///
+/// Polls the lease, and returns `true` once the claim is released or known not to exist. Returns `false` if
+/// neither is confirmed within `ttl`, by which time any claim should have expired.
 pub(super) async fn undo(
     store: &StoreHandle,
     name: &LeaseName,
@@ -107,7 +108,8 @@ pub(super) async fn find_and_release(
         Ok(record) => record,
         Err(error) => return SearchResult::Unknown(error.retry()),
     };
-    // A record shows no seats, so only the release of a sharer tells whether it has one.
+    // The record does not list the sharers. For a shared attempt, send a release anyway: its answer shows
+    // whether the attempt had a seat.
     let may_belong_to_attempt = |claim: &&Claim| {
         if attempt.is_shared() { claim.replica.is_shared() } else { claim.attempt == attempt }
     };
@@ -187,9 +189,14 @@ pub(super) async fn release(
     }
 }
 
-/// Finds out whether a claim is over because of our own release, whose answer was lost. The predecessor in
-/// the record shows it, even if another replica holds the lease now. If the record no longer names our term,
-/// the claim is over for an unknown reason.
+/// Determines whether an earlier release, whose answer was lost, ended the claim.
+///
+/// The lease's record describes how the previous term ended, even if another replica holds the lease now.
+/// Returns:
+///
+/// * `Released` if the claim's term was released or handed off.
+/// * `NotHolder` if that term ended in another way, such as by expiry.
+/// * `Unknown` if the record cannot be read, or no longer describes that term.
 pub(super) async fn resolve_lost_release(
     store: &StoreHandle,
     claim: &Claim,

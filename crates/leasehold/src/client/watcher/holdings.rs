@@ -1,7 +1,7 @@
 //! Watches the leases that this node holds, with one subscription for all of them.
 //!
-//! A holder learns from its next renewal that its claim is over. An event from the store makes it renew at
-//! once. This only saves time; after a missed event, the renewal still finds out.
+//! When the watch suggests that a lease was lost, its holder renews at once to find out. This only speeds up
+//! detection: if an event is missed, the next regular renewal detects the loss.
 
 use super::{WatcherMsg, listen};
 use crate::{client::handle::StoreHandle, support::reply::Callback};
