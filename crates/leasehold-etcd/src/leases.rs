@@ -52,8 +52,8 @@ pub(crate) struct Leases {
 struct LeaseCache {
     by_entry: HashMap<Key, CachedLease>,
     spares: Spares<Grant>,
-    /// Numbers the writes of all entries. A count for each cached lease would repeat its numbers when an etcd
-    /// lease returns to the same entry as a spare.
+    /// A sequence number for writes, shared by all entries. A counter per cached lease would repeat its
+    /// numbers if an etcd lease became a spare and was then reused for the same entry.
     writes: u64,
     /// The size of `by_entry` at which expired leases are removed.
     prune_threshold: usize,
@@ -72,12 +72,12 @@ pub(crate) enum Source {
     Unowned,
 }
 
-/// An etcd lease as it was granted. The default stands for none.
+/// A granted etcd lease. The default value means "no lease".
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Grant {
     pub(crate) id: i64,
-    /// The epoch from before the request, because the answer may already show a later leader than the one
-    /// that granted the lease.
+    /// The epoch read before the grant was requested. The epoch of the response is not used, because it may
+    /// belong to a later leader than the one that granted the lease.
     epoch: Epoch,
     /// The value of [`Link::dials`] at the grant, which shows whether the client has reconnected since.
     dials: usize,
@@ -94,7 +94,7 @@ pub(crate) struct CachedLease {
     last_write: Option<u64>,
 }
 
-/// Tells one write of an entry from the later ones of this process.
+/// Identifies one write of an entry, to distinguish it from later writes by this process.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WriteId {
     pub(crate) lease: i64,
@@ -129,9 +129,10 @@ impl Leases {
         if key.collection == Collection::Message {
             return Ok((self.share(key, ttl).await?, Source::Unowned));
         }
-        // The renewal of a seat (a node's part in a shared lease) may use its etcd lease even after a
-        // reconnection: a slow cluster causes reconnections too, and leaves no time for a new grant. If the
-        // cause was a restore, a seat that is newer than the backup is not renewed anyway.
+        // A reconnection normally rules out reuse, because the cluster may have been restored from a backup.
+        // Renewing a seat (a node's part in a shared lease) is an exception: a slow cluster also causes
+        // reconnections, and leaves no time for a new grant. This is safe, because after a restore the
+        // renewal of a seat that is newer than the backup fails anyway.
         let renews_seat = key.collection == Collection::Lease && is_renewal();
         let may_use = |grant| renews_seat || self.is_reusable(grant);
         if self.get_cached(key).is_some_and(|lease| may_use(lease.grant))
@@ -151,8 +152,8 @@ impl Leases {
         Ok((self.grant(ttl).await?, Source::New))
     }
 
-    /// Whether no election was seen since an etcd lease was requested. Only a read or a write after its
-    /// keep-alive proves that there was none. A [retired](Self::retire) one is never current.
+    /// Returns whether an etcd lease is not [retired](Self::retire), and no election has been observed since
+    /// it was requested. A keep-alive alone does not rule out an election; only a later read or write does.
     pub(crate) fn is_current(&self, grant: Grant) -> bool {
         grant.epoch == self.link.epoch() && !lock(&self.retired).contains_key(&grant.id)
     }
@@ -282,8 +283,9 @@ impl Leases {
         Some(WriteId { lease: lease.grant.id, number })
     }
 
-    /// Makes a spare of the etcd lease that `write` has detached, unless a later write was sent before its
-    /// answer came. Earlier writes cannot attach it any more, because they require an earlier version.
+    /// Turns the etcd lease that `write` detached into a spare. Does nothing if a later write of the entry
+    /// has begun, since that write may attach the lease again. Earlier writes cannot, because they are
+    /// conditional on an older version.
     pub(crate) fn on_released(&self, key: &Key, write: WriteId) {
         let mut cache = lock(&self.cache);
         if let Some(&lease) = cache.by_entry.get(key)
@@ -299,8 +301,8 @@ impl Leases {
         lock(&self.cache).by_entry.remove(&cache_key(key));
     }
 
-    /// Removes an entry's etcd lease from the cache, and revokes it if it is `id`. Returns whether it was
-    /// revoked. It is not used again, so this ends no later claim.
+    /// Removes an entry's etcd lease from the cache, and revokes it if its id is `id`. Returns whether it was
+    /// revoked. The revocation cannot end a later claim, because an uncached lease is never reused.
     pub(crate) async fn revoke_if_cached(&self, key: &Key, id: i64) -> Result<bool, Failure> {
         if lock(&self.cache).by_entry.remove(key).is_none_or(|lease| lease.grant.id != id) {
             return Ok(false);
@@ -308,7 +310,8 @@ impl Leases {
         self.link.call(LeaseRevoke { id }).await.map(|()| true)
     }
 
-    /// Gives back the etcd lease for a write that has certainly not attached it, and never will.
+    /// Disposes of an etcd lease that a write did not use: a new lease is revoked, and a spare becomes a
+    /// spare again. The caller must be certain that the write has not attached the lease, and never will.
     pub(crate) fn give_back(&self, grant: Grant, source: Source, ttl: Duration) {
         match source {
             Source::New => self.revoke(grant.id),

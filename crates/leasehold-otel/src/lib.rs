@@ -23,9 +23,9 @@
 //! [`Telemetry::run`] shuts both down for you, also on SIGTERM and after a panic.
 //!
 //! # With providers of your own
-//! A service that has opentelemetry 0.33 and tracing-opentelemetry 0.34 keeps its exporters. It calls
-//! [`Setup::external_traces`] and [`Setup::external_metrics`], wraps its span processor in a [`Processor`],
-//! and its sampler in [`KeepLeaderChanges`].
+//! If your service already uses opentelemetry 0.33 and tracing-opentelemetry 0.34, you can keep its
+//! exporters. Call [`Setup::external_traces`] and [`Setup::external_metrics`], wrap your span processor in a
+//! [`Processor`], and wrap your sampler in [`KeepLeaderChanges`].
 //!
 //! # Collectors cannot affect leases
 //! Spans and metrics are passed to this crate's threads through bounded queues, which drop what does not fit.
@@ -37,7 +37,7 @@
 //!   flushes it.
 //! * `catalogue`: all metrics. `meter`: updates them from events and measurements; `shared_holds`: counts
 //!   shared holds; `positions`: which replicas lead, computed at collection. `labels`: limits label
-//! cardinality.
+//!   cardinality.
 //! * `install`: a subscriber with both layers and a log (feature `install`, on by default). `stderr`: the
 //!   writer of that log.
 //! * `propagator`: traces across processes. `layer`: spans for the exporter, refusals for a counter.

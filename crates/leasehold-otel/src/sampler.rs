@@ -23,16 +23,15 @@ const STATE_VALUE: &str = "change";
 /// exports such a span as the root of its trace.
 pub(crate) const FORCED_ROOT: &str = "leasehold.forced_root";
 
-/// A sampler that keeps each change of an elected leader, and leaves all other spans to the sampler that it
-/// wraps.
+/// A sampler that always samples leader changes, and delegates all other spans to an inner sampler.
 ///
-/// It keeps handoffs, takeovers, losses, and the starts and ends of elected workers, with the spans below
-/// them, including yours. For that, it adds `leasehold=change` to their `tracestate`. The move of a shard is
-/// a handoff too.
+/// Leader changes are handoffs (including shard moves), takeovers, lost leases, and the start and end of an
+/// elected worker. Their descendant spans, including yours, are sampled too. The decision is propagated as
+/// `leasehold=change` in `tracestate`.
 ///
-/// Each process keeps up to 256 of your spans for each step of a change. The wrapped sampler decides on
-/// further ones as if they were roots. So a loop that begins in a worker's start is not kept for the whole
-/// term.
+/// Each process samples up to 256 of your spans for each step of a change. The inner sampler decides on any
+/// further spans as if they were roots. This limit prevents a loop that a worker spawns at its start from
+/// being sampled for the whole term.
 ///
 /// Install it on every replica, together with a [`Processor`](crate::Processor).
 /// [`Processor::new`](crate::Processor::new) has an example.

@@ -30,7 +30,7 @@ pub enum Protocol {
     Http,
 }
 
-/// The settings: what is exported, and where to. Created by [`Telemetry::builder`] or [`Setup::from_env`].
+/// A builder for [`Telemetry`], created by [`Telemetry::builder`] or [`Setup::from_env`].
 ///
 /// ```no_run
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -129,7 +129,7 @@ impl Setup {
         self.endpoint(endpoint)
     }
 
-    /// Sets the address of the collector, for the signals that are sent to one.
+    /// Sets the address of the collector. Unlike [`otlp`](Self::otlp), this does not enable any export.
     pub fn endpoint(mut self, endpoint: impl Into<String>) -> Self {
         self.endpoint = Some(endpoint.into());
         self
@@ -142,10 +142,14 @@ impl Setup {
         self
     }
 
-    /// Serves metrics to Prometheus at this address, at `/metrics`. There are also `/healthz`, `/readyz`, and
-    /// `/leader` and `/leader/LEASE`, which answer 200 only while this process leads. With port 0, the system
-    /// chooses a free port; [`Telemetry::metrics_address`] returns it. With `OTEL_SDK_DISABLED=true`,
-    /// `/metrics` is empty, but the probes still work.
+    /// Starts an HTTP server at `address`, with these paths:
+    ///
+    /// * `/metrics` serves the metrics for Prometheus.
+    /// * `/healthz` and `/readyz` are the liveness and readiness probes.
+    /// * `/leader` and `/leader/LEASE` return 200 only while this process is the leader.
+    ///
+    /// With port 0, the system chooses a free port, which [`Telemetry::metrics_address`] returns. With
+    /// `OTEL_SDK_DISABLED=true`, `/metrics` is empty, but the probes still work.
     pub const fn prometheus(mut self, address: SocketAddr) -> Self {
         self.prometheus = Some(address);
         self
@@ -200,9 +204,10 @@ impl Setup {
         self
     }
 
-    /// Leaves the export of spans to the tracing-opentelemetry 0.34 layer in your own subscriber. Nodes
-    /// then only join their traces across processes, and the collector, the level and the sampler of this
-    /// setup do not apply to spans.
+    /// Leaves the export of spans to the tracing-opentelemetry 0.34 layer in your own subscriber.
+    ///
+    /// Nodes still propagate trace context between processes. The collector, level and sampler of this
+    /// builder no longer apply to spans.
     ///
     /// Give that layer a filter with `leasehold=info,ractor=off`, and its provider a
     /// [`Processor`](crate::Processor). Shut the provider down after the node.

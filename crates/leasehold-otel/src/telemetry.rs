@@ -56,9 +56,8 @@ enum StopCause<T> {
 
 /// Exports traces and metrics in the background, and flushes them on shutdown.
 ///
-/// Call [`shutdown`](Self::shutdown) after the node's shutdown: leases first, telemetry second.
-/// [`run`](Self::run) does both. If it is dropped instead, for example by a panic, the drop flushes, and
-/// blocks for at most 2 s.
+/// Shut the node down first, and then call [`shutdown`](Self::shutdown). [`run`](Self::run) does both.
+/// Dropping a `Telemetry`, for example during a panic, also flushes, and blocks the thread for up to 2 s.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -285,8 +284,8 @@ impl Telemetry {
 
     /// Exports the traces, events and measurements of a node. You can call this for any number of nodes.
     ///
-    /// If the span of a request for a lease reaches no exporter, that is logged once as a warning, and
-    /// written to standard error.
+    /// The first call logs a warning for each setting that was ignored. If the span of a lease request later
+    /// reaches no exporter, one warning is logged and also written to standard error.
     pub fn observe(&self, mut node: NodeBuilder) -> NodeBuilder {
         // The warnings were deferred until now, because no subscriber is installed when telemetry starts.
         self.log_warnings_once.call_once(|| {
@@ -311,13 +310,15 @@ impl Telemetry {
         node
     }
 
-    /// Returns a layer for your own `tracing` subscriber. It exports all spans, including yours, and counts
-    /// refused writes that no node sees. With [`Setup::external_traces`], it only counts. Use that if your
-    /// subscriber has an OpenTelemetry layer already, because two such layers panic at the first span.
+    /// Returns a layer for your own `tracing` subscriber.
     ///
-    /// ractor keeps a span open for the life of each actor. These spans are not exported, but in another
-    /// layer they also keep their parent, the span in which the node was started, from closing. Give that
-    /// layer the filter `ractor=off`.
+    /// The layer exports all spans, including yours, and counts refused writes that happen outside of a node.
+    /// If your subscriber already has an OpenTelemetry layer, set [`Setup::external_traces`], so that this
+    /// layer only counts. Two OpenTelemetry layers in one subscriber panic at the first span.
+    ///
+    /// Give your other layers the filter `ractor=off`. ractor keeps a span open for the lifetime of each
+    /// actor. If any layer enables those spans, their parent (the span in which the node was started) stays
+    /// open too. This layer does not export them.
     pub fn layer<S>(&self) -> Box<dyn Layer<S> + Send + Sync>
     where
         S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
@@ -372,17 +373,23 @@ impl Telemetry {
         async move { drop(is_stopping.wait_for(|is_stopping| *is_stopping).await) }.shared()
     }
 
-    /// Runs `work` until it ends or panics, or until the process receives SIGTERM or SIGINT. Then [shuts the
-    /// node down](Node::shutdown) within the given time, so that its leases are released, and then flushes,
-    /// for at most 2 s more. Returns `None` if a signal came first. If `work` panicked, the panic is resumed
-    /// after the flush.
+    /// Runs `work`, and then shuts down the node and telemetry.
     ///
-    /// `/readyz` returns 503 once the signal arrives. If `work` awaits [`stopping`](Self::stopping), it also
-    /// gets `within` to finish, and its requests can still take locks. Otherwise `work` is dropped with its
-    /// open requests as soon as the node has stopped.
+    /// Shutdown begins when `work` returns or panics, or when the process receives SIGTERM or SIGINT:
+    ///
+    /// * `/readyz` starts to return 503.
+    /// * The node [shuts down](Node::shutdown) and releases its leases, with `within` as the timeout.
+    /// * Telemetry is then flushed, which takes at most another 2 s.
+    ///
+    /// Returns the output of `work`, or `None` if a signal came first. If `work` panicked, the panic is
+    /// resumed after the flush.
+    ///
+    /// If `work` awaits [`stopping`](Self::stopping), it has up to `within` after a signal to finish, and its
+    /// requests can still take locks. Otherwise `work` is dropped with its open requests as soon as the node
+    /// has stopped.
     ///
     /// # Errors
-    /// If the signal handlers cannot be installed. `work` was not run then, and the node is shut down.
+    /// Fails if the signal handlers cannot be installed. The node is then shut down without running `work`.
     ///
     /// # Panics
     /// If `work` panics, or outside of a tokio runtime with I/O.
@@ -444,7 +451,8 @@ impl Telemetry {
     /// and metrics are not exported.
     ///
     /// # Errors
-    /// [`Undelivered`] if the collector did not accept everything. It is worth a log message, but not more.
+    /// Returns [`Undelivered`] if the collector did not accept everything. Only telemetry is lost, so logging
+    /// the error is enough.
     pub async fn shutdown(mut self, within: Duration) -> Result<(), Undelivered> {
         let flush = std::mem::take(&mut self.flush);
         let (result_tx, result_rx) = oneshot::channel();
@@ -454,8 +462,7 @@ impl Telemetry {
         result_rx.await.unwrap_or(Ok(()))
     }
 
-    /// Like [`shutdown`](Self::shutdown), but blocks the thread. Use it in synchronous
-    /// code.
+    /// Like [`shutdown`](Self::shutdown), but blocks the thread. Use it in synchronous code.
     ///
     /// # Errors
     /// The errors of [`shutdown`](Self::shutdown).

@@ -48,10 +48,11 @@ const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// not do: a new member counts as unfit for a moment, and the groups do not recover from a common outage at
 /// the same time.
 const CHECKS_TO_TAKE_BACK: u32 = 3;
-/// Replaces [`CHECKS_TO_TAKE_BACK`] for a replacing group that was unfit when it last had work. Both groups
-/// may share a fault that appears only under load, and the kind would flap between them. But the group may
-/// have recovered, so it must try within the time in which all work is promised to be served again (invariant
-/// I19).
+/// Used instead of [`CHECKS_TO_TAKE_BACK`] by a replacing group that was unfit when it last had work.
+///
+/// The count is higher because both groups may share a fault that appears only under load, which would make
+/// the kind flap between them. It is still finite (about 40 s), because the group may have recovered, and
+/// invariant I19 bounds the time until all work is served again.
 const CHECKS_AFTER_OWN_FAULT: u32 = 20;
 
 /// A kind's row in the `assignment` table, from the point of view of one group.
@@ -110,8 +111,9 @@ impl Kind {
         self.apply_assignment(&assignment).await
     }
 
-    /// Updates the kind's readiness and retirement. Returns the reason to refuse calls with, or `None` if
-    /// this group may serve them.
+    /// Updates the kind's readiness and retirement. Also binds an unbound kind to this lease store, if this
+    /// group or no group has it. Returns the reason to refuse calls with, or `None` if this group may serve
+    /// them.
     async fn apply_assignment(&self, assignment: &Assignment) -> Result<Option<Reason>, StorageError> {
         let scope = Scope::Kind(&self.name);
         let store_check = match assignment {
@@ -168,8 +170,10 @@ impl Kind {
         true
     }
 
-    /// Returns the fitness of the other group, if it is known to be below that of this one. Between equals
-    /// the kind stays where it is, even if the store has just lost the members of both.
+    /// Returns the fitness of `other` if it is lower than this group's.
+    ///
+    /// Returns `None` if either fitness cannot be read, or if they are equal. The kind therefore does not
+    /// move just because the store has lost the members of both groups.
     async fn lower_fitness_of(&self, other: &Layout) -> Option<Fitness> {
         let store = self.node.store_handle();
         let other_fitness = successor::fitness(store, other).await.ok()?;
@@ -224,8 +228,8 @@ impl Kind {
         if has_failed_before { CHECKS_AFTER_OWN_FAULT } else { CHECKS_TO_TAKE_BACK }
     }
 
-    /// Assigns the kind to this group again. Returns whether the database has answered; the next check finds
-    /// out whether it has worked.
+    /// Tries to assign the kind to this group again. `true` means only that the request succeeded; the next
+    /// check reads which group has the kind.
     async fn take_back_from(&self, other: &Layout) -> bool {
         tracing::warn!(
             target: TARGET, kind = &*self.name, group = %self.layout.name(), from = %other.name(),

@@ -47,8 +47,8 @@ const CONTEST_PAUSE: Duration = Duration::from_millis(250);
 /// change by the check itself.
 const MAX_ROUNDS: usize = 4;
 
-/// A store of leases, as one database knows it. While this lives, it objects to other stores that want its
-/// rows.
+/// A lease store, paired with the database that holds its bindings. Until this value is dropped, a background
+/// task objects whenever one of those bindings is contested.
 pub(crate) struct LeaseStore {
     database: Arc<dyn Database>,
     store: StoreHandle,
@@ -120,11 +120,14 @@ impl LeaseStores {
 
 impl LeaseStore {
     /// Fails with [`StorageError::Config`] if the rows belong to another store.
+    ///
+    /// If the bound id is unknown, this runs a contest, which takes about 3 s and may rebind the rows to this
+    /// store.
     pub(crate) async fn check(&self, scope: Scope<'_>) -> Result<(), StorageError> {
         self.check_or_bind(scope, IfUnbound::Leave).await
     }
 
-    /// Like [`check`](Self::check), and takes rows that belong to no store.
+    /// Like [`check`](Self::check), but also binds the rows to this store if they are unbound.
     pub(crate) async fn bind(&self, scope: Scope<'_>) -> Result<(), StorageError> {
         self.check_or_bind(scope, IfUnbound::Bind).await
     }
@@ -226,8 +229,10 @@ impl LeaseStore {
         Ok(id)
     }
 
-    /// Whether a binding names this store. If the store has an id that is new to this process, the process
-    /// adopts it.
+    /// Returns whether a binding refers to this store.
+    ///
+    /// If the id is in the store's roster but new to this process, this also caches and announces the id, and
+    /// updates the store's address in the database.
     async fn is_this_store(&self, Binding { id, address, .. }: &Binding) -> Result<bool, StorageError> {
         if lock(&self.ids).contains(id) {
             return Ok(true);

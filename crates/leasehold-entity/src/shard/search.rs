@@ -31,14 +31,18 @@ use std::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-/// How many keys of each class one search finds. It pauses while this many of them wait, because more would
-/// only lengthen the line.
+/// The maximum number of keys of each class that one search returns. Searching pauses while this many keys
+/// are queued, because more would only lengthen the line.
 const MAX_KEYS_PER_SEARCH: usize = 256;
-/// The pause is the search time multiplied by this ratio, or the idle time divided by it, whichever is
-/// longer. So searching takes about a tenth of the time, and slows down while nothing is found.
+/// Scales the pause between searches, which is the longer of these two, up to [`LONGEST_PAUSE`]:
+///
+/// * The search time multiplied by this ratio, so that searching takes about a tenth of the time. A search of
+///   20 ms gives 200 ms.
+/// * The idle time divided by this ratio, so that polling slows down while nothing is found. An idle time of
+///   5 s gives 500 ms.
 const PAUSE_RATIO: u32 = 10;
-/// The shortest pause of the searches for messages and tasks, even if they are asked for. It keeps them from
-/// spinning.
+/// The minimum pause between searches for messages or tasks. It applies even if a search is requested, so
+/// that the loop cannot spin.
 const MIN_PAUSE: Duration = Duration::from_millis(5);
 /// The longest pause of a search. It bounds the polling delay for work that comes without a notification.
 pub(crate) const LONGEST_PAUSE: Duration = Duration::from_secs(1);
@@ -116,8 +120,8 @@ struct Search {
 }
 
 impl Search {
-    /// Searches once. Returns the classes of which more may be due, or `None` if the search was skipped or
-    /// has failed.
+    /// Searches once, and wakes the keys that have due work. Returns the classes that may have more due work,
+    /// or `None` if the search was skipped or failed. Failures are recorded in the health check.
     async fn search_once(&mut self, source: Source, kind: &Kind) -> Option<Vec<WorkClass>> {
         // The tasks of a shard that is being handed over cannot start, and would be found again and again.
         let is_served = |shard: &&Arc<Shard>| {

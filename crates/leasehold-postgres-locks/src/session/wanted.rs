@@ -7,17 +7,17 @@ use std::{sync::atomic::AtomicU64, time::Duration};
 use tokio::time::timeout;
 use tokio_postgres::{Config, Socket, error::SqlState, tls::MakeTlsConnect};
 
-/// The shortest [`silence`](WantedLock::silence). It is enforced by TCP keepalives, which count in whole
-/// seconds.
+/// The shortest [session timeout](WantedLock::silence). The timeout relies on TCP keepalives, which have a
+/// resolution of one second.
 pub const MIN_SILENCE: Duration = Duration::from_secs(4);
 
-/// The longest [`silence`](WantedLock::silence).
+/// The longest [session timeout](WantedLock::silence).
 pub const MAX_SILENCE: Duration = Duration::from_secs(60 * 60);
 
 const DEFAULT_SILENCE: Duration = Duration::from_secs(10);
 
-/// The timeout of each step of the acquisition, except the wait for the lock itself. A longer
-/// `connect_timeout` applies to logins.
+/// The timeout of each step of the acquisition, except the wait for the lock itself. Logins use the
+/// configured `connect_timeout` instead, if that is longer.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The timeout of each wait inside the pooler check. It is a fraction of a step, so that the check can repeat
@@ -41,27 +41,30 @@ impl WantedLock {
         Self { key: key.into(), wait: Some(crate::DEFAULT_WAIT), silence: DEFAULT_SILENCE }
     }
 
-    /// Waits at most this long, by the server's clock: 1 ms to [`MAX_WAIT`](crate::MAX_WAIT); other values
-    /// are clamped.
+    /// Sets how long the server waits for the lock. `wait` is clamped to between 1 ms and
+    /// [`MAX_WAIT`](crate::MAX_WAIT).
     pub fn within(mut self, wait: Duration) -> Self {
         self.wait = Some(wait.clamp(Duration::from_millis(1), crate::MAX_WAIT));
         self
     }
 
-    /// Asks once, without waiting.
+    /// Tries to acquire the lock once, without waiting.
     pub const fn try_once(mut self) -> Self {
         self.wait = None;
         self
     }
 
-    /// Sets how long the server waits for an unreachable host before it releases the lock: [`MIN_SILENCE`] to
-    /// [`MAX_SILENCE`]. The holder confirms the lock with a query every third of this time.
+    /// Sets the session timeout: how long this host may be unreachable before the server frees the lock.
+    ///
+    /// The value must be between [`MIN_SILENCE`] and [`MAX_SILENCE`], or [`take`](Self::take) fails.
+    /// [`SessionLock::lost`] confirms the lock three times per timeout, such as every 10 s for a timeout of
+    /// 30 s.
     pub const fn silence(mut self, silence: Duration) -> Self {
         self.silence = silence;
         self
     }
 
-    /// Opens a connection with the settings of a store's address, and acquires the lock: see [`Self::take`].
+    /// Like [`Self::take`], but gets the connection settings from a store's configuration.
     ///
     /// # Errors
     /// [`NotLocked`] with the reason.
@@ -70,11 +73,10 @@ impl WantedLock {
         self.take(&server, tls).await
     }
 
-    /// Opens a connection and acquires the lock. For a moment there is a second connection, which detects
-    /// poolers.
+    /// Opens a connection and acquires the lock. A second connection is opened briefly to detect poolers.
     ///
-    /// Dropping the future closes the connection. If the server was about to grant the lock, it releases it
-    /// within a second.
+    /// Dropping the future closes the connection. If the server grants the lock at that moment, it releases
+    /// the lock again within a second.
     ///
     /// # Errors
     /// [`NotLocked`] with the reason.
