@@ -45,7 +45,8 @@ pub enum ConfigError {
         /// The highest limit.
         max: u32,
     },
-    /// The name of a semaphore is too long to derive the names of its leases from it, one for each holder.
+    /// The name of a semaphore is too long. It must leave room for the suffix of the semaphore's leases,
+    /// which are named `NAME/place/I`.
     #[error("the name of a semaphore may have {max} bytes, not {bytes}")]
     SemaphoreName {
         /// The length of the name, in bytes.
@@ -69,8 +70,10 @@ pub enum ConfigError {
         /// The lease.
         name: LeaseName,
     },
-    /// Work asks for a lease that it holds itself. If neither hold is shared, and the inner one has a single
-    /// name, this is only logged.
+    /// Work requested a lease that it already holds.
+    ///
+    /// This error is returned if either hold is shared, or if the inner hold has several names. Otherwise the
+    /// inner hold logs a warning and waits.
     #[error(
         "this work already holds lease {name}, and a hold cannot be nested, upgraded or downgraded: end the outer hold first"
     )]
@@ -115,8 +118,8 @@ pub enum HoldError {
         /// The reason: another replica holds the lease, the wait timed out, or the store failed.
         defeat: Defeat,
     },
-    /// The lease was lost. The work was dropped before its end if [`is_unknown`](Self::is_unknown), and
-    /// otherwise never began.
+    /// The lease was lost. If [`is_unknown`](Self::is_unknown) returns `true`, the work was cancelled while
+    /// it was running. Otherwise it never started.
     #[error(transparent)]
     Lost(Lost),
     /// The work returned an error. The lease was released after that.
@@ -138,8 +141,8 @@ pub enum HoldError {
         /// The message of the panic.
         message: Arc<str>,
     },
-    /// The node was stopped. The work was dropped before its end if [`is_unknown`](Self::is_unknown), and
-    /// otherwise never began.
+    /// The node was stopped. If [`is_unknown`](Self::is_unknown) returns `true`, the work was cancelled while
+    /// it was running. Otherwise it never started.
     #[error("the work under lease {name} {}", if name.is_unbegun() { NEVER_BEGAN } else { CUT_OFF })]
     Stopped {
         /// The lease.
@@ -174,8 +177,8 @@ fn failure_suffix(lost: Option<&LostCause>, error: &(dyn Error + 'static)) -> St
 }
 
 impl HoldError {
-    /// Whether the lease was not acquired because another holder was in the way, with or without a wait. It
-    /// is false if the store has failed or has never answered, and for all other errors.
+    /// Returns `true` if the lease was not acquired because another caller held it, whether or not this
+    /// caller waited. Returns `false` for all other errors, including a store that failed or never answered.
     ///
     /// A caller that waits sends few requests. So if the store stops responding during a wait, the caller may
     /// not notice, and this method can still return `true`.
@@ -205,7 +208,7 @@ impl HoldError {
         )
     }
 
-    /// Whether the work may have run, at least in part. If not, it certainly never began.
+    /// Returns `true` if the work may have run, at least in part, and `false` if it certainly never started.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
         match self {

@@ -39,8 +39,9 @@ use std::{sync::Arc, time::Duration};
 use tokio::sync::{mpsc, watch};
 use tracing::Span;
 
-/// Installs `gate` between a term and its actor, and returns the receiver of what is intercepted. Call this
-/// once, in the closure that creates the actor.
+/// Installs `gate` between a term and its actor, and returns a channel that receives the intercepted
+/// messages. For the term of a hold, nothing is installed and the channel is closed. Call this once, in the
+/// closure that creates the actor.
 #[must_use]
 pub fn intercept(term: &Term, gate: Arc<dyn Gate>) -> mpsc::UnboundedReceiver<Intercepted> {
     let (intercepted_tx, intercepted_rx) = mpsc::unbounded_channel();
@@ -157,7 +158,7 @@ impl Instruments {
         }
     }
 
-    /// Returns the incidents to pass to [`log_or_count`](crate::log_or_count).
+    /// Returns the node's incident log, to pass to [`log_or_count`](crate::log_or_count).
     #[must_use]
     pub fn incidents(&self) -> &Incidents {
         &self.incidents

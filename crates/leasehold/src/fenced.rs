@@ -151,8 +151,8 @@ impl<R: Send + 'static> Fenced<R> {
     /// is dropped. If it panics, the resource is lost.
     ///
     /// # Errors
-    /// [`FencedError`]. Only `Unknown` means that the resource may have changed: `write` panicked, or the
-    /// node was stopped.
+    /// Returns a [`FencedError`] if the write was refused or did not complete. The resource is unchanged
+    /// unless the error is `Unknown`, which means that `write` panicked or the node was stopped.
     pub async fn write<T: Send + 'static>(
         &self,
         writer: impl Writer,
@@ -183,13 +183,13 @@ impl Node {
         self.spawn_fenced(Mark::new(name, lease)?, resource, MarkStorage::Memory).await
     }
 
-    /// Like [`fenced`](Self::fenced), but the node's store keeps the mark, so that it outlives this process.
-    /// Use this for a resource that the next process opens again, while a former holder may still have an old
-    /// fencing token.
+    /// Like [`fenced`](Self::fenced), but saves the highest accepted token in the node's store, so that it
+    /// outlives this process. Use this for a resource that the next process opens again, while a former
+    /// holder may still have an old fencing token.
     ///
-    /// The first write of each term asks the store. If the store does not answer, that write fails, and
-    /// nothing is written. Only one process at a time may have the resource open; otherwise another process
-    /// could write between the store's answer and the write.
+    /// The first write with each new token checks and saves that token in the store. If the store does not
+    /// answer, that write fails, and nothing is written. Only one process at a time may have the resource
+    /// open; otherwise another process could write between the store's answer and the write.
     ///
     /// # Errors
     /// Like [`fenced`](Self::fenced).

@@ -19,9 +19,13 @@ pub struct Handover {
     pub ending: Ending,
     /// The time from the request to the end of the handoff.
     pub took: Duration,
-    /// How long no replica led, if another replica leads now. Measured from the end of the old worker until
-    /// the old leader hears that the new worker has started, which for a service is when it admits calls.
-    /// `None` if that worker was still starting at the handoff's deadline.
+    /// How long there was no leader.
+    ///
+    /// The gap begins when the old worker ends, and lasts until the old leader learns that the new worker has
+    /// started. A service counts as started once it accepts calls.
+    ///
+    /// `None` if no other replica took over, or if the new worker was still starting at the handoff's
+    /// deadline.
     pub gap: Option<Duration>,
 }
 

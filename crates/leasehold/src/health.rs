@@ -32,14 +32,15 @@ const HANDOFF_TIMEOUT: Duration = Duration::from_secs(30);
 /// On a slow store, the handoff may instead take this many times the store's latency. Half of that time is
 /// for finding a successor, which takes twelve requests to the store.
 const HANDOFF_LATENCY_FACTOR: u32 = 32;
-/// How much later other replicas may notice the beginning or the end of a fault that all share.
+/// How long an unfit leader waits before a handoff. A fault may affect all replicas, and the others can take
+/// this much longer to notice that it has begun or ended.
 const SHARED_FAULT_DELAY: Duration = Duration::from_secs(3);
 /// The range of the back-off between handoffs that find no successor.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(7);
 /// A handoff that has a successor stops counting towards [`MAX_HANDOFFS`] after this long without progress.
 const STALLED_AFTER: Duration = Duration::from_secs(1);
-/// For how many leases an unfit replica seeks a successor at once. The limit keeps the proposals from
+/// The maximum number of concurrent handoffs of an unfit replica. The limit keeps the proposals from
 /// overflowing the receiver's inbox, which holds 256 messages.
 const MAX_HANDOFFS: usize = 32;
 /// How long a joining replica waits for another to connect to it before it takes work anyway. The wait needs
@@ -104,8 +105,9 @@ impl Health {
         Self::from_parts(network, Vec::new(), self.0.handoffs.clone())
     }
 
-    /// Returns a copy that is also unfit while `other` says so. The future does nothing; earlier releases of
-    /// `leasehold-service` spawn it.
+    /// Returns a copy that is also unfit while `other` contains `Some`.
+    ///
+    /// The returned future does nothing. It exists because earlier releases of `leasehold-service` spawn it.
     pub fn and(
         &self,
         other: watch::Receiver<Option<Unfit>>,
@@ -124,7 +126,7 @@ impl Health {
         )
     }
 
-    /// Adds a dependency: from now on, this replica is also unfit while `check` says so.
+    /// Adds a dependency: from now on, this replica is also unfit while `check` contains `Some`.
     pub(crate) fn add_dependency(&self, check: Check) {
         self.0.dependencies.send_if_modified(|dependencies| {
             dependencies.retain(is_open);
@@ -158,7 +160,8 @@ impl Health {
         self.0.network.as_ref()?.witnesses.as_ref()
     }
 
-    /// Returns whether this replica's reachability is checked, and no other process has connected to it yet.
+    /// Returns `true` if no other process has connected to this replica yet. Always returns `false` if the
+    /// replicas do not check each other's reachability.
     #[must_use]
     pub fn is_unproven(&self) -> bool {
         self.witnesses().is_some_and(|witnesses| !witnesses.was_reached())

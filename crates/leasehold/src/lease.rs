@@ -92,7 +92,8 @@ use tracing::Span;
 ///
 /// Callers that wait are served by [priority](Self::priority), and then in the order of their arrival, on
 /// all replicas together. With 128 or more waiters, the order is approximate: a caller with `m` waiters of
-/// the same priority ahead of it waits for at most `m + m / 63` of their holds.
+/// the same priority ahead of it waits for at most `m + m / 63` of their holds. For example, a caller behind
+/// 630 waiters waits for at most 640 holds.
 ///
 /// # Deadlocks
 ///
@@ -100,9 +101,12 @@ use tracing::Span;
 /// at once. With [`shared`](Self::shared) or [`and`](Self::and), it gets [`ConfigError::Nested`]. A task that
 /// the work has spawned counts as a separate caller, and waits.
 ///
-/// Any wait of 30 s is logged once with the holder: as a warning if that is this replica, otherwise at level
-/// info. Work that waits for a name which sorts before one that it holds can deadlock with a hold of both,
-/// and gets a warning after 10 s.
+/// Long waits are logged to help you find deadlocks:
+///
+/// * After 30 s, a wait is logged once, with the name of the holder. The level is warn if the holder is this
+///   replica, and info otherwise.
+/// * After 10 s, a warning is logged if work takes leases out of order, for example if it holds `b` and waits
+///   for `a`. Such work can deadlock with a hold of both names, which acquires `a` first.
 #[derive(Debug)]
 #[must_use = "a lease is acquired only once `hold`, `hold_scoped` or `acquire` is called"]
 pub struct Lease {
@@ -211,14 +215,22 @@ impl Lease {
     ///
     /// # Shared terms
     ///
-    /// All sharers of a term have the same fencing token. It is above that of each earlier exclusive holder,
-    /// and below that of each later one. They neither get nor leave a note. If one crashes, the term ends
-    /// only by expiry, a ttl after the others have left. So does a term that had more than about 60 seats at
-    /// once. The note of the last exclusive holder is then lost, as by any expiry.
+    /// All sharers of a term have the same fencing token. That token is higher than those of earlier
+    /// exclusive holders, and lower than those of later ones. Sharers cannot read or write the *note*, the
+    /// data that one holder leaves for the next.
     ///
-    /// Overlapping holds of one node with the same ttl, margin, grace and renewal interval use one *seat* in
-    /// the store, so most of them write nothing. Such a hold may begin with one renewal interval less of
-    /// [`Term::remaining`]. A sharer cannot have a [`crash_witness`](Self::crash_witness).
+    /// The store records sharers in entries called *seats*. Overlapping holds on one node use the same seat
+    /// if they have the same ttl, margin, grace and renewal interval, so most of them need no write. When a
+    /// hold reuses a seat, its initial [`Term::remaining`] may be shorter by up to one renewal interval.
+    ///
+    /// In two cases, a shared lease is not released, but expires one ttl after the last sharer has left:
+    ///
+    /// * One of the sharers crashed.
+    /// * The term had more than about 60 seats at once.
+    ///
+    /// As with any expiry, the note of the last exclusive holder is then lost.
+    ///
+    /// A sharer cannot use a [`crash_witness`](Self::crash_witness).
     pub const fn shared(mut self) -> Self {
         self.access = Access::Shared;
         self
@@ -230,10 +242,14 @@ impl Lease {
         self
     }
 
-    /// Declares that the work of `term` needs this hold in order to finish. The node's
-    /// [shutdown](Node::shutdown) then neither refuses nor stops the hold while that term is trusted, until
-    /// 90% of the shutdown's timeout for stopping workers has elapsed. This has no effect outside of a
-    /// shutdown.
+    /// Allows this hold during a [shutdown](Node::shutdown), because the work of `term` needs it to finish.
+    /// This has no effect outside of a shutdown.
+    ///
+    /// The shutdown neither refuses nor stops the hold until one of the following happens:
+    ///
+    /// * `term` is no longer trusted.
+    /// * 90% of the time for stopping workers has elapsed. A shutdown of 10 s allows 8 s for stopping
+    ///   workers, so this happens after 7.2 s.
     ///
     /// Use it in a linked child of a worker, for a last flush, or in a scheduled job. A loop of such holds
     /// should exit on [`Term::is_quiescing`], because [`HoldError::Stopped`] is only returned late in the
@@ -265,12 +281,12 @@ impl Lease {
     }
 
     /// Also holds the lease `name`, exclusively. The work runs only while all its leases are trusted, and
-    /// gets the term of the first name. [`Term::of`] has the others.
+    /// gets the term of the first name. [`Term::of`] returns the terms of the other names.
     ///
     /// A hold has at most 64 names. They are acquired in bytewise order, so such holds never
     /// deadlock among themselves. A repeated name counts once. All settings apply to each lease, but one
-    /// [`wait`](Self::wait) covers them all. If one is not acquired, the others are released with their notes
-    /// unchanged.
+    /// [`wait`](Self::wait) covers them all. If any lease cannot be acquired, the others are released with
+    /// their notes unchanged.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -302,7 +318,8 @@ impl Lease {
         self
     }
 
-    /// Waits at most this long for the lease. Default: no limit. Zero is [`try_once`](Self::try_once).
+    /// Waits at most this long for the lease. Default: no limit. A zero duration is equivalent to
+    /// [`try_once`](Self::try_once).
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -319,14 +336,17 @@ impl Lease {
     ///
     /// # When the call takes longer
     ///
-    /// The store is given 2 s to answer a request, or up to half the ttl if it is a server. If the store does
-    /// not answer, the call ends after that time or after the wait, whichever is longer. A shorter wait still
-    /// gets a free lease from a store that answers each request in that time. So does a
-    /// [sharer](Self::shared) whose wait ends during a shared term that it may join. If many nodes join at
-    /// once, that can take up to 45 s.
+    /// The store has a *response timeout* for each request. It is 2 s, but can grow to half the ttl if the
+    /// store is a server. The call can take longer than `at_most` in these cases:
     ///
-    /// A lease that is [overdue](crate::store::LeaseStore::is_overdue) when the wait ends is watched for at
-    /// most its ttl.
+    /// * The store does not answer. The call fails after the response timeout or `at_most`, whichever is
+    ///   longer.
+    /// * The store is slow, and `at_most` is shorter than the response timeout. The call still acquires a
+    ///   free lease, provided that the store answers each request within that timeout.
+    /// * The wait of a [sharer](Self::shared) ends during a shared term that it may join. The sharer still
+    ///   joins, which can take up to 45 s if many nodes join at once.
+    /// * The holder seems to have [missed its renewal](crate::store::LeaseStore::is_overdue) when the wait
+    ///   ends. The call waits up to the lease's ttl for the lease to expire.
     pub const fn wait(mut self, at_most: Duration) -> Self {
         self.wait = Wait::For(at_most);
         self
@@ -349,11 +369,12 @@ impl Lease {
     ///
     /// # When the call takes longer
     ///
-    /// A [sharer](Self::shared) first leaves a free lease to a waiting exclusive caller: usually for 100 ms,
-    /// and at most for the [store's response timeout](Self::wait).
-    ///
-    /// A lease that is [overdue](crate::store::LeaseStore::is_overdue) is watched for at most its ttl first.
-    /// If the answer is lost, the request is repeated for at most 5 s, to learn its outcome.
+    /// * If the lease is free and an exclusive caller is waiting, a [sharer](Self::shared) pauses to let that
+    ///   caller go first. The pause is usually 100 ms, and at most the [store's response
+    ///   timeout](Self::wait).
+    /// * If the holder seems to have [missed its renewal](crate::store::LeaseStore::is_overdue), the call
+    ///   waits up to the lease's ttl for the lease to expire.
+    /// * If the store's response is lost, the call retries for up to 5 s to learn whether it got the lease.
     pub const fn try_once(self) -> Self {
         self.wait(Duration::ZERO)
     }
@@ -381,7 +402,7 @@ impl Lease {
     /// # Cancellation
     ///
     /// If you drop the returned future, the work is dropped, and then the lease is released in the
-    /// background. If the lease was still being acquired, what may have been acquired is released.
+    /// background. If the lease was still being acquired, it is released in case the store has granted it.
     ///
     /// # Errors
     /// [`HoldError`]: the lease was not acquired, or was lost; the node was stopped; or the work panicked or
@@ -417,11 +438,11 @@ impl Lease {
     }
 
     /// Like [`hold`](Self::hold), for request handlers: the work runs in the caller's task, so it may borrow,
-    /// and need not be `Send`. Its result, with its own error type, is [`Finished::output`]. Only lease
+    /// and need not be `Send`. The work's `Result` is returned unchanged in [`Finished::output`]. Only lease
     /// problems are logged above debug level.
     ///
     /// If the lease is lost, the work is dropped at its next `.await`. It has always ended before the lease
-    /// is released. A panic of the work is passed on after the release.
+    /// is released. If the work panics, the panic resumes in the caller after the release.
     ///
     /// Poll the future to its end, or drop it. Work that has begun keeps its lease even if it is no longer
     /// polled.
@@ -477,8 +498,8 @@ impl Lease {
     /// struct or behind a trait. Otherwise prefer [`hold`](Self::hold) or [`hold_scoped`](Self::hold_scoped),
     /// because only they end your work when the lease is lost.
     ///
-    /// If you drop the future, the caller leaves the queue, and what may have been acquired is released. Only
-    /// lease problems are logged above debug level.
+    /// If you drop the future, the caller leaves the queue, and any lease that was already granted is
+    /// released. Only lease problems are logged above debug level.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -539,7 +560,8 @@ impl Lease {
             .map_err(|error| error.with_begun(has_begun))
     }
 
-    /// Returns the terms whose work makes this call. Fails or logs if the call would wait for one of them.
+    /// Returns the terms that the calling work already holds. If this hold would wait for one of them,
+    /// returns an error or logs a warning.
     fn nesting(&self) -> Result<Nesting, ConfigError> {
         let choice = self.choice.as_ref().map_err(Clone::clone)?;
         let nesting = Nesting::here(self.node.context());

@@ -87,8 +87,10 @@ impl LeaseOptions {
     }
 }
 
-/// Returns how long a holder waits for its release: the ttl, within fixed bounds. A store with a longer time
-/// limit for its requests gets that time, up to the ttl.
+/// Returns the timeout of a release, which is normally the ttl clamped to between 500 ms and 5 s.
+///
+/// If the store's request timeout, `store_limit`, is longer, the result is raised to match it, but not beyond
+/// the ttl. For example, a ttl of 30 s gives 5 s, or 8 s if `store_limit` is 8 s.
 fn release_timeout(ttl: Duration, store_limit: Duration) -> Duration {
     let usual_timeout = ttl.clamp(MIN_RELEASE_TIMEOUT, MAX_RELEASE_TIMEOUT);
     usual_timeout.max(ttl.min(store_limit))
@@ -106,8 +108,11 @@ macro_rules! lease_option_setters {
             self
         }
 
-        /// How long before the lease expires at the store this replica stops trusting it. Default ttl/10, at
-        /// least 5 ms. The margin covers the difference in clock rate between this host and the store.
+        /// Sets the safety margin for the difference in clock rate between this host and the store. Defaults
+        /// to a tenth of the ttl, but at least 5 ms.
+        ///
+        /// This replica stops trusting the lease `margin` before it expires. With a ttl of 10 s and a margin
+        /// of 1 s, each renewal is trusted for 9 s.
         pub fn margin(mut self, margin: std::time::Duration) -> Self {
             self.$($options).+.margin = Some(margin);
             self
@@ -119,31 +124,36 @@ macro_rules! lease_option_setters {
             self
         }
 
-        /// If renewals fail, how long before the trust deadline (the lease's expiry less the
-        /// [`margin`](Self::margin)) the worker is asked to stop. Default zero: the worker is notified that
-        /// the lease is in jeopardy, and is dropped at the deadline.
+        /// Sets how much time the worker gets to stop gracefully when renewals keep failing.
+        ///
+        /// The worker is dropped at the trust deadline, which is one [`margin`](Self::margin) before the
+        /// lease expires. It is asked to stop `grace` before that. With a ttl of 10 s, a margin of 1 s and a
+        /// grace of 2 s, it is asked to stop 7 s after the last successful renewal, and dropped after 9 s.
+        ///
+        /// Defaults to zero, in which case the worker is only notified that the lease is in jeopardy.
         pub fn grace(mut self, grace: std::time::Duration) -> Self {
             self.$($options).+.grace = grace;
             self
         }
 
-        /// Asks the store to end the claim as soon as the operating system ends this process, without waiting
-        /// for the ttl. Use it with fenced resources. A process that is only paused keeps its lease until the
+        /// Makes the store free the lease as soon as this process dies, without waiting for the ttl. Use this
+        /// with resources that check fencing tokens. A process that is only paused keeps its lease until the
         /// ttl is over. Default off.
         pub fn crash_witness(mut self, on: bool) -> Self {
             self.$($options).+.crash_witness = on;
             self
         }
 
-        /// The priority among waiting candidates. The highest is first. Default 0.
+        /// The priority among waiting candidates. Higher values are served first. Default 0.
         pub fn priority(mut self, priority: i32) -> Self {
             self.$($options).+.priority = priority;
             self
         }
 
-        /// After the worker was killed, how long to wait for its end before an `overrun` event is emitted.
-        /// Default 2 s. The lease is not released before the worker has ended, however long that takes. It
-        /// expires meanwhile.
+        /// Sets how long a killed worker may take to exit before an `overrun` event is emitted. Default 2 s.
+        ///
+        /// The lease is never released while the worker is running. If the worker does not exit, the lease
+        /// expires instead.
         pub fn join_within(mut self, within: std::time::Duration) -> Self {
             self.$($options).+.join_within = within;
             self
@@ -171,8 +181,8 @@ macro_rules! lease_option_setters {
         /// [`Term::heartbeat`](crate::Term::heartbeat).
         ///
         /// Default: no limit. A worker may wait indefinitely, and loses its lease only if it *blocks its
-        /// thread* for a ttl. Calls of [`Term::spawn_blocking`](crate::Term::spawn_blocking) are not observed
-        /// in either case.
+        /// thread* for a ttl. Calls of [`Term::spawn_blocking`](crate::Term::spawn_blocking) are not
+        /// monitored, with or without a limit.
         pub fn max_silence(mut self, max: std::time::Duration) -> Self {
             self.$($options).+.max_silence = Some(max);
             self

@@ -105,8 +105,10 @@ impl Node {
     /// ```
     ///
     /// A lease is still lost if its worker blocks for a ttl, or if the workers' runtime runs no new task for
-    /// a ttl. All such nodes of a process share one thread, which lasts as long as the process, and ignores a
-    /// paused clock. Observers and meters run on it too.
+    /// a ttl.
+    ///
+    /// All nodes that a process creates with this function share one thread, which also runs their observers
+    /// and meters. The thread lives until the process exits, and is not affected by pausing tokio's clock.
     ///
     /// # Errors
     /// [`StartError`] if the thread cannot be started, or the store cannot be opened.
@@ -238,21 +240,21 @@ impl Node {
     }
 
     /// Waits until the node has ended or one of its elections has failed. Returns the cause, or `None` after
-    /// a shutdown.
+    /// a shutdown. If the node has ended, this also marks it as shutting down.
     pub(crate) async fn failure(&self) -> Option<String> {
         let mut failures = self.inner.ctx.failures.subscribe();
         let first_failure = async {
             let entries = failures.wait_for(|entries| !entries.is_empty()).await.ok()?;
-            let (_, why) = entries.first()?;
-            Some(why.clone())
+            let (_, cause) = entries.first()?;
+            Some(cause.clone())
         };
         tokio::select! {
-            why = first_failure => why,
+            cause = first_failure => cause,
             () = self.stopped() => {
                 // A shutdown would have closed the list of children already.
                 let is_unexpected = self.inner.children.close();
-                let why = "the node has ended, because one of its actors or its supervisor did";
-                is_unexpected.then(|| why.to_owned())
+                let cause = "the node has ended, because one of its actors or its supervisor did";
+                is_unexpected.then(|| cause.to_owned())
             }
         }
     }
@@ -281,21 +283,25 @@ impl Node {
     /// ```
     ///
     /// # Details
-    /// **Time.** A quarter of `within`, at most 2 s, is reserved for waiting and releasing. The search for a
-    /// successor may take half of the rest, so with 10 s, a worker has between 4 and 8 s to finish.
+    /// **Time.** A quarter of `within`, but at most 2 s, is reserved for joining the workers and releasing
+    /// their leases. The search for a successor may take up to half of the rest. For example, with 10 s, 2 s
+    /// are reserved and the search takes up to 4 s, which leaves a worker between 4 and 8 s to finish.
     /// [Stopping](https://docs.rs/crate/leasehold/latest/source/docs/stopping.md) has the whole timeline.
     ///
-    /// **Holds.** The work of a hold is asked to stop at once, and new holds are refused. For the holds of an
-    /// elected worker, both happen only when that worker is asked to stop, and has answered its calls.
-    /// [`Lease::for_term`](crate::Lease::for_term) delays them further. So if request handlers take locks,
-    /// wait for your server to finish draining first.
+    /// **Holds.** The work of a hold is asked to stop at once, and new holds are refused. If your request
+    /// handlers take locks, let your server finish draining before you call this method. There are two
+    /// exceptions:
+    ///
+    /// * An elected worker can use holds until it has been asked to stop and has answered its pending calls.
+    /// * Holds that use [`Lease::for_term`](crate::Lease::for_term) are allowed for longer, as described
+    ///   there.
     ///
     /// **Releases.** If the store does not confirm a release, the release is repeated while time is left and
     /// the error may be temporary. So a shutdown may take all of its time if the store cannot be reached.
     ///
-    /// **Late requests.** A request to acquire a lease may have been given up with an unknown outcome. The
-    /// node looks for its claim for up to a quarter of a second after that, and releases it. If the request
-    /// arrives at the store even later, its claim has no holder, and expires.
+    /// **Late requests.** The store may still grant an acquire request that the node has abandoned. The node
+    /// watches for such a grant for up to 250 ms after abandoning the request, and releases the lease. A
+    /// lease that is granted later stays unused until it expires.
     ///
     /// Concurrent and later calls return the same result. It is
     /// [`Stopped::Killed`] if the node had already [ended](Node::stopped) by itself.

@@ -68,7 +68,7 @@ pub(crate) enum WarmerMsg {
     Permit(OwnedSemaphorePermit),
     /// A warm-up has returned, panicked or timed out.
     Ended { run_id: u64, result: Box<Result<WarmUpOutput, Arc<str>>> },
-    /// A term has waited long enough for the warm-up with this id.
+    /// A term has timed out waiting for this warm-up, so its worker must start cold.
     Overdue { run_id: u64 },
 }
 

@@ -1,7 +1,7 @@
 //! The worker actor and the metrics helpers used by `leasehold-entity`.
 //!
-//! How an actor must be implemented depends on ractor's features `async-trait` and `cluster`. The actor is
-//! defined here, so that `leasehold-entity` need not mirror those features.
+//! An implementation of [`Actor`] depends on whether ractor's `async-trait` and `cluster` features are
+//! enabled. The actor is defined here, so that `leasehold-entity` need not mirror those features.
 
 use super::Instruments;
 use crate::{BoxError, Notice, Worker, observe::Measurement};

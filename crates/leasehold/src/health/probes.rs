@@ -18,11 +18,12 @@ use std::{
 };
 use tokio::time::timeout;
 
-/// How long a leader waits for a better-ranked candidate, once it has reached another or if it is unfit
-/// itself.
+/// The longest time that a leader waits for a better-ranked candidate to answer. A fit leader begins this
+/// wait once it has reached any candidate. An unfit leader begins it immediately.
 const MAX_BETTER_CANDIDATE_WAIT: Duration = Duration::from_secs(1);
 
-/// The wait for a better-ranked candidate is at most the handoff's time limit divided by this.
+/// The wait for a better-ranked candidate is at most the handoff's time limit divided by this. For example, a
+/// limit of 8 s allows 500 ms.
 const WAIT_DIVISOR: u32 = 16;
 
 /// A connection attempt, whose result several callers can await.
@@ -70,7 +71,7 @@ impl Probes {
         probe.clone()
     }
 
-    /// Returns the state of a replica's probe, without waiting for it.
+    /// Returns the state of a replica's probe without waiting. Starts the probe if there is none.
     fn state_of(&self, replica: &ReplicaId) -> ProbeState {
         match self.probe(replica).now_or_never() {
             None => ProbeState::Pending,

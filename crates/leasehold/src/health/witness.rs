@@ -33,7 +33,8 @@ const COMPLAINT_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const TARGET_HEALTHY_NEIGHBOURS: usize = 2;
 /// The most successors that a replica checks in one ring. If all fail, it may be unable to dial at all.
 const MAX_NEIGHBOURS: usize = 8;
-/// Once this process has reached its own address, how long further dials must fail before that counts.
+/// How long dials to this process's own address must keep failing before it counts as unreachable. This grace
+/// period applies only after one such dial has succeeded.
 const SELF_DIAL_GRACE: Duration = CHECK_INTERVAL.saturating_mul(2);
 
 /// The state of the reachability checks that the elections and the listener of one network share. Clones
@@ -58,7 +59,7 @@ struct Peer {
     entry: Option<AttemptId>,
 }
 
-/// This replica's place in one ring, until it is dropped.
+/// A set of replicas that check each other's reachability. Dropping it removes the set from [`Witnesses`].
 #[derive(Debug)]
 pub struct Ring {
     witnesses: Witnesses,
@@ -105,8 +106,8 @@ impl Witnesses {
         self.shared.last_connection_at.send_replace(Some(Instant::now()));
     }
 
-    /// Checks the neighbours, and tells `report` why this process is unreachable, or `None` if nothing shows
-    /// that.
+    /// Runs the reachability checks. Calls `report` with the reason why this process is unreachable, or with
+    /// `None` if there is no evidence of a problem.
     ///
     /// The future never resolves, and does not keep the node alive. `own_address` is the address that this
     /// process advertises. `dial` opens a new connection to an address, and must finish within 10 s.
@@ -411,8 +412,8 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
         complaints: &[Complaint],
         last_connection: Option<Instant>,
     ) -> Option<String> {
-        // Behind some kinds of NAT, a process cannot dial itself although others can. Once they have, its own
-        // dial means nothing.
+        // Behind some kinds of NAT, a process cannot dial itself although others can. A failed self-dial is
+        // therefore ignored if another process has connected since the failure began to count.
         if let Some(failure) = &*self.self_dial_failure.borrow()
             && last_connection.is_none_or(|connected_at| connected_at < failure.counts_from)
             && failure.counts_from <= Instant::now()

@@ -47,8 +47,8 @@ pub(crate) enum HolderMsg {
     RootStopping,
     /// The worker has confirmed that it continues, after the request to stop was withdrawn.
     Resumed,
-    /// A state of the lease was observed that does not match our claim. There is no record if the lease was
-    /// granted again to this same process.
+    /// The lease was seen in a state that does not match this holder's claim. Contains the lease's record, or
+    /// `None` if the lease was granted to this process again.
     LeaseChanged(Option<Box<LeaseRecord>>),
     /// End the term by the departure's deadlines, with a successor if there is one.
     Leave(Box<Departure>),

@@ -285,9 +285,12 @@ impl RenewerState {
         Ok(())
     }
 
-    /// Ends the term if its trust has run out, even if the store or the store client hangs (I4). The store
-    /// client usually reports the loss first, and gets half of the margin for that. The other half covers
-    /// clock drift.
+    /// Ends the term if its trust has run out, even if the store or the store client hangs (I4). Otherwise,
+    /// sets the alarm for the next check.
+    ///
+    /// The store client normally reports the loss, so this fallback waits until half of the margin has
+    /// passed. The other half covers clock drift. With a ttl of 10 s and a margin of 1 s, it ends the term
+    /// 9.5 s after the last successful renewal was sent.
     fn check_trust(&mut self) -> Result<(), ActorProcessingErr> {
         let RenewerArgs { ctx, term, timing, .. } = &self.args;
         let now = ctx.now();

@@ -74,15 +74,16 @@ impl Deadline {
         self.patience == Patience::Try && progress.answered_at.is_some_and(|at| self.is_recent_answer(at))
     }
 
-    /// Returns whether an answer at `at` counts for this call. One from just before the call does, because
-    /// the queue reuses such a read.
+    /// Returns whether a response received at `at` counts as progress for this call. It may predate the call
+    /// by up to [`STALE_AFTER`], because the queue reuses recent reads.
     fn is_recent_answer(&self, at: Moment) -> bool {
         at.after(STALE_AFTER) >= self.begun
     }
 }
 
 /// Returns the response timeout, after which the store counts as unresponsive: half of the store's request
-/// timeout or of the ttl, whichever is shorter, but at least [`ANSWER_WITHIN`].
+/// timeout or of the ttl, whichever is shorter, but at least [`ANSWER_WITHIN`]. For example, a request
+/// timeout of 8 s and a ttl of 10 s give 4 s.
 pub(super) fn response_timeout(ctx: &Context, options: &AcquireOptions) -> Duration {
     ANSWER_WITHIN.max(ctx.store.time_limit().min(options.timing.ttl()) / 2)
 }

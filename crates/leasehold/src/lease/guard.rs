@@ -46,8 +46,8 @@ use tokio::{runtime::Handle, sync::oneshot};
 ///
 /// # Drop behaviour
 /// A drop, on any thread, releases the lease in the background. So a `try_once` right after it may still find
-/// the lease busy. The next holder is [told](Term::predecessor) that the outcome of the work is unknown, or
-/// after a panic, that the work has failed.
+/// the lease busy. The next holder's [`Term::predecessor`] reports the outcome of the work as unknown. If the
+/// guard was dropped during a panic, it reports the work as failed.
 ///
 /// A guard that is leaked is renewed forever, unless [`Lease::max_silence`] is set.
 ///
@@ -125,8 +125,8 @@ impl LeaseGuard {
     /// # Errors
     /// Fails if the term did not end cleanly, in which case another holder may have run concurrently:
     ///
-    /// * [`HoldError::Lost`] if the lease was lost, or if failed renewals have begun its
-    ///   [`grace`](Lease::grace);
+    /// * [`HoldError::Lost`] if the lease was lost, or renewals failed until its [`grace`](Lease::grace)
+    ///   period began;
     /// * [`HoldError::Stopped`] if the node has ended, or its shutdown timed out;
     /// * [`HoldError::Panicked`] if a task or actor of the term has failed.
     pub async fn release(mut self) -> Result<(), HoldError> {

@@ -51,7 +51,8 @@ impl HoldHandle {
         Self { name, task: join_handle, standings, stop }
     }
 
-    /// Waits for the task to end. Fails if the lease was never acquired, or if the node has ended.
+    /// Waits for the task to end. Fails if the lease was never acquired, or if the node has ended. A task
+    /// that panicked or was cancelled leaves no report, and is treated as stopped.
     pub(super) async fn join(&mut self) -> Result<EndedHold, HoldError> {
         let outcome = (&mut self.task).await.unwrap_or(Err(Abandoned::Stopped));
         let report = outcome.map_err(|abandoned| abandoned.into_error(self.name.clone()))?;

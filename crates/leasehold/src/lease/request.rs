@@ -142,8 +142,11 @@ impl Request {
         }
     }
 
-    /// Returns whether the caller might still succeed despite this refusal. An inherited request may predate
-    /// the call, and a late read of the list of waiters may still allow a join.
+    /// Returns whether the caller might still succeed despite this refusal. There are two such cases:
+    ///
+    /// * The request was inherited, so the refusal may predate this call.
+    /// * The request was not allowed to join the current shared term. A read of the list of waiters that
+    ///   completes later may still allow that.
     pub(super) fn is_inconclusive(&self, held: &Held) -> bool {
         self.is_inherited
             || (held.by.is_shared() && matches!(self.mode, AcquireMode::Shared(ShareMode::BeginOnly)))
@@ -267,7 +270,8 @@ impl Request {
         self.actions = self.acquisition.on_answer(acquired);
     }
 
-    /// Counts contention as an answer of the store, also for the callers that wait for this join.
+    /// Records that this join is contending with other sharers. That shows that the store is responding, so
+    /// it counts as progress for this caller and for those that wait for the join.
     fn on_contention(&mut self, position: CallerPosition<'_>) {
         self.asked_at = self.acquisition.ctx.now();
         if let CallerPosition::InQueue(ticket) = position {
@@ -277,6 +281,8 @@ impl Request {
 
     /// Resends a join that timed out under contention, which is not a store failure. Returns whether it was
     /// resent.
+    ///
+    /// If `answer` refuses a join that was resent earlier, this may change it to `Unknown`.
     fn resend_contended_join(&mut self, answer: &mut Acquire) -> bool {
         let Acquisition { ctx, options, campaign, .. } = &self.acquisition;
         let is_recent = |seen_at: Moment| {

@@ -42,8 +42,8 @@ impl ScopedRenewer {
             let work = args.term.work.clone();
             Some(Callback::new(move |notice| work.quiesce.on_notice(notice)))
         });
-        // The caller is woken last, because tokio keeps the task that was woken last on this thread, and the
-        // work may block it.
+        // Wake the caller last. Tokio keeps the most recently woken task on the current thread, so a task
+        // that was woken after the caller could be stuck if the work blocks that thread.
         if let Some(term) = term {
             let _ = term_tx.send(term);
         }

@@ -23,7 +23,8 @@ const LONGEST_SUFFIX: &str = "/place/255";
 /// compared. A holder that is paused until its lease has expired may resume while its successor is running,
 /// and so exceed the limit.
 ///
-/// The limit is not stored. While callers disagree about it, the highest applies.
+/// The limit is not stored. If callers pass different limits for the same name, the highest one bounds the
+/// number of holders.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -48,8 +49,11 @@ impl Semaphore {
 
     lease_option_setters!(lease.options);
 
-    /// Waits at most this long for a place. Default: no limit. Zero is [`try_once`](Self::try_once). Like
-    /// [`Lease::wait`], even the shortest wait asks for each place that may be free.
+    /// Waits at most this long for a place. Default: no limit. A zero duration is equivalent to
+    /// [`try_once`](Self::try_once).
+    ///
+    /// Even with a very short wait, the call tries each place that may be free, so it can take longer than
+    /// `at_most`. See [`Lease::wait`].
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -108,7 +112,8 @@ impl Semaphore {
     /// ```
     ///
     /// # Errors
-    /// [`HoldError`]; [`HoldError::Config`] for a limit of 0 or above [`MAX_LIMIT`](Self::MAX_LIMIT).
+    /// Returns the same errors as [`Lease::hold`], and [`HoldError::Config`] if the limit is 0 or above
+    /// [`MAX_LIMIT`](Self::MAX_LIMIT).
     pub fn hold<R, F, Fut>(
         self,
         work: F,

@@ -133,7 +133,7 @@ impl<'a> Waiting<'a> {
     }
 
     /// Leaves the queue without having been served. An exclusive caller with a short wait then asks for the
-    /// places that may be free, so that it does no worse than `try_once`.
+    /// places that may be free, so that it succeeds whenever `try_once` would.
     async fn leave_queue(
         &mut self,
         ticket: Ticket,
@@ -168,8 +168,9 @@ impl<'a> Waiting<'a> {
         }
     }
 
-    /// Describes who blocks the caller during a shared term, for the error message. An exclusive caller stays
-    /// in the roster meanwhile, so that no new sharer joins before the barrier is set.
+    /// Describes who blocks the caller during a shared term, for the error message. This may also set a
+    /// barrier; see [`Self::examine_sharers`]. An exclusive caller stays in the roster until this returns, so
+    /// that no new sharer joins before the barrier is set.
     async fn find_blockers(&mut self, ticket: &Ticket, held: &Held) -> Result<Option<String>, Abandoned> {
         if self.access.is_shared() {
             self.examine_sharers(held, Reply::new(drop));
@@ -306,8 +307,8 @@ impl<'a> Waiting<'a> {
         if !self.is_impatient && self.refusals.contains_key(&place) {
             deadline.awaits_answers = false;
         }
-        // A sharer with a short wait gets extra time to join a shared term, so one with a longer wait must
-        // too.
+        // Extend the deadline for joining a shared term. Otherwise a sharer with a long wait could fail where
+        // one with a short wait, which always gets the extension, would succeed.
         if self.access.is_shared() && deadline.end_of_wait().is_some() && has_shared_term(ticket) {
             deadline.awaits_answers = true;
         }
@@ -349,8 +350,9 @@ impl<'a> Waiting<'a> {
         Ok(None)
     }
 
-    /// Asks once for each of these places, exclusively and outside of the queue. `last` is the obstacle so
-    /// far.
+    /// Asks once for each of these places, exclusively and outside of the queue. If none is granted, also
+    /// waits for those whose renewal is overdue. `last` is the latest known obstacle, which is reported
+    /// unless a newer one is found.
     async fn try_places(
         &mut self,
         places: Vec<usize>,
@@ -401,7 +403,8 @@ impl<'a> Waiting<'a> {
         }))
     }
 
-    /// Reads all places, and moves those that are held from `untried_places` to the refusals.
+    /// Reads all places, and moves those that are held from `untried_places` to the refusals. The read only
+    /// saves requests, so if it times out, the places are left to be tried one by one.
     async fn skip_held_places(&mut self, untried_places: &mut VecDeque<usize>) -> Result<(), Abandoned> {
         let done = self.inbox.callback(Msg::Places).reply(|records| records);
         let places = self.choice.places.clone();
@@ -467,6 +470,7 @@ impl<'a> Waiting<'a> {
             Some(Msg::Roster(Some(roster))) if !roster.iter().any(is_ahead) => {
                 ShareMode::behind(Barrier::latest_in(&roster))
             }
+            // An exclusive waiter is ahead, or the roster could not be read to rule that out.
             _ => ShareMode::BeginOnly,
         };
         Ok(AcquireMode::Shared(mode))

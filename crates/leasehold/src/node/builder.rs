@@ -72,7 +72,7 @@ impl NodeBuilder {
     }
 
     /// Sets the human-readable id of this replica. Default: the process id and a random number. Two processes
-    /// with the same id are still two candidates with two claims.
+    /// with the same id still compete for a lease as separate candidates.
     pub fn replica(mut self, id: impl AsRef<str>) -> Self {
         self.replica = Some(ReplicaId::new(id.as_ref()));
         self
@@ -86,7 +86,7 @@ impl NodeBuilder {
         self
     }
 
-    /// The time of day for schedules. Default: that of the operating system. Tests set a
+    /// Sets the wall clock that schedules use. Defaults to the system clock. Tests can use a
     /// [`TestWallClock`](crate::TestWallClock).
     pub fn wall_clock(mut self, clock: Arc<dyn WallClock>) -> Self {
         self.wall_clock = clock;

@@ -37,8 +37,9 @@ pub(super) async fn stop(parts: ShutdownParts, within: Duration) -> Stopped {
     // Cap the timeout, so that a huge `within` does not overflow the `Instant`.
     let deadline = now + within.min(leasehold_core::timing::MAX_TTL);
     if parts.is_first {
-        // Releases that were unconfirmed before the shutdown do not count: they have expired, or the store
-        // client still retries them. A second, concurrent shutdown must not reset the result of the first.
+        // Ignore releases that were unconfirmed before the shutdown: either the lease has expired, or the
+        // store client is still retrying the release. A second, concurrent shutdown must not reset the result
+        // of the first.
         parts.ctx.worst_outcome.reset();
     }
 

@@ -126,7 +126,7 @@ pub enum Happening {
         id: HandoffId,
         /// The step.
         step: Step,
-        /// The time since this replica was asked.
+        /// The time since this replica received the handoff request.
         elapsed: Duration,
         /// In the leader's last event of a handoff: how long no replica led. See
         /// [`Handover::gap`](crate::handoff::Handover::gap).
@@ -135,11 +135,11 @@ pub enum Happening {
     /// Leadership changes too often. Each candidate that sees this emits the event at most once per `changes`
     /// changes of leader.
     Flapping {
-        /// The number of terms that began.
+        /// The number of terms that began during `within`.
         changes: usize,
-        /// The time in which they began.
+        /// The period over which the terms were counted.
         within: Duration,
-        /// How most of the terms before them ended.
+        /// The most common reason why the preceding terms ended.
         cause: EndReason,
     },
     /// A fenced resource refused a fencing token.
@@ -151,8 +151,8 @@ pub enum Happening {
     },
     /// A slot of a schedule was run or skipped. The event's lease has the name of the schedule.
     Slot(SlotReport),
-    /// More than a thousand slots were due at once. These are the older ones; the latest thousand have events
-    /// of their own.
+    /// More than a thousand slots were due at once. The latest thousand each get a [`Slot`](Self::Slot)
+    /// event. This event covers the older slots, which were skipped.
     SlotsSkipped(SkippedRange),
 }
 

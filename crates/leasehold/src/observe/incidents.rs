@@ -85,8 +85,11 @@ impl Incidents {
         self.group_of(lease.as_str()).is_some()
     }
 
-    /// Returns whether the warning `message` should be logged. If the lease's group has recently logged it
-    /// for the same cause, it is counted instead. Warnings of a lease outside of any group are always logged.
+    /// Records one occurrence of the warning `message`, and returns `true` if the caller should log it.
+    ///
+    /// Returns `false` if the lease's group has recently logged the same warning with the same cause. The
+    /// occurrence is then included in a periodic summary. Always returns `true` for a lease outside of any
+    /// group.
     pub fn is_first(&self, message: &'static str, lease: &str, cause: &dyn Display) -> bool {
         self.group_of(lease).is_none_or(|group| group.is_first(message, &cause.to_string(), lease))
     }
@@ -199,8 +202,8 @@ struct Count {
 }
 
 impl Repetitions {
-    /// Counts one occurrence of a warning whose cause is `text`. Returns `true` if it begins an incident, so
-    /// that the caller must log it.
+    /// Counts one occurrence of a warning whose cause is `text`. For the first occurrence, spawns the task
+    /// that logs the summaries, and returns `true` to tell the caller to log the warning.
     fn is_first(self: &Arc<Self>, message: &'static str, text: &str, lease: &str) -> bool {
         // Without a runtime, no task could log the count later, so have every occurrence logged.
         let Ok(runtime) = Handle::try_current() else { return true };

@@ -48,8 +48,8 @@ impl ColdStart {
         self.obstacle = Some("the candidates could not be read in time");
     }
 
-    /// Records the current candidates, and forgets those that have left. They start no term, so there is no
-    /// warning when all replicas stop together.
+    /// Records the current candidates, and forgets those that have left. A candidate that has left cannot
+    /// start cold. Forgetting it avoids a false warning when all replicas stop together.
     pub(super) fn on_candidates(&mut self, candidates: &[ReplicaId]) {
         self.obstacle = None;
         self.candidate_count = candidates.len();

@@ -372,7 +372,8 @@ impl HeldTerm {
         let Some(handoff) = &mut self.observers.handoff else { return };
         let took = now.since(handoff.begun_at);
         let has_started = matches!(ending, Ending::Done { .. }) && !handoff.is_starting;
-        // The gap is the time in which no worker ran, so it is known only once the successor's has started.
+        // The gap is the time in which no worker ran, so it is known only once the successor's worker has
+        // started.
         let gap = if has_started { handoff.joined_at.map(|at| now.since(at)) } else { None };
         if let Some(spans) = handoff.spans.take() {
             let worker = if handoff.joined_at.is_some() { worker } else { WorkerEnd::RUNNING };

@@ -52,8 +52,8 @@ pub(super) struct Proposals {
     probes: Option<Arc<Probes>>,
     /// The shortest interval between two checks that a candidate is still in the roster.
     min_check_interval: Duration,
-    /// When candidates are first checked. The delay counts from the first proposal, so that it is paid only
-    /// once if many candidates have left together.
+    /// When candidates are first checked. The delay counts from the first proposal. If many candidates have
+    /// left together, the leader therefore waits once, not once for each.
     first_check_at: Option<Instant>,
     open: BTreeMap<ReplicaId, OpenProposal>,
     /// Set while this is the one shard that may hedge without evidence.
@@ -133,8 +133,8 @@ impl Proposals {
             self.guess_permit = Some(permit);
         }
 
-        // A hedge skips members that are warming up for the shards planned for them, so as not to delay
-        // those.
+        // A hedge skips members that are warming up as the first choice for another shard, so that it does
+        // not delay that shard's handoff.
         let is_free = |member: &&ReplicaId| self.open.is_empty() || !hedging.is_busy(member);
         Some(members.iter().filter(is_free).cloned().collect())
     }
@@ -311,7 +311,8 @@ impl CandidateCheck {
         tokio::join!(dial, self.watch_candidacy());
     }
 
-    /// Returns whether the candidate is in the roster. If the roster cannot be read, assumes that it is.
+    /// Returns whether the candidate is in the roster. If the roster cannot be read, returns `true`, because
+    /// a store error is no evidence that the candidate has left.
     async fn is_in_roster(&self) -> bool {
         let Ok(roster) = self.ctx.store.candidates(&self.lease).await else { return true };
         roster.iter().any(|candidacy| candidacy.replica == self.candidate)
@@ -339,8 +340,8 @@ impl CandidateCheck {
         dial_task.await.unwrap_or_else(|_| Err("it could not be dialled".into()))
     }
 
-    /// Polls the roster, and reports when the candidate has left it. A candidate that has left cannot
-    /// decline.
+    /// Polls the roster, and reports when the candidate has left it. Such a candidate sends no refusal, so
+    /// the leader would otherwise keep waiting for it.
     async fn watch_candidacy(&self) {
         let proposed_at = Instant::now();
         sleep_until(self.first_check_at).await;

@@ -81,8 +81,12 @@ impl Settings {
     /// Returns the remaining trust at which the search for a successor is abandoned, so that the worker still
     /// has time to stop.
     ///
-    /// Of the trust that is left when a renewal is due, the first attempt gets 3/9 and its retry 1/9, so that
-    /// one lost request does not abandon a warm-up. The other 5/9 are the worker's.
+    /// The trust that is left when a renewal is due is divided as follows. The examples use the default
+    /// timing, which leaves about 5.7 s.
+    ///
+    /// * 3/9 (1.9 s) for the renewal.
+    /// * 1/9 (0.6 s) for a retry, so that one lost request does not cancel a successor's warm-up.
+    /// * 5/9 (3.1 s) for the worker to stop. This is the returned value.
     pub(super) fn trust_for_worker(&self) -> Duration {
         self.timing.trust().saturating_sub(self.timing.renew_every()) * 5 / 9
     }

@@ -359,7 +359,8 @@ impl HeldTerm {
         }
     }
 
-    /// Records why the term is over, unless that is known, and reports it at once.
+    /// Records why the term is over, and reports it to the observers and the owner. Only the first call has
+    /// an effect.
     fn record_end(&mut self, cause: LostCause) {
         if self.cause.is_some() {
             return;
@@ -399,7 +400,8 @@ impl HeldTerm {
         }
     }
 
-    /// Records a span with why and how an elected worker ended, unless the span of a handoff covers that.
+    /// Records a span that says why and how an elected worker ended, and makes it the parent of the release.
+    /// Does nothing if the span of a handoff already covers the worker's end.
     fn trace_term_end(&mut self) {
         let is_handoff = self.observers.handoff.as_ref().is_some_and(|handoff| handoff.spans.is_some());
         if is_handoff || !self.is_elected() {
@@ -685,7 +687,7 @@ impl HeldTerm {
                 // The successor's takeover is reported once it is known.
                 self.record_end(LostCause::Released);
             }
-            // The worker finished, but the lease was lost before, so its last steps were not covered by it.
+            // The lease was lost before the release, so the worker may have run its last steps without it.
             Release::NotHolder(over) => self.record_end(LostCause::NotHolder(over.clone())),
             Release::Refused(_) | Release::Unknown(_) => {}
         }
