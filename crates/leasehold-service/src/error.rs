@@ -11,8 +11,8 @@ use std::{io, path::PathBuf};
 /// The error of a call that got no reply. The variant says whether the request may have had an effect.
 ///
 /// A call that cannot be sent yet, for example because there is no leader, waits until its timeout. A call
-/// that can never work, for example with a wrong protocol or certificate, fails at once. If only the reply is
-/// too large or malformed, the outcome is unknown.
+/// that can never work, for example with a wrong protocol or certificate, fails at once. If the request was
+/// handled but its reply is too large or malformed, the error is [`Unknown`](Self::Unknown).
 ///
 /// # Examples
 /// ```
@@ -35,7 +35,8 @@ use std::{io, path::PathBuf};
 ///
 /// # If the leader changes or fails
 ///
-/// The table shows what happens to calls that the leader has already received.
+/// The table shows what happens to calls that the leader has already received. "Unknown" means that they fail
+/// with [`CallError::Unknown`].
 ///
 /// | what happens | the leader's calls |
 /// |---|---|
@@ -62,8 +63,8 @@ pub enum CallError {
 leasehold::store::debug_as_message!(CallError);
 
 impl CallError {
-    /// Creates the error for a call that is known to have had no effect. A failed turn was delivered but
-    /// rolled back, so it becomes [`Self::Failed`].
+    /// Creates the error for a call that is known to have had no effect. If an entity's handler failed, the
+    /// call was delivered but rolled back, so the error is [`Self::Failed`].
     pub(crate) const fn without_effect(reason: Reason) -> Self {
         if matches!(reason, Reason::Turn(_)) { Self::Failed(reason) } else { Self::NotDelivered(reason) }
     }
@@ -83,7 +84,8 @@ impl CallError {
     }
 }
 
-/// Why a call or a subscription failed. After a timeout, this is the last reason for which it had to wait.
+/// Why a call or a subscription failed. If a call times out before it can be sent, this is the last obstacle
+/// that it met, such as [`NoLeader`](Self::NoLeader).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -111,8 +113,8 @@ pub enum Reason {
     /// The leader's actor admits no calls at present.
     #[error("the leader's actor is starting or stopping, or is not served through a `Network`")]
     NotReady,
-    /// The actor is too busy to answer in time, or a limit of calls or of their bytes is reached, at the
-    /// caller or at the leader.
+    /// The actor is too busy to answer in time, or the caller or the leader has reached its limit on the
+    /// number or total size of calls.
     #[error("too many calls are waiting, or too many messages for an entity that this call sends to")]
     Overloaded,
     /// A message exceeds [`max_message_bytes`](crate::NetworkBuilder::max_message_bytes), at the caller or at
@@ -223,8 +225,8 @@ pub enum Gap {
     /// restored, or if the entities have moved to another group.
     #[error("events may be missing, because a leader was lost")]
     LeaderLost,
-    /// An event cannot be deserialized as the subscriber's type, or a new leader refuses the subscriber. A
-    /// warning has the details.
+    /// An event cannot be deserialized as the subscriber's type, or a new leader refuses the subscriber. The
+    /// details are logged as a warning.
     #[error("events cannot be read; the log says why")]
     Unreadable,
 }

@@ -44,7 +44,8 @@ impl Readiness {
 }
 
 impl Hints {
-    /// Returns the hints of a network.
+    /// Returns the handle through which `network` sends and receives hints, which name the entities that have
+    /// stored work.
     #[must_use]
     pub fn of(network: &Network) -> Self {
         Self::new(network.client.clone())
@@ -56,8 +57,8 @@ pub fn transport(sockets: Arc<dyn Sockets>) -> Transport {
     Transport::simulated(sockets)
 }
 
-/// Like [`Network::sharded`], but keyed calls and subscriptions follow their kind to a group that replaces
-/// this one.
+/// Like [`Network::sharded`], but keyed calls and subscriptions are redirected if the entities move to
+/// another group.
 pub fn entities<P: Protocol>(network: &Network, name: &str, count: u32) -> Result<Sharded<P>, NetworkError> {
     Ok(Sharded::of_entities(&network.client, Layout::new(name, count)?, network.limits.validate()?))
 }
@@ -117,7 +118,7 @@ pub async fn subscribe<P: Protocol>(proxy: &Proxy<P>, key: &str) -> Result<Subsc
 /// Fails if `network` cannot serve on `node`: it does not listen, belongs to another replica, or has a limit
 /// that is out of range.
 pub fn check(network: &Network, node: &Node) -> Result<(), NetworkError> {
-    network.serving(node)?;
+    network.serving_parts(node)?;
     network.limits.validate().map(drop)
 }
 

@@ -116,7 +116,8 @@ impl Monitor {
     async fn watch_certificate(&self) {
         let mut warned_at: Option<Instant> = None;
         while let Some(certificate) = self.transport.check_certificate().await {
-            // A certificate that is refused already gets the warning of an unfit replica instead.
+            // Skip the expiry warning if callers already refuse the certificate, because `update_findings`
+            // warns about that.
             let left = if certificate.refusal.is_none() { certificate.expires_in } else { None };
             self.update_findings(|findings| {
                 findings.certificate = certificate.refusal;

@@ -40,7 +40,7 @@ pub struct Header {
     /// The call id, under which the receipt of the call is stored.
     #[serde(deserialize_with = "deserialize_arc_str")]
     pub id: Arc<str>,
-    /// Whether there can be a receipt already.
+    /// Whether an earlier attempt may have run, in which case its reply may already be stored.
     pub attempt: Attempt,
     /// Whether the call is a watch: its turn must have no effect, and its reply gets a position. Release
     /// 0.1.4 ignores this.
@@ -202,8 +202,8 @@ impl KeyedCall {
         Self { wait: Some(wait), ..self }
     }
 
-    /// Returns a call without a caller, a header or a lease, to run a handler in a test. It has the default
-    /// limits.
+    /// Creates a standalone call for testing a handler. The call needs no caller, header or real lease. It
+    /// has the default limits.
     pub fn detached(request: &impl Serialize) -> Result<Self, Reason> {
         let request = wire::encode(request, Limits::DEFAULT.message_bytes)?.into();
         let name = LeaseName::new("test").expect("a valid name");

@@ -90,42 +90,66 @@ macro_rules! service_limits {
 }
 
 service_limits! {
-    /// The largest message that is sent, and the largest request that is served, in bytes of JSON. Default:
-    /// 1 MiB. At most 32 MiB.
+    /// Sets the maximum size of a message, in bytes of JSON. The limit applies to incoming requests, and to
+    /// outgoing requests, replies and events.
+    ///
+    /// Defaults to 1 MiB. The maximum is 32 MiB.
     max_message_bytes(bytes: usize) => message_bytes = bytes;
 
-    /// The maximum number of unfinished calls of a proxy and its clones; with shards, for each shard. Further
-    /// calls fail at once. Default: 1,024. At most 16,384.
+    /// Sets how many calls a proxy and its clones may have in flight. Further calls fail immediately with
+    /// [`Overloaded`](crate::Reason::Overloaded). In a group of shards, each shard has its own limit.
     ///
-    /// The keys of entities share this limit. One key may have as many unfinished calls as the limit still
-    /// has room for, so it gets about half at most. Even beyond the limit, a key may have 16 calls, or half
-    /// of the limit if that is less.
+    /// Defaults to 1,024. The maximum is 16,384.
+    ///
+    /// For entities, the keys of a shard share the limit:
+    ///
+    /// - A key must leave as many slots free as it uses. With the default, a single busy key gets 512.
+    /// - Even if the limit is reached, each key may have 16 calls in flight, or `calls / 2` if that is less.
     max_pending_calls(calls: usize) => pending_calls = calls;
 
-    /// The maximum number of casts (requests without a reply) that one actor has accepted and not yet begun,
-    /// together with the calls between them. Further ones wait in line, and go to the successor in a handoff.
-    /// The actor must be able to handle this many before its stop deadline. Default: 8. At most 16,384.
+    /// Sets how many admitted requests may be queued for one actor.
+    ///
+    /// Defaults to 8. The maximum is 16,384.
+    ///
+    /// This mainly limits casts (requests without a reply), although calls in the same queue count too. A
+    /// cast is confirmed to its sender as soon as it is admitted, so choose a number that the actor can
+    /// handle before its stop deadline. Further requests wait for admission, and go to the next leader in a
+    /// handoff.
     max_queued_calls(calls: usize) => queued_calls = calls;
 
-    /// The maximum number of unanswered [`Reply`](crate::Reply)s of one actor, including those that it keeps
-    /// or has passed on. Long polls do not count, nor do calls that were abandoned at least a second ago.
-    /// Further calls wait in line. Default: 1,024. At most 16,384.
+    /// Sets how many unanswered [`Reply`](crate::Reply)s one actor may have. Further calls wait for
+    /// admission.
     ///
-    /// The keys of entities share this limit like [`max_pending_calls`](Self::max_pending_calls), and further
-    /// calls are refused.
+    /// Defaults to 1,024. The maximum is 16,384.
+    ///
+    /// Replies that the actor has stored or passed to another task count against the limit. Long polls do not
+    /// count, and an abandoned call stops counting after one second.
+    ///
+    /// For entities, the keys of a shard share the limit as described at
+    /// [`max_pending_calls`](Self::max_pending_calls), and further calls are refused instead of waiting.
     max_admitted_calls(calls: usize) => admitted_calls = calls;
 
-    /// The bytes of recent events that each term, and each proxy with subscribers, keeps for subscribers that
-    /// are behind. An event counts as its JSON and 64 bytes. Default: 4 MiB. At most 1 GiB.
+    /// Sets the size in bytes of the buffer that keeps recent events for slow subscribers.
+    ///
+    /// Defaults to 4 MiB. The maximum is 1 GiB.
+    ///
+    /// Each term of leadership has one such buffer, and so does each proxy that has subscribers. An event
+    /// counts as the length of its JSON plus 64 bytes.
     event_buffer_bytes(bytes: usize) => event_bytes = bytes;
 
-    /// The longest time that a call waits at the leader for a busy actor. A call that would wait longer is
-    /// refused as [`Overloaded`](crate::Reason::Overloaded). Default, and at most: nine tenths of the time
-    /// that the call can spare, and three quarters under overload.
+    /// Sets how long a call may wait at the leader for a busy actor. A call that would wait longer is refused
+    /// as [`Overloaded`](crate::Reason::Overloaded).
+    ///
+    /// By default, a call may wait for 90% of its spare time, which is its timeout minus the expected
+    /// handling time. Under overload, it may wait for 75%. For example, a call that takes 2 s and has a
+    /// timeout of 10 s may wait for 7.2 s, or for 6 s under overload. This setting can only shorten that
+    /// wait.
     max_wait(wait: Duration) => wait = Some(wait);
 
-    /// The longest time for which unanswered calls delay the stop of an actor. Default, and at most: half of
-    /// the time that the actor is given to stop. With [`serve`](crate::Network::serve) and
-    /// [`serve_shards`](crate::Network::serve_shards), the default is at most 2 s.
+    /// Sets the drain timeout: how long a graceful stop waits for unanswered calls before it stops the actor.
+    ///
+    /// Defaults to half of the actor's stop timeout, and larger values are capped at that. With
+    /// [`serve`](crate::Network::serve) and [`serve_shards`](crate::Network::serve_shards), the default is
+    /// also capped at 2 s.
     drain(time: Duration) => drain = Some(time);
 }

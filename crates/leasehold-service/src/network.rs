@@ -52,10 +52,12 @@ const ADDRESS_TTL: Duration = Duration::from_secs(30);
 ///
 /// # Shutdown
 ///
-/// The listener lives as long as the node: [`Node::shutdown`] hands over, sends the last replies and events,
-/// and then closes it. Proxies go on working after that, so that the process can finish its own requests. A
-/// replica that was handed a lease just before its shutdown listens for up to 3 s longer, so that subscribers
-/// get the events of that term too.
+/// The listener lives as long as the node. [`Node::shutdown`] hands the node's leases over, sends the last
+/// replies and events, and then closes the listener. Proxies keep working after that, so that the process can
+/// finish its own requests.
+///
+/// If the replica received a lease in a handoff just before its shutdown, it listens for up to 3 s longer.
+/// This gives subscribers time to connect and read the events of that short term.
 #[derive(Clone)]
 pub struct Network {
     pub(crate) client: Arc<Client>,
@@ -77,8 +79,10 @@ pub struct NetworkBuilder {
 }
 
 impl Network {
-    /// Sets up a network for `node`. Without [`listen`](NetworkBuilder::listen), it can only call and
-    /// subscribe, unless the transport is [in-process](Transport::in_process).
+    /// Returns a builder for the network of `node`.
+    ///
+    /// Every network can make calls and subscribe to events. To serve actors too, it must
+    /// [`listen`](NetworkBuilder::listen) or use the [in-process](Transport::in_process) transport.
     pub fn builder(node: &Node, transport: Transport) -> NetworkBuilder {
         NetworkBuilder {
             node: node.clone(),
@@ -101,9 +105,9 @@ impl Network {
     /// and its arguments for each term of leadership. The actor's message type is the enum of a
     /// [`protocol!`](macro@crate::protocol), or another [`ServiceMessage`].
     ///
-    /// Calls are admitted once the actor has started. Before it is stopped, admission closes, and the
-    /// admitted calls are answered. So if its `post_stop` leaves a note (state for the next leader), that
-    /// note reflects all of them.
+    /// Calls are admitted once the actor has started. In a graceful stop, the network stops admitting calls,
+    /// and waits for the answers to the admitted ones before it stops the actor. If `post_stop` leaves a note
+    /// (state for the next leader), the note therefore reflects all of those calls.
     ///
     /// # Examples
     /// With the `Counter` actor from the [crate's example](crate#examples):
@@ -174,14 +178,18 @@ impl Network {
         self.lead_shards(shards, Adapter::of_actor::<A>(), None, make).await
     }
 
-    /// Like [`serve_actor`](Self::serve_actor), for a [`Service`](crate::Service). It is sent its note before
-    /// the first call, and `Quiesce` after the last one. It must then stop itself. A call that is already in
-    /// its mailbox, behind its own messages, runs even if the caller has gone.
+    /// Like [`serve_actor`](Self::serve_actor), for a [`Service`](crate::Service).
+    ///
+    /// The service receives the previous leader's note (the state that it handed over) before the first call.
+    /// It receives `Quiesce` after the last call, and must then stop itself.
+    ///
+    /// A call cannot be cancelled once it is in the service's mailbox. If it waits there behind other
+    /// messages, it still runs even if the caller has given up in the meantime.
     ///
     /// # Errors
     /// Like [`serve_actor`](Self::serve_actor).
     #[deprecated = "declare the messages with `protocol!`, and use `serve_actor`"]
-    #[allow(deprecated, reason = "its own bound")]
+    #[allow(deprecated, reason = "the signature names the deprecated `Service` trait")]
     pub async fn serve<S, F>(&self, election: ElectionBuilder, make: F) -> Result<Election, NetworkError>
     where
         S: crate::Service,
@@ -195,7 +203,7 @@ impl Network {
     /// # Errors
     /// Like [`serve_actor_shards`](Self::serve_actor_shards).
     #[deprecated = "declare the messages with `protocol!`, and use `serve_actor_shards`"]
-    #[allow(deprecated, reason = "its own bound")]
+    #[allow(deprecated, reason = "the signature names the deprecated `Service` trait")]
     pub async fn serve_shards<K, S, F>(
         &self,
         shards: ShardsBuilder<K>,
@@ -291,12 +299,13 @@ impl Network {
         election: ElectionBuilder,
         adapter: Adapter,
     ) -> Result<PreparedService<ElectionBuilder>, NetworkError> {
-        let ServingParts { server, health } = self.serving(extension::node_of(&election))?;
+        let ServingParts { server, health } = self.serving_parts(extension::node_of(&election))?;
         let settings = server.settings::<P>(adapter, self.limits.validate()?, None);
         Ok(PreparedService { builder: election.health(health), server, settings })
     }
 
-    /// Serves a group of shards. While `unfit` has a value, this replica leads only if no other can.
+    /// Serves a group of shards. While `unfit` holds `Some`, this replica counts as unhealthy, and leads a
+    /// shard only if no other replica can.
     pub(crate) async fn lead_shards<K: Clone + Send + Sync + 'static, P: Protocol, W: Worker>(
         &self,
         shards: ShardsBuilder<K>,
@@ -311,14 +320,15 @@ impl Network {
             .await?)
     }
 
-    /// Like [`prepare`](Self::prepare), for a group. `unfit` is a further input to the health.
+    /// Like [`prepare`](Self::prepare), for a group. The replica also counts as unhealthy while `unfit` holds
+    /// `Some`.
     fn prepare_shards<P: Protocol, K: Clone + Send + Sync + 'static>(
         &self,
         shards: ShardsBuilder<K>,
         adapter: Adapter,
         unfit: Option<watch::Receiver<Option<Unfit>>>,
     ) -> Result<PreparedService<ShardsBuilder<K>>, NetworkError> {
-        let ServingParts { server, mut health } = self.serving(shards.node())?;
+        let ServingParts { server, mut health } = self.serving_parts(shards.node())?;
         if let Some(unfit) = unfit {
             // The future that `and` also returns does nothing, and exists only for earlier releases.
             (health, _) = health.and(unfit);
@@ -330,9 +340,9 @@ impl Network {
         Ok(PreparedService { builder: shards.health(health), server, settings })
     }
 
-    /// Returns the server and its health. Fails if this network does not listen, or belongs to another
-    /// replica than `node`.
-    pub(crate) fn serving(&self, node: &Node) -> Result<ServingParts, NetworkError> {
+    /// Returns the server and its health. Fails if this network does not listen, or if it and `node` belong
+    /// to different replicas.
+    pub(crate) fn serving_parts(&self, node: &Node) -> Result<ServingParts, NetworkError> {
         let (Some(server), Some(health)) = (self.client.local.clone(), self.health.clone()) else {
             let why = "this network cannot serve, because it does not listen: call `listen` on its builder";
             return Err(NetworkError::Config(why.into()));
@@ -353,33 +363,62 @@ fn as_worker<A: Actor>((actor, arguments): (A, A::Arguments)) -> (ServiceWorker<
 }
 
 impl NetworkBuilder {
-    /// Listens on `HOST:PORT`. Port 0 takes a free one. Default: nothing listens.
+    /// Listens on `HOST:PORT`. With port 0, the operating system picks a free port. By default, the network
+    /// does not listen.
     pub fn listen(mut self, address: impl ToString) -> Self {
         self.listen = Some(address.to_string().trim().into());
         self
     }
 
-    /// Sets the `HOST` or `HOST:PORT` at which other replicas reach this process. It must not be a load
-    /// balancer. Default: the address and the port of the listener. Needed if that address is a wildcard.
+    /// Sets the `HOST` or `HOST:PORT` at which other replicas reach this process. The address must lead to
+    /// this very process, and not to a load balancer.
+    ///
+    /// Defaults to the listener's address and port. You must set it if the listener binds a wildcard address,
+    /// such as `0.0.0.0`.
     pub fn advertise(mut self, address: impl ToString) -> Self {
         self.advertise = Some(address.to_string().trim().into());
         self
     }
 
-    /// Sets the size in bytes of each of three budgets: for the requests that this network is sending, for
-    /// the requests that it is serving, and for replies that wait to be written. A service or a connection
-    /// gets at most half of what the others leave, and so does a shard within its group. Each lease can
-    /// always use 64 KiB. A request counts as at least 4 KiB. Default: 128 MiB. From `max_message_bytes` to 1
-    /// GiB.
+    /// Sets the memory budget for buffered messages, in bytes.
+    ///
+    /// Defaults to 128 MiB. Must be between [`max_message_bytes`](Self::max_message_bytes) and 1 GiB.
+    ///
+    /// The network has three separate budgets of this size, so plan for three times `bytes` in total:
+    ///
+    /// - Outgoing requests, which its proxies are sending.
+    /// - Incoming requests, which its actors are serving.
+    /// - Replies that have not yet been written to their connection.
+    ///
+    /// A request counts as at least 4 KiB. If it does not fit, the call fails with
+    /// [`Overloaded`](crate::Reason::Overloaded).
+    ///
+    /// # Sizing
+    ///
+    /// Services share the request budgets, and connections share the reply budget. So that none of them can
+    /// starve the others, each must leave as many bytes free as it uses. The same rule applies again to the
+    /// shards within a group. For example, with a budget of 120 MiB:
+    ///
+    /// - One busy service can buffer 60 MiB of requests.
+    /// - Two equally busy services can buffer 40 MiB each.
+    /// - One busy shard in an otherwise idle network can buffer 40 MiB.
+    ///
+    /// To let `n` unsharded services buffer `b` bytes each at the same time, set `bytes` to `(n + 1) * b`.
+    /// Each lease can always buffer 64 KiB, even if the budget is exhausted.
     pub const fn max_buffered_bytes(mut self, bytes: usize) -> Self {
         self.limits.buffered_bytes = bytes;
         self
     }
 
-    /// Sets the maximum number of connections that the listener accepts. Each calling process needs one, and
-    /// a process of release 0.1.5 needs a second if it sends large requests. Another 64 connections are
-    /// allowed for the reachability checks of other replicas. Keep the sum below the limit of open files, so
-    /// that the store stays reachable. Default: 512. At most 65,536.
+    /// Sets the maximum number of connections that the listener accepts.
+    ///
+    /// Defaults to 512. The maximum is 65,536.
+    ///
+    /// Each calling process needs one connection. A process that runs release 0.1.5 needs two if it sends
+    /// large requests.
+    ///
+    /// The listener accepts 64 extra connections for the reachability checks of other replicas. Keep
+    /// `connections + 64` below the process's limit on open files, so that it can still connect to the store.
     pub const fn max_connections(mut self, connections: usize) -> Self {
         self.limits.connections = connections;
         self

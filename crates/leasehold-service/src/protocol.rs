@@ -4,8 +4,8 @@ use crate::Reply;
 use leasehold::{Notice, Worker};
 use serde::{Serialize, de::DeserializeOwned};
 
-/// The types that a service and its callers share. They travel as JSON, also within one process. So the keys
-/// of maps must be strings or numbers, and an infinite or NaN float becomes `null`.
+/// The types that a service and its callers share. They are serialized as JSON, even within one process.
+/// Therefore the keys of maps must be strings or numbers, and an infinite or NaN float becomes `null`.
 ///
 /// [`protocol!`](macro@crate::protocol) implements this for an enum in which each request has its own type of
 /// reply.
@@ -38,9 +38,9 @@ pub trait Protocol: 'static {
 
 /// Makes an enum a [`Protocol`] in which each request has its own type of reply.
 ///
-/// A variant with a [`Reply`] is for [`call!`](crate::call) and [`Proxy::ask`](crate::Proxy::ask). One
-/// without is for [`Proxy::tell`](crate::Proxy::tell). Serve the actor with
-/// [`Replica::serve_actor`](crate::Replica::serve_actor).
+/// Send a variant that has a [`Reply`] field with [`call!`](crate::call) or
+/// [`Proxy::ask`](crate::Proxy::ask). Send any other variant with [`Proxy::tell`](crate::Proxy::tell). Serve
+/// the actor with [`Replica::serve_actor`](crate::Replica::serve_actor).
 ///
 /// ```
 /// use leasehold_service::{Reply, protocol};
@@ -55,8 +55,8 @@ pub trait Protocol: 'static {
 /// protocol!(Orders, name = "orders", event = u64, version = 2, accepts = 1..=2);
 /// ```
 ///
-/// Only `name` is required; the others must keep this order. By default, the event is `()`, the version is 1,
-/// and only callers of the same version are accepted.
+/// Only `name` is required. The other arguments must appear in the order shown. By default, the event is
+/// `()`, the version is 1, and only callers of the same version are accepted.
 #[macro_export]
 macro_rules! protocol {
     ($requests:ty, name = $name:expr $(, event = $event:ty)? $(, version = $version:expr)? $(, accepts = $accepts:expr)? $(,)?) => {
@@ -128,13 +128,15 @@ pub trait ServiceMessage: Sized + 'static {
     /// Wraps a request.
     fn request(request: Self::Protocol) -> Self;
 
-    /// Returns the request that [`request`](Self::request) has wrapped. With it, a call that expires behind
-    /// the actor's own messages is recognised and skipped.
+    /// Returns the request that [`request`](Self::request) has wrapped, or `None` for any other message. The
+    /// network uses this to recognise and skip a call that has expired while it waited in the mailbox.
     fn as_request(&self) -> Option<&Self::Protocol>;
 
-    /// Returns the message for a notice, if the actor wants it; by default, none. An actor without a message
-    /// for `Quiesce` is stopped when it has handled its calls. Its `post_stop` can leave a note, which passes
-    /// state to the next leader.
+    /// Converts a lifecycle notice into a message, or returns `None` if the actor does not handle that
+    /// notice. The default implementation always returns `None`.
+    ///
+    /// If this returns `None` for `Quiesce`, the actor is stopped automatically once it has handled its
+    /// calls. Its `post_stop` can leave a note, which passes state to the next leader.
     #[must_use]
     fn notice(notice: Notice) -> Option<Self> {
         drop(notice);

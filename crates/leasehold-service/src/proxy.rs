@@ -50,8 +50,8 @@ use tracing::{Instrument, Span, field::Empty};
 /// Calls the actor that holds a lease, on whichever replica it runs. Created by
 /// [`Network::proxy`](crate::Network::proxy).
 ///
-/// Clones are cheap, and share the watch of the lease and the limit of pending calls. A call costs no request
-/// to the store.
+/// Clones are cheap, and share the watch of the lease and the limit of pending calls. The leader is known
+/// from that watch, so calls do not each query the store.
 ///
 /// # Examples
 /// With the `Counter` actor from the [crate's example](crate#examples):
@@ -116,23 +116,26 @@ impl<P: Protocol> Proxy<P> {
         Self { hub, timeout: DEFAULT_TIMEOUT, is_idempotent: false, metadata: None, protocol: PhantomData }
     }
 
-    /// Returns a clone with another time limit for each call, which includes the wait for a leader. Default:
-    /// 30 s. The value is capped at 30 days.
+    /// Returns a clone that uses `timeout` for each call. The timeout includes any time spent waiting for a
+    /// leader.
+    ///
+    /// Defaults to 30 s. Values above 30 days are capped.
     #[must_use]
     pub fn timeout(&self, timeout: Duration) -> Self {
         Self { timeout: timeout.min(MAX_TIMEOUT), ..self.clone() }
     }
 
-    /// Returns a clone for requests that may run more than once. It repeats a call whose outcome is unknown,
-    /// up to three times within the timeout.
+    /// Returns a clone that retries a call whose outcome is unknown, up to three times within the timeout.
+    /// Use it only for requests that are safe to run more than once.
     #[must_use]
     pub fn idempotent(&self) -> Self {
         Self { is_idempotent: true, ..self.clone() }
     }
 
-    /// Returns a clone whose requests also carry this key and value, for [`Reply::metadata`]. It replaces an
-    /// earlier value of the key. All pairs together may have 4 KiB as JSON; beyond that, calls are refused as
-    /// [`Malformed`](Reason::Malformed).
+    /// Returns a clone that attaches a key-value pair to each request. The actor reads it with
+    /// [`Reply::metadata`]. Setting a key again replaces its value.
+    ///
+    /// If all pairs together exceed 4 KiB of JSON, calls are refused as [`Malformed`](Reason::Malformed).
     #[must_use]
     pub fn metadata(&self, key: impl Into<String>, value: impl Into<String>) -> Self {
         let mut clone = self.clone();
@@ -140,15 +143,20 @@ impl<P: Protocol> Proxy<P> {
         clone
     }
 
-    /// Sends the request that `request` builds around a [`Reply`], and waits for the actor's answer:
+    /// Sends a request and waits for the actor's answer.
+    ///
+    /// The closure `request` receives a [`Reply`] and returns the request that contains it:
     /// `orders.ask(|reply| Orders::Place(order, reply))`, or `orders.ask(Orders::Depth)`. This is for
     /// protocols that were declared with [`protocol!`](macro@crate::protocol); [`call!`](crate::call) is
     /// short for it.
     ///
     /// The request is delivered at most once, unless the proxy is [`idempotent`](Self::idempotent). While
-    /// there is no leader, the call waits for one. Successful calls and casts that are awaited in turn are
-    /// delivered in that order. If you drop the future, the outcome is unknown, but a call that still waits
-    /// for the actor is cancelled.
+    /// there is no leader, the call waits for one. If each call or cast succeeds before you send the next,
+    /// the actor receives them in that order.
+    ///
+    /// # Cancel safety
+    /// If you drop the future, the request may or may not be handled. It is cancelled if it is still waiting
+    /// for the actor.
     ///
     /// # Errors
     /// [`CallError`] says whether the request may have been handled.
@@ -169,8 +177,8 @@ impl<P: Protocol> Proxy<P> {
     }
 
     /// Like [`ask`](Self::ask), for a request without a [`Reply`], which is called a *cast*. It returns as
-    /// soon as the leader has queued the request for its actor. It is lost if the actor crashes or is killed
-    /// before its turn.
+    /// soon as the leader has queued the request for its actor. The request is lost if the actor crashes or
+    /// is killed before handling it.
     ///
     /// # Errors
     /// [`CallError`] says whether the request may have been handled.
@@ -187,12 +195,15 @@ impl<P: Protocol> Proxy<P> {
         self.tell(request).await
     }
 
-    /// Subscribes to the events of this and all later leaders. Every event that is published after this has
-    /// returned is received, or covered by a [`Gap`](crate::Gap). So subscribe first, and then call for the
-    /// present state.
+    /// Subscribes to the events of this and all later leaders.
     ///
-    /// A subscriber that keeps up misses nothing in a handoff. If the successor stops at once, the subscriber
-    /// has 3 s to reach it, or half of what is left of that stop if that is less.
+    /// Once this method has returned, the subscriber receives every new event, or a [`Gap`](crate::Gap) in
+    /// place of those that it missed. To track the actor's state, subscribe first and then request the
+    /// current state.
+    ///
+    /// A subscriber that keeps up misses nothing in a handoff. If the new leader shuts down right after the
+    /// handoff, it keeps listening so that subscribers can still connect. It waits until 3 s after the
+    /// handoff, but for no more than half of its remaining shutdown timeout.
     ///
     /// # Errors
     /// If no leader is reached within the timeout, or the leader refuses this caller.

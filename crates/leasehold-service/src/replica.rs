@@ -98,8 +98,8 @@ impl Replica {
     ///
     /// [`docs/guide/running.md`](https://docs.rs/crate/leasehold-service/latest/source/docs/guide/running.md)
     /// lists the variables. If none is set, the leases are in the SQLite file `leases.db`, and the network
-    /// listens on loopback. Once this returns, SIGTERM and SIGINT no longer end the process, but are kept for
-    /// [`run`](Self::run).
+    /// listens on loopback. Once this returns, SIGTERM and SIGINT no longer terminate the process. Instead,
+    /// [`run`](Self::run) handles them, even if they arrive before it is called.
     ///
     /// # Examples
     /// ```no_run
@@ -118,7 +118,7 @@ impl Replica {
     /// With the feature `telemetry`, this first starts telemetry under the name `service`, configured by the
     /// `OTEL_*` variables, and installs a `tracing` subscriber that writes a log. Traces and metrics are sent
     /// only if a variable names their collector. If your service has a subscriber of its own, use
-    /// `from_env_with_subscriber`, or no spans are exported. If it has OpenTelemetry too, use
+    /// `from_env_with_subscriber`, or no spans are exported. If it also sets up OpenTelemetry itself, use
     /// `from_env_with_telemetry`.
     ///
     /// # Errors
@@ -349,12 +349,18 @@ impl Replica {
     ///
     /// # Shutdown
     ///
-    /// At the signal, `/readyz` turns 503 and [`Stopping`] resolves. The node [hands over](Node::shutdown)
-    /// once the server has ended, or after 1 s. A server that still runs at the shutdown timeout, by default
-    /// 20 s, is dropped. Telemetry then gets another 2 s to flush. Return from `main` when this method
-    /// returns.
+    /// When a signal arrives, the replica shuts down in this order:
     ///
-    /// Open requests can take locks until the server has ended, by default for at most 16 s.
+    /// - `/readyz` starts to answer 503, and [`Stopping`] resolves.
+    /// - The node [hands its leases over](Node::shutdown) as soon as the server has ended, or after at most 1
+    ///   s.
+    /// - If the server is still running at the shutdown timeout (20 s by default), its future is dropped.
+    /// - Telemetry gets another 2 s to flush.
+    ///
+    /// Requests in flight can still acquire locks until the server has ended. With the default timeout, they
+    /// can do so for at most 16 s after the signal.
+    ///
+    /// Return from `main` when this method returns.
     ///
     /// # Errors
     /// Returns the server's error. Also fails if an election or a group has failed permanently, or if the

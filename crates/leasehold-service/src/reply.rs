@@ -37,9 +37,11 @@ use tokio::{
 /// The handle through which an actor answers one call, like ractor's `RpcReplyPort`. If it is dropped, the
 /// outcome of the call is unknown.
 ///
-/// The call counts as [admitted](crate::NetworkBuilder::max_admitted_calls) while this exists, but for at
-/// most a second after it was [abandoned](Self::is_abandoned). You can pass it to a task or another actor:
-/// a graceful stop waits for it, up to the [drain timeout](crate::NetworkBuilder::drain).
+/// The call counts against [`max_admitted_calls`](crate::NetworkBuilder::max_admitted_calls) until the
+/// `Reply` is used or dropped. An [abandoned](Self::is_abandoned) call stops counting within a second.
+///
+/// You can pass a `Reply` to a task or another actor. Wherever it is, a graceful stop waits for it, up to the
+/// [drain timeout](crate::NetworkBuilder::drain).
 ///
 /// See the [crate's example](crate#examples) for an actor that replies.
 pub struct Reply<T> {
@@ -111,15 +113,16 @@ impl<T> Reply<T> {
         self.call()?.metadata.as_ref()?.get(key)
     }
 
-    /// Declares that the call only waits, and has had no effect. A stop does not wait for it. If the term
-    /// ends before the answer, the call counts as not delivered, and its proxy sends it to the next leader.
-    /// So the outcome can be `NotDelivered` although the handler has run: do not mark a call that changes
-    /// anything.
+    /// Marks the call as a long poll: a call that waits for something to happen and has no side effects.
     ///
-    /// A long poll does not count as admitted, so it cannot keep out the call that would answer it. It counts
-    /// against [`max_buffered_bytes`](crate::NetworkBuilder::max_buffered_bytes) until it is abandoned. If
-    /// this actor's long polls already use a third of that budget, the call is refused as
-    /// [`Overloaded`](Reason::Overloaded), and this reply is closed.
+    /// A graceful stop does not wait for long polls. If the term ends before the answer is sent, the call
+    /// counts as not delivered, and its proxy resends it to the next leader. The caller may thus see
+    /// `NotDelivered` although the handler has run, so never mark a call that changes state.
+    ///
+    /// A long poll does not count against `max_admitted_calls`, so long polls cannot block the call that they
+    /// are waiting for. It counts against [`max_buffered_bytes`](crate::NetworkBuilder::max_buffered_bytes)
+    /// until it is abandoned. If this actor's long polls already use their share of that budget (at most a
+    /// third), the call is refused as [`Overloaded`](Reason::Overloaded), and this reply is closed.
     #[must_use = "dropping a reply ends the call"]
     pub fn long_poll(mut self) -> Self {
         let Some(port) = &mut self.port else { return self };

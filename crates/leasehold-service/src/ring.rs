@@ -48,7 +48,7 @@ impl Amount {
     }
 }
 
-/// Tells a writer that is willing to wait which item a reader needs next.
+/// A reader's position in the ring. [`Ring::with_room`] uses it to avoid evicting unread items.
 pub(crate) struct Cursor {
     next: Arc<AtomicU64>,
     cursor_moved: Arc<Notify>,

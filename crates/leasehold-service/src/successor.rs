@@ -98,14 +98,14 @@ pub enum Fitness {
     Absent,
     /// No member takes shards.
     Draining,
-    /// The members lead only because no other can.
+    /// Every member that takes shards is unhealthy, and leads only because no healthy replica can.
     Unfit,
     /// At least one member is active, and takes its share of the shards.
     Fit,
 }
 
-/// Returns the best fitness that a member of the group reports. A member that has crashed counts for the ttl
-/// of the group's leases, and for at most a minute.
+/// Returns the best fitness that a member of the group reports. A crashed member is still counted until its
+/// roster entry expires. That takes the ttl of the group's leases, or a minute if that is shorter.
 pub async fn fitness(store: &StoreHandle, group: &Layout) -> Result<Fitness, StoreError> {
     let entries = store.candidates(&roster_name(group.name(), "members")).await?;
     let members = entries.iter().filter_map(Share::of).map(|share| match share {
@@ -122,14 +122,14 @@ pub async fn members(store: &StoreHandle, group: &Layout) -> Result<Vec<ReplicaI
     Ok(entries.into_iter().filter(|entry| Share::of(entry).is_some()).map(|entry| entry.replica).collect())
 }
 
-/// Returns a ring of reachability checks, in which this replica dials the replicas of other groups.
+/// Returns a handle through which this replica checks whether the replicas of other groups are reachable.
 pub fn ring(network: &Network, node: &Node) -> Result<Ring, NetworkError> {
-    Ok(network.serving(node)?.server.witnesses.ring())
+    Ok(network.serving_parts(node)?.server.witnesses.ring())
 }
 
 /// Returns the health state that tracks whether other replicas can reach this one.
 pub fn health(network: &Network, node: &Node) -> Result<Health, NetworkError> {
-    Ok(network.serving(node)?.health)
+    Ok(network.serving_parts(node)?.health)
 }
 
 /// Returns whether a group has replicas, whatever their [`fitness`].

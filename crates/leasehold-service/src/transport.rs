@@ -108,7 +108,8 @@ impl Transport {
     }
 
     /// Uses TCP without encryption or authentication, for a service mesh that adds both. Whoever reaches the
-    /// port can call. A listener logs a warning. A mesh protects these calls only if it is set up as
+    /// port can call. A network that listens with this transport logs a warning. A mesh protects these calls
+    /// only if it is set up as
     /// [`docs/guide/running.md`](https://docs.rs/crate/leasehold-service/latest/source/docs/guide/running.md)
     /// says.
     #[must_use]
@@ -116,9 +117,9 @@ impl Transport {
         Self(Kind::Plaintext)
     }
 
-    /// Returns a transport without sockets, which reaches the nodes of this process that have the same
-    /// transport. It is meant for tests, and works with tokio's paused clock. `listen` and `advertise` are
-    /// not needed, and are ignored.
+    /// Connects the nodes within this process, without sockets. Each of them must use this transport. It is
+    /// meant for tests, and works with tokio's paused clock. `listen` and `advertise` are not needed, and are
+    /// ignored.
     #[must_use]
     pub const fn in_process() -> Self {
         Self(Kind::InProcess)

@@ -75,7 +75,7 @@ pub(crate) const METADATA: &str = "leasehold-metadata-bin";
 pub(crate) const METADATA_BYTES: usize = 4 << 10;
 /// The highest value of `max_message_bytes`.
 pub(crate) const LARGEST_MESSAGE: usize = 32 << 20;
-/// A batch ends with the event that reaches this size.
+/// The target size of a batch of events. The last event may take the batch beyond it.
 pub(crate) const BATCH_BYTES: usize = 64 << 10;
 pub(crate) const LARGEST_BATCH: usize = LARGEST_MESSAGE + 2 * BATCH_BYTES;
 /// The most bytes that the keys of a hint may have, as JSON.
@@ -84,7 +84,7 @@ pub(crate) const HINT_BYTES: usize = 16 << 10;
 pub(crate) const MAX_STREAMS: u32 = 8192;
 /// The bytes of one stream that may be in flight, in each direction.
 pub(crate) const STREAM_WINDOW: u32 = 256 << 10;
-/// A silent peer is pinged after this time, and has as long again to send anything.
+/// A peer is pinged after this much silence. The connection is closed if the silence lasts twice as long.
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 /// The process and the term that a request is for. Any other process or term refuses the request.
@@ -110,8 +110,9 @@ impl Recipient {
 #[derive(Clone)]
 pub(crate) struct Envelope {
     pub(crate) is_cast: bool,
-    /// Three quarters of the caller's timeout, which is how long a leader of release 0.1.4 lets the request
-    /// wait.
+    /// The caller's timeout in its wire encoding, which is 75% of the real value: 20 s is sent as 15 s. A
+    /// leader of release 0.1.4 uses this directly as the longest wait. Newer leaders recover the real value
+    /// with [`Self::timeout`].
     pub(crate) wait: Duration,
     pub(crate) trace: TraceContext,
     pub(crate) metadata: Option<Arc<Metadata>>,
@@ -311,7 +312,8 @@ pub(crate) fn from_status(status: &Status) -> Option<CallError> {
     decode_failure(status.details(), status.message())
 }
 
-/// Decodes the details of a status. `text` replaces a reason that only a newer release knows.
+/// Decodes the details of a status. A newer release may send a reason that this one does not know. That
+/// becomes `Unreachable(text)`, which callers treat as transient.
 pub(crate) fn decode_failure(json: &[u8], text: &str) -> Option<CallError> {
     let Failure { refused, reason } = serde_json::from_slice(json).ok()?;
     let reason = serde_json::from_value(reason).unwrap_or_else(|_| Reason::Unreachable(text.into()));

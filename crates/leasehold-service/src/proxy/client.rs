@@ -38,8 +38,8 @@ use tokio::{
 
 /// The timeout for connecting to a process and probing it.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout that follows a missed [`PROBE_TIMEOUT`], because the link may only be slow. Dials and hints
-/// always use it.
+/// The timeout for a process whose previous probe timed out. It is longer than [`PROBE_TIMEOUT`], because the
+/// link may just be slow. Dialing and sending hints always use this timeout.
 const LONG_PROBE_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The state that all proxies of a network share: the store, the request budget, and the connections.

@@ -128,6 +128,7 @@ impl Shared {
                 tag::REPLY => state.on_last_part(body),
                 tag::MARK => self.lane.on_mark(number),
                 tag::RECEIPT => self.lane.on_receipt(number, &body),
+                // The wire format requires unknown tags to be skipped.
                 _ => {}
             }
         }

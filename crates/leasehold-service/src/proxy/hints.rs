@@ -27,16 +27,18 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause after a hint has failed, because each attempt can cost a store request and a new connection.
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 
-/// Sends and receives hints. A hint may be lost, and is never repeated. Clones share the watches of the
-/// groups.
+/// Sends and receives hints, which tell a shard's leader that some of its entities have stored work.
+///
+/// Delivery is best effort: a lost hint is not resent. Clones share the store watches that track each group's
+/// leaders.
 #[derive(Clone)]
 pub struct Hints {
     client: Arc<Client>,
     groups: Arc<Mutex<HashMap<LeaseName, Arc<HintQueue>>>>,
 }
 
-/// A registration for hints, which ends when it is dropped. It owns the callback, so that the network does
-/// not keep the callback alive.
+/// A guard that keeps the callback of [`Hints::listen`] registered until the guard is dropped. It owns the
+/// callback, so that the network does not keep the callback alive.
 #[must_use = "dropping it stops the hints"]
 pub struct Listening {
     _callback: Arc<HintCallback>,

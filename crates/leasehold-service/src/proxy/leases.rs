@@ -148,8 +148,8 @@ impl Leases {
         }
     }
 
-    /// Warns that no leader is reached, because a subscriber gets only one gap and no error, however long it
-    /// waits. The shards of a group share one warning.
+    /// Logs a warning that no leader can be reached, at most once per [`REMIND_EVERY`] for the whole group. A
+    /// subscriber sees only a single gap however long the outage lasts, so it could otherwise go unnoticed.
     pub(super) fn warn_of_no_leader(&self, lease: &LeaseName, reason: &Reason) {
         let mut warned_at = lock(&self.warned_at);
         if warned_at.is_none_or(|at| at.elapsed() >= REMIND_EVERY) {
@@ -216,8 +216,8 @@ impl Leases {
         Ok(None)
     }
 
-    /// Fails unless the store has the layout that the caller expects. This tells a shard that has no leader
-    /// from one that does not exist. A match is cached.
+    /// Fails unless the store has the layout that the caller expects. This distinguishes a vacant shard from
+    /// one that does not exist. A match is cached.
     pub(super) async fn check_stored_layout(&self) -> Result<(), Reason> {
         let Some(layout) = &self.layout else { return Ok(()) };
         let check = || async {

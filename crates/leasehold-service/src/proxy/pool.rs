@@ -41,8 +41,9 @@ use tonic::body::Body;
 /// others.
 const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 /// How many subscriptions one connection carries. h2 charges an unread frame up to 256 bytes, and closes the
-/// connection if that exceeds half of its window. This many streams stay below that, even if their windows
-/// are full of the smallest batches, of 18 bytes.
+/// connection if that exceeds half of its window. The worst case is that each stream's 256 KiB window is full
+/// of minimal, 18-byte batches. For 256 streams, h2 then charges about 910 MiB, which is still below half of
+/// [`CONNECTION_WINDOW`].
 const MAX_SUBSCRIPTIONS: usize = 256;
 /// The stream limit until the peer has sent its own. It is Envoy's limit, and enough for the first probes
 /// of a large group of shards.

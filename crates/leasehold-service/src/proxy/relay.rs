@@ -32,8 +32,8 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// After this long without a leader, subscribers get a gap. There may never be another one: entities can have
-/// moved to a new group.
+/// After this long without a leader, subscribers get a gap. They must not wait forever, because the lease
+/// stays vacant if its entities have moved to a new group.
 const MAX_VACANCY: Duration = Duration::from_secs(30);
 /// The pause before the relay looks again for a leader that has refused it, or that the store has not
 /// confirmed.
@@ -69,8 +69,8 @@ pub(super) struct Start {
 /// relay runs only while there are subscribers.
 pub(super) struct Hub {
     pub(super) target: Arc<Target>,
-    /// Finds entities that have moved. Only the shards of the group that the caller has named have a
-    /// follower.
+    /// Finds entities that have moved. It is `None` in a successor group, because the proxy's original group
+    /// tracks all redirects.
     pub(super) follower: Option<Arc<dyn Follow>>,
     relay: Mutex<Weak<Relay>>,
 }

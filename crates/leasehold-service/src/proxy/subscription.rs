@@ -37,8 +37,11 @@ const MAX_CREDITS: usize = 256;
 /// How much a subscriber takes from the shared buffer at once.
 const READ_BYTES: usize = 16 << 10;
 
-/// A published event. Its `(fence, sequence)` is higher than that of all events before it, unless the store
-/// has lost its counter, or entities have moved to another group. In both cases, a [`Gap`] precedes it.
+/// A published event.
+///
+/// Events arrive in increasing order of `(fence, sequence)`. The pair can go backwards only if the store has
+/// lost its fencing counter, or if the entities have moved to another group. In both cases, the subscriber
+/// receives a [`Gap`] first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Event<T> {
@@ -57,11 +60,12 @@ pub struct Credit {
     _permit: OwnedSemaphorePermit,
 }
 
-/// The events of a service, in order, through all changes of leader. As a [`Stream`], it never ends. Drop it
-/// to unsubscribe.
+/// An ordered stream of a service's events, which continues across changes of leader. As a [`Stream`], it
+/// never ends. Drop it to unsubscribe.
 ///
-/// A process keeps the events of its last 16 terms for 10 s, unless it exits. So a subscriber that keeps up
-/// misses nothing in a handoff, or after a broken connection.
+/// A leader keeps the events of a term for 10 s after the term ends, unless its process exits. It does so for
+/// up to 16 terms of each lease. Therefore a subscriber that keeps up misses nothing in a handoff, or after a
+/// broken connection.
 ///
 /// Created by [`Proxy::subscribe`](crate::Proxy::subscribe). See [`Publisher`](crate::Publisher#examples) for
 /// an example.

@@ -39,7 +39,8 @@ const ANSWER_WAIT_AFTER_RELEASE: Duration = Duration::from_secs(20);
 const STABLE_AFTER: Duration = Duration::from_secs(1);
 /// Shortens the pause after a route has failed early, because its leader was reachable a moment ago.
 const RECONNECT_BACKOFF_DIVISOR: u32 = 10;
-/// A search that fails for this long is logged. A failover is shorter, with the default ttl.
+/// A warning is logged once a search has been failing for this long. With the default ttl, a normal failover
+/// finishes sooner, and so causes no warning.
 const WARN_AFTER: Duration = Duration::from_secs(30);
 /// How often the store is asked whether the entities have moved, while their leader is silent.
 const SUCCESSOR_POLL_INTERVAL: Duration = Duration::from_secs(1);

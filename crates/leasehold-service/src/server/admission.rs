@@ -123,7 +123,8 @@ impl Admission {
         Some(self.opened_at.get().map_or(Duration::ZERO, Instant::elapsed))
     }
 
-    /// Returns the answer to a probe that has waited for `waited`. Fails if the term's entities have moved.
+    /// Describes the term to a caller that is looking it up. `waited` is how long that lookup has waited
+    /// here. Fails if the term's entities have moved.
     pub(super) fn info(&self, waited: Duration) -> Result<TermInfo, Reason> {
         if let Some(reason) = self.retirement.get() {
             return Err(reason.clone());
@@ -299,8 +300,9 @@ impl Admission {
         if timely_answer.is_ok() {
             abandon_guard.call = None;
         }
-        // If the deadline has passed, this abandons the call, so that its permits are freed. A caller that is
-        // paused or cut off would never cancel it. A late answer is still passed on.
+        // If the deadline has passed, this abandons the call, so that its permits are freed. The leader
+        // cannot leave this to the caller, which may be paused or disconnected. A late answer is still passed
+        // on.
         drop(abandon_guard);
         let answer = match timely_answer {
             Ok(answer) => answer,
@@ -402,8 +404,8 @@ impl AdmissionTask {
 
     /// Waits for the `Hold` guards, closes admission, and waits for the answers to the admitted calls.
     ///
-    /// `within` is the stop timeout. Each wait takes at most half of what is left of it, and the rest is
-    /// returned for the actor's own stop.
+    /// `within` is the stop timeout. Each of the two waits takes at most half of the remaining time, so a
+    /// timeout of 8 s leaves at least 2 s. Returns the time that is left for the actor to stop.
     async fn close_and_drain(&self, mut within: Duration) -> Duration {
         let Admission { line, is_draining, .. } = &*self.admission;
         let ServiceSettings { adapter, limits, .. } = &*line.settings;

@@ -47,9 +47,13 @@ pub struct Estimate {
 }
 
 impl Estimate {
-    /// Records a request that ended at `now`. `timeout` is the caller's timeout, `waited` the request's time
-    /// in the queue, `took` the time from its start to its answer, and `busy` the time until its handler
-    /// returned.
+    /// Records a request that ended at `now`. Starts an overload if queueing made the request miss its
+    /// timeout.
+    ///
+    /// - `timeout` is the caller's timeout.
+    /// - `waited` is the time that the request spent in the queue.
+    /// - `took` is the time from the start of its handler to its answer.
+    /// - `busy` is the time from the start of its handler until the handler returned.
     pub fn add(&mut self, timeout: Duration, waited: Duration, took: Duration, busy: Duration, now: Instant) {
         for (samples, latest) in [(&mut self.answer_times, took), (&mut self.busy_times, busy)] {
             samples.rotate_left(1);
@@ -92,8 +96,11 @@ impl Estimate {
             .is_some_and(|overload| now - overload.started_at < VALID_FOR && timeout <= overload.timeout * 2)
     }
 
-    /// Returns how long a call may wait in the queue: nine tenths of the time that it does not need to run,
-    /// or three quarters under overload. The rest lets the answer or the refusal reach the caller in time.
+    /// Returns how long a call may wait in the queue.
+    ///
+    /// This is 90% of its spare time (`timeout` minus the expected handling time), or 75% under overload. For
+    /// example, a call that takes 2 s and has a timeout of 10 s may wait for 7.2 s, or for 6 s under
+    /// overload. The remainder lets the answer or the refusal reach the caller in time.
     #[must_use]
     pub fn allowed_wait(&self, timeout: Duration, now: Instant) -> Duration {
         let spare = timeout.saturating_sub(self.time_needed(timeout, now));

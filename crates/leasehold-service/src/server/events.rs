@@ -83,6 +83,7 @@ impl Sender {
                 tag::TAKEN => self.taken_bytes = number,
                 tag::MARK => self.lane.on_mark(number),
                 tag::RECEIPT => self.lane.on_receipt(number, &body),
+                // The wire format requires unknown tags to be skipped.
                 _ => {}
             }
         }

@@ -44,9 +44,11 @@ use tracing::Span;
 /// How often parked calls are tried again. Waking them for each written reply would slow down the callers
 /// that do read.
 const PARKED_RETRY_INTERVAL: Duration = Duration::from_millis(5);
-/// How long a call keeps its permits after its caller has gone. If they were freed at once, callers that
-/// leave could start any number of tasks. If they were never freed, replies that the actor keeps would block
-/// the message that makes it drop them.
+/// How long a call keeps its permits after its caller has gone.
+///
+/// If the permits were freed at once, callers could start unlimited work by sending calls and abandoning
+/// them. If they were never freed, replies that the actor has stored could use up all permits, and so block
+/// the very request that would make it drop them.
 const ABANDON_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// The permits of [`Line::drain`]. That semaphore only counts calls, so it has more permits than can ever be
 /// in use.
@@ -137,12 +139,14 @@ impl State {
         self.actor.is_none() && self.mailbox.is_empty()
     }
 
-    /// Returns until when `entry` lets other calls pass, because its caller is likely to give up before the
-    /// answer. This is only a guess, so the delay must leave the call enough time to be answered.
+    /// Returns the time until which other calls may overtake `entry`, or `None` if it should run now. A call
+    /// is deferred if its caller is likely to give up before the answer. This is only a guess, so the delay
+    /// must leave the call enough time to be answered.
     fn yields_until(&self, entry: &Entry, now: Instant) -> Option<Instant> {
         let give_up_after = self.give_up_after?;
-        // The caller is expected to leave within a quarter of `give_up_after` around that time. For a slow
-        // request the range begins earlier, since the caller would leave while it runs.
+        // Expect the caller to give up after `give_up_after`, plus or minus 25%: for 4 s, between 3 s and 5 s
+        // after the call arrived. For a slow request, the range begins earlier, because the caller would give
+        // up while the handler runs.
         let lead_time = (give_up_after / 4).max(entry.cost * 3 / 2);
         let from = entry.arrived_at + give_up_after.saturating_sub(lead_time);
         let until = entry.arrived_at + give_up_after * 5 / 4;
@@ -251,7 +255,8 @@ impl Entry {
     }
 }
 
-/// The caller's handle of a request in the line. Dropping it cancels the request, unless that is too late.
+/// The caller's handle of a request in the line. Dropping it cancels the request if it can still be
+/// withdrawn.
 pub(super) struct QueuedCall<'a> {
     line: &'a Line,
     /// The id of the entry, until there is a verdict.
@@ -270,7 +275,7 @@ impl QueuedCall<'_> {
         verdict.map(drop)
     }
 
-    /// Refuses the request, unless that is too late, and returns the verdict.
+    /// Refuses the request as overloaded if it can still be withdrawn, and returns the verdict.
     pub(super) async fn expire(&mut self) -> Result<(), Reason> {
         if let Some(id) = self.id {
             self.line.withdraw(&mut lock(&self.line.state), id, Rejection::Refused(Reason::Overloaded));

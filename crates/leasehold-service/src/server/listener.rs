@@ -1,8 +1,8 @@
 //! Accepts connections, and closes them gracefully.
 //!
-//! A connection beyond `max_connections` is a *spare* one. It may only ask whether this process answers,
-//! because a full listener would otherwise count as unreachable, and its replica would give up its leases.
-//! Any other request closes it.
+//! A connection beyond `max_connections` is a *spare* one. It serves only reachability checks, and any other
+//! request closes it. Without spare connections, a full listener would look unreachable, and its replica
+//! would give up its leases.
 
 use super::{Caller, Server, grpc};
 use crate::{

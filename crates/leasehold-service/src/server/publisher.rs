@@ -81,16 +81,26 @@ impl<P: Protocol> Publisher<P> {
         self.push(self.encode(event)?)
     }
 
-    /// Like [`publish`](Self::publish), but waits for at most `limit` if the
-    /// [buffer](crate::NetworkBuilder::event_buffer_bytes) would evict an event that a connected subscriber
-    /// still needs. After that it publishes anyway, and that subscriber gets a [`Gap`](crate::Gap). That
-    /// subscriber is not waited for again until it has read further. If you drop the future, the event is not
-    /// published. A worker that is asked to stop waits only during the first half of its stop timeout.
+    /// Publishes an event, waiting up to `limit` for slow subscribers to catch up.
     ///
-    /// This backpressure extends to [`Subscription::recv`](crate::Subscription::recv), unless the subscriber
-    /// is of release 0.1.4. Events travel in batches, so a subscriber that is behind must read 16 KiB within
-    /// half of `limit`, and 256 KiB within `limit`. One that has not yet reached this term, as just after a
-    /// handoff, has only the buffer.
+    /// This waits only if the [buffer](crate::NetworkBuilder::event_buffer_bytes) would otherwise evict an
+    /// event that a connected subscriber still needs. Once `limit` has passed, the event is published anyway,
+    /// and that subscriber gets a [`Gap`](crate::Gap). If the worker is asked to stop, the wait ends no later
+    /// than halfway through its stop timeout.
+    ///
+    /// The backpressure is end to end: a subscriber that is slow to call
+    /// [`Subscription::recv`](crate::Subscription::recv) slows the publisher down, unless the subscriber runs
+    /// release 0.1.4. Events travel in batches, so to avoid a gap, a lagging subscriber must read 16 KiB
+    /// within `limit / 2`, and 256 KiB within `limit`.
+    ///
+    /// The publisher does not wait for:
+    ///
+    /// - A subscriber that has already exceeded `limit` and has read nothing since.
+    /// - A subscriber that has not yet connected to this term, for example just after a handoff. It can catch
+    ///   up only on the events that are still buffered.
+    ///
+    /// # Cancel safety
+    /// If you drop the future before it completes, the event is not published.
     ///
     /// # Errors
     /// Like [`publish`](Self::publish).
@@ -221,13 +231,15 @@ impl Outlet {
         }
     }
 
-    /// Returns the reason of the first [`retire`](Self::retire).
+    /// Returns the reason given to the first call of [`retire`](Self::retire), or `None` if the entities have
+    /// not moved.
     #[must_use]
     pub fn retirement(&self) -> Option<&Reason> {
         self.admission.retirement.get()
     }
 
-    /// Publishes the promised events. `events` is empty if the turn is known to have had no effect.
+    /// Publishes the events that [`promise`](Self::promise) has announced, and marks that promise as
+    /// fulfilled. `events` is empty if the turn is known to have had no effect.
     pub fn settle(&self, key: &str, events: &[Bytes]) {
         if self.push(key, events) {
             self.admission.unsettled_turns.fetch_sub(1, Relaxed);

@@ -39,8 +39,8 @@ use std::{
 };
 use tokio::{sync::oneshot, task::unconstrained, time::Instant};
 
-/// While this many answers are unwritten, no more calls are read. This bounds the refusals, which are not
-/// charged to a memory budget.
+/// While this many answers are unwritten, no more calls are read. Refusals are not charged to a memory
+/// budget, so without this limit they could pile up indefinitely.
 const MAX_UNWRITTEN: usize = wire::MAX_STREAMS as usize;
 /// The deadline that the outbox assumes for a refusal, whose request may not even have been decoded.
 const REFUSAL_TIMEOUT: Duration = crate::limits::DEFAULT_TIMEOUT;

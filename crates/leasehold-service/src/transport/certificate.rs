@@ -10,7 +10,8 @@ use x509_cert::{
     der::{DateTime, Decode},
 };
 
-/// A certificate causes warnings only in the last sixth of its lifetime, because tools renew it before that.
+/// Expiry warnings begin in the last sixth of a certificate's lifetime, for example in the last 5 of 30 days.
+/// Automatic renewal normally happens before that.
 const WARNING_LIFETIME_DIVISOR: u32 = 6;
 /// The longest time before its expiry at which a certificate causes warnings.
 const MAX_WARNING_PERIOD: Duration = Duration::from_hours(14 * 24);

@@ -33,18 +33,22 @@ impl Transport {
     /// replica's certificate chain and private key. The certificates of listeners must be valid for
     /// `server_name`, whatever their addresses are.
     ///
-    /// The files are PEM. They are read again for each new connection, so they can be replaced. While they
-    /// cannot be used, the last good ones apply, and a warning is logged. Open connections are not checked
-    /// again.
+    /// The files must be in PEM format. They are reloaded for each new connection, so you can rotate them
+    /// without a restart. If a reload fails, the replica logs a warning and keeps its previous credentials.
+    /// Established connections are not verified again.
     /// [`docs/guide/running.md`](https://docs.rs/crate/leasehold-service/latest/source/docs/guide/running.md)
-    /// has a recipe for them.
+    /// shows how to create the files.
     ///
-    /// A certificate needs the extensions of that recipe, and an unencrypted key of the type ECDSA P-256 or
-    /// P-384, Ed25519, or RSA with 2048 to 4096 bits. Put intermediate certificates after it, in the same
-    /// file. A replica does not start with a certificate that callers would refuse. It checks its files every
+    /// The files must meet these requirements:
+    ///
+    /// - The certificate has the X.509 extensions shown in that guide.
+    /// - Any intermediate certificates follow it in the `cert` file.
+    /// - The key is unencrypted, and is ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits.
+    ///
+    /// A listening replica fails to start if callers would refuse its certificate. It checks its files every
     /// 3 s, and warns every hour if its own or an intermediate certificate is about to expire.
     ///
-    /// To change the authority, put the old and the new one into `ca` everywhere, replace all certificates,
+    /// To change the authority, add the new one to the `ca` file of every replica, replace all certificates,
     /// and then remove the old authority. There are no revocation lists.
     ///
     /// # Errors

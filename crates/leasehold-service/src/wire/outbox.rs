@@ -57,7 +57,8 @@ pub(crate) struct Writer<'a> {
 /// The requests or replies that a lane has queued, by the numbers of their calls. The outbox knows only their
 /// sizes.
 pub(crate) trait Contents {
-    /// A leader [pauses](Lane::resume) a reply after this many bytes.
+    /// The number of bytes after which a transfer pauses until [`Lane::resume`] is called, or `None` if
+    /// transfers never pause. Only replies are paused.
     const PAUSE_AT: Option<usize>;
 
     /// Appends the byte range `part` of the call's request or reply to `message`.
@@ -83,8 +84,8 @@ struct TransferId {
 
 #[derive(Default)]
 struct State {
-    /// There is no window if the other process sends no receipts, as releases up to 0.1.5. Only HTTP/2 then
-    /// bounds what is in flight.
+    /// The congestion window. It is `None` if the other process sends no receipts, as in releases up to
+    /// 0.1.5. Only HTTP/2 then bounds what is in flight.
     window: Option<Window>,
     lanes: BTreeMap<u64, LaneState>,
     last_lane: u64,
@@ -502,8 +503,8 @@ impl State {
         }
     }
 
-    /// Returns whether the transfer has waited for more than half of the time that it does not need for
-    /// sending.
+    /// Returns whether the transfer has waited for more than half of its slack (its timeout minus its send
+    /// time). For example, with a timeout of 10 s and a send time of 2 s, it may wait for 4 s.
     fn has_waited_too_long(&self, transfer: &Transfer, now: Instant) -> bool {
         let timeout = transfer.deadline - transfer.queued_at;
         // Cap the estimate, because after a stall the link seems much slower than it is.
@@ -511,8 +512,8 @@ impl State {
         now - transfer.queued_at > (timeout - send_time) / 2
     }
 
-    /// Returns whether the transfer would leave less than a tenth of its time for the answer, if it went
-    /// after the whole queue.
+    /// Returns whether the transfer would arrive too late if it were sent after everything in the queue. The
+    /// last 10% of its timeout is reserved for the answer.
     fn would_miss_deadline(&self, transfer: &Transfer, now: Instant) -> bool {
         let send_time = self.time_for(self.backlog + transfer.rest.len());
         let answer_time = (transfer.deadline - transfer.queued_at) / 10;
