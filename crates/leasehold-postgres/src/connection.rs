@@ -166,8 +166,8 @@ impl Connection {
         let answer = self.send(statement, values, doubt_after).await;
         guard.is_finished = true;
 
-        // The warning about a missing standby arrives before the end of its answer, but names no request. So
-        // all writes in progress get an unknown outcome.
+        // The server sends its warning about a missing standby before the affected statement completes, but
+        // does not say which statement that is. So every write that was in progress gets an unknown outcome.
         let is_replicated = self.unreplicated_commits.load(Ordering::Acquire) == unreplicated_before;
         if answer.is_ok() && statement.effect != Effect::None && !is_replicated {
             return Err(unreplicated_error().into());

@@ -18,9 +18,14 @@ const STATE_SQL: &str = "SELECT 'recovery', pg_catalog.pg_is_in_recovery()::pg_c
     SELECT 'sees-all', pg_catalog.pg_has_role('pg_read_all_stats', 'USAGE')::pg_catalog.text UNION ALL \
     SELECT 'standbys', pg_catalog.count(*)::pg_catalog.text FROM pg_catalog.pg_stat_replication";
 
-/// How full the notification queue is, in percent, and the session with the oldest open transaction:
-/// `SECONDS` and its description. Without the rights of `pg_read_all_stats`, a role sees only the process
-/// number of other users' sessions.
+/// Returns up to two rows:
+///
+/// - `notify-queue`: how full the notification queue is, in percent;
+/// - `oldest-transaction`: the age of the oldest open transaction in seconds, then a description of its
+///   session.
+///
+/// A role without `pg_read_all_stats` sees only the pid of other users' sessions, and so misses their
+/// transactions.
 const NOTIFY_QUEUE_SQL: &str = "SELECT 'notify-queue', (100 OPERATOR(pg_catalog.*) pg_catalog.pg_notification_queue_usage())::pg_catalog.int4::pg_catalog.text \
     UNION ALL (SELECT 'oldest-transaction', pg_catalog.format('%s process %s of user %s in database %s', \
       EXTRACT(epoch FROM pg_catalog.clock_timestamp() OPERATOR(pg_catalog.-) a.xact_start)::pg_catalog.int8, a.pid, a.usename, a.datname) \
@@ -269,7 +274,7 @@ fn check_connections(facts: &Facts, findings: &mut Vec<Finding>) {
     }
 }
 
-/// Formats a duration in the largest unit of which it has at least two.
+/// Formats a duration in the largest unit that gives at least 2, for example `119 minutes` or `2 hours`.
 fn format_age(secs: i64) -> String {
     let units = [("days", 86_400), ("hours", 3_600), ("minutes", 60)];
     match units.iter().find(|(_, unit)| secs >= unit * 2) {

@@ -45,8 +45,8 @@ const POLLING_LATENCY: Duration = Duration::from_secs(1);
 const NAME_COLUMN: usize = 7;
 const ITEM_COLUMN: usize = 8;
 
-/// Leases in a PostgreSQL database, with all operations of a store. See [`PostgresDriver`] for its
-/// connections.
+/// A store that keeps leases in a PostgreSQL database. See [`PostgresDriver`] for the connections that it
+/// opens.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), leasehold_core::StoreError> {
@@ -57,11 +57,16 @@ const ITEM_COLUMN: usize = 8;
 /// ```
 pub type PostgresStore = DriverStore<PostgresDriver>;
 
-/// Entries in a table of a PostgreSQL database.
+/// The driver behind [`PostgresStore`]. It stores each entry as a row of a table.
 ///
-/// Its connections run on the tokio runtime on which it was opened, and end with it. The pool has up to
-/// `connections` of them, as set in the address. One more is open while something is watched. The optional
-/// crash witness, a session whose end tells other replicas that this process has died, needs another.
+/// The driver opens these connections:
+///
+/// - a pool for requests, whose maximum size is the `connections` parameter of the address;
+/// - one for notifications, while anything is being watched;
+/// - one for the crash witness, if that is used. When this connection closes, other replicas conclude that
+///   the process has died.
+///
+/// All connections run on the tokio runtime on which the driver was opened, and close when it shuts down.
 pub struct PostgresDriver {
     pub(crate) pool: Arc<Pool>,
     pub(crate) session: Session,
@@ -192,7 +197,8 @@ impl PostgresDriver {
         self.change_all(statement, &swaps.iter().collect::<Vec<_>>()).await
     }
 
-    /// Removes expired entries from time to time, in the background.
+    /// Starts a background task that removes expired entries, unless one was started within
+    /// [`SWEEP_INTERVAL`].
     fn sweep_if_due(&self) {
         let last_sweep = self.last_sweep.load(Ordering::Relaxed);
         let now = BootClock.now();
@@ -273,8 +279,8 @@ impl Driver for PostgresDriver {
 
     async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
         let statements = &self.pool.server.statements;
-        // Sweeps are normally started by writes, but `prune` must clean an idle store too. It is recognized
-        // as the only caller that lists all gates (locks on resources).
+        // Sweeps are normally started by writes, but `prune` must clean an idle store too. Only `prune` lists
+        // all gates (locks on resources), so such a listing triggers a sweep.
         if selection == Selection::Prefix("") && collection == Collection::Gate {
             sweep(&self.pool).await;
         }
@@ -331,8 +337,8 @@ impl Connect for PostgresDriver {
         }
         layout::check_tables(&pool).await?;
 
-        // The diagnosis also detects a pooler. It is sent second, so that it cannot delay the check that must
-        // succeed.
+        // The diagnosis also detects a pooler. It is sent second, so that it cannot delay the version check.
+        // Its findings are only logged, so its failure does not keep the store from opening.
         let diagnosis = async { Ok(diagnose::diagnose(&pool).await.unwrap_or_default()) };
         let ((), findings) = Box::pin(try_join(layout::check_version(&pool), diagnosis)).await?;
         for finding in findings {

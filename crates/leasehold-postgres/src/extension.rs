@@ -1,5 +1,6 @@
-//! A connection for `leasehold-entity`, with the logins, time limits and reconnection of a store.
-//! Only for our own crates: it may change in any release.
+//! A connection for `leasehold-entity` that logs in, times out and reconnects as a store's connections do.
+//!
+//! This module is internal to the leasehold crates, and may change in any release.
 
 pub use crate::statements::may_hide_rows;
 
@@ -18,13 +19,13 @@ use tokio_postgres::{
     types::{ToSql, Type},
 };
 
-/// One connection. It is opened when it is needed, and again after it has ended.
+/// A database connection that is opened on first use, and reopened by the next query if it is lost.
 pub struct Session {
     /// Only the pool's first connection is used: the one on which a store would renew its leases.
     pool: Pool,
 }
 
-/// A statement that is its own transaction.
+/// An SQL statement that runs in a transaction of its own.
 pub struct Query {
     statement: Statement,
 }
@@ -40,8 +41,10 @@ pub struct Failure {
 }
 
 impl Query {
-    /// Creates a query whose parameters have the given `types`. `place` is its index among the prepared
-    /// statements: below 16, and unique within the session. With `None`, the query is not prepared.
+    /// Creates a query whose parameters have the given `types`.
+    ///
+    /// `place` is the query's index in the connection's cache of prepared statements. It must be less than
+    /// 16, and unique within the session. Pass `None` to run the query without preparing it.
     #[must_use]
     pub fn new(sql: String, types: &[Type], place: Option<usize>) -> Self {
         Self {

@@ -26,8 +26,8 @@ pub const LAYOUT_VERSION: i32 = 2;
 /// Returns the SQL that creates the schema if it is missing, for an administrator to run. Run it in
 /// one transaction, for example with `psql --single-transaction`.
 ///
-/// The SQL may be repeated. It fails on a schema with other tables or another layout version, and leaves that
-/// unchanged.
+/// The SQL is idempotent. If the schema contains unrelated tables or has another layout version, the SQL
+/// fails without changing anything.
 ///
 /// ```
 /// use leasehold_postgres::{Schema, layout_sql};
@@ -75,12 +75,20 @@ pub fn grants_sql(schema: &Schema, role: &str) -> Result<String, StoreErrorKind>
     ))
 }
 
-/// Creates the store's schema, or upgrades an older one to the current layout. An upgrade preserves its
-/// fencing tokens, marks, notes, predecessors, grants, and the triggers on your tables. It is one
-/// transaction, so it may be interrupted, repeated, and run by several replicas at once.
+/// Creates the store's schema, or upgrades an older one to the current layout.
 ///
-/// This needs the right to create a schema in the database, or a schema that the role owns. For all other
-/// roles, see [`grants_sql`].
+/// An upgrade preserves:
+///
+/// - each lease's fencing token, its predecessor (the previous holder), and the note left for the next
+///   holder;
+/// - the marks, which record the highest token that each resource has accepted;
+/// - the privileges of roles, and the triggers on your tables.
+///
+/// The migration runs in one transaction. It is safe to interrupt it, to repeat it, and to run it from
+/// several replicas at once.
+///
+/// The connecting role must either own the schema, or be allowed to create one in the database. Use
+/// [`grants_sql`] to give other roles access to the store.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -90,9 +98,11 @@ pub fn grants_sql(schema: &Schema, role: &str) -> Result<String, StoreErrorKind>
 /// ```
 ///
 /// # Errors
-/// By kind: no connection (`Unreachable`, `TimedOut`), no permission (`Denied`), a schema of another program
-/// (`Foreign`), a lease or gate that an earlier version holds (`NotLaidOut`), the layout of a newer version
-/// (`NewerSchema`).
+/// - `Unreachable` or `TimedOut` if the server cannot be reached.
+/// - `Denied` if the role lacks a privilege.
+/// - `Foreign` if the schema contains the tables of another program.
+/// - `NotLaidOut` if an earlier version of leasehold still holds a lease or a gate (a lock on a resource).
+/// - `NewerSchema` if the schema has the layout of a newer version of leasehold.
 pub async fn migrate(config: &Config) -> Result<(), StoreError> {
     let migration = async { lay_out(&Arc::new(Server::new(config)?)).await };
     migration
@@ -115,6 +125,7 @@ pub(crate) async fn lay_out(server: &Arc<Server>) -> Result<(), DriverError> {
 
     let result = migrate_in_transaction(&connection, server.config.schema()).await;
     if result.is_err() {
+        // A failed rollback is harmless, because closing the connection also aborts the transaction.
         connection.execute("ROLLBACK").await.ok();
     }
     result
@@ -219,8 +230,8 @@ impl SchemaContent {
     }
 }
 
-/// Finds out what the schema contains. Reads the catalog first, which every role may do. So a role without
-/// rights on an earlier layout gets the right error.
+/// Finds out what the schema contains. The catalog is read first, because every role may read it. A role
+/// without privileges on an old layout is thus told to migrate, instead of getting a permission error.
 async fn inspect_schema(connection: &Arc<Connection>, schema: &Schema) -> Result<SchemaContent, Fault> {
     match read_catalog(connection, schema).await? {
         Some(content) => Ok(content),

@@ -9,10 +9,11 @@
 //! # Ok(()) }
 //! ```
 //!
-//! # Addresses
-//! `postgres://USER:PASSWORD@HOST:PORT,HOST:PORT/DATABASE?PARAMETERS`, with the parameters and `PG…`
-//! variables of PostgreSQL's own clients, and `schema`, `connections`, `response_timeout`, `session_poll`,
-//! `migrate`, `allow_read_only`, `password_env` and `password_file`.
+//! # Addresses `postgres://USER:PASSWORD@HOST:PORT,HOST:PORT/DATABASE?PARAMETERS`
+//!
+//! The parameters and `PG…` environment variables are those of libpq. This crate adds the parameters
+//! `schema`, `connections`, `response_timeout`, `session_poll`, `migrate`, `allow_read_only`, `password_env`
+//! and `password_file`.
 //! [`docs/semantics/postgres.md`](https://docs.rs/crate/leasehold-postgres/latest/source/docs/semantics/postgres.md)
 //! describes them, and what the store guarantees.
 //!

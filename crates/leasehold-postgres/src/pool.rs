@@ -9,8 +9,11 @@
 //! - The *write slots* run writes, which may wait for up to [`LOCK_TIMEOUT`]. If there are several, the pool
 //!   tries to keep one unblocked for batches, which skip locked rows.
 //!
-//! Writes also use the renewal slot if there is no write slot, while there are no leases to renew, or, one at
-//! a time, while a write slot is slow to log in.
+//! Writes use the renewal slot instead in three cases:
+//!
+//! - There is no write slot.
+//! - No lease has been renewed yet, no write slot is open, and few requests are queued.
+//! - A write slot is slow to log in. Writes then borrow the renewal slot one at a time.
 //!
 //! # Late answers
 //! A connection whose answer is late is marked as *doubted*: it may be dead, or the server may only be slow.
@@ -391,8 +394,8 @@ impl Pool {
     /// Doubts the connection that timed out, and the others too: a firewall that has dropped one idle
     /// connection has probably dropped them all.
     fn on_timeout(&self, timed_out_slot: &Slot) {
-        // Renewals detect a dead connection by themselves. Theirs is not doubted without evidence, because
-        // the server may refuse a replacement.
+        // Renewals detect a dead connection by themselves. So once there are renewals, a timeout on another
+        // connection leaves the renewal connection in use: the server might refuse a replacement.
         if !self.has_renewals.load(Ordering::Relaxed) {
             self.renewal_slot.doubt();
         }
@@ -478,8 +481,10 @@ fn least_busy(slots: &[Slot]) -> Option<&Slot> {
     slots.iter().min_by_key(|slot| (slot.may_be_blocked(), slot.pending_requests()))
 }
 
-/// Returns what the failure of a batch means for each request. After a rollback they are sent again one by
-/// one, because a single row can roll back the whole statement, for example through a trigger.
+/// Converts the error of a whole batch into the outcome of each of its requests.
+///
+/// After a rollback, the requests are resent individually, because a single row may have caused it, for
+/// example through a trigger.
 fn outcome_of_error(error: &DriverError, statement: &Statement) -> BatchOutcome {
     let may_have_written = error.is_unknown() && statement.effect != Effect::None;
     let is_server_failure = matches!(error.kind(), StoreErrorKind::Unreachable | StoreErrorKind::TimedOut(_));

@@ -41,12 +41,12 @@ const MAX_UNREAD_NOTIFICATIONS: usize = 4_096;
 const POOLER_WAIT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The limit for the whole check for a pooler, as a multiple of the response timeout.
 const POOLER_CHECK_FACTOR: u32 = 4;
-/// The default time limit for the login at one host, in units of the limit for one round trip. A login takes
-/// many, because of TLS, SCRAM and the check for a primary.
-const HOST_LOGIN_FACTOR: u32 = 6;
-/// The same limit for all hosts together. It is longer, so that a silent host does not hide the refusal of
-/// another.
-const OVERALL_LOGIN_FACTOR: u32 = HOST_LOGIN_FACTOR + 1;
+/// How many round trips to allow for the login at one host, including TLS, SCRAM and the check for a primary.
+/// With a ttl of 30 s, this gives 6 × 5 s. It is ignored if `connect_timeout` is set.
+const HOST_LOGIN_ROUND_TRIPS: u32 = 6;
+/// How many round trips to allow for all hosts together. With one more, a silent host times out first, so
+/// that another host's refusal can be reported instead of a timeout.
+const OVERALL_LOGIN_ROUND_TRIPS: u32 = HOST_LOGIN_ROUND_TRIPS + 1;
 
 /// The server of a store.
 pub(crate) struct Server {
@@ -181,10 +181,12 @@ impl Server {
         }
         let tls = if self.config.tls.files.is_in_files() { &self.config.tls.connector()? } else { &self.tls };
 
-        let limit = self.limits.connect(HOST_LOGIN_FACTOR);
+        let limit = self.limits.connect(HOST_LOGIN_ROUND_TRIPS);
         match self
             .limits
-            .open(OVERALL_LOGIN_FACTOR, || log_in(&client_config, tls, limit, self.config.allows_read_only))
+            .open(OVERALL_LOGIN_ROUND_TRIPS, || {
+                log_in(&client_config, tls, limit, self.config.allows_read_only)
+            })
             .await
         {
             None | Some(Err(Fault::Timeout(_))) => Err(DriverError::refused(StoreErrorKind::TimedOut(limit))
@@ -212,7 +214,8 @@ impl Server {
         Ok(Listener { connection, notifications, is_session, _idle_sender: None })
     }
 
-    /// Whether all statements of a connection reach one session. This opens a second connection for a moment.
+    /// Whether all statements of a connection reach one session. The check briefly opens a second connection.
+    /// A negative result is cached, and makes [`Self::has_notifications`] return `false`.
     pub(crate) async fn is_one_session(self: &Arc<Self>, connection: &Connection) -> Result<bool, Fault> {
         if self.is_transaction_pooler.load(Ordering::Relaxed) {
             return Ok(false);

@@ -22,12 +22,13 @@ use tokio::{
     time::sleep,
 };
 
-/// How often the connection is checked, because a cut cable causes no event.
+/// How often the connection is checked, because a network failure can break it without any error on the
+/// socket.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MIN_RECONNECT_DELAY: Duration = Duration::from_millis(20);
 const MAX_RECONNECT_DELAY: Duration = Duration::from_millis(500);
 
-/// While the lock is not granted, how often earlier connections that still hold it are terminated.
+/// How long to wait for the lock before each attempt to terminate an earlier connection that still holds it.
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The result of the last attempt to connect, or `None` while the first one is in progress.
@@ -101,7 +102,8 @@ impl Session {
     }
 }
 
-/// Connects, and reconnects. Gives up if the first connection fails, because no entry depends on it yet.
+/// Opens the session's connection, and reopens it whenever it ends. Gives up if the first connection fails,
+/// because no entry depends on it yet.
 async fn keep_connected(
     pool: Arc<Pool>,
     key: i64,

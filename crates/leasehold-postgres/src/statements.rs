@@ -64,9 +64,11 @@ pub(crate) enum Access {
     ReadWrite,
 }
 
-/// Returns, as SQL, the condition that row security may hide rows of a table from this role. `table` is an
-/// expression for its oid. A role that has `USING (true)` for each command, and no restrictive policy, sees
-/// all rows.
+/// Returns an SQL condition that is true if row-level security may hide rows of a table from the current
+/// role. `table` is an SQL expression for the table's OID.
+///
+/// The condition is false if row-level security does not apply to the role. It is also false if the role has
+/// a `USING (true)` policy for each command, and no restrictive policy.
 #[must_use]
 pub fn may_hide_rows(table: &str) -> String {
     may_hide_rows_from(Access::ReadWrite, table)
@@ -89,8 +91,8 @@ fn may_hide_rows_from(access: Access, table: &str) -> String {
 }
 
 /// Returns a clause to end a query of `table`. The query then fails with [`HIDDEN`](crate::error::HIDDEN) if
-/// rows may be hidden, so that such a row is never taken for a missing one. A write that finds no row is
-/// followed by a read.
+/// rows may be hidden, so that such a row is never taken for a missing one. Writes need no such clause,
+/// because a write that finds no row is followed by a read.
 ///
 /// The failure comes from a negative `OFFSET`. The setting `row_security = off` would not reach a session
 /// behind a pooler, and the planner would drop a `WHERE` condition if a policy is always false.
@@ -155,19 +157,21 @@ pub(crate) struct Statements {
     /// Writes a message, as `create` does. It is never repeated, because the message may have been read and
     /// removed already.
     pub(crate) send: Statement,
-    /// Writes many entries; see [`Put`](crate::batch::Put) for the parameters. An entry that was written has
-    /// a row without a value, whose last column says whether there are listeners, or is null if that is
-    /// unknown. Any other has the row that `get` returns.
+    /// Writes many entries; see [`Put`](crate::batch::Put) for the parameters. It returns:
     ///
-    /// Two of these cannot deadlock. Each first inserts, in the order of the keys, and then updates the rows
-    /// that are not locked.
+    /// - for a written entry, a row with a null value. The last column says whether there are listeners, and
+    ///   is null if that is unknown;
+    /// - for any other entry, the row that `get` would return.
+    ///
+    /// Concurrent executions cannot deadlock. Each first inserts, in the order of the keys, and then updates
+    /// the rows that are not locked.
     pub(crate) put_all: Statement,
     /// Extends entries. Skips those that another transaction has locked.
     pub(crate) extend: Statement,
     /// Removes entries. Skips those that another transaction has locked.
     pub(crate) delete: Statement,
-    /// Writes an entry again as it is, if it has the stamp `$4`. This commit waits for the standbys, and they
-    /// get all earlier commits before it.
+    /// Confirms an earlier write by rewriting its entry unchanged, if the entry has the stamp `$4`. Standbys
+    /// receive commits in order, so once they have acknowledged this one, they have the earlier write too.
     pub(crate) confirm: Statement,
     /// Sends notifications. `$1` and `$2` are arrays of channels and payloads.
     pub(crate) notify: Statement,
@@ -184,8 +188,9 @@ pub(crate) struct Statements {
     pub(crate) greeting: Statement,
     /// Terminates a server process, unless its pid now belongs to another one.
     pub(crate) terminate_backend: Statement,
-    /// Terminates every other process that holds the advisory lock of our session, or waits for it, while we
-    /// wait for it. So the lock is never free.
+    /// Terminates every other process that holds the advisory lock of our session or waits for it. It does
+    /// nothing until our new connection (pid `$3`) is waiting for the lock, so that the lock passes to that
+    /// connection without ever being free.
     pub(crate) end_other_holders: Statement,
 }
 
@@ -387,7 +392,7 @@ impl Builder {
                    attachment = CASE WHEN $8 THEN e.attachment ELSE $9 END \
                  WHERE {key} AND e.version {EQ} $11 AND {live} {EQ} $12 AND {} AND {limit_wait} \
                  RETURNING e.version, {has_listeners}",
-                // A released lease expires now, so that `prune` finds the end of its use.
+                // A release sets the expiry to now, so that `prune` knows when the lease was last used.
                 now_plus(&format!("COALESCE($6, CASE WHEN $1 {EQ} 'lease' THEN 0 END)")),
                 session_is_alive("$7")
             ),
@@ -420,9 +425,10 @@ impl Builder {
 
     fn put_all(&self) -> Statement {
         let Self { table, class, live, enable_warnings, columns, .. } = self;
-        // `OFFSET 0` makes the planner look up each key, even if it planned for an empty table. Batches
-        // overlap on most channels, so the lock of a channel is tried again in shared mode, which tells a
-        // listener from another writer.
+        // `OFFSET 0` makes the planner look up each key, even if it planned for an empty table.
+        //
+        // If a channel's lock cannot be taken exclusively, either a listener holds it in shared mode, or a
+        // concurrent writer holds it exclusively. A second try in shared mode tells the two apart.
         Statement::new(
             Effect::Idempotent,
             format!(

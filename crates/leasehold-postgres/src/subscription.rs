@@ -1,10 +1,15 @@
 //! Receives the changes of other processes through `LISTEN`, and polls for the end of their sessions.
 //!
 //! The connection listens to the channels of its topics, and holds their locks in shared mode, so that
-//! writers know that there is a listener. Notifications can be missed for four reasons: a change that began
-//! earlier is not committed yet, there is a pooler, the store may open only one connection, or the server's
-//! notification queue is full. In all these cases, the subscription reports [`Event::Missed`] once a second,
-//! so that the subscriber reads everything again.
+//! writers know that there is a listener. Notifications can be missed if:
+//!
+//! - a write that began before the subscription has not committed yet;
+//! - the connection goes through a pooler;
+//! - the store is limited to one connection;
+//! - the server's notification queue is full.
+//!
+//! In these cases, the subscription reports [`Event::Missed`] once a second, so that the subscriber reads
+//! everything again.
 //!
 //! A *session* is an advisory lock that a process holds for as long as it runs. PostgreSQL sends no
 //! notification when such a lock is released, which is why sessions are polled.
@@ -30,8 +35,8 @@ use tokio_postgres::types::Type;
 
 /// The pause before each attempt to take a channel's lock. A writer normally holds it for only one change.
 const LOCK_RETRY_PAUSES_MS: [u64; 5] = [0, 1, 2, 5, 20];
-/// After this many checks everything is read in any case, because a process may end between a change and its
-/// notification.
+/// The number of checks between unconditional [`Event::Missed`] reports. They are needed because a writer may
+/// die after committing a change but before sending its notification.
 const CHECKS_PER_FULL_READ: u32 = 10;
 /// When the server's queue is this full, notifications may be refused.
 const QUEUE_USAGE_LIMIT: f64 = 0.5;

@@ -34,7 +34,8 @@ use tokio_postgres::{Row, types::ToSql};
 const MAX_PUT_ATTEMPTS: usize = 3;
 /// The pause before each attempt to extend or remove a locked row. A lock normally lasts for only one change.
 const LOCK_RETRY_PAUSES_MS: [u64; 6] = [0, 1, 2, 5, 10, 30];
-/// How long a change other than a grant waits for its notification to be sent. It is sent in any case.
+/// How long a write waits for its notification to be sent. After that, sending continues in the background. A
+/// write that grants a lease does not wait at all.
 const NOTIFY_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The new version, in the row that a single write returns.
@@ -71,13 +72,14 @@ impl PostgresDriver {
             is_unconditional: swap.condition == Condition::Always,
         };
 
-        // A batch may be sent twice, which a message must not be. A large attachment would delay the others.
+        // Messages are not batched, because a batch may be resent and would then deliver them twice. Writes
+        // with an attachment are not batched either, because a large one would delay the rest of the batch.
         let fits_batch =
             swap.key.collection != Collection::Message && !matches!(swap.attachment, Attachment::Put(_));
         let caller = fits_batch.then(|| self.pool.batchers.puts.enter());
         let Some(caller) = &caller else { return self.put_alone(swap, &put, None).await };
-        // A lone write skips batching. A renewal never does, because the batch statement waits for no lock,
-        // and reports a conflict in the same round trip.
+        // Without concurrent callers, a write is sent on its own. A renewal always uses the batch statement,
+        // because that waits for no lock, and reports a conflict in the same round trip.
         if !caller.has_company()
             && !is_renewal()
             && let Some(reservation) = self.pool.try_reserve()
@@ -88,7 +90,8 @@ impl PostgresDriver {
         let sent_at = BootClock.now();
         let mut outcome = self.pool.query_in_batch(caller, || put.clone()).await;
         if matches!(outcome, BatchOutcome::NotExecuted) {
-            // There was no batch, or it failed for another entry. This one must not wait behind a locked row.
+            // There was no batch, or it failed for another entry. Send this write as a batch of one, so that
+            // it does not queue behind writes that wait for a locked row.
             outcome = self.pool.query_as_own_batch(put.clone()).await;
         }
         match outcome {
@@ -103,7 +106,8 @@ impl PostgresDriver {
         self.put_alone(swap, &put, Some(self.pool.reserve_for_locked())).await
     }
 
-    /// Returns the result of a write that was part of a batch; `None` if the batch has skipped it.
+    /// Returns the result of a batched write, and notifies listeners if it succeeded. Returns `None` if the
+    /// batch has skipped the write.
     async fn result_of_batched_put(
         &self,
         swap: &Swap,
@@ -310,6 +314,7 @@ impl PostgresDriver {
             BatchOutcome::Answered(Answer { rows, .. }) if !rows.is_empty() => {
                 vec![read_version(&rows[0], VERSION_COLUMN).map(Swapped::Done)]
             }
+            // No batch ran, or the row was missing or locked. `change_all` handles each of these cases.
             _ => self.change_all(&self.pool.server.statements.delete, &[swap]).await,
         }
     }
@@ -400,7 +405,7 @@ impl PostgresDriver {
     }
 
     /// Returns the result of an extension or removal that changed no row; `None` if the row must have been
-    /// locked.
+    /// locked. Also triggers a check of this process's session if the entry shows it as lost.
     fn result_of_unapplied_change(&self, swap: &Swap, stored_entry: Option<StoredEntry>) -> Option<Swapped> {
         let entry = stored_entry.map(|stored_entry| stored_entry.entry);
         self.check_session(entry.as_ref());

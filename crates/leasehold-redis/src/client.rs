@@ -91,7 +91,7 @@ struct State {
     is_doubted: bool,
     /// The secrets with which the connection was opened. Their files may have changed since.
     secrets: Vec<Arc<str>>,
-    /// Counts the connections, so that the failure of an old one does not close a new one.
+    /// The sequence number of `connection`. It keeps the failure of an old connection from closing a new one.
     generation: Generation,
     attempt: Option<Attempt>,
     /// The latest check of whether the address leads to several servers.
@@ -236,8 +236,11 @@ impl Client {
         matches!(self.config().target, Target::Sentinel { .. })
     }
 
-    /// Converts the error of a request. The outcome of a repeated request is always unknown, because a
-    /// refusal of the repetition says nothing about the first try.
+    /// Converts the error of a request. After a cross-slot error, also records that the server has hash
+    /// slots.
+    ///
+    /// The outcome of a resent request is always unknown, because the first try may have been executed even
+    /// if the second was refused.
     fn to_driver_error(&self, error: &RedisError, request: &Request, is_repeated: bool) -> DriverError {
         self.record_cross_slot_error(error);
         let driver_error = failure_at(error, &String::from_utf8_lossy(request.first_key()));
@@ -266,8 +269,9 @@ impl Client {
 
     /// Sends a request outside of any batch to the primary, or to the Cluster node that has its slot.
     ///
-    /// The request is repeated once if the connection had ended, because a closed idle connection shows only
-    /// at the next request. It is also repeated once if the sentinels have replaced the server that answered.
+    /// The request is repeated once if the connection had ended, because the client notices that an idle
+    /// connection was closed only when it next uses it. It is also repeated once if the sentinels have
+    /// replaced the server that answered.
     async fn execute_alone(&self, request: Arc<Request>) -> Result<Answer, DriverError> {
         let Some(doubted_connection) = self.doubted_for_renewal() else {
             return self.execute_with_retries(None, &request).await;
@@ -390,8 +394,8 @@ impl Client {
         PendingRequest { client: self.clone(), answer: Some(Box::pin(answer)) }
     }
 
-    /// Returns the shared connection, and opens one if there is none. If this is dropped, the next caller
-    /// continues the attempt.
+    /// Returns the shared connection, and opens one if there is none. The attempt runs in a background task,
+    /// so it continues if this future is dropped.
     async fn connection(&self) -> ConnectResult {
         let attempt = {
             let mut state = self.lock_on_live_runtime();
@@ -462,8 +466,8 @@ impl Client {
             Ok((seconds, micros)) => self
                 .clock()
                 .learn(Duration::from_secs(seconds).saturating_add(Duration::from_micros(micros)), sent_at),
-            // Without permission to read the time, the server still answered. In a Cluster, one server's
-            // answer says nothing about the others.
+            // `NOPERM` shows that the login has succeeded, although the user may not run `TIME`. In a
+            // Cluster, every error is ignored, because the other nodes may still be usable.
             Err(error) if error.code() == Some("NOPERM") || self.is_cluster() => {}
             Err(error) => return Err(connect_error(&error, self.config().tls.is_some())),
         }
@@ -482,7 +486,7 @@ impl Client {
         }
     }
 
-    /// Clears the doubt about a connection that has answered. It was only slow, and stays in use.
+    /// Puts a doubted connection back into use, because an answer shows that it was only slow.
     fn on_answer(&self, generation: Generation) {
         let mut state = self.lock();
         if state.generation == generation {

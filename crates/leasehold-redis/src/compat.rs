@@ -1,5 +1,5 @@
 //! The deprecated API of version 0.0.1, implemented on top of `leasehold-fence`. `docs/upgrading.md` lists
-//! their replacements.
+//! the replacement for each item.
 
 #![allow(deprecated, reason = "these are the deprecated names")]
 

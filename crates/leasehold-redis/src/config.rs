@@ -48,7 +48,7 @@ pub(crate) struct Wait {
 }
 
 impl Config {
-    /// The schemes of the addresses that [`Self::parse`] reads.
+    /// The URL schemes that [`Self::parse`] accepts.
     pub const SCHEMES: &[&str] = &[
         "redis",
         "rediss",

@@ -49,17 +49,22 @@ const NOTIFICATION_LATENCY: Duration = Duration::from_millis(5);
 /// What a script returns in place of an entry that exists in layout 1, the key format of earlier versions.
 const NOT_MIGRATED: i64 = 0;
 
-/// Entries on a Redis or Valkey server, behind Sentinels, or in a Cluster.
+/// The driver that stores entries in Redis or Valkey: on a single server, with Sentinel, or in a Cluster.
 ///
-/// It has one connection for requests, others while it waits for replicas or keeps its session, and one for
-/// each subscription. They run on the tokio runtime on which it was opened, and end with it.
+/// The driver opens one connection that all requests share, and further connections:
+///
+/// - for writes that wait for replicas;
+/// - for its session, by which other processes detect that this one has died;
+/// - for each subscription.
+///
+/// All connections run on the tokio runtime on which the driver was opened, and close when it shuts down.
 pub struct RedisDriver {
     client: Client,
     session: Session,
     address: String,
     capabilities: Capabilities,
-    /// Whether the store was migrated from layout 1. Programs of that layout may then still run, and must be
-    /// locked out of each lease.
+    /// Whether the store was migrated from layout 1. Processes that use that layout may still be running, and
+    /// must be locked out of each lease.
     is_migrated: bool,
 }
 
@@ -111,7 +116,7 @@ impl RedisDriver {
 
     /// Records the server's time, with which each script begins its answer, and returns the rest.
     fn split_time(&self, answer: Value, sent_at: Moment) -> Result<(ServerTime, Vec<Value>), DriverError> {
-        // The script has run, so what it has changed is unknown.
+        // The script may have written something, so an unreadable answer leaves the outcome unknown.
         let unreadable =
             || DriverError::unknown(StoreErrorKind::Other).because("the answer is not that of the script");
         let (time, rest) = match answer {
@@ -127,8 +132,10 @@ impl RedisDriver {
         Ok((server_time, rest))
     }
 
-    /// Parses an entry from a script's reply, which wraps it in an array if its writer's session is gone. If
-    /// that is this driver's session, reports the loss to it. Expired hash fields yield `None`.
+    /// Parses an entry from a script's reply. Returns `None` for a missing entry or an expired hash field.
+    ///
+    /// The script wraps an entry in an array if the session of its writer is gone. If this driver is the
+    /// writer, its [`Session`] is notified of the loss.
     fn parse_entry(&self, key: &Key, value: Value, server_time: ServerTime) -> ReadResult {
         let name = || self.client.names().key(key);
         let (text, is_orphaned) = match value {
@@ -366,6 +373,8 @@ impl RedisDriver {
             && !self.client.is_sharded()
         {
             match self.keys_from_index(collection, &index).await {
+                // Fall back to a scan: the server has turned out to have hash slots, or an ACL denies access
+                // to the index.
                 Err(error) if self.client.is_sharded() || *error.kind() == StoreErrorKind::Denied => {}
                 keys => return keys,
             }

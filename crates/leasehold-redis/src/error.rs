@@ -16,9 +16,9 @@ pub(crate) fn failure(error: &RedisError) -> DriverError {
     DriverError::refused(classify(error)).with_unknown(!is_refused).because(describe_error(error))
 }
 
-/// Whether a script may have written something before this error. Redis has no rollback, and a proxy reports
-/// its own trouble like a refusal. So only errors that are known to come before the first write count as
-/// refusals.
+/// Whether a script may have written something before this error. Redis does not roll back a failed script,
+/// and a proxy's own failures look like error replies of the server. An error reply therefore rules out a
+/// write only if it is known to occur before the script's first write.
 pub(crate) fn may_have_written(error: &RedisError) -> bool {
     match error.code() {
         Some(PARTIAL) => true,
@@ -151,8 +151,8 @@ fn describe_error(error: &RedisError) -> String {
     }
 }
 
-/// Whether the user or the password was refused. A full server and protected mode also refuse in the reply to
-/// `AUTH`, and do not count.
+/// Whether the user or the password was refused. `AUTH` also fails if the server has too many clients or is
+/// in protected mode; those errors yield `false`.
 fn is_wrong_login(error: &RedisError) -> bool {
     (error.kind() == ErrorKind::AuthenticationFailed || is_denied_by_cluster(error))
         && classify(error) == StoreErrorKind::Denied

@@ -29,7 +29,7 @@ script!(EXTEND, "scripts/extend.lua", None);
 script!(MIGRATE, "scripts/migrate.lua", None);
 
 /// The script that runs a batch. It contains the other scripts as functions, whose order must match their
-/// `batch_index`. So must the Lua constant `FIELD`.
+/// `batch_index`. The Lua constant `FIELD` must equal the `batch_index` of [`FIELD`].
 static BATCH: LazyLock<Script> = LazyLock::new(|| {
     let text = concat!(
         "local protect, FIELD = pcall, 2\n",

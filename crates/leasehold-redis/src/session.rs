@@ -6,15 +6,15 @@
 //!
 //! * **A channel without subscriber means a lost connection, not a dead process.** A restart of the server, a
 //!   failover, `CLIENT KILL` or a cut cable has the same effect. A replica that acquires the lease before the
-//!   session is connected again takes it from a holder that is still working. So this is only for fenced
-//!   resources, and off by default.
+//!   session is connected again takes it from a holder that is still working. The crash witness is
+//!   therefore off by default, and is safe only with fenced resources.
 //! * A connection that ends is reopened at once; if that fails, after pauses of 25 to 500 ms.
 //! * Each server counts only its own subscribers. In a Cluster, the process subscribes to the channel at
 //!   every primary. A primary that joins or is promoted is found within two seconds; until then, its leases
 //!   can be taken.
-//! * A paused process keeps its connection, so its lease lasts for the ttl. So does that of a host that
-//!   vanishes, until the server finds the connection dead (`tcp-keepalive`, 300 s by default; use a lower
-//!   value).
+//! * A paused process keeps its connection, so its lease lasts for the ttl.
+//! * If a host vanishes, its lease lasts until the ttl ends or the server detects the dead connection. Lower
+//!   `tcp-keepalive` (300 s by default) to detect it sooner.
 
 use crate::{
     client::Client,
@@ -43,7 +43,7 @@ use tokio::{
     time::{MissedTickBehavior, interval, timeout},
 };
 
-/// How often the connections are checked, because a cut cable causes no event.
+/// How often the connections are checked, because a network failure may cause no error on the socket.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Session {
@@ -67,7 +67,7 @@ impl Session {
     }
 
     /// Starts the session if necessary, waits for a connection attempt to finish, and returns the session id.
-    /// The attempt may have failed: each script checks whether its server sees the session, and refuse the
+    /// The attempt may have failed: each script checks whether its server sees the session, and refuses the
     /// request if not.
     pub(crate) async fn open(&self) -> Result<&str, DriverError> {
         {

@@ -37,7 +37,8 @@ pub struct RedisSubscription {
     stream: PubSubStream,
     /// Changes that were received, but not returned yet.
     events: VecDeque<Event>,
-    /// A channel for test messages to this process, unless the user may not use it.
+    /// The channel on which `check` sends itself a test message. `None` if the server refused the
+    /// subscription.
     echo_channel: Option<String>,
     session_polls: Polls,
     /// Whether all leases are watched on a server that refuses patterns. Each check then reports missed

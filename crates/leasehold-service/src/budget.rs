@@ -1,8 +1,10 @@
 //! A memory budget that is divided into shares, so that no single consumer can exhaust it.
 //!
-//! A share may hold as much as its parent has left. So a single share gets half, `n` stuck shares get
-//! `1 / (n + 1)` each, and the rest stays free for others. Network switches share their buffers this way
-//! (Choudhury and Hahne's dynamic thresholds).
+//! A share may grow until it holds as many bytes as remain free in the budget. So `n` shares that fill up
+//! together hold about `1 / (n + 1)` of the budget each. With 60 MiB, one share can hold 30 MiB, and two can
+//! hold 20 MiB each, which leaves 20 MiB for other consumers.
+//!
+//! Network switches share their buffers this way (Choudhury and Hahne's dynamic thresholds).
 
 use crate::{Reason, lock};
 use std::{
@@ -14,8 +16,8 @@ use std::{
     },
 };
 
-/// The bytes that a share can hold even if the budget is spent, so that stuck shares cannot shut out the
-/// others.
+/// The bytes that each share may hold even if the budget is exhausted, so that stalled consumers cannot
+/// starve the others.
 const GUARANTEED_BYTES: usize = 64 << 10;
 /// The minimum charge for a request, because even an empty request has a task and a stream.
 const MIN_REQUEST_CHARGE: usize = 4 << 10;
@@ -96,9 +98,15 @@ impl Drop for Charge {
 /// Divides the call limit and the memory budget of one shard among its entity keys. The caller and the leader
 /// each have one.
 ///
-/// The rule is that of [`Budget`]: a key may hold as much as is left, and always a small minimum. But there
-/// can be any number of keys, so that minimum has to come out of the budget too. A key above the minimum must
-/// leave half of the budget free, and any other key that already has a call must leave a quarter free.
+/// The first call of a key is always admitted. A further call must pass two checks:
+///
+/// - Calls: the key may have as many calls as the shard has free, so a single key gets 50 of 100. It may
+///   always have 16, or half of the limit if that is less.
+/// - Memory: if the key stays within [`GUARANTEED_BYTES`], the shard must still have room for a quarter of
+///   the whole budget. Otherwise it must have room for half, plus the bytes that the key already holds.
+///
+/// Unlike a share of a [`Budget`], a key is not guaranteed those bytes, because the number of keys is
+/// unbounded.
 pub(crate) struct KeyShares {
     max_calls: usize,
     usage: Mutex<KeyUsage>,

@@ -29,9 +29,10 @@ pub(crate) enum Password {
 }
 
 impl Password {
-    /// Returns the password of the first server that the password file lists. The servers are a primary and
-    /// its standbys, which share their passwords. As in libpq, the file is ignored if other users have access
-    /// to it.
+    /// Returns the password of the first host in the address that has a line in the password file. It is used
+    /// for all hosts, because a primary and its standbys share their passwords.
+    ///
+    /// As in libpq, the file is ignored with a warning if other users have access to it.
     pub(super) fn from_passfile(
         settings: &Settings,
         server: &Config,

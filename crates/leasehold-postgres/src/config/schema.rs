@@ -9,9 +9,13 @@ pub(super) const DEFAULT: &str = "leasehold";
 /// them at 63 bytes.
 const MAX_BYTES: usize = 48;
 
-/// The name of a schema: a lower-case letter or `_`, then lower-case letters, digits and `_`, at most 48
-/// characters in all. PostgreSQL reserves `information_schema` and the prefix `pg_`. The name is inserted
-/// into the text of statements, so no other characters are allowed.
+/// The validated name of a PostgreSQL schema.
+///
+/// The name is inserted into the text of SQL statements, so it must:
+///
+/// - consist of 1 to 48 lower-case ASCII letters, digits and underscores;
+/// - not start with a digit;
+/// - neither start with `pg_` nor be `information_schema`, which PostgreSQL reserves.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Schema(Arc<str>);
 

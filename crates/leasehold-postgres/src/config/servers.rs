@@ -15,7 +15,8 @@ use tokio_postgres::{Config, config::TargetSessionAttrs};
 pub(super) const SOCKET_DIRECTORY: &str = "/var/run/postgresql";
 const DEFAULT_PORT: &str = "5432";
 
-/// Builds a client configuration for the same server and database that libpq would use.
+/// Builds a client configuration for the same server and database that libpq would use. Warns if version
+/// 0.1.0 would have connected elsewhere.
 pub(super) fn client(settings: &Settings, env: Env<'_>) -> Result<Config, StoreErrorKind> {
     let mut client = settings.client()?;
     add_hosts(&mut client, settings)?;

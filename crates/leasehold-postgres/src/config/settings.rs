@@ -78,8 +78,8 @@ enum Source {
     Variable(&'static str),
 }
 
-/// Each setting from the first source that has it. As in libpq, an empty value hides later sources, and means
-/// the default.
+/// The merged settings. Each value comes from the source with the highest precedence that sets it. As in
+/// libpq, an empty value selects the default, even if a lower source has another value.
 #[derive(Default)]
 pub(super) struct Settings {
     values: BTreeMap<&'static str, (String, Source)>,

@@ -39,7 +39,7 @@ type Connecting = Shared<BoxFuture<'static, ConnectResult>>;
 pub(crate) struct Slot {
     // A std mutex, because it is never held across an await.
     state: Arc<Mutex<State>>,
-    /// The original of the guards that [`Self::mark_blocking`] hands out.
+    /// The guard that [`Self::mark_blocking`] clones.
     blocking: BlockingGuard,
 }
 
@@ -57,7 +57,8 @@ struct State {
     /// The delay before the next login, if the last one has failed.
     reconnect_delay: Option<Duration>,
     backoff: Backoff,
-    /// The server process of a closed connection that did not answer. The next connection ends it.
+    /// The server process of a closed connection that did not answer. The next connection terminates that
+    /// process.
     stale_backend: Option<Backend>,
 }
 

@@ -106,8 +106,10 @@ impl Client {
     }
 }
 
-/// Returns what the failure of a batch means for each request. After a refusal they are sent again one by
-/// one, because it may concern only one of them, such as a key that the user may not access.
+/// Converts the error of a whole batch into the outcome of each of its requests.
+///
+/// If the server has refused the batch, the requests are resent individually. The cause may be a single
+/// request, for example one whose key the user may not access.
 fn outcome_of_error(error: DriverError) -> BatchOutcome {
     let is_server_failure = matches!(error.kind(), StoreErrorKind::Unreachable | StoreErrorKind::TimedOut(_));
     if error.is_unknown() || is_server_failure {

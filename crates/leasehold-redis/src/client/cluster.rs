@@ -2,7 +2,7 @@
 //!
 //! The client of the `redis` crate finds the server of a slot, and keeps a map of the slots. Its own retries
 //! are turned off: it would also repeat requests that may have been carried out, and report only the last
-//! answer. This module repeats only what a server certainly did not do.
+//! answer. This module retries only requests that were certainly not executed.
 
 use crate::names::slot;
 use redis::{
@@ -23,8 +23,10 @@ const FIRST_RETRY_DELAY: Duration = Duration::from_millis(5);
 #[derive(Clone)]
 pub(crate) struct Cluster {
     pub(super) connection: ClusterConnection,
-    /// The time limit of a request. The `redis` crate's own limit starts only when it sends the request. It
-    /// sends nothing while it updates its slot map, which waits several times for a silent server.
+    /// The time limit of a request, including the time that it is queued.
+    ///
+    /// The `redis` crate's timeout starts only when a request is sent. The crate queues all requests while it
+    /// updates its slot map, and with a silent server, that update lasts several timeouts.
     pub(super) limit: Duration,
 }
 
@@ -106,8 +108,8 @@ pub(super) async fn execute_pipeline(
     }
 }
 
-/// Turns a redirection that is left after all retries into `TRYAGAIN`. Its target is gone or does not have
-/// the slot yet, which is temporary and not a mistake in the address.
+/// Converts a `MOVED` or `ASK` error that persists after all retries into `TRYAGAIN`. The target node is down
+/// or does not have the slot yet, so the error must be reported as temporary, not as a wrong address.
 fn map_redirect_error(error: RedisError) -> RedisError {
     if !matches!(error.kind(), ErrorKind::Server(ServerErrorKind::Moved | ServerErrorKind::Ask)) {
         return error;

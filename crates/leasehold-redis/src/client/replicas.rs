@@ -110,6 +110,7 @@ impl Client {
                 lock(&client.inner.replicas.idle).push(connection);
             }
         });
+        // The sender is dropped if the task is aborted, because the client or its runtime has shut down.
         result_rx.await.unwrap_or_else(|_| Err(StoreErrorKind::Unreachable.into()))
     }
 }

@@ -36,7 +36,8 @@ const MAX_SENTINEL_WAIT: Duration = Duration::from_secs(3);
 const PROMOTION_POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// How long to wait before querying a sentinel again after a failure.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(250);
-/// How long a new connection waits for the sentinels, as a multiple of the connect timeout.
+/// How long a new connection waits for the sentinels, as a multiple of the configured connect timeout or, by
+/// default, of the limit for one round trip.
 const DISCOVERY_TIMEOUT_FACTOR: u32 = 4;
 
 /// The latest answers of the configured sentinels. Empty if the address names no sentinels.
@@ -122,7 +123,7 @@ impl Sentinels {
         self.members.iter().filter_map(|member| member.view.as_ref()).collect()
     }
 
-    /// Whether only late sentinels are missing from a round.
+    /// Whether every sentinel has finished `round`, apart from those marked as late.
     fn is_complete(&self, round: u64) -> bool {
         self.members.iter().all(|member| member.round >= round || member.is_late)
     }
@@ -193,6 +194,7 @@ impl Client {
         server: Option<Arc<Host>>,
         error: Option<&RedisError>,
     ) -> Result<bool, DriverError> {
+        // Only a server that the sentinels have named can be replaced by them.
         let Some(server) = server else { return Ok(false) };
         let has_answered = error.is_none_or(|error| error.code().is_some());
         if !has_answered {

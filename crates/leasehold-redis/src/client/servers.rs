@@ -64,7 +64,7 @@ impl Servers {
         Ok(Self { config: config.clone(), cached: CachedDiscovery::new(config)?.into() })
     }
 
-    /// Returns the client configuration, with the current secrets.
+    /// Returns the client configuration, after rebuilding it if a secret has been rotated.
     fn discovery(&self) -> Result<Arc<Discovery>, DriverError> {
         let mut cached = lock(&self.cached);
         if cached.secrets != self.config.secrets() {
@@ -78,7 +78,7 @@ impl Servers {
         let limits = &self.config.limits;
         // A Cluster connection keeps the timeouts that it was opened with, and the first one is opened before
         // any ttl is known. With the long defaults, one silent node could make short leases expire, so short
-        // timeouts are tried first.
+        // timeouts are tried first. If that fails, the regular attempt below reports its own error.
         if let Discovery::Cluster(client) = &*self.discovery()?
             && is_first
             && limits.connect_timeout.is_none()
@@ -102,13 +102,17 @@ impl Servers {
             return self.connect_to(&self.single_client()?, response_timeout).await;
         };
 
-        let options = ClusterConfig::new()
-            .set_connection_timeout(self.config.limits.connect(self.handshake_factor()))
-            .set_response_timeout(response_timeout);
-        // Each node gets the time of one handshake, and the Cluster as a whole almost twice that.
-        let cluster_factor = 2 * self.handshake_factor() - 1;
+        // A configured connect timeout applies to each node as it is, whatever the number of round trips.
+        let node_limit = self.config.limits.connect(self.handshake_round_trips());
+        let options =
+            ClusterConfig::new().set_connection_timeout(node_limit).set_response_timeout(response_timeout);
+        // The overall limit must exceed `node_limit`, so that there is time left to read the slot map after a
+        // silent node has timed out. It allows 3 round trips where a node has 2, or 5 and 3 with TLS.
+        let cluster_round_trips = 2 * self.handshake_round_trips() - 1;
         let connection = self
-            .with_connect_timeout(cluster_factor, || client.get_async_connection_with_config(options.clone()))
+            .with_connect_timeout(cluster_round_trips, || {
+                client.get_async_connection_with_config(options.clone())
+            })
             .await?;
         Ok(Connection::Cluster(Cluster {
             connection,
@@ -129,17 +133,20 @@ impl Servers {
         // An outer timeout is needed, because that of the `redis` crate does not cover a TLS handshake in
         // which the server stays silent.
         let connecting = || server.get_multiplexed_async_connection_with_config(&options);
-        self.with_connect_timeout(self.handshake_factor(), connecting)
+        self.with_connect_timeout(self.handshake_round_trips(), connecting)
             .await
             .map(|connection| Connection::Server(connection, None))
     }
 
     /// Opens a pub/sub connection to `server`.
     pub(super) async fn listen(&self, server: &Client) -> Result<PubSub, DriverError> {
-        self.with_connect_timeout(self.handshake_factor(), || pubsub::open(server, &self.config)).await
+        self.with_connect_timeout(self.handshake_round_trips(), || pubsub::open(server, &self.config)).await
     }
 
     /// Returns the client for an address that names a single server.
+    ///
+    /// Callers rule out sentinels and Clusters first. Such an address has no fixed server to reach, so it
+    /// yields `Unreachable` rather than a panic.
     pub(super) fn single_client(&self) -> Result<Client, DriverError> {
         match &*self.discovery()? {
             Discovery::Fixed(client) => Ok(Client::clone(client)),
@@ -148,6 +155,9 @@ impl Servers {
     }
 
     /// Returns the client for the sentinel at `index` in the address.
+    ///
+    /// This is called only for the sentinels that the address lists. Any other kind of address has no
+    /// sentinel to reach, so it yields `Unreachable` rather than a panic.
     pub(super) fn sentinel(&self, index: usize) -> Result<Client, DriverError> {
         match &*self.discovery()? {
             Discovery::Sentinels(sentinels) => Ok(sentinels[index].clone()),
@@ -185,24 +195,33 @@ impl Servers {
         Ok(Primaries { nodes, is_complete: covered_slots >= SLOT_COUNT })
     }
 
-    /// Returns the time limit of a handshake, as a multiple of the connect timeout. TLS adds one or two round
-    /// trips to those of TCP and the login.
-    fn handshake_factor(&self) -> u32 {
+    /// Returns how many round trips to allow for a handshake: one each for TCP, TLS (if used) and the login.
+    fn handshake_round_trips(&self) -> u32 {
         if self.config.tls.is_some() { 3 } else { 2 }
     }
 
-    /// Runs `attempt`, and gives up after `factor` times the connect timeout.
+    /// Opens a connection with `attempt`, within an overall limit that allows for `round_trips` round trips.
+    ///
+    /// - By default, each round trip gets the round-trip limit of `Limits`: with a ttl of 30 s, 3 round trips
+    ///   get 3 × 5 s. `Limits::open` enforces this, and calls `attempt` again if it is slow.
+    /// - If a connect timeout is configured, each round trip gets that timeout: with `timeout=2s`, 3 round
+    ///   trips get 6 s. `Limits::open` then calls `attempt` once and sets no deadline, so the outer timeout
+    ///   here ends an attempt that hangs.
     async fn with_connect_timeout<T, F: Future<Output = Result<T, RedisError>>>(
         &self,
-        factor: u32,
+        round_trips: u32,
         attempt: impl FnMut() -> F,
     ) -> Result<T, DriverError> {
         let limits = &self.config.limits;
-        let limit = limits.connect(1) * factor;
+        // `connect(round_trips)` would not multiply a configured timeout, so the overall limit would expire
+        // together with the timeout of a single node.
+        let time_per_round_trip = limits.connect(1);
+        let overall_limit = time_per_round_trip * round_trips;
         let uses_tls = self.config.tls.is_some();
-        match timeout(limit, Box::pin(limits.open(factor, attempt))).await {
+        match timeout(overall_limit, Box::pin(limits.open(round_trips, attempt))).await {
             Ok(Some(result)) => result.map_err(|error| connect_error(&error, uses_tls)),
-            _ => Err(timeout_error(limit, uses_tls)),
+            // Either `Limits::open` or the outer timeout has given up.
+            _ => Err(timeout_error(overall_limit, uses_tls)),
         }
     }
 }
@@ -300,7 +319,7 @@ fn build_cluster_client(nodes: &[Host], config: &Config) -> Result<ClusterClient
         .map(|node| connection_info(connection_addr(node, config), config))
         .collect::<Result<Vec<_>, _>>()?;
     let mut builder = ClusterClient::builder(nodes)
-        // `super::cluster` retries instead, and only what was certainly not carried out.
+        // Retries are left to `super::cluster`, which resends only requests that were certainly not executed.
         .retries(0)
         .async_dns_resolver(Resolver)
         .tcp_settings(tcp_settings());

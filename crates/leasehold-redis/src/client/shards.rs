@@ -1,8 +1,8 @@
 //! Detects whether an address leads to one server, or to a proxy with several servers behind it.
 //!
 //! A Cluster refuses a script with keys of several slots. But a proxy such as Envoy sends a script to the
-//! server of its first key, where the other keys look absent. So a script has the keys of several leases only
-//! if there is known to be one server.
+//! server of its first key, where the other keys look absent. The driver therefore passes the keys of several
+//! leases to one script only if it knows that there is a single server.
 //!
 //! A *probe* finds that out by reading one key through many scripts. It takes more commands than a
 //! short-lived process otherwise sends, and some services bill by the command. So a connection is probed only
@@ -113,6 +113,7 @@ impl Client {
                 // A connection that the server closed while it was idle fails only now, so retry once.
                 Ok(Err(error)) if is_dropped_in_flight(&error) && !has_retried => has_retried = true,
                 Ok(result) => return result.map_err(|error| failure(&error).with_unknown(false)),
+                // The probe's task was aborted, because the client or its runtime has shut down.
                 Err(_) => return Err(DriverError::refused(StoreErrorKind::Unreachable)),
             }
         }
@@ -152,11 +153,13 @@ impl Client {
     /// Probes the server, and records the result. An inconclusive probe keeps the result of an earlier
     /// connection.
     async fn run_probe(&self, connection: Connection) -> Result<(), RedisError> {
+        // With a Cluster or sentinels, the topology is known from the address.
         let Connection::Server(mut connection, None) = connection else { return Ok(()) };
         let mut result = self.detect_topology(&mut connection, &self.random_key(), ProbeKey::Temporary).await;
         if matches!(result, Ok(Topology::Unknown)) {
             // The temporary key is missing, for example because the user may not write. Fall back to the key
-            // of the layout version. That is less reliable, because a shard that once had it keeps its copy.
+            // of the layout version. That is less reliable, because several shards may hold a copy of that
+            // key after resharding.
             result = self.detect_topology(&mut connection, &self.names().layout(), ProbeKey::Existing).await;
         }
 

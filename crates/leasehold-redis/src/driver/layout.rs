@@ -39,11 +39,14 @@ const LAYOUT: i64 = 2;
 /// The value of the version's key after a migration.
 const MIGRATED: &str = "2 migrated";
 
-/// Migrates the keys of an earlier version to the current layout, with their fencing tokens, marks, notes and
-/// predecessors. Where both layouts have a lease or a mark, the higher token wins.
+/// Migrates the keys that an earlier version of leasehold wrote to the current layout.
 ///
-/// Each lease and mark is moved in one step, so this may be interrupted, repeated, and run by several
-/// processes at once. It scans all keys of the database twice.
+/// Each lease keeps its fencing token, its predecessor (the previous holder), and the note left for the next
+/// holder. Each resource keeps its mark, the highest token that it has accepted. If a lease or mark exists in
+/// both layouts, the one with the higher token is kept.
+///
+/// Each lease and mark is moved atomically, so it is safe to interrupt the migration, to repeat it, and to
+/// run it from several processes at once. It scans all keys of the database twice.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -53,17 +56,18 @@ const MIGRATED: &str = "2 migrated";
 /// ```
 ///
 /// # Errors
-/// The errors of opening a [`RedisStore`](crate::RedisStore); `NotLaidOut` while a program of the earlier
-/// version holds a lease or a gate; `Corrupt` for a record that cannot be read; `Denied` without permission
-/// to run `SCAN`.
+/// - `NotLaidOut` if an earlier version of leasehold still holds a lease or a gate (a lock on a resource).
+/// - `Corrupt` if a stored record cannot be parsed.
+/// - `Denied` if the user may not run `SCAN`.
+/// - Any error that opening a [`RedisStore`](crate::RedisStore) can return.
 pub async fn migrate(config: &Config) -> Result<(), StoreError> {
     let migration = async { RedisDriver::open(config).await?.migrate().await };
     migration.await.map_err(|error| error.into_store_error(Verb::Connect, &config.address(), None))
 }
 
 impl RedisDriver {
-    /// Refuses another layout, and records this one at the first use of a prefix. Returns whether the store
-    /// was migrated.
+    /// Fails if the store has another layout. If no layout version is stored under the prefix yet, writes the
+    /// current one. Returns whether the store was migrated from layout 1.
     pub(super) async fn check_layout(&self) -> Result<bool, DriverError> {
         let limit = self.client.config().limits.connect(1);
         let layout = timeout(limit, self.read_layout_version()).await;
@@ -80,6 +84,8 @@ impl RedisDriver {
                     StoreErrorKind::Unreachable | StoreErrorKind::TimedOut(_) => {
                         Err(error.with_unknown(false))
                     }
+                    // The read was refused, for example by an ACL. The keys of the leases may still be
+                    // usable.
                     _ => Ok(false),
                 };
             }
@@ -117,9 +123,10 @@ impl RedisDriver {
         Some(not_migrated(format_args!("lease {}", key.group)))
     }
 
-    /// Returns `old`, a key of layout 1, if a script must list it in `KEYS`. In a Cluster it is left out: a
-    /// script may use any key of its slot there, and is refused if it lists a missing key while the slot is
-    /// being moved.
+    /// Returns `old`, a key of layout 1, if a script must list it in `KEYS`.
+    ///
+    /// Returns `None` in a Cluster, which refuses a script that lists a missing key while its slot is being
+    /// moved. The script can still access the key, because it is in the same slot.
     pub(super) fn declared_old_key(&self, old: Option<&String>) -> Option<String> {
         if self.client.is_cluster() { None } else { old.cloned() }
     }

@@ -44,8 +44,8 @@ const APPLIED: i64 = 1;
 impl RedisDriver {
     /// Writes or deletes one permanent entry. Extensions go through [`Self::extend`].
     ///
-    /// The futures for sessions and replicas are boxed, so that they do not enlarge that of every acquire and
-    /// release.
+    /// The futures for sessions and replicas are boxed, to keep this future small: every acquire and release
+    /// creates one.
     pub(super) async fn swap(&self, swap: &Swap) -> Result<Swapped, DriverError> {
         let session = if swap.ephemeral { Box::pin(self.session.open()).await? } else { NONE };
         let version = new_version();

@@ -1,11 +1,12 @@
 //! Finds out which sessions of other processes have ended. A *session* is a subscription that a process keeps
 //! for as long as it runs, so its end reveals a crash.
 //!
-//! Redis does not announce that a subscriber has gone: no keyspace event, no invalidation, and no blocked
-//! command ends with it. So waiting processes poll, with one small request for all sessions that they watch.
-//! All processes that watch a session would send the same request. The more of them there are, the less often
-//! each one polls, at random times, so that together they poll about [`MAX_FULL_RATE_POLLERS`] times as often
-//! as one alone. The first one that notices an end publishes it to all.
+//! Redis has no notification for a subscriber that disconnects. Waiting processes therefore poll, with one
+//! small request for all sessions that they watch.
+//!
+//! The first process to notice the end of a session publishes it to the others, so the watchers can share the
+//! work. Each polls at random times, and less often as their number grows. Their combined rate stays at about
+//! [`MAX_FULL_RATE_POLLERS`] times that of a single watcher.
 
 use crate::client::Client;
 use futures_util::future::join_all;
@@ -110,6 +111,7 @@ async fn poll_sessions(client: Client, sessions: BTreeSet<SessionId>) -> Result<
         sessions.iter().filter(|session| count(names.session_channel(session)) == 0).cloned().collect();
 
     let announcements = ended.iter().map(async |session| {
+        // If this fails, the other watchers notice the end at their own next poll.
         client.execute(redis::cmd("PUBLISH").arg(names.session_end_channel(session)).arg("")).await.ok();
     });
     join_all(announcements).await;
@@ -131,6 +133,9 @@ impl Pauses {
 
     /// Returns the next pause: the base interval for a single watcher, or else a random pause whose mean
     /// grows with the number of watchers.
+    ///
+    /// For example, with a base of 10 ms and 40 watchers, the mean is 10 ms × 40 / 4 = 100 ms, and the pause
+    /// is between 50 and 150 ms.
     fn next(&mut self, watchers: u32) -> Duration {
         if watchers <= 1 {
             return self.base;
