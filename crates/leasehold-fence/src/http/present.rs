@@ -18,11 +18,14 @@ use tower_service::Service;
 
 type BoxError = Box<dyn Error + Send + Sync>;
 
-/// Adds the token of a writer to each request, and limits the request to the time for which the writer's
-/// lease can be trusted.
+/// A client layer that adds a writer's fencing token to each request.
 ///
-/// Errors are those of the client, or [`FencedError`]: `Lost` or `OtherLease` if nothing was sent, `Unknown`
-/// if no response arrived in time. The body of a response has no time limit.
+/// A request times out when the writer's lease can no longer be trusted. The timeout does not cover reading
+/// the response body.
+///
+/// A request fails with an error of the inner client, or with a [`FencedError`]:
+/// * `Lost` or `OtherLease` means that nothing was sent.
+/// * `Unknown` means that no response arrived in time.
 #[derive(Debug, Clone)]
 pub struct PresentLayer<W> {
     lease: LeaseName,
@@ -36,8 +39,10 @@ pub struct Present<W, S> {
     inner: S,
 }
 
-/// Returns the headers for a request, and its timeout, if that is known. For clients without `tower` layers,
-/// such as `reqwest`.
+/// Returns the fencing headers and the timeout for a request. Use it with clients that have no `tower`
+/// layers, such as `reqwest`.
+///
+/// The timeout is the time for which the lease can still be trusted, or `None` for a bare token.
 ///
 /// `lease` is the lease that the service expects. If `writer` holds a different one, the headers name the
 /// writer's lease (or none, if its name is unknown), so the service refuses the request.
@@ -73,8 +78,9 @@ pub fn headers(lease: &LeaseName, writer: &impl Writer) -> Result<(HeaderMap, Op
     Ok((headers, trusted_for))
 }
 
-/// Returns the refusal if the service refused the token as stale. A later term has then written: call
-/// `Term::outranked`.
+/// Returns `Some` if the response says that the fencing token was refused as stale.
+///
+/// The service has then accepted the token of a later term. Pass the value to `Term::outranked`.
 #[must_use]
 pub fn stale(status: StatusCode, headers: &HeaderMap) -> Option<Stale> {
     let fence = |name| headers.get(name).and_then(|value| fence_headers::parse_token(value).ok());
@@ -85,16 +91,17 @@ pub fn stale(status: StatusCode, headers: &HeaderMap) -> Option<Stale> {
     if is_stale { Some(Stale { presented, highest }) } else { None }
 }
 
-/// Returns whether the service stopped the handler of this request, which may have been carried out in part.
-/// Such a response has the header `Fence-Outcome: unknown`, and may also be [`stale`]. Services of release
-/// 0.1.3 do not send it.
+/// Returns whether the request's outcome is unknown, because the service cancelled its handler midway.
+///
+/// Such a response has the header `Fence-Outcome: unknown`, and may also be [`stale`]. Services built with
+/// release 0.1.3 do not send this header.
 #[must_use]
 pub fn is_unknown(headers: &HeaderMap) -> bool {
     headers.contains_key(OUTCOME)
 }
 
 impl<W: Writer> PresentLayer<W> {
-    /// Sends the tokens of `writer`, which holds `lease`. For a term:
+    /// Creates a layer that sends the token of `writer`, which must hold `lease`. For a term, write
     /// `PresentLayer::new(term.name().clone(), term.grant().clone())`.
     #[must_use]
     pub const fn new(lease: LeaseName, writer: W) -> Self {

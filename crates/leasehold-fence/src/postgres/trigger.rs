@@ -34,8 +34,9 @@ pub(crate) fn present_sql(schema: &str) -> String {
 /// by another service, or manually.
 ///
 /// Each INSERT, UPDATE, DELETE and TRUNCATE then needs a fencing token that its transaction has
-/// [presented](Self::present). Otherwise it fails with an error that [`refused`] converts. This also applies
-/// to the table's partitions and to tables that inherit from it, even if they are written directly.
+/// [presented](Self::present). Otherwise the statement fails, and [`refused`] converts its error to a
+/// [`FencedError`]. This also applies to the table's partitions and to tables that inherit from it, even if
+/// they are written directly.
 ///
 /// For a partition that is created later, only row changes are checked. Create the triggers again to check
 /// its TRUNCATE too. The table's owner and superusers can disable the triggers, and they do not fire in
@@ -104,8 +105,8 @@ impl FenceTrigger {
     /// Creates or replaces the triggers.
     ///
     /// # Errors
-    /// [`FencedError`] with the server's error. This needs the `TRIGGER` privilege on the tables, and the
-    /// schema of the marks.
+    /// Returns a [`FencedError`] with the server's error, for example if the marks are not installed, or if
+    /// the role lacks the `TRIGGER` privilege on the tables.
     pub async fn install<C: GenericClient + Sync>(&self, client: &C) -> Result<(), FencedError> {
         let install_result = client.batch_execute(&self.to_string()).await;
         install_result.map_err(|error| {
@@ -134,8 +135,8 @@ fn quote_literal(text: &str) -> String {
 /// Sets the writer's fencing token for the guarded tables that this transaction will write. It is valid until
 /// the transaction ends.
 ///
-/// The mark is only raised by the first write, so what is read until then may lack the last commits of a
-/// former holder. If that write has to wait for a former holder, it fails with a serialization failure.
+/// The mark is not raised until the first write, so earlier reads may miss a former holder's last commits. If
+/// the first write has to wait for a former holder, it fails with a serialization failure.
 ///
 /// # Errors
 /// [`FencedError::Lost`] if the writer's term is over; or the server's error. The fencing token is compared

@@ -50,9 +50,9 @@ return {'done', answer}
 
 /// A Lua script that runs only if its fencing token is accepted.
 ///
-/// The text is the body of a function. `KEYS[1]` and `ARGV[1]` are the first values that are passed to
-/// [`Fenced::run`](super::Fenced::run), and the return value is the answer. Pass values as arguments, never
-/// as part of the text.
+/// Write the script as the body of a Lua function. `KEYS` and `ARGV` contain the keys and arguments given to
+/// [`Fenced::run`](super::Fenced::run), which returns the function's result. Always pass values as arguments;
+/// never interpolate them into the script.
 ///
 /// ```
 /// # use leasehold_fence::redis::FencedScript;

@@ -71,12 +71,12 @@ fn commit(tx: Transaction<'_>) -> Result<(), FencedError> {
     })
 }
 
-/// Removes the selected marks of all resources in one transaction, and returns how many. [`Retirement`] says
-/// how former holders stay refused.
+/// Removes the selected marks of all resources in one transaction, and returns how many were removed.
 ///
-/// It adds the table `leasehold_fence_floor` and a trigger to the file. The trigger also refuses programs of
-/// earlier releases, which report that as [`FencedError::Failed`]. A connection that has turned triggers off
-/// is not refused.
+/// Former holders are still refused afterwards; see [`Retirement`]. To enforce that, this call adds the table
+/// `leasehold_fence_floor` and a trigger to the database. The trigger also refuses stale tokens from programs
+/// built with earlier releases, which report [`FencedError::Failed`]. It has no effect on a connection that
+/// has disabled triggers.
 ///
 /// # Errors
 /// [`FencedError`] with SQLite's message. The call can be repeated.
@@ -98,8 +98,9 @@ pub fn retire(db: &mut Connection, marks: &Retirement) -> Result<u64, FencedErro
     commit(tx).map(|()| removed as u64)
 }
 
-/// Accepts and remembers the writer's fencing token, or fails. Call this in your own transaction, before its
-/// writes.
+/// Checks the writer's fencing token against the mark, and raises the mark if the token is higher.
+///
+/// Call this in your own transaction, before its writes. It creates the table of marks if that is missing.
 ///
 /// # Examples
 /// ```

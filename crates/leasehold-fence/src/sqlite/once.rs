@@ -94,15 +94,15 @@ impl SlotTransaction {
     /// Sets how long to keep the mark: one day to a hundred years; other values are clamped. Default: 90
     /// days.
     ///
-    /// A run that is repeated later than this repeats the effect. Keep marks for longer than missed slots can
-    /// be caught up.
+    /// If a slot runs again after its mark has expired, the effect is repeated. Choose a duration longer than
+    /// the period for which the schedule catches up on missed slots.
     pub fn keep_for(mut self, keep: Duration) -> Self {
         self.retention = keep::clamp(keep);
         self
     }
 
-    /// Marks the slot, runs `effect` in the same transaction, and commits both. If the mark exists already,
-    /// it changes nothing.
+    /// Marks the slot, runs `effect` in the same transaction, and commits both. The transaction also deletes
+    /// expired marks. If the slot is already marked, `effect` is not called, and nothing changes.
     ///
     /// # What is guaranteed
     /// * `effect` is committed once per slot, however often and by whichever process this is called.

@@ -24,15 +24,15 @@ use tokio_postgres::error::SqlState;
 
 impl Database {
     /// Sets how long to keep the mark of a slot: one day to a hundred years; other values are clamped.
-    /// Default: 90 days. A run that is repeated later than this repeats the effect.
+    /// Default: 90 days. If a slot runs again after its mark has expired, the effect is repeated.
     #[must_use]
     pub fn keep_for(mut self, keep: Duration) -> Self {
         self.retention = keep::clamp(keep);
         self
     }
 
-    /// Marks the slot, runs `effect` in the same transaction, and commits both. If the mark exists already,
-    /// it changes nothing.
+    /// Marks the slot, runs `effect` in the same transaction, and commits both. If the slot is already
+    /// marked, `effect` is not called. Each call first tries to delete the expired marks of all schedules.
     ///
     /// The isolation level is the session's. [`SlotTransaction::run`](crate::postgres::SlotTransaction::run)
     /// lists the guarantees.

@@ -64,7 +64,7 @@ impl<K: RowKey> ClaimTable<K> {
         defaults.rebuild_statements()
     }
 
-    /// Selects the rows to work on, by a condition on the row.
+    /// Sets the SQL `WHERE` condition that selects the rows to work on.
     #[must_use]
     pub fn ready(mut self, condition: &'static str) -> Self {
         self.ready = condition;
@@ -79,8 +79,8 @@ impl<K: RowKey> ClaimTable<K> {
         self.rebuild_statements()
     }
 
-    /// Updates finished rows instead of deleting them. `assignments` is the body of the `SET` clause. The row
-    /// must not be ready afterwards.
+    /// Updates finished rows instead of deleting them. `assignments` is the body of the `SET` clause. It must
+    /// make the [`ready`](Self::ready) condition false, or the row is claimed again.
     #[must_use]
     pub fn done(mut self, assignments: &'static str) -> Self {
         self.done = Some(assignments);
@@ -147,8 +147,8 @@ impl<K> ClaimTable<K> {
         &self.statements.claim
     }
 
-    /// Returns the statement that renews the keys `$1` with the fencing tokens `$2`, two arrays, for `$3`
-    /// milliseconds. It returns the positions of the renewed ones, from 1.
+    /// Returns the statement that renews claims for `$3` milliseconds. `$1` and `$2` are parallel arrays of
+    /// keys and fencing tokens. The statement yields the 1-based array position of each renewed claim.
     #[must_use]
     pub fn renew_sql(&self) -> &str {
         &self.statements.renew
@@ -160,7 +160,7 @@ impl<K> ClaimTable<K> {
         &self.statements.finish
     }
 
-    /// Returns the statement that gives back the keys `$1` under the fencing tokens `$2`, two arrays.
+    /// Returns the statement that releases claims. `$1` and `$2` are parallel arrays of keys and tokens.
     #[must_use]
     pub fn give_back_sql(&self) -> &str {
         &self.statements.give_back
