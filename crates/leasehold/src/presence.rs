@@ -198,15 +198,15 @@ impl QuarantineCause {
         Self { text, _entry: Some(RosterEntry::keep(ctx, entry, Duration::ZERO, refresh)) }
     }
 
-    /// Reads the first 200 bytes of a member's cause. Returns `None` if the member has only just started, or
-    /// runs version 0.1.5, which publishes no cause.
+    /// Reads why a member is in quarantine, truncated to 200 bytes. Returns `None` if the member has only
+    /// just started, or runs version 0.1.5, which publishes no cause.
     pub async fn read(store: &StoreHandle, member: AttemptId) -> Result<Option<String>, StoreError> {
         Ok(store.candidates(&Self::roster(member)).await?.pop().map(|entry| entry.replica.to_string()))
     }
 }
 
-/// An entry that stays after its replica has withdrawn. Alone in a roster, it proves that all replicas are
-/// gone, which an empty roster does not: the store may have lost it.
+/// An entry that remains after its replica has withdrawn. A roster that contains only the marker proves that
+/// all replicas are gone. An empty roster does not prove that, because the store may have lost its entries.
 pub(crate) struct Marker;
 
 impl Marker {
@@ -299,6 +299,7 @@ impl RosterEntry {
             }
 
             let entry = candidacy_rx.borrow().clone();
+            // A failure is ignored, because the entry then expires after its ttl.
             let _ = store.with_min_limit(WITHDRAW_TIMEOUT).withdraw(&entry).await;
         });
         Self { candidacy: candidacy_tx, task }

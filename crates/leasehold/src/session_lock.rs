@@ -3,8 +3,8 @@
 //! Take the lock with [`WantedLock`], and run work under it with [`hold`], which has an example. The work is
 //! dropped if the session ends, and the lock is released only after the work has ended.
 //!
-//! A lease in a store is usually the better choice. A session lock has other properties: no ttl, no table,
-//! and a successor within milliseconds of a crash. See
+//! A lease in a store is usually the better choice. However, a session lock needs no ttl and no table, and
+//! another process can acquire it within milliseconds of a crash. See
 //! [`docs/choosing.md`](https://docs.rs/crate/leasehold/latest/source/docs/choosing.md).
 
 mod holder;

@@ -29,12 +29,12 @@
 //!
 //! | event | what happens |
 //! |---|---|
-//! | the group starts | its replicas wait 0.3 s for each other; with more than 64 shards, until none has arrived for 1 s, and at most 10 s. For the first [settle time](ShardsBuilder::settle), shards are balanced a second after each join |
+//! | the group starts | the replicas wait 0.3 s for each other. With more than 64 shards, they wait until no replica has joined for 1 s, but at most 10 s. During the first [settle time](ShardsBuilder::settle), shards are rebalanced a second after each join |
 //! | a replica joins | it gets its share once it has taken part for the settle time, whoever joins later. As few shards as possible move by handoff, at most 8 at a time from each replica |
 //! | a replica leaves or restarts, or over a quarter of the partitions change | all moves for balance wait for the settle time |
 //! | a weight or fewer partitions change, a quarantine begins, or a new replica leaves before it had a shard | only replicas that had no shard to give away wait for the settle time, so such changes never add up |
 //! | a replica gets weight 0 | it hands over at once. It keeps the shards that no other replica takes, and takes no vacant one |
-//! | a replica shuts down | it hands over 32 shards at a time, or more, so that all have begun after a sixth of its time. Each then [stops like an election](crate::Election::stop), whose candidates are the members that take shards |
+//! | a replica shuts down | it hands over 32 shards at a time, or more if that is needed to start all handoffs within the first sixth of its shutdown timeout. Each shard [stops like an election](crate::Election::stop), with the members that accept shards as candidates |
 //! | a replica crashes, is paused or is cut off | the standbys take over after the ttl; after a crash with a crash witness, at once |
 //! | a standby is gone too | with a crash witness, others take over at once. Otherwise it takes up to 1⅓ ttls, and up to three on a store without a clock |
 //! | a worker fails or returns | the standby takes over. After a failure, the shard is not moved for balance for 30 s. A shard that fails everywhere is retried by each replica after pauses of up to 20 s, and displaces no other |
@@ -46,14 +46,17 @@
 //!
 //! # Who is blamed
 //!
-//! A member is blamed for what fails with different shards, or works on another member. A shard is blamed for
-//! what fails on different members. A member in *quarantine* keeps its shards, and gets only those that have
-//! failed and stay vacant for half a ttl. If all members are in quarantine, all take shards.
+//! The group attributes a failure to the member if different shards fail on it, or if the failed shard then
+//! works on another member. It attributes the failure to the shard if that shard fails on different members.
+//!
+//! A faulty member is put in *quarantine*. It keeps its shards, but takes another only if that shard has
+//! failed and has been vacant for half a ttl. If all members are in quarantine, they all take shards as
+//! usual.
 //!
 //! | evidence | consequence | when it ends |
 //! |---|---|---|
 //! | three times, a shard fails on a member within 30 s, and then works on one that had no failure | quarantine | after 1 minute, doubling up to 16; after 5 s if all members are in quarantine |
-//! | terms of a member expire, and one whose own terms have not takes over | that counts like one such failure, at most once in a ttl | as above |
+//! | a member's terms expire, and a member without expired terms takes over | this counts as one of the three failures above, at most once per ttl | as above |
 //! | a member has crashed twice in a row under one id. A crash counts for 20 to 30 minutes, or until an orderly stop | it starts in quarantine | as above; after about a minute if it and others in quarantine are half of the members |
 //! | the warm-up for a move fails, or is too slow | the holder offers another shard of about that load. With the weight 0, it asks another member | with the term |
 //! | warm-ups of three different shards fail in a row on a member | quarantine, and again after each further failure | after 1 minute, or a success. When another member leaves, it is suspended for 30 s, or up to 5 minutes while warm-ups run |
@@ -70,11 +73,15 @@
 //!
 //! # If the store loses its data
 //!
-//! The running members store the shard count again. The first start of a group gives them 0.5 s to do so, and
-//! up to 4 s on a store that is polled. If they are cut off for longer, replicas with another count can
-//! start. That count is revoked when the earlier members return: its replicas drop their workers and leave
-//! the group, and [`Shards::failed`] resolves. Replicas of 0.1.3 neither revoke nor stop, and refuse both
-//! counts after a revocation.
+//! The running members write the shard count to the store again. A starting replica that finds no record of
+//! the group waits 0.5 s for them to do so, or up to 4 s on a store that is polled.
+//!
+//! If the running members are cut off for longer, new replicas can start with a different count. When the
+//! original members return, they revoke the new count. The new replicas then drop their workers and leave the
+//! group, and their [`Shards::failed`] resolves.
+//!
+//! Replicas of version 0.1.3 do not revoke a count, and do not stop when theirs is revoked. After a
+//! revocation, they refuse both counts.
 //!
 //! # Names
 //!

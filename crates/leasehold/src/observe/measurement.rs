@@ -101,7 +101,7 @@ pub enum Measurement<'a> {
         /// The total duration, including the wait for a leader.
         took: Duration,
     },
-    /// Follows each [`Call`](Self::Call), with more details. Count only one of the two.
+    /// A more detailed version of [`Call`](Self::Call). Every call reports both, so count only one of them.
     #[non_exhaustive]
     CallEnded {
         /// The lease, or the group of shards.
@@ -142,8 +142,8 @@ pub enum Measurement<'a> {
         /// `lagged`, `leader-lost` or `unreadable`.
         cause: &'static str,
     },
-    /// What a replica sees of a group of shards: before its first election, after each change, and at each
-    /// read of its members.
+    /// A snapshot of a group of shards, as one replica sees it. It is reported before the replica's first
+    /// election, after each change, and whenever the replica reads the list of members.
     #[non_exhaustive]
     Shards {
         /// The group.
@@ -160,8 +160,8 @@ pub enum Measurement<'a> {
         vacant: usize,
         /// Whether this replica takes no shards for now, because it or its workers have failed.
         quarantined: bool,
-        /// How often processes with this replica id crashed in a row before this one, up to 6. It is 0 after
-        /// ten minutes.
+        /// The number of consecutive crashes under this replica id before this process started, capped at 6.
+        /// It resets to 0 after ten minutes.
         crashes: usize,
         /// Whether this replica is unfit because it cannot use the database of the group's entities.
         lacks_database: bool,
@@ -182,8 +182,8 @@ pub enum Measurement<'a> {
         /// The replica.
         replica: &'a ReplicaId,
     },
-    /// The store keeps a replica from campaigning, or no longer does. A possibly transient failure is
-    /// reported after three seconds.
+    /// A problem with the store prevents a replica from campaigning, or that problem has cleared. A failure
+    /// that may be transient is reported only after three seconds.
     #[non_exhaustive]
     Obstructed {
         /// The lease, or a group of shards whose members cannot be read.
@@ -193,8 +193,8 @@ pub enum Measurement<'a> {
         /// The obstacle, or `None` when it has cleared. An election that has given up never reports `None`.
         by: Option<&'a Obstacle>,
     },
-    /// Whether a listener of `leasehold-service` can be called: at its start, after each change, and at each
-    /// check of its certificate.
+    /// The health of a `leasehold-service` listener. It is reported when the listener starts, when its health
+    /// changes, and whenever its certificate is checked.
     #[non_exhaustive]
     Listener {
         /// The replica.
@@ -329,8 +329,9 @@ pub enum Measurement<'a> {
     /// The database has refused a commit, because its disk is full.
     #[non_exhaustive]
     EntityDiskFull {},
-    /// A replica has found a stored field that its program would drop, or at its start a row that it cannot
-    /// read. Each field, variant, version and type of task is reported once.
+    /// Stored entity data does not match this program's types. Either the data has a field that the program
+    /// would drop, or the replica found an unreadable row at startup. Each field, variant, version and task
+    /// type is reported once.
     #[non_exhaustive]
     EntityMismatch {
         /// The group of shards.
@@ -338,7 +339,8 @@ pub enum Measurement<'a> {
         /// `state`, `task`, or `message`, which includes timers and results.
         stored: &'static str,
     },
-    /// A shared hold has acquired its lease, or has ended. The changes add up to the sharers of this node.
+    /// A shared hold has acquired its lease, or has ended. The sum of all changes is the number of shared
+    /// holds on this node.
     #[non_exhaustive]
     SharedHolds {
         /// The lease.
@@ -346,8 +348,9 @@ pub enum Measurement<'a> {
         /// 1 or -1.
         change: i64,
     },
-    /// A standby that should [keep warm](crate::ElectionBuilder::keep_warm) has become cold, or is no longer
-    /// a cold standby. The changes add up to the number of cold standbys on this node.
+    /// The number of cold standbys on this node has changed. A standby is *cold* if it should [keep
+    /// warm](crate::ElectionBuilder::keep_warm), but has no warm-up result. The sum of all changes is the
+    /// current number.
     #[non_exhaustive]
     ColdStandbys {
         /// The lease of the election or the shard.

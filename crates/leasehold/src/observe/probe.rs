@@ -41,8 +41,8 @@ const EVALUATION_PERIOD: Duration = Duration::from_mins(1);
 const TOLERATED_LOSS_INTERVAL: Duration = Duration::from_hours(24);
 /// The warning suggests a ttl with which stalls would cost a lease at most once in this time.
 const TARGET_LOSS_INTERVAL: Duration = Duration::from_hours(30 * 24);
-/// Do not warn if the longest stall is shorter than this fraction (1/4) of what the lease survives, however
-/// often stalls occur.
+/// A stall is dangerous if it lasts at least a quarter of the longest stall that the lease survives: 2 s for
+/// a lease that survives 8 s. Shorter stalls cause no warning, however often they occur.
 const DANGEROUS_STALL_DIVISOR: u32 = 4;
 
 /// A runtime, with its name in measurements.
@@ -154,7 +154,8 @@ impl HeldLeases {
 
 /// Returns whether a stall is long enough to endanger a lease with this timing.
 fn is_dangerous(stall: Duration, timing: &Timing) -> bool {
-    stall >= timing.longest_stall() / DANGEROUS_STALL_DIVISOR
+    let survivable_stall = timing.longest_stall();
+    stall >= survivable_stall / DANGEROUS_STALL_DIVISOR
 }
 
 impl Probe {
@@ -346,13 +347,9 @@ async fn sample_lag(probe: Probe, target: ProbedRuntime) {
             && let Some(loss_interval) = stalls.loses(&timing)
             && loss_interval < TOLERATED_LOSS_INTERVAL
         {
-            telemetry::stalls(
-                runtime,
-                &timing,
-                loss_interval,
-                stalls.longest(),
-                stalls.ttl(timing.ttl(), TARGET_LOSS_INTERVAL),
-            );
+            let longest_observed = stalls.longest();
+            let suggested_ttl = stalls.ttl(timing.ttl(), TARGET_LOSS_INTERVAL);
+            telemetry::stalls(runtime, &timing, loss_interval, longest_observed, suggested_ttl);
             // Discard the samples, so that the same stalls do not cause another warning.
             stalls = Stalls::default();
         }

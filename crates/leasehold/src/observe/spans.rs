@@ -46,7 +46,7 @@ macro_rules! fallible_span {
 /// This library depends on no telemetry crate. A program that sets up an exporter gives the node a
 /// propagator. Without one, every [`TraceContext`] is empty.
 pub trait Propagator: Send + Sync + fmt::Debug + 'static {
-    /// The trace context of a span, to send with a message.
+    /// Returns the trace context of `span`, to be sent with a message.
     fn inject(&self, span: &Span) -> TraceContext;
     /// The trace context of the currently running code, whose innermost span is `span`. A filter may hide
     /// that span from the exporter. By default, this is the context of `span`.
@@ -58,20 +58,25 @@ pub trait Propagator: Send + Sync + fmt::Debug + 'static {
     fn adopt(&self, span: &Span, parent: &TraceContext);
     /// Links `span` to another trace, such as that of the previous term.
     fn link(&self, span: &Span, other: &TraceContext);
-    /// Calls `run` exactly once. Spans that begin in it, outside of any other, become children of `parent`.
-    /// Unlike entering a span, this does not keep the parent open. By default, they get no parent.
+    /// Calls `run` exactly once, with `parent` as the parent of the top-level spans that `run` creates.
+    ///
+    /// Unlike entering a span, this does not keep the parent open. The default implementation only calls
+    /// `run`.
     fn in_context(&self, parent: &TraceContext, run: &mut dyn FnMut()) {
         let _ = parent;
         run();
     }
-    /// Calls `run` exactly once. Spans that begin in it, and have no parent, are linked to `other`. By
-    /// default, they are not.
+    /// Calls `run` exactly once, and links the root spans that it creates to the trace `other`.
+    ///
+    /// The default implementation only calls `run`.
     fn linked_to(&self, other: &TraceContext, run: &mut dyn FnMut()) {
         let _ = other;
         run();
     }
-    /// Ends `span` now, although clones of it may live on: ractor puts the current span into each message. By
-    /// default, it ends with its last clone.
+    /// Ends `span` now, even if clones of it still exist. This is needed because ractor clones the current
+    /// span into each message.
+    ///
+    /// The default implementation does nothing, so the span ends when its last clone is dropped.
     fn end(&self, span: &Span) {
         let _ = span;
     }

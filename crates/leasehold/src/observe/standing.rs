@@ -15,20 +15,20 @@ use tokio::sync::Notify;
 /// How many unread standings are kept. Older ones are dropped, and the reader learns how many.
 const MAX_UNREAD: usize = 1_024;
 
-/// One entry of [`Standings`]: a standing, and the term to which it applies.
+/// A status update for a lease, as returned by [`Standings::next`].
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct Stood {
     /// The fencing token of the term.
     pub fence: Fence,
-    /// The standing of the lease.
+    /// The status of the lease, such as held or lost.
     pub standing: Standing,
     /// How many entries before this one were dropped, because the reader was much too slow. Usually 0. The
     /// `Lost` of a term is never dropped if a later standing of that term is delivered.
     pub skipped: u64,
 }
 
-/// The standings of one lease or election, in order.
+/// An ordered stream of status updates for one lease or election.
 ///
 /// A slow reader sees only the latest of a term's consecutive `Held` and `Jeopardy` updates. It sees every
 /// `Lost` and each step of a handoff, unless it falls more than 1,024 entries behind (see

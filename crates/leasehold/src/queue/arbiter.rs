@@ -10,15 +10,17 @@
 //! The runner reports each event, and then calls [`Arbiter::advance`], which follows three rules:
 //!
 //! 1. The k-th waiter of all nodes gets the k-th free place.
-//! 2. A place that stays free for a window of each node ahead goes to this node's next waiter.
+//! 2. Once a place has been free for one window per node ahead, it goes to this node's next waiter.
 //! 3. An offer needs a fresh read of the roster, unless that takes too long.
 //!
 //! The rules for sharers are in `sharers`.
 //!
-//! Three cases save a round trip. A lease that may be new is asked for without the roster, on the condition
-//! that it is new. A node that becomes the first in line reads the roster while the holder still works. And
-//! if the next waiter is on this node, the release and its acquire are sent as one request: see
-//! [`Arbiter::pass_on`].
+//! Three optimizations each save a round trip:
+//!
+//! * If a lease may never have been held, it is requested without waiting for the roster. The store grants
+//!   that request only if the lease is indeed new.
+//! * A node that becomes first in line reads the roster while the holder is still working.
+//! * If the next waiter is on this node, one request both releases and acquires: see [`Arbiter::pass_on`].
 
 mod sharers;
 #[cfg(test)]
@@ -709,7 +711,9 @@ impl Arbiter {
         available
     }
 
-    /// Returns a place that the nodes ahead have not taken within their windows.
+    /// Returns a place that the nodes ahead have not taken within their windows. For example, with three
+    /// nodes ahead and a window of 100 ms, the place must have been free for 300 ms. Until then, this
+    /// schedules a wake-up and polls the roster.
     fn missed_place(&mut self, now: Moment, ahead: Ahead, max_yield_time: Duration) -> Option<usize> {
         let since = self.places.iter().filter_map(Place::available_since).min()?;
         let windows = self.config.window() * ahead.nodes + ahead.extension;
@@ -724,9 +728,14 @@ impl Arbiter {
         None
     }
 
-    /// Returns when to read the roster again while a place stays free. The first two nodes read almost at
-    /// once, the others one after another, and all at growing intervals. While callers give up and nobody
-    /// moves up, any node may be first, so all read at once.
+    /// Returns when to read the roster again while a place stays free.
+    ///
+    /// The first reads are staggered. With up to two nodes ahead, this node waits [`FIRST_RECHECK_DELAY`],
+    /// and each further node ahead adds one `stride`. If callers have recently given up and withdrawn their
+    /// entries, any node may now be first, so there is no delay.
+    ///
+    /// Later reads back off: each waits as long as the place had been free at the previous read, and at least
+    /// half a `stride`.
     fn next_recheck(&self, free_since: Moment, ahead: Ahead) -> Moment {
         let stride = self.config.stride;
         let callers_are_giving_up =
@@ -742,7 +751,8 @@ impl Arbiter {
         }
     }
 
-    /// Returns whether a waiter whose turn it is may send its request now.
+    /// Returns whether the next waiter may send its request now. Starts a read of the roster if one is
+    /// needed. If the waiter must wait, schedules a wake-up, and may add the waiter to the roster.
     fn may_ask(&mut self, now: Moment, key: Key) -> bool {
         if !self.confirm_order(now, key) {
             return false;

@@ -11,8 +11,8 @@ use super::{
 use leasehold_core::{AttemptId, Moment};
 use std::{collections::HashMap, time::Duration};
 
-/// How many requests one entry can cost. An entry is reused for that many round trips, because creating
-/// entries any faster would saturate the node's connections.
+/// The most requests that one entry can cost. An entry is reused for that many round trips (100 ms at a
+/// latency of 20 ms), because creating entries any faster would saturate the node's connections.
 const REQUESTS_PER_ENTRY: u32 = 5;
 /// The longest time for which an entry is reused. Reuse lets a sharer overtake exclusive waiters that arrived
 /// after the entry was created, so this bounds the unfairness.

@@ -98,7 +98,8 @@ pub(super) struct Roster {
     entries: VecDeque<Entry>,
     /// This queue's waiters that the last read has shown.
     listed: HashSet<AttemptId>,
-    /// The waiters of other nodes that were served, and until when a read may still show them.
+    /// The waiters of other nodes that have been granted the lease. Their entries may linger in the store, so
+    /// reads skip each of them until the given time.
     served: HashMap<WaiterId, Moment>,
     is_contended: bool,
     /// How many waiters' entries the last read has shown.
@@ -199,8 +200,8 @@ impl Roster {
         self.read_of_last_offer = self.reads;
     }
 
-    /// Returns the entries of other nodes before this queue's next waiter, which follows `local_before` local
-    /// entries.
+    /// Returns the other nodes' entries that are ahead of this queue's next waiter. `local_before` is the
+    /// number of this queue's own entries that are ahead of that waiter.
     ///
     /// The entries of one queue are interchangeable, because a store may list those of one request in any
     /// order.

@@ -39,7 +39,8 @@ use std::{
     time::Duration,
 };
 
-/// Unused queues are kept until there are this many queues, because they cache their rosters.
+/// The number of queues below which unused ones are not evicted. They are worth keeping for their cached
+/// rosters.
 const MIN_SWEEP_SIZE: usize = 1_024;
 
 /// A caller in a queue, with the callback that receives its events.
@@ -112,6 +113,7 @@ impl Queues {
         if map.queues.len() >= map.sweep_at.max(MIN_SWEEP_SIZE) {
             // A queue is unused if only this map refers to it.
             map.queues.retain(|_, queue| Arc::strong_count(queue) > 1);
+            // Sweep again only when the map has doubled, so that the amortized cost per queue is constant.
             map.sweep_at = map.queues.len() * 2;
         }
         let entry = map.queues.entry(QueueKey::of(choice));

@@ -27,8 +27,8 @@ pub(crate) struct Ticket {
     key: Key,
     id: AttemptId,
     state: State,
-    /// For a sharer that leaves its seat to other holds: the period in which it waits for a check of that
-    /// seat.
+    /// Set if this sharer has finished while other holds still use its seat. During this period, the sharer
+    /// waits for a read of the lease to confirm that the seat outlasted its work.
     pub(crate) seat_check_period: Option<Range<Moment>>,
     /// Dropping this sender lets the next caller proceed, if its request carried this caller's release.
     unblock_successor: Option<oneshot::Sender<()>>,
@@ -104,8 +104,8 @@ impl Ticket {
         self.runner.step(|queue, _| queue.arbiter.on_impatient(self.key));
     }
 
-    /// Sends the release of the place. If the next waiter is on this node, the release goes with its request,
-    /// unless the term `is_lost`. A seat is released by the last of its holds.
+    /// Releases the place. If the next waiter is on this node and `is_lost` is false, the release may be
+    /// combined with that waiter's acquire request. A seat is released only when its last hold ends.
     pub(crate) fn release(&mut self, request: ReleaseRequest, is_lost: bool) {
         if matches!(self.state, State::Sharing) {
             let within = request.within;

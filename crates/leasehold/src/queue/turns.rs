@@ -8,11 +8,13 @@ use super::{id, key::Key};
 use leasehold_core::AttemptId;
 use std::collections::BTreeMap;
 
-/// An entry grows to at most `waiters / PARTS` turns. A caller that is added to an existing entry overtakes
-/// the waiters that other nodes have listed since. Only the newest entry of each node grows, so a caller with
-/// `n` waiters ahead is overtaken by at most `n / (PARTS - 1)`.
+/// Limits an entry to `waiters / PARTS` turns: 10 turns if 640 callers wait.
+///
+/// This bounds unfairness. A caller that is added to an existing entry overtakes the waiters that other nodes
+/// have listed after that entry. Only the newest entry of each node grows, so a caller with `n` waiters ahead
+/// is overtaken by at most `n / (PARTS - 1)` later callers.
 const PARTS: usize = 64;
-/// The number of waiters from which the order is no longer exact.
+/// The queue length at which an entry can first hold two turns, so that the order is no longer strictly FIFO.
 pub(super) const LONG_QUEUE: usize = 2 * PARTS;
 /// Replaces [`PARTS`] in a *congested* queue, whose callers keep giving up while its roster is costly to
 /// read.

@@ -182,6 +182,7 @@ impl Actor for ScheduleActor {
         state: &mut ScheduleState,
     ) -> Result<(), ActorProcessingErr> {
         if let Some(roster_entry) = state.roster_entry.take() {
+            // If the withdrawal times out, the entry still expires after its ttl.
             let _ = tokio::time::timeout(roster::WITHDRAW_TIMEOUT, roster_entry.withdraw()).await;
         }
         let settings = &state.args.settings;
@@ -410,7 +411,8 @@ impl ScheduleState {
         }
     }
 
-    /// Logs a changed definition or a wrong clock, and updates the gauges.
+    /// Updates `is_outdated`, `is_ahead` and the gauges from `ledger`. Logs a changed definition or a wrong
+    /// clock.
     fn report_ledger(&mut self, ledger: &Ledger) {
         let settings = &self.args.settings;
         let differs_from_local = ledger.definition != *settings.definition();

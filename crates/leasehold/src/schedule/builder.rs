@@ -115,10 +115,12 @@ impl<P: Promise> ScheduleBuilder<P> {
         self
     }
 
-    /// Sets the revision of this definition. Replicas of different versions may define the schedule
-    /// differently. All of them then use the definition with the highest revision. If revisions are equal,
-    /// they use that of the replica that started last. When all replicas of that definition are gone, the
-    /// others go back to their own. Default 0.
+    /// Sets the revision of this replica's *definition* of the schedule: its timetable and policies. Default
+    /// 0.
+    ///
+    /// During a rollout, replicas may define the schedule differently. All of them then follow the definition
+    /// with the highest revision. If revisions are equal, the replica that started last wins. Once all
+    /// replicas with the winning definition are gone, the others revert to their own.
     ///
     /// Each replica runs its own job at the times of the definition in force. If the job changes too, set a
     /// [`job_version`](Self::job_version).
@@ -128,29 +130,35 @@ impl<P: Promise> ScheduleBuilder<P> {
     /// is sent twice. If both copies are lost, or the others are older than 0.1.4, they follow at their next
     /// slot, or within two hours.
     ///
-    /// The others go back to their own definition 10 to 20 s after the last replica of the newer one has
-    /// stopped. A replica that was killed counts as alive for up to four hours. If it introduced the
-    /// definition, it counts for at most twice its lifetime plus 10 s. This needs replicas newer than 0.1.0
-    /// that left less than 22 hours ago.
+    /// # How soon replicas revert
+    /// The others revert 10 to 20 s after the last replica with the winning definition has stopped.
+    ///
+    /// * A killed replica still counts as alive for up to four hours.
+    /// * If the killed replica introduced the definition, that time is also limited to twice its uptime plus
+    ///   10 s. For example, a canary that is killed after 60 s counts as alive for at most 130 s more.
+    /// * These times apply only if the departed replicas ran a release newer than 0.1.0, and left less than
+    ///   22 hours ago.
     pub const fn revision(mut self, revision: u32) -> Self {
         self.revision = revision;
         self
     }
 
-    /// Names what the job does, such as `"full"` or `"delta"`, so that it never runs at the times of another
-    /// job. Default: none, and the job runs by whichever definition is in force.
+    /// Labels this replica's job with a version, such as `"full"` or `"delta"`, so that it never runs on a
+    /// timetable that was meant for another version. Default: none, and the job runs under any definition.
     ///
-    /// While [another definition](Self::revision) is in force, this replica runs slots only if all replicas
-    /// that had that definition within the last day have the same version. Otherwise it stands by, and logs a
-    /// warning. Likewise, a slot that an earlier timetable has left open is given up, unless the earlier
-    /// definitions had only this version.
+    /// * While [another definition](Self::revision) is in force, this replica runs slots only if every
+    ///   replica that had that definition within the last day has the same job version. Otherwise this
+    ///   replica logs a warning and runs nothing.
+    /// * An unfinished slot of an earlier timetable is run only if all earlier definitions had this job
+    ///   version. Otherwise the slot is given up.
+    /// * Replicas with the same definition share its slots, even if their job versions differ. Raise the
+    ///   revision to stop the old job from running.
     ///
-    /// Replicas with the same definition share its slots, whatever their versions. Raise the revision to keep
-    /// the old job out.
+    /// Once the replicas with the definition in force are gone, this replica reverts to its own definition,
+    /// as `revision` describes. If the store has no record of those replicas, this replica reverts a minute
+    /// after the schedule becomes overdue.
     ///
-    /// If the replicas of the definition in force are gone, this one goes back to its own definition, as
-    /// `revision` describes. If the store has no record of them, it does so a minute after the schedule has
-    /// become overdue. The store gets a hash of `version` that is not cryptographic.
+    /// The store keeps a non-cryptographic hash of `version`.
     pub fn job_version(mut self, version: impl AsRef<str>) -> Self {
         self.job_version = Some(hash(version.as_ref()));
         self
@@ -177,9 +185,11 @@ impl<P: Promise> ScheduleBuilder<P> {
         self
     }
 
-    /// Sets the pause after the first failure of a slot, rounded up to whole seconds. It doubles with each
-    /// further failure, up to five minutes; a `first` pause longer than that stays constant. The replica that
-    /// failed waits up to 5 s more, so that others go first.
+    /// Sets the delay before the first retry of a failed slot, rounded up to whole seconds.
+    ///
+    /// The delay doubles with each further failure, up to five minutes: 60 s gives 60, 120, 240 and 300 s. If
+    /// `first` is longer than five minutes, every retry waits for `first`. The replica on which the job
+    /// failed waits up to 5 s longer, so that another replica can retry first.
     ///
     /// By default the pauses are 1, 2, 4 and 8 s for a job that runs every minute, and 1, 8, 64 and 300 s for
     /// a nightly one.
@@ -212,14 +222,15 @@ impl<P: Promise> ScheduleBuilder<P> {
 
     /// Calls `callback` when a slot is given up, or when the schedule becomes overdue. Default: none.
     ///
-    /// Of all replicas, only the one that records the [`Failure`] in the ledger calls its callback, so give
-    /// all replicas the same callback. If that replica crashes right then, the call is lost. An overdue
-    /// schedule is reported once until it has caught up, and only while a replica runs and reaches the store.
-    /// Manual runs are not reported.
+    /// * Only the replica that records the [`Failure`] in the ledger calls its callback, so give all replicas
+    ///   the same callback. If that replica crashes before the call, the failure is not reported.
+    /// * An overdue schedule is reported once, and not again until it has caught up. The report requires a
+    ///   running replica that can reach the store.
+    /// * Failures of manual runs are not reported.
     ///
-    /// The callback runs as a task of its own, without the lease. [`Schedule::drain`] and
-    /// [`run_slot`](Self::run_slot) wait for it, so give it a timeout. [`Schedule::stop`] waits for at most
-    /// its `within`.
+    /// The callback runs in a separate task, without the lease. [`Schedule::drain`] and
+    /// [`run_slot`](Self::run_slot) wait for it indefinitely, so give it a timeout. [`Schedule::stop`] waits
+    /// no longer than its `within` argument.
     pub fn on_failure<F, Fut>(mut self, callback: F) -> Self
     where
         F: Fn(Failure) -> Fut + Send + Sync + 'static,
@@ -257,10 +268,10 @@ impl<P: Promise> ScheduleBuilder<P> {
     /// The job runs as a task of its own, under a lease that is renewed meanwhile.
     ///
     /// * The job reports a failure by returning an error.
-    /// * If the lease is lost, the job is dropped at its next `.await`. Another replica repeats or skips the
-    ///   slot, as the promise says.
+    /// * If the lease is lost, the job is dropped at its next `.await`. The [`Promise`] determines whether
+    ///   another replica repeats the slot or skips it.
     /// * If the job is [asked to stop](crate::Term::quiescing), it should either finish or return an error.
-    /// After an error, the slot stays due, if the promise says so.
+    ///   After an error, the slot stays due, unless the promise is [`AtMostOnce`](super::AtMostOnce).
     ///
     /// # Errors
     /// [`ScheduleError`] for an invalid setting. If the store cannot be reached, the schedule logs a
@@ -293,8 +304,9 @@ impl<P: Promise> ScheduleBuilder<P> {
         })
     }
 
-    /// Returns a handle to a schedule that other replicas run, for use in tools. It takes no slots, and
-    /// leaves the stored definition as it is. `job` serves [`Schedule::run_now`] and [`Schedule::backfill`].
+    /// Returns a handle to a schedule that other replicas run, for use in tools. The handle does not run
+    /// slots when they fall due, and does not change the stored definition. `job` is called only by
+    /// [`Schedule::run_now`] and [`Schedule::backfill`].
     ///
     /// # Errors
     /// [`ScheduleError::NotFound`], [`ScheduleError::Store`], or an invalid setting.

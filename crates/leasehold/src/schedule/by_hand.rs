@@ -50,10 +50,14 @@ impl Schedule {
     /// ```
     ///
     /// # The window of the run
-    /// The [window](super::Run::since) is the time that no slot has covered yet, which the next slot covers
-    /// again. With [`ExactlyOnce`](super::ExactlyOnce) no time is covered twice: the run is claimed like a
-    /// slot, and so is repeated if it is interrupted, and the next window begins after it. While a slot is
-    /// open or due, the window of such a run is empty.
+    /// The run's [window](super::Run::since) is the time that no slot has covered yet. The next regular slot
+    /// covers that time again.
+    ///
+    /// With [`ExactlyOnce`](super::ExactlyOnce), no time may be covered twice, so the rules differ:
+    ///
+    /// * The run is recorded like a regular slot, and is therefore repeated if it is interrupted.
+    /// * The next slot's window begins where this run's window ends.
+    /// * If a regular slot is due or unfinished, this run's window is empty.
     ///
     /// # Errors
     /// [`ScheduleError::Hold`] if the lease was not acquired, or was lost; [`ScheduleError::Store`]. A failed
@@ -62,20 +66,25 @@ impl Schedule {
         self.run_by_hand(ManualRun::Now).await
     }
 
-    /// Runs all slots of a range on this replica, with the oldest first, even if they were run before. Each
-    /// slot is tried once, with the window since the slot before it. Other runs may come between them.
-    /// Dropping the future ends the backfill. A schedule without a timetable takes a range of one slot.
+    /// Runs every slot in `range` on this replica, oldest first, including slots that have run before.
     ///
-    /// A slot that waits for a retry gets the window of that retry. If it succeeds, it is not tried again.
+    /// Each slot gets one attempt, whose window starts at the preceding slot. The lease is released after
+    /// each slot, so other runs may take place in between. Dropping the future ends the backfill. If the
+    /// schedule has no timetable, pass `slot..=slot`; any other range runs nothing.
     ///
-    /// An [`ExactlyOnce`](super::ExactlyOnce) job changes nothing if its slot is already marked. A job that
-    /// selects its work by [`since`](super::Run::since) needs no backfill, and would cover the time twice,
-    /// unless the slot has failed because another environment had marked it.
+    /// A slot with a pending retry keeps the window of that retry. If its backfill succeeds, the retry is
+    /// cancelled.
+    ///
+    /// An [`ExactlyOnce`](super::ExactlyOnce) job changes nothing if its slot is already marked.
+    ///
+    /// Do not backfill a job that selects its work by [`since`](super::Run::since): a later run covers the
+    /// missed time, so the backfill would process it twice. The exception is a slot that failed because
+    /// another environment had marked it.
     ///
     /// # Errors
-    /// [`ScheduleError::Early`], before anything is run, if the range has a slot in the future. Otherwise
-    /// like [`run_now`](Self::run_now), for the first slot that cannot be run; [`ScheduleError::Incomplete`]
-    /// if the lease was not acquired after earlier slots have run.
+    /// * [`ScheduleError::Early`] if the range includes a future slot. Nothing is run.
+    /// * [`ScheduleError::Incomplete`] if some slots have run, but the lease was not acquired for the next.
+    /// * Otherwise the errors of [`run_now`](Self::run_now), for the first slot that cannot be run.
     pub async fn backfill(
         &self,
         range: RangeInclusive<Slot>,

@@ -29,7 +29,7 @@ pub enum ScheduleError {
         /// The schedule.
         name: LeaseName,
     },
-    /// The caller named a slot for a schedule that has a timetable.
+    /// [`run_slot`](super::ScheduleBuilder::run_slot) was called for a schedule that has a timetable.
     #[error(
         "schedule {name} has a timetable, {timetable}, so it cannot run single slots: choose another name, or stop its replicas and \
          remove it with `leasehold schedule remove`"
@@ -40,7 +40,8 @@ pub enum ScheduleError {
         /// The schedule's timetable.
         timetable: Timetable,
     },
-    /// The slot is still in the future. If it were claimed now, no earlier slot would be run.
+    /// The requested slot is in the future. Slots run in order, so running it now would prevent all earlier
+    /// slots from running.
     #[error(
         "slot {slot} of schedule {name} is still {} s in the future, according to the clock of this host",
         ahead.as_secs().max(1)
@@ -99,6 +100,7 @@ impl ScheduleError {
             Self::Store(error) => error.is_unknown(),
             Self::Hold(error) => error.is_unknown(),
             Self::Incomplete { .. } => true,
+            // The other errors are detected before the ledger is written or the job is called.
             _ => false,
         }
     }

@@ -28,8 +28,8 @@ pub enum Failure {
         /// What that attempt passed to [`Run::keep_output`](super::Run::keep_output).
         output: Option<Arc<str>>,
     },
-    /// A slot or a retry should have begun more than a minute ago, or a run has outlasted the next slot by a
-    /// minute.
+    /// A slot or a retry should have begun more than a minute ago, or a run is still in progress a minute
+    /// after the next slot fell due.
     #[non_exhaustive]
     Overdue {
         /// The oldest slot without an outcome.

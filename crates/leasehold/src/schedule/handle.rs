@@ -12,7 +12,8 @@ use leasehold_core::{
 use ractor::{ActorRef, ActorStatus};
 use std::{sync::Arc, time::Duration};
 
-/// A running schedule. Dropping it stops it in the background, as [`Schedule::stop`] with 5 s does.
+/// A handle to a running schedule. Dropping the handle stops the schedule in the background, and gives a
+/// running job 5 s to finish; see [`Schedule::stop`].
 ///
 /// # Examples
 /// ```
@@ -91,8 +92,8 @@ impl Schedule {
         Ok(self.ledger().await?.finished().cloned().collect())
     }
 
-    /// Returns the attempts that failed or crashed, of open slots and of the [latest runs](Self::past),
-    /// newest first.
+    /// Returns the attempts that failed or crashed, newest first. The list covers unfinished slots and the
+    /// [latest runs](Self::past).
     ///
     /// A ledger is limited to 4 KiB. That is enough for ten runs, the five attempts of one slot, and the
     /// latest [output](super::Run::keep_output). Older attempts and output are kept while there is room. A
@@ -113,9 +114,11 @@ impl Schedule {
         Ok(self.ledger().await?.paused)
     }
 
-    /// Pauses the schedule on all replicas, until any replica resumes it. A run in progress continues. Slots
-    /// that fall due meanwhile are skipped, and with them those that were waiting to begin. A slot that waits
-    /// for a retry stays open.
+    /// Pauses the schedule on all replicas, until any replica resumes it.
+    ///
+    /// * A run in progress continues.
+    /// * Slots that are waiting for their first attempt, or that fall due during the pause, are skipped.
+    /// * A pending retry is kept until the schedule resumes.
     ///
     /// # Errors
     /// [`ScheduleError::Store`]
@@ -127,7 +130,8 @@ impl Schedule {
         self.change(pause).await
     }
 
-    /// Resumes the schedule, from the next slot on. Other replicas take up a waiting retry within a minute.
+    /// Resumes the schedule, starting with the next slot. Other replicas notice a pending retry within a
+    /// minute.
     ///
     /// # Errors
     /// [`ScheduleError::Store`]
@@ -168,11 +172,12 @@ impl Schedule {
         self.send_and_wait(ScheduleMsg::Drain).await;
     }
 
-    /// Like [`drain`](Self::drain), for a job that is removed on purpose, such as by a new configuration.
+    /// [Drains](Self::drain) the schedule, and records that its job was removed on purpose, for example by a
+    /// configuration change.
     ///
-    /// Replicas that still have the schedule keep running it. If there are none, the schedule does not become
-    /// overdue, and a replica that starts it again does not run the slots in between. A slot that waits for a
-    /// retry stays open.
+    /// Replicas that still have the schedule keep running it. If there are none, the schedule is not reported
+    /// as overdue. If it is started again later, the slots since the retirement are not run. A pending retry
+    /// is kept.
     ///
     /// The retirement is recorded in the ledger. If the store fails, a warning is logged, and the node tries
     /// again in the background. If the node ends before a retry succeeds, the slots count as missed.
@@ -184,6 +189,7 @@ impl Schedule {
     async fn send_and_wait(&self, message: ScheduleMsg) {
         self.send(message);
         if let Some(actor) = &self.actor {
+            // The wait can fail only by timing out, and it has no timeout.
             let _ = actor.get_cell().wait(None).await;
         }
     }

@@ -21,17 +21,21 @@ const MAX_AHEAD: Duration = Duration::from_secs(300);
 const PRECHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl<P: Promise> ScheduleBuilder<P> {
-    /// Runs one slot that another program found due, such as the cron of each host, and returns when the slot
-    /// is decided. The first replica that calls this runs the slot. The others wait, because they may have to
-    /// repeat it. The rules for jobs are the same as for [`run`](Self::run).
+    /// Runs one slot on an external trigger, such as each host's cron. Waits until the slot has succeeded,
+    /// was skipped, or has used up its attempts.
+    ///
+    /// The first replica that calls this method runs the job. The others wait, because they may have to retry
+    /// it. The rules for jobs are the same as for [`run`](Self::run).
     ///
     /// Returns the outcome on this replica, or `None` if another replica has already run this slot or a later
-    /// one. Slots run in their order. The schedule does not know of slots that were never passed to any
-    /// replica.
+    /// one.
     ///
-    /// The settings of `run` apply, except those for the timetable, and for missed and overlapping slots. A
-    /// slot waits until the previous one has ended, with its retries. One that a later slot has overtaken is
-    /// reported as missed.
+    /// Slots run in order: each waits until the previous slot and its retries have ended. A slot that is
+    /// submitted after a later one has begun is reported as missed. The schedule does not know of slots that
+    /// were never passed to any replica.
+    ///
+    /// All settings of the builder apply, except those for the timetable and for missed and overlapping
+    /// slots.
     ///
     /// # Examples
     /// ```

@@ -10,8 +10,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// The delivery guarantee for each slot of a schedule: [`AtMostOnce`], [`AtLeastOnce`] or [`ExactlyOnce`].
 ///
-/// A process can crash between the effect of a job and the mark that the job was done. So the mark is made
-/// before the effect, after it, or in the same transaction.
+/// A process can crash between doing a job's work and *marking* the slot, that is, recording that it has run.
+/// The guarantees differ in when the slot is marked: before the work, after it, or in the same transaction.
 pub trait Promise: sealed::Sealed + Send + Sync + 'static {
     /// What a job returns when it has done its work.
     type Done: Send + 'static;
@@ -99,16 +99,22 @@ impl Promise for AtLeastOnce {
 /// Use this for jobs that must be neither left out nor repeated, and that write to one database: invoices,
 /// bookings. `leasehold-fence` has the marks for PostgreSQL and SQLite.
 ///
-/// A slot fails if its first run finds it marked already, unless that is a
-/// [backfill](super::Schedule::backfill). Usually, another environment then uses the same marks, and the
-/// effect is missing in this one: give each environment its own marks, and backfill as the error says. But
-/// the store may also have lost data, or the job may have repeated its own commit, and then nothing is
-/// missing. So the slot is not tried again, it never pauses the schedule, and the next [window](Run::since)
-/// begins after it. A job should not repeat a failed commit itself: return the error, and let the schedule
-/// retry.
+/// If the commit fails, the job should return the error and let the schedule retry. It should not repeat the
+/// commit itself.
 ///
-/// If a backfill covers slots that the schedule has not caught up on yet, an existing mark is not a failure
-/// for any slot up to the last backfilled one.
+/// # If a slot is already marked
+/// A slot fails if its *first* attempt finds an existing mark. The possible causes are:
+///
+/// * Another environment uses the same marks. This is the usual cause, and the job's effect is then missing
+///   in this environment. Give each environment its own marks, and backfill as the error message describes.
+/// * The store has lost data, or the job has repeated its own commit. No effect is missing in these cases.
+///
+/// Because the work may have been done, the slot is not retried, the failure never pauses the schedule, and
+/// the next [window](Run::since) begins after the slot.
+///
+/// An existing mark does not fail a [backfill](super::Schedule::backfill). If a backfill covers slots that
+/// the schedule has not caught up on yet, regular runs also accept existing marks, up to the last backfilled
+/// slot.
 #[derive(Debug, Clone, Copy)]
 pub struct ExactlyOnce {
     attempts: u32,

@@ -156,13 +156,14 @@ pub(super) async fn read_ledger(
     Ok(LedgerRead { ledger: stored, displaced, is_abandoned })
 }
 
-/// Returns whether a slot is overdue that this replica may not run, because the definition in force belongs
-/// to another version of the job.
+/// Returns whether the schedule is *stalled*: a slot is overdue, but this replica may not run it, because the
+/// definition in force may belong to another version of the job.
 pub(super) fn is_stalled(settings: &Settings, ledger: &Ledger) -> bool {
     versions::is_outdated(settings, &ledger.definition) && ledger.overdue(settings.now()).is_some()
 }
 
-/// Returns whether `definition` is abandoned. If `ledger` is stalled, an empty roster is proof enough.
+/// Returns whether `definition` is abandoned. An empty list of its replicas normally proves nothing, because
+/// the store may have lost it, but is accepted if `ledger` is [stalled](is_stalled).
 async fn are_replicas_gone(settings: &Settings, definition: &Definition, ledger: &Ledger) -> bool {
     roster::is_abandoned(settings, definition, is_stalled(settings, ledger)).await
 }

@@ -84,12 +84,14 @@ async fn replicas(settings: &Settings, definition: &Definition) -> Option<Vec<Ca
     Some(roster)
 }
 
-/// Returns whether a replica with this definition may be alive.
+/// Returns whether a replica with this definition may be alive. Returns `true` if the store fails, because a
+/// live replica cannot be ruled out then.
 pub(super) async fn may_have_replicas(settings: &Settings, definition: &Definition) -> bool {
     replicas(settings, definition).await.is_none_or(|entries| !entries.is_empty())
 }
 
-/// Asks the replicas with this definition to read the ledger. Messages may be lost.
+/// Asks the replicas with this definition to read the ledger. Store errors are ignored, because a replica
+/// that misses the message still sees the change at its next regular read.
 pub(super) async fn notify(settings: &Settings, definition: &Definition) {
     let entries = replicas(settings, definition).await.unwrap_or_default();
     let Some(first) = entries.first() else { return };

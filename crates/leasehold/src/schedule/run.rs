@@ -79,10 +79,15 @@ impl Run {
     /// Returns the start of this run's *window*. The run should process everything after this time, up to and
     /// including its own slot. For the first run, this is when the schedule began.
     ///
-    /// Later windows start at the last slot that succeeded, so slots that were skipped or given up leave no
-    /// gap. With [`AtMostOnce`](super::AtMostOnce) it is the last slot that began. With
-    /// [`Overlap::Allow`](super::Overlap::Allow), a slot that is given up after the next one began leaves a
-    /// gap. So does one that fails because it was [marked already](super::ExactlyOnce).
+    /// Later windows start at the last slot that succeeded, so they also cover slots that were skipped or
+    /// given up. For example, if an hourly job succeeds at 01:00 and is given up at 02:00, the window of the
+    /// 03:00 run starts at 01:00.
+    ///
+    /// In three cases, no later run covers the window of a failed slot:
+    ///
+    /// * The promise is [`AtMostOnce`](super::AtMostOnce), whose windows start at the last slot that began.
+    /// * With [`Overlap::Allow`](super::Overlap::Allow), the slot is given up after the next slot has begun.
+    /// * The slot fails because it was [already marked as committed](super::ExactlyOnce).
     #[must_use]
     pub const fn since(&self) -> Slot {
         self.since

@@ -88,7 +88,8 @@ impl Settings {
         self.ctx.store.ask(verb, || request).await
     }
 
-    /// Reads the ledger, and writes nothing.
+    /// Reads the ledger without writing to the store. Also caches the ledger and its fencing tokens, in case
+    /// the store loses them; see [`remember`](Self::remember).
     pub(super) async fn read(&self) -> Result<Option<StoredLedger>, StoreError> {
         let read = self.with_timeout(Verb::ReadSchedule, self.ctx.store.shared().ledger(&self.name)).await?;
         Ok(read.inspect(|stored| self.remember(&stored.ledger)))

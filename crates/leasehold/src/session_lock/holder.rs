@@ -33,8 +33,8 @@ use tokio::{
 /// How often the grant's deadline is updated and compared with the clock. One long timer would not do,
 /// because timers stop while the machine is suspended, but the deadline still approaches.
 const TRUST_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// How long linked actors may go on stopping or draining after the work has ended. Under a lease, they get
-/// its ttl.
+/// How long linked actors may take to stop or drain after the work has ended. A lease uses its ttl as this
+/// limit, but a session lock has no ttl.
 const WIND_DOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of a release, which normally takes much less.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -3,13 +3,15 @@
 //! The *target* is the member that should lead a shard, and the *standby* takes over if the target crashes.
 //! Members and shards are identified by their indices. Targets are chosen in three steps:
 //!
-//! 1. A member's quota is its weighted share, rounded down. The remainder goes first to members that already
-//!    hold more.
+//! 1. A member's quota is its weighted share, rounded down. Members above their quota get the rest first.
 //! 2. Owners keep shards up to their quota.
 //! 3. Each other shard goes to the member below its quota that has the highest rendezvous score for it.
 //!
-//! Carrying out a part of the moves does not change the result, so replicas agree even if they see moves
-//! late. This plan counts shards; `by_load` weighs them.
+//! For example, 10 shards on three equal members give quotas of 3. A member that already holds 4 keeps the
+//! tenth shard.
+//!
+//! The plan stays the same while its moves are carried out, so replicas agree even if they see moves late.
+//! This module balances the number of shards, and `by_load` balances their loads.
 
 pub(super) mod by_load;
 #[cfg(test)]
@@ -47,7 +49,8 @@ pub(super) enum Stickiness {
     Full,
 }
 
-/// Returns the rendezvous score: the finalizer of SplitMix64. Replicas of all versions must agree on it.
+/// Returns the score for rendezvous hashing, computed with the SplitMix64 finalizer. Replicas of all versions
+/// must agree on it.
 pub(super) const fn score(shard: u64, member: u64) -> u64 {
     let mut mixed = shard ^ member;
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

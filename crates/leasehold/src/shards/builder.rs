@@ -99,8 +99,9 @@ impl Node {
     /// ```
     ///
     /// # Replicas with different sets
-    /// The sets may differ for a while. A new name may then wait for a few ttls, and a removed name runs
-    /// until all replicas have removed it. The note of a removed name stays in the store.
+    /// The replicas' sets may differ temporarily. The worker of a new name may then start a few ttls late,
+    /// and the worker of a removed name runs until all replicas have removed the name. The
+    /// [note](Term::leave_note) of a removed name stays in the store.
     ///
     /// # Limits
     /// A partition's lease is `GROUP/partition/NAME`. If that is not a valid [`LeaseName`](crate::LeaseName),
@@ -176,21 +177,27 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     /// Balances the shards by the loads that their workers [report](Term::set_load), and not by their number.
     /// Default: off.
     ///
-    /// The setting takes effect once all members have it and a load above zero is published, and after the
-    /// [settle time](Self::settle). A shard moves only if the receiver's load after the move is at least 10%
-    /// below the current holder's load before it. Each load is divided by the member's
-    /// [weight](Self::weight).
+    /// Balancing by load begins once all members have enabled it, a load above zero has been published, and
+    /// the [settle time](Self::settle) has passed.
+    ///
+    /// A shard moves only if the receiver's load after the move is at least 10% below the holder's load
+    /// before the move. Each member's load is first divided by its [weight](Self::weight). For example, with
+    /// equal weights, a member with a load of 100 can give a member with 60 a shard whose load is at most 30.
     ///
     /// # How loads are measured
-    /// The first load of a shard is published a minute into its term. The load is an average over five
-    /// minutes, follows the shard to its next holder, and changes only when it is off by a fifth. A shard
-    /// without a load counts as the mean, and every shard counts as at least an eighth of the mean.
+    /// * A shard's load is the average of its reports over five minutes. It is first published a minute after
+    ///   the term begins, and the shard's next holder inherits it.
+    /// * A published load is updated only when it is off by 20% of itself or of the mean load, whichever is
+    ///   larger.
+    /// * A shard without a published load is assumed to have the mean load.
+    /// * Every shard is assumed to have at least an eighth of the mean load, so that idle shards are spread
+    ///   too.
     ///
-    /// While the reports of nearly all members are below a quarter of their published loads, those loads
-    /// stay, and so do the shards. The low loads count once a shard has reported more than zero for 15
-    /// minutes in all.
+    /// While nearly all members report less than a quarter of their published loads, the published loads are
+    /// frozen, so a quiet period moves no shards. The lower loads are adopted once a shard has reported a
+    /// load above zero for a total of 15 minutes.
     ///
-    /// Slow swings of the loads keep some shards moving.
+    /// If loads rise and fall slowly, some shards keep moving.
     pub const fn balance_by_load(mut self, balances: bool) -> Self {
         self.untyped.balances_by_load = balances;
         self
@@ -220,24 +227,32 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     /// ```
     ///
     /// # Suspects and strikes
-    /// A shard whose term has expired or crashed is a *suspect*, until one of its workers has run for two
-    /// minutes. Each holder that dies meanwhile gives it a *strike*. After the second strike, the shard stays
-    /// vacant for a ttl and 15 to 30 s. Each further strike doubles the time beyond the ttl, up to 16
-    /// minutes, unless most shards have as many strikes. The strikes are kept in the store.
+    /// A shard becomes a *suspect* when its term expires or its holder crashes. It is cleared once one of its
+    /// workers has run for two minutes. Each holder that dies before then adds a *strike*, which the store
+    /// keeps for an hour.
     ///
-    /// The worker of a suspect starts after two further requests to the store, for which it waits at most
-    /// 2 s. A suspect moves for balance only if all shards of its holder are suspects, and is then a suspect
-    /// no longer. With a strike, it does not move for balance, and has no standby. A crash during a warm-up
-    /// does not count as a strike.
+    /// After the second strike, the shard stays vacant for one ttl plus a pause of 15 to 30 s. Each further
+    /// strike doubles the pause, up to 16 minutes, unless most shards have as many strikes. For example, with
+    /// a ttl of 10 s, the third strike leaves the shard vacant for 40 to 70 s. The pauses are random, so that
+    /// the shard that causes the crashes restarts apart from the healthy shards of the same holder.
     ///
-    /// Strikes last an hour. Deploys add none, and replicas that are lost together count once. A term that is
-    /// lost in an outage of the store makes its shard a suspect. Three replicas that die one after the other
-    /// can briefly pause a healthy shard that passed from each to the next. The pauses are random, which
-    /// separates the fatal shard from its neighbours.
+    /// Failures are counted as follows:
+    ///
+    /// * Deploys, and crashes during a warm-up, add no strike.
+    /// * Replicas that are lost together count once.
+    /// * Losing a term in an outage of the store makes the shard a suspect.
+    /// * A healthy shard can be paused briefly if three of its holders in a row die for other reasons.
+    ///
+    /// A suspect is treated differently from other shards:
+    ///
+    /// * Starting its worker takes two extra requests to the store, which delay it by at most 2 s.
+    /// * Rebalancing moves it only if all shards of its holder are suspects. Such a move clears the
+    ///   suspicion.
+    /// * Once it has a strike, rebalancing does not move it, and it has no standby.
     ///
     /// # Ending a pause
-    /// `leasehold resume` takes the group or the lease of one shard, and also succeeds if none is paused. The
-    /// shard starts within a third of the ttl, and keeps its strikes.
+    /// Run `leasehold resume` with the name of the group, or of one shard's lease. The shard starts within a
+    /// third of the ttl, and keeps its strikes. The command also succeeds if no shard is paused.
     pub const fn pause_after_crashes(mut self, pauses: bool) -> Self {
         self.untyped.pauses_after_crashes = pauses;
         self
@@ -245,15 +260,16 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
 
     /// Sets how long balancing waits after a change of the group. Default 30 s, at most 24 h.
     ///
-    /// A new member waits this long for its share. All moves for balance wait this long after a member has
-    /// left or restarted, or over a quarter of the partitions have changed. So a rolling restart makes the
-    /// fewest moves if its steps are shorter than this time.
+    /// * A new member waits this long before it gets its share of the shards.
+    /// * All rebalancing waits this long after a member leaves or restarts, or after more than a quarter of
+    ///   the partitions change.
+    /// * A smaller change, such as to a weight or to one partition, starts the wait only on replicas that had
+    ///   no shard to give away.
+    /// * Repeated changes extend the wait to at most ten times the settle time.
+    /// * Vacant shards, and the shards of a leaving replica, are reassigned without waiting.
+    /// * While a group is younger than the settle time, the wait is at most a second.
     ///
-    /// Further changes delay balancing by at most ten times the settle time. A smaller change, such as of a
-    /// weight or of one partition, begins the wait only on replicas that had no shard to give away.
-    ///
-    /// Vacant shards and those of a leaving replica do not wait. During the first settle time of a new group,
-    /// the wait is at most a second.
+    /// To minimize moves during a rolling restart, choose a time longer than one step of the restart.
     pub fn settle(mut self, settle: Duration) -> Self {
         self.untyped.settle = settle.min(MAX_TTL);
         self
@@ -268,23 +284,28 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
         self
     }
 
-    /// Sets whether a worker that fails or panics without leaving a note passes on the one that it inherited,
-    /// so that a broken replica loses no state. The next worker then gets a note from before the failed work,
-    /// and may repeat that work; its [predecessor](Term::predecessor) shows the failure. A note that makes
-    /// every worker fail stays too. Default: off.
+    /// Sets whether a shard keeps its previous [note](Term::leave_note) when a worker fails or panics without
+    /// leaving a new one. This prevents a broken replica from losing the shard's state. Default: off.
+    ///
+    /// The next worker then gets the note from before the failure, and may repeat some work. It can detect
+    /// the failure with [`Term::predecessor`]. The note is kept even if it is what makes every worker fail.
     pub const fn keep_note_on_failure(mut self, keep: bool) -> Self {
         self.untyped.keeps_note = keep;
         self
     }
 
-    /// Sets whether the shards do the work of an election or a lease that has the name of the group. Each
-    /// member then [shares](crate::Lease::shared) that lease, and runs shards only while it does, so a
-    /// rolling deploy and its rollback never run both forms at once. The other program needs no change.
-    /// Default: off, and a replica only warns if it finds that lease held when it joins.
+    /// Sets whether this group replaces an election or a lease of the same name. Use this to migrate from a
+    /// single leader to shards. Default: off, and a joining replica only logs a warning if that lease is
+    /// held.
     ///
-    /// Set it on all members, until no rollback is possible. To roll back, stop all members. The other
-    /// program starts once the last member has stopped, or a ttl later if a member has crashed. A member that
-    /// waits for the lease has the weight 0.
+    /// Each member holds the old lease in [shared mode](crate::Lease::shared), and runs shards only while it
+    /// does. The old leader and the shards therefore never run at the same time, during either a rolling
+    /// deploy or a rollback. The old program needs no change. A member has weight 0 while it waits for the
+    /// lease.
+    ///
+    /// Keep this enabled on all members for as long as you may need to roll back. To roll back, stop all
+    /// members. The old program acquires the lease once the last member has stopped, or a ttl later if a
+    /// member has crashed.
     pub const fn replacing_lease(mut self, replaces: bool) -> Self {
         self.untyped.replaces_lease = replaces;
         self
@@ -391,17 +412,19 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     ///
     /// # Times and limits
     /// [`ElectionBuilder::keep_warm`](crate::ElectionBuilder::keep_warm) describes the timing of warm-ups. In
-    /// a group, a term allows a warm-up at least [`move_within`](Self::move_within).
+    /// a group, a warm-up is not considered hung until it has run for at least
+    /// [`move_within`](Self::move_within).
     ///
-    /// * A member keeps warm-up results for up to twice its share of the shards, and stands by cold for the
-    ///   rest. Plan for three times the memory.
-    /// * A member runs four standby warm-ups at once. Warm-ups for a move do not wait for them, and continue
-    ///   if the move runs out of time.
-    /// * The standby depends only on the holder, the members and their weights. So the shards of a crashed
-    ///   member land unevenly, and are balanced after the [settle time](Self::settle). A replaced standby
-    ///   stays for that time plus `move_within`.
-    /// * A warm-up that no holder has asked for never leads to a quarantine. One for a move is
-    ///   [too slow](super#who-is-blamed) only at the age at which a term would stop waiting for it.
+    /// * A member keeps warm-up results for up to twice its share of the shards, and does not warm up for any
+    ///   others. Plan for three times the memory: a member that leads 10 shards may keep 20 more warm.
+    /// * A member runs at most four standby warm-ups at once. Warm-ups for a move bypass this limit, and
+    ///   continue even if the move times out.
+    /// * The choice of standby depends only on the holder, the members and their weights. The shards of a
+    ///   crashed member are therefore spread unevenly, until they are rebalanced after the [settle
+    ///   time](Self::settle).
+    /// * When a shard gets a new standby, the old one remains for the settle time plus `move_within`.
+    /// * Only warm-ups that a holder has requested for a move can put a member in quarantine. Such a warm-up
+    ///   counts as [too slow](super#who-is-blamed) only once it is considered hung.
     /// * With [`pause_after_crashes`](Self::pause_after_crashes), no standby begins to warm up for a suspect.
     pub const fn keep_warm(mut self, keeps: bool) -> Self {
         self.untyped.keeps_warm = keeps;
@@ -438,10 +461,12 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     /// ```
     ///
     /// # Errors
-    /// [`ShardsError`] for a setting that cannot work, or a count other than the group's. The store must be
-    /// reachable at the start, so that the count can be checked; each request is tried three times. Later
-    /// outages are waited out. The first start of a group waits 0.5 to 4 s for living members to object, in
-    /// case the store has only lost the group.
+    /// Returns [`ShardsError`] if a setting is invalid, if the group exists with another shard count, or if
+    /// the store cannot be reached to check the count. Each request is tried three times. Once the replica
+    /// has joined, it waits for the store to recover from any outage.
+    ///
+    /// If the store has no record of the group, this call waits 0.5 to 4 s. The store may have lost its data,
+    /// and the wait lets running members restore their shard count.
     pub fn lead<F, Fut>(self, work: F) -> impl Future<Output = Result<Shards<K>, ShardsError>> + Send
     where
         F: Fn(K, Term) -> Fut + Send + Sync + 'static,

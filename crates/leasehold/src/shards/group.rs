@@ -358,7 +358,8 @@ impl Group {
             self.delay_first_claims(now);
             self.members_changed.notify_one();
         } else {
-            // No takeover has to go first, so the same reconciliation can update the standbys.
+            // The members are unchanged, so there is no takeover to wait for. Update the standbys in the next
+            // reconciliation.
             self.standbys_at.get_or_insert(now);
         }
     }
@@ -458,7 +459,8 @@ impl Group {
     }
 
     /// Returns how long changes are collected before a reconciliation. Its cost grows with shards times
-    /// members, so larger groups reconcile less often.
+    /// members, so larger groups reconcile less often. For example, 256 shards on 16 members wait 5 ms, and
+    /// 1,024 shards on 32 members wait 40 ms.
     fn debounce(&self) -> Duration {
         let size = self.view.shards.len() * self.view.members.len().div_ceil(MEMBERS_PER_DEBOUNCE);
         (DEBOUNCE * size.div_ceil(SHARDS_PER_DEBOUNCE).max(1) as u32).min(STANDBY_UPDATE_DELAY)

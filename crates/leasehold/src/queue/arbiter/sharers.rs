@@ -7,10 +7,10 @@
 //! A sharer counts only the exclusive waiters before it. If there is none, it attaches to a seat of this
 //! node, or else joins the term. If there is one, it gets only a vacant lease, after that waiter's window.
 //!
-//! A sharer whose wait is over, or that only tries, is *impatient*. It keeps to the same rules, and is
-//! dismissed once new reads of the roster and the lease show that a term blocks it, or the lease cannot be
-//! read. If it asked the store instead, it could take the lease that a writer has waited for, and thousands
-//! of such joins would conflict so often that none would complete.
+//! A sharer is *impatient* if its time limit has expired or is zero. The same rules apply to it, but it is
+//! dismissed once fresh reads of the roster and the lease show that a term blocks it, or if the lease cannot
+//! be read. It sends no final request to the store, because that could take the lease from a waiting writer.
+//! Thousands of such requests would also conflict so often that none would complete.
 
 use super::{Action, Arbiter, ServeOutcome, Waiter};
 use crate::queue::{
@@ -191,9 +191,10 @@ impl Arbiter {
         }
     }
 
-    /// Returns whether the lease has a shared term that is worth a request. A refused join is retried
-    /// periodically, because no watch reports the end of a *barrier*, the roster entry that keeps new sharers
-    /// out of a term.
+    /// Returns whether the lease has a shared term that this node may try to join now.
+    ///
+    /// After a refused join, this schedules a wake-up for the retry. Polling is necessary because no watch
+    /// reports the removal of a *barrier*, the roster entry that keeps new sharers out of a term.
     fn is_joinable(&mut self, now: Moment) -> bool {
         let place = &self.places[ONLY_PLACE];
         if !place.is_shared() || place.is_offered() || self.is_outranked() {

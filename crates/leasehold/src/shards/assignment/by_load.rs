@@ -35,6 +35,7 @@ const LARGE_FRACTION: f64 = 0.25;
 /// Converts loads to costs. A shard without a load costs the mean. Each shard costs at least an eighth of the
 /// mean, so that idle shards are spread too.
 pub(in crate::shards) fn costs(loads: &[Option<f64>]) -> Vec<u64> {
+    // Start above zero, so that `scale` does not divide by zero if all shards are idle.
     let highest = loads.iter().flatten().copied().fold(f64::MIN_POSITIVE, f64::max);
     let scale = |load: f64| (load / highest * HIGHEST_COST) as u64;
     let known_costs: Vec<_> = loads.iter().flatten().copied().map(scale).collect();
@@ -61,7 +62,8 @@ pub(in crate::shards) fn targets(members: &[Member], shards: &[Shard], costs: &[
     plan.targets
 }
 
-/// Returns the cost above which a shard is large: a quarter of the smallest fair share.
+/// Returns the cost above which a shard is large: a quarter of the smallest fair share. For example, with a
+/// total cost of 400 and weights of 1 and 3, the fair shares are 100 and 300, and the result is 25.
 fn largest_small_cost(members: &[Member], costs: &[u64]) -> f64 {
     let weights = members.iter().map(|member| f64::from(member.weight));
     let fair_level = costs.iter().sum::<u64>() as f64 / weights.clone().sum::<f64>();
@@ -271,6 +273,8 @@ impl Plan<'_> {
         let max_cost = capacity_up_to(self.level(from, member_costs[from]) * MAX_RECEIVER_RATIO);
         let even_level =
             (member_costs[from] + member_costs[to]) as f64 / (self.weight(from) + self.weight(to));
+        // The ideal shard would equalize the two levels, without exceeding `max_cost`. Adding 1 puts a shard
+        // of exactly that cost below the bound.
         let above_ideal = Movable::first_with(capacity_up_to(even_level).min(max_cost) + 1);
 
         // The candidates are the shards whose costs are closest to the ideal, from below and from above.
