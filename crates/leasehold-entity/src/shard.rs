@@ -126,7 +126,7 @@ impl Shard {
         }
         let has_all_commits = self.verify_commits().await;
         if has_all_commits {
-            // Settle the promise that `claim` has made, with no events and hence no key.
+            // Settle the promise from `claim`. There are no events to publish, so the key is empty.
             self.outlet.settle("", &[]);
         }
     }
@@ -152,8 +152,8 @@ impl Shard {
             // The database may lose commits whose events have already been sent. This open promise gives
             // subscribers a gap at the end of the term, unless `stop` verifies the commits and settles it.
             self.outlet.promise();
-            // Unless the previous term has handed over, the database may have lost commits unnoticed since,
-            // so subscribers get a gap now.
+            // Without a handoff from the previous term, commits may have been lost between the two terms.
+            // Tell subscribers now that events may be missing.
             if !matches!(self.owner.term.predecessor().end_reason(), EndReason::None | EndReason::HandedOff) {
                 self.outlet.publish_gap();
             }
@@ -161,7 +161,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Whether the database is found to have this term's last commit. If it lacks it, the term ends.
+    /// Returns whether the database confirms that it has this term's last commit. If the commit is missing,
+    /// the term ends. A failed read, a timeout or a retired shard also gives `false`.
     async fn verify_commits(&self) -> bool {
         let lineage = self.owner.lineage();
         if self.outlet.retirement().is_some() {
@@ -199,7 +200,7 @@ impl Shard {
         let _ = self.is_retired.set(());
     }
 
-    /// Runs work until the term ends or the shard is retired. In both cases, another owner begins it again.
+    /// Spawns `work`, and cancels it when the term ends or the shard is retired. The next owner restarts it.
     pub(crate) fn spawn_while_owner(self: &Arc<Self>, work: impl Future<Output = ()> + Send + 'static) {
         let shard = self.clone();
         let work = Box::pin(work);

@@ -39,7 +39,7 @@ use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 /// How many requests of one call are in progress at once.
 const MAX_CONCURRENT_REQUESTS: usize = 128;
 
-/// Entries in an etcd cluster.
+/// A [`Driver`] that stores entries in an etcd cluster.
 pub struct EtcdDriver {
     link: Arc<Link>,
     keys: Keys,
@@ -126,8 +126,8 @@ impl EtcdDriver {
         Ok(Some(Entry { liveness, ..entry }))
     }
 
-    /// Applies one swap, as far as the space quota allows, and revokes any long-lived etcd lease that it
-    /// frees.
+    /// Applies one swap, and revokes any long-lived etcd lease that it frees. If the cluster is over its
+    /// space quota, falls back to [`Self::change_when_full`].
     async fn swap(&self, swap: &Swap) -> Result<Swapped, DriverError> {
         let unused_lease = self.leases.take_unused(swap);
         let swapped = match self.change(swap).await {
@@ -193,8 +193,9 @@ impl EtcdDriver {
             }
             let swapped = self.outcome(swap, version, answer).await?;
             self.update_lease_cache(swap, &swapped, Attempt { lease, source, lease_ttl, write });
-            // After an election, the former leader may revoke the etcd lease early, so move the entry. That
-            // affects only etcd leases that are kept alive, which those of messages never are.
+            // After an election, the former leader may revoke the etcd lease early, so move the entry to a
+            // new one. Messages are exempt: only leases that receive keep-alives are at risk, and theirs
+            // never do.
             if let (Swapped::Done(version), Some(ttl)) = (&swapped, lease_ttl)
                 && key.collection != Collection::Message
                 && !self.leases.is_current(lease)
@@ -279,9 +280,9 @@ impl EtcdDriver {
 
     /// Checks that an entry is still free, and gets an etcd lease for it.
     ///
-    /// Creating an etcd lease is a write of the whole cluster, so the read comes first if the caller only
-    /// guesses that the entry is missing or has expired. If the caller has seen a release, both share a round
-    /// trip.
+    /// Granting an etcd lease is a replicated write, so it normally waits until the read has confirmed that
+    /// the entry is free. If the caller has seen a release, the claim is likely to succeed, so the two
+    /// requests run concurrently.
     async fn prepare_claim(&self, swap: &Swap, ttl: Duration) -> Result<Preparation, DriverError> {
         let key = &swap.key;
         let is_released =
@@ -346,10 +347,15 @@ impl EtcdDriver {
         self.outcome(swap, "".into(), answer).await
     }
 
-    /// Extends an entry. Keeps the etcd lease alive first, then checks that the entry still uses it, because
-    /// the etcd lease outlives a claim that was forced to end. This writes nothing, unless the entry must
-    /// move to a new etcd lease: after an election, for another ttl, or because another process has extended
-    /// it.
+    /// Extends the lifetime of an entry.
+    ///
+    /// Sends a keep-alive, and then checks that the entry is still attached to that etcd lease. The check is
+    /// needed because a forced release leaves the etcd lease alive.
+    ///
+    /// Nothing is written unless the entry must move to a new etcd lease, which happens if:
+    /// * the cluster has held an election,
+    /// * the ttl has changed, or
+    /// * another process has extended the entry.
     async fn extend(&self, key: &Key, version: &Version, ttl: Duration) -> Result<Swapped, DriverError> {
         let mut extended_lease = self.leases.extend(key, ttl).await?;
         // A raft election has used up much of the holder's time, so the entry is moved without reading it

@@ -119,8 +119,8 @@ impl Link {
         self.dials.load(Ordering::Acquire)
     }
 
-    /// Sends a request to the cluster. If a member is down, the request is repeated at the next one, unless
-    /// the first may have carried it out and a repetition could do harm.
+    /// Sends a request to the cluster. If a member is down, the request is retried at the next one, provided
+    /// that it is safe to repeat or is known to have had no effect.
     pub(crate) async fn call<R: Request>(&self, request: R) -> Result<R::Response, Failure> {
         self.call_with_failover(request, None).await
     }
@@ -220,7 +220,8 @@ impl Link {
                 continue;
             }
 
-            // After a long silence, `send` has already tried the other members.
+            // If hedging is enabled and over half of the request timeout has passed, assume that `send` has
+            // already tried the other members.
             let limits = self.limits();
             let was_hedged = sent_at.elapsed() > limits.request() / 2 && limits.patience() < limits.request();
             let may_repeat = attempt_had_no_effect || (request.is_repeatable() && !was_hedged);
@@ -411,7 +412,8 @@ impl Link {
         connection.number >= self.min_healthy_number.load(Ordering::Relaxed)
     }
 
-    /// Reacts to an error: logs in again or changes the member. Returns whether to repeat the request.
+    /// Prepares a retry: marks the connection unhealthy after a member failure, or discards a refused auth
+    /// token. Returns whether a retry can help.
     fn try_recover(&self, connection: &Connection, token: &Token, failure: &Failure) -> bool {
         if failure.is_member_failure() {
             self.mark_unhealthy(connection);
@@ -490,7 +492,8 @@ async fn log_in(
     }
 }
 
-/// Checks that a member answers, if only with a refusal. One that hangs still accepts connections.
+/// Checks that a member responds, because a hung member still accepts connections. Only a timeout counts as a
+/// failure, since even a refusal shows that the member is running.
 async fn probe(channel: &Channel, limit: Duration) -> Result<(), Failure> {
     match with_timeout(limit, unary(channel, Status {}, None)).await {
         Err(failure) if failure.is_timeout() => Err(failure),

@@ -52,8 +52,8 @@ impl Prefetch {
         let by_ttl = self.by_ttl.clone();
         spawn(async move {
             let Ok(grant) = leases.grant(ttl + ttl / 2).await else { return };
-            // The grant outlasts the ttl by 50%, but is used only for 40% of the ttl. The remaining 10%
-            // allow for clocks that run at different rates.
+            // With a ttl of 10 s, the grant lasts 15 s and is handed out for the first 4 s. It then still has
+            // 11 s left: the ttl, plus 10% for clock drift.
             let lease = LongLease { grant, usable_until: requested_at.after(ttl * 2 / 5) };
             let is_slow = BootClock.now().since(requested_at) > renewal_patience(ttl);
             by_ttl.send_modify(|by_ttl| by_ttl.entry(ttl).or_default().lease = is_slow.then_some(lease));

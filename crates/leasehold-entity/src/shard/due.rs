@@ -45,13 +45,13 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SetOnce, futures::Not
 /// The byte limit of a read whose size is unknown. It is small, so that many keys fit into the memory budget.
 /// If a row is larger, its key reserves more memory, and reads again.
 pub(crate) const FIRST_ALLOWANCE: usize = 16 << 10;
-/// How many open keys of a line wait for the database at once. More would only lengthen its queues.
+/// The maximum number of keys per line that use the database at once. More would only queue up there.
 const MAX_CONCURRENT_PAGES: usize = 512;
 /// How many keys may wait in the small line of a class. A waiting key reserves nothing, so only this bounds
 /// the memory of a backlog.
 pub(super) const MAX_WAITING: usize = 8 << 10;
-/// The classes of stored work. They say how it was found: `Announced` is new work and tasks with a place, and
-/// the others are backlogs that a search has found. Calls do not wait here.
+/// The classes of stored work, by how the work was found. `Announced` covers new work, and tasks that have
+/// been granted a place. The other classes are backlogs that a search found. Calls are not queued here.
 const CLASSES: [WorkClass; 4] =
     [WorkClass::Announced, WorkClass::Mailbox, WorkClass::Timer, WorkClass::Alarm];
 /// Each class has a small and a large [`Line`].
@@ -61,7 +61,7 @@ const LINES: usize = 2 * CLASSES.len();
 pub(crate) const fn active_key_bytes(state_bytes: usize) -> usize {
     /// An estimate for the key's tokio task and the future of its handler.
     const TASK_BYTES: usize = 8 << 10;
-    /// A state is in memory as it is stored, as a value, and as it is written.
+    /// The state is in memory three times: as the stored bytes, the decoded value, and the bytes to write.
     const STATE_COPIES: usize = 3;
     TASK_BYTES + STATE_COPIES * state_bytes
 }
@@ -117,8 +117,8 @@ impl PageRequest {
         tasks
     }
 
-    /// The bytes that each part of the page may have. The parts are the messages, the timers, and the tasks
-    /// of each type.
+    /// Returns the byte limit of each part of the page. The messages are one part, the timers another, and
+    /// each task type adds one.
     pub(crate) fn allowance(&self) -> usize {
         self.page_bytes.max(FIRST_ALLOWANCE)
     }
@@ -235,7 +235,7 @@ impl DueKey {
     }
 }
 
-/// The right of a key to read one page. The key is open while this lives.
+/// A permit for a key to read one page. The key stays open until the ticket is dropped.
 pub(crate) struct PageTicket {
     pub(crate) key: Arc<str>,
     /// The class of the line from which the key was dispatched.
@@ -247,13 +247,13 @@ pub(crate) struct PageTicket {
 }
 
 impl PageTicket {
-    /// Releases the permit, and so lets the next key of the line begin, because this one waits for something
-    /// other than the database. It stays open, and keeps its reservation.
+    /// Releases the concurrency permit, so that the next key in the line can start. Call this when the key
+    /// waits for something other than the database. The key stays open, and keeps its memory reservation.
     pub(crate) fn release_permit(&self) {
         *lock(&self.permit) = None;
     }
 
-    /// Asks for another page after this one, behind those of the keys that wait.
+    /// Queues the key for another page, behind the keys that are already waiting.
     pub(crate) fn request_next_page(&self, class: WorkClass, request: PageRequest) {
         self.due.wake(class, self.key.clone(), request);
     }
@@ -292,8 +292,8 @@ impl DueKeys {
         key: Arc<str>,
         request: PageRequest,
     ) {
-        // A full line turns a new key away, and a search finds it later. A key with places gets in, because
-        // they would be lost.
+        // If the line is full, drop the wake-up of a new key; a search finds the key later. A request that
+        // carries task places is always queued, because dropping it would lose those places.
         let is_full = lines[Line::small(class).index()].len() >= MAX_WAITING;
         if is_full && request.places.is_empty() && !keys.contains_key(&key) {
             return;
@@ -394,8 +394,8 @@ impl DueKeys {
         entries.map(|(key, _)| key.to_string()).collect()
     }
 
-    /// Removes from a search's result the keys that are open for this class. It has probably seen the rows
-    /// that they are handling.
+    /// Removes the keys that are open for `class` from a search result. The search has probably found the
+    /// same rows that those keys are already handling.
     pub(super) fn remove_open(&self, class: WorkClass, found: &mut Vec<String>) {
         let state = lock(&self.state);
         let is_open = |key: &str| state.keys.get(key).is_some_and(|due_key| due_key.is_open_for(class));
@@ -403,8 +403,10 @@ impl DueKeys {
     }
 }
 
-/// Opens the keys that wait, until the kind is gone. This is a task of its own, and not a step of a ticket's
-/// end, because tickets are dropped under locks that opening a key needs.
+/// Opens waiting keys until the kind is dropped.
+///
+/// This cannot be done in `PageTicket::drop`, because tickets are dropped under locks that opening a key also
+/// needs. It therefore runs as a separate task.
 pub(super) async fn dispatch(kind: Weak<Kind>, due: Arc<DueKeys>, budget: Arc<MemoryBudget>) {
     tokio::select! {
         biased;

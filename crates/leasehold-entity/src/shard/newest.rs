@@ -19,14 +19,13 @@ use tokio::time::Instant;
 /// The shortest time between two searches. The regular search calls this one much more often, and each search
 /// reads [`OVERLAP`] rows again.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
-/// A search begins this many ids below the highest one of the search before it, because ids can commit out of
-/// order.
+/// How many ids below the previous search's highest id are scanned again. Ids can commit out of order.
 const OVERLAP: i64 = 4096;
 /// The maximum number of ids that a search looks at. A large transaction can bury a new message under its own
 /// rows, so this is more than a bulk `INSERT` can add between two searches.
 const MAX_DEPTH: i64 = 128 << 10;
-/// A transaction that has sent more messages than this is a backlog itself. A search finds only its last
-/// ones.
+/// The maximum number of messages that a search returns from one transaction; it takes the last ones. A
+/// transaction that sent more is treated as a backlog.
 const MAX_PER_TRANSACTION: u32 = 8;
 
 /// What one search for new messages remembers for the next.
@@ -41,8 +40,8 @@ pub(super) struct Newest {
 }
 
 impl Newest {
-    /// Returns the keys of up to `limit` new messages, the newest first. Returns none if the last search was
-    /// a moment ago.
+    /// Returns the keys of up to `limit` new messages, newest first. Returns an empty list if the last search
+    /// ended less than [`SHORTEST_PAUSE`] ago.
     pub(super) async fn search(
         &mut self,
         kind: &Kind,

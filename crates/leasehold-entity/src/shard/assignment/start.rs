@@ -27,9 +27,9 @@ const READY_CHECK_EVERY: Duration = Duration::from_millis(250);
 /// The result of taking the kind over from a replaced group at startup.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Takeover {
-    /// No such group has the kind any more.
+    /// No group that this one replaces has the kind any more.
     Done,
-    /// That group keeps the kind until this one is ready.
+    /// The group being replaced keeps the kind until this one is ready.
     Postponed,
 }
 
@@ -77,9 +77,10 @@ impl Applicant {
         successor::read(store, &self.layout).await.map_err(|error| StorageError::Database(error.to_string()))
     }
 
-    /// Notices a new kind whose former or later group has another kind, as when `KIND` changes together with
-    /// the group. The name of a former group may be used again on purpose, so this is an error only if
-    /// `is_strict` is set, and otherwise a warning.
+    /// Detects that `KIND` was changed without renaming the stored entities: the kind is new, but a
+    /// predecessor or successor of this group has a different kind.
+    ///
+    /// A group name may also be reused on purpose, so this only logs a warning unless `is_strict` is set.
     pub(crate) async fn check_related_groups(
         &self,
         store: &StoreHandle,
