@@ -1,4 +1,4 @@
-//! Receives changes through a watch: one for each process, for all its topics.
+//! Receives changes through a Kubernetes watch. Each process uses a single watch for all of its topics.
 
 use crate::{
     error::failure,

@@ -30,9 +30,10 @@ use std::{
     time::Duration,
 };
 
-/// The largest note (the bytes that a holder leaves for the next) that fits the 256 KiB of annotations. A
-/// note is stored as text, which needs a third more space. The rest is for the lease, and for annotations of
-/// other programs.
+/// The maximum size of a note, the bytes that a holder leaves for its successor.
+///
+/// Encoding a note as text adds a third, which gives about 245 KiB. The rest of the 256 KiB that Kubernetes
+/// allows for annotations is left for the lease, and for other programs.
 const MAX_NOTE_BYTES: usize = 184 * 1024;
 
 /// The shortest ttl. A busy API server needs a few hundred milliseconds for a renewal, and other clients
@@ -52,7 +53,8 @@ pub struct KubernetesDocuments {
     link: Arc<Link>,
     address: String,
     capabilities: Capabilities,
-    /// The rights are checked after the first write, because a process that only reads needs fewer.
+    /// Checks the RBAC permissions once. This waits for the first write, because a reader needs fewer of
+    /// them.
     rights_check: Once,
 }
 

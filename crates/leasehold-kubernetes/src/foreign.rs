@@ -43,8 +43,8 @@ pub(crate) fn read(
     let holder = spec.holder_identity.as_deref().unwrap_or_default();
     let acquired_at_micros = spec.acquire_time.as_ref().map_or(0, |time| time.0.as_microsecond());
 
-    // Replay the latest foreign term as an acquisition. Its fencing token will be above `floor`, which skips
-    // one token for each foreign term before it.
+    // Replay the latest foreign term as an acquisition. `floor` skips one token for each earlier foreign
+    // term: after token 7 and three foreign terms, the floor is 9, and the new token is above that.
     if !holder.is_empty() || foreign_terms > 0 {
         let floor = lease.fence.map_or(0, Fence::get) + foreign_terms.saturating_sub(1);
         let request = AcquireRequest {

@@ -23,7 +23,8 @@ use std::{
 
 /// The lifetime of credentials without an expiry time, such as those in files.
 const DEFAULT_CREDENTIAL_LIFETIME: Duration = Duration::from_mins(10);
-/// The delay that API Priority and Fairness asks for. It sends that only in a header, which kube drops.
+/// The retry delay for a 429 from API Priority and Fairness. The server sends its delay only in a header,
+/// which kube drops, so the value is repeated here.
 const THROTTLED_RETRY_SECS: u32 = 1;
 
 /// Returns the parameters of a write, which name leasehold as the field manager.

@@ -39,8 +39,8 @@ struct Status {
 /// Runs the `exec` plugin of a kubeconfig user, and replaces it with the credentials that it prints. If the
 /// user already has a token or password, the plugin is removed without being run.
 ///
-/// Returns their lifetime, which is `Duration::MAX` if they do not expire. Returns `None` if the lifetime is
-/// unknown, because no plugin was run or the expiry is in the past.
+/// Returns the lifetime of the credentials, which is `Duration::MAX` if they do not expire. Returns `None` if
+/// the lifetime is unknown, because no plugin was run or the expiry is in the past.
 ///
 /// An error quotes neither arguments nor output, which may contain secrets.
 pub(crate) async fn resolve(user: &mut AuthInfo, is_first_login: bool) -> Result<Option<Duration>, String> {
@@ -71,7 +71,7 @@ pub(crate) async fn resolve(user: &mut AuthInfo, is_first_login: bool) -> Result
     let Some(expiry) = status.expiration_timestamp else { return Ok(Some(Duration::MAX)) };
     let expiry: Timestamp =
         expiry.parse().map_err(|_| describe_failure("printed an invalid expirationTimestamp"))?;
-    // If the expiry is in the past, this host's clock may be wrong, so the server decides.
+    // An expiry in the past may mean that this host's clock is wrong, so try the credentials anyway.
     Ok(expiry.duration_since(Timestamp::now()).try_into().ok())
 }
 

@@ -78,8 +78,9 @@ fn proxies_from_env() -> Matcher {
 /// A TCP connector that opens `CONNECT` tunnels according to `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
 /// Loopback and link-local addresses are never proxied.
 ///
-/// If the proxy fails or is slow, connects directly and logs a warning. Versions up to 0.1.1 used no proxy,
-/// so servers that only a direct connection reaches may be missing from `NO_PROXY`.
+/// If the proxy fails or does not connect within 750 ms, a direct connection is tried, and a warning is
+/// logged if it is used. This fallback exists because releases up to 0.1.1 ignored proxies, so existing
+/// deployments may not list their servers in `NO_PROXY`.
 #[derive(Debug, Clone)]
 pub struct Proxied {
     tcp: Direct,

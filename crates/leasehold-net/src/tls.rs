@@ -43,12 +43,17 @@ pub struct TlsClient {
 }
 
 impl TlsClient {
-    /// Takes the parameters `ca`, `cert`, `key`, `server_name` and `skip_verify` of an address. Returns
-    /// `None` unless `is_encrypted`. `scheme` is the scheme for encrypted connections, which errors suggest.
+    /// Parses the TLS settings of an address, and removes them from `parameters`.
+    ///
+    /// The parameters are `ca`, `cert`, `key`, `server_name` and `skip_verify`. Returns `None` if
+    /// `is_encrypted` is false. `scheme` is the URL scheme for encrypted connections, and is used only in
+    /// error messages.
     ///
     /// # Errors
-    /// [`StoreErrorKind::Config`] as for [`Parameters::tls`], for an invalid value, and for
-    /// `skip_verify=true` combined with `ca`.
+    /// Returns [`StoreErrorKind::Config`] if:
+    /// * [`Parameters::tls`] fails, or a value is invalid,
+    /// * `skip_verify=true` is combined with `ca`, or
+    /// * `server_name` or `skip_verify` is set for an unencrypted connection.
     pub fn read(
         parameters: &mut Parameters,
         is_encrypted: bool,
@@ -77,8 +82,8 @@ impl TlsClient {
         Ok(Some(Self { files, verify, server_name, ..Self::default() }))
     }
 
-    /// Returns a finding for `leasehold doctor` if verification is off. `setting` names what may have turned
-    /// it off.
+    /// Returns a finding for `leasehold doctor` if certificate verification is disabled. `setting` is the
+    /// name of the option that disables it, for use in the message.
     #[must_use]
     pub fn finding(&self, setting: &str) -> Option<Finding> {
         (self.verify == Verify::Nothing).then(|| Finding::unverified_server(setting))
