@@ -13,8 +13,9 @@ use std::{
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
-/// Returns the remote span context of a trace context. An empty one gives an invalid span context, which
-/// cannot be a parent.
+/// Converts leasehold's [`TraceContext`] to a remote OpenTelemetry [`SpanContext`].
+///
+/// An empty `trace` gives an invalid span context, which cannot be used as a parent.
 #[must_use]
 pub fn context_of(trace: &TraceContext) -> SpanContext {
     parse_context(trace).unwrap_or(SpanContext::NONE)
@@ -32,7 +33,7 @@ fn parse_context(trace: &TraceContext) -> Option<SpanContext> {
     Some(SpanContext::new(trace_id, span_id, flags, is_remote, state.unwrap_or_default()))
 }
 
-/// Returns the trace context of a span context; empty if that is invalid.
+/// Converts an OpenTelemetry [`SpanContext`] to a [`TraceContext`], which is empty if `context` is invalid.
 #[must_use]
 pub fn trace_of(context: &SpanContext) -> TraceContext {
     let trace_id = context.trace_id();

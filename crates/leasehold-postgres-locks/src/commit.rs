@@ -5,7 +5,7 @@ use tokio_postgres::{
     error::{DbError, Severity, SqlState},
 };
 
-/// Why a transaction is not known to be committed.
+/// The error of a commit that failed, or whose outcome is unknown.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum CommitError {
@@ -19,8 +19,8 @@ pub enum CommitError {
     /// failure. Everything was rolled back.
     #[error("the commit was refused ({cause}); everything was rolled back", cause = crate::said(.0))]
     Refused(Error),
-    /// The connection was lost during the commit, or a pooler failed. The transaction was committed, may
-    /// still be, or was rolled back.
+    /// The connection was lost during the commit, or a pooler failed. The transaction may have been committed
+    /// or rolled back, or the commit may still be in progress.
     #[error("the connection was lost during the commit ({cause}); it is unknown whether the transaction was committed", cause = crate::said(.0))]
     Unknown(Error),
     /// The caller's own code sent `COMMIT` or `ROLLBACK`, with or without `AND CHAIN`. Its later statements
@@ -71,8 +71,10 @@ pub async fn commit(tx: Transaction<'_>) -> Result<(), CommitError> {
     Ok(())
 }
 
-/// Returns whether the server itself refused a statement, which then had no effect. A `FATAL` error, the
-/// error of a pooler and a lost connection may come before or after a commit.
+/// Returns whether the server rejected a statement, so that it certainly had no effect.
+///
+/// Returns `false` for a `FATAL` error, a pooler's error or a lost connection, because these can also occur
+/// after a successful commit.
 #[doc(hidden)]
 #[must_use]
 pub fn is_refusal(error: &Error) -> bool {

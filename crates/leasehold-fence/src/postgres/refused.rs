@@ -33,8 +33,10 @@ pub fn sql_state(error: &FencedError) -> Option<&SqlState> {
     cause.code()
 }
 
-/// Converts the error of a statement in a transaction that is now rolled back. Use it for statements on a
-/// table with a [`FenceTrigger`](super::FenceTrigger), where the write itself is refused.
+/// Converts the error of a failed statement to a [`FencedError`], and logs it if the token was stale.
+///
+/// Use it for writes to a table with a [`FenceTrigger`](super::FenceTrigger), where the statement itself
+/// fails if the token is refused.
 ///
 /// Errors that are not from the server become [`FencedError::Failed`]. So do not pass it the error of a
 /// commit, which may have succeeded: use [`commit`].
@@ -60,9 +62,11 @@ pub(super) fn refused_with(error: tokio_postgres::Error, advice: String) -> Fenc
     FencedError::failed(ErrorWithAdvice(error, advice))
 }
 
-/// Commits your own transaction. Unlike [`Transaction::commit`], it fails if a statement has failed before,
-/// and it tells a refusal from a lost answer. Do not pass it a nested transaction (a savepoint), because it
-/// would commit the outer one.
+/// Commits your own transaction.
+///
+/// Unlike [`Transaction::commit`], this fails if an earlier statement has failed, and distinguishes a
+/// rejected commit from a lost response. Do not pass it a nested transaction (a savepoint), because it would
+/// commit the outer one.
 ///
 /// # Errors
 /// [`FencedError::Failed`] if everything was rolled back, and otherwise [`FencedError::Unknown`].

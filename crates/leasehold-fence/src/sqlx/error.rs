@@ -10,8 +10,9 @@ use sqlx::postgres::{PgDatabaseError, PgSeverity};
 use std::{error::Error, time::Duration};
 use tokio_postgres::error::SqlState;
 
-/// An exactly-once or locked transaction is not known to be committed. Only after `Unknown` and `Ended` may
-/// anything have been written.
+/// The error of an exactly-once or locked transaction.
+///
+/// Nothing was written, unless the variant is `Unknown` or `Ended`.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransactionError<E> {
@@ -45,12 +46,11 @@ pub enum TransactionError<E> {
     /// The server refused the transaction or its commit, or cannot be reached.
     #[error("the transaction failed ({}); nothing was written", describe_error(.0))]
     Postgres(sqlx::Error),
-    /// The connection was lost during the commit. The transaction was committed, may still be, or was rolled
-    /// back.
+    /// The connection was lost during the commit. The transaction may have been committed or rolled back, or
+    /// the commit may still be in progress.
     #[error("the connection was lost during the commit ({}); it is unknown whether the transaction was committed", describe_error(.0))]
     Unknown(sqlx::Error),
-    /// Another run of the slot stayed in its transaction for as long as this one waited. This run wrote
-    /// nothing.
+    /// This run timed out waiting for another run of the same slot. It wrote nothing.
     #[error(
         "the slot is still being run by {by}; nothing was written: run it again later, or end that transaction"
     )]

@@ -3,7 +3,7 @@
 use crate::{commit::CommitError, error_text::said, key::Key};
 use std::{convert::Infallible, time::Duration};
 
-/// The work was not done, or its outcome is unknown.
+/// The error of a transaction that runs under an advisory lock. `E` is the error type of the work.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LockError<E> {

@@ -5,11 +5,11 @@ use tokio_postgres::{CancelToken, Client, Socket, tls::MakeTlsConnect};
 
 type CancelFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// How to cancel a statement whose future was dropped. This needs a cancel request, which uses a separate
-/// connection with the same TLS settings.
+/// Cancels the running statement when the future of a locked transaction is dropped.
 ///
-/// Without it, the connection stays busy after the drop until its statement ends: at the latest after the
-/// wait for the lock, or the server's `statement_timeout`. With it, the statement ends at once.
+/// The cancel request uses a separate connection, with the same TLS settings. Without an `Interrupt`, the
+/// client stays busy until the statement finishes, the wait for the lock times out, or the server's
+/// `statement_timeout` expires.
 ///
 /// A cancel request names the session, not the statement. It is sent only if the future was dropped. If it
 /// arrives late, it may cancel the next statement on the same client, which then fails with SQLSTATE 57014

@@ -47,7 +47,7 @@ pub enum NotLocked {
         /// The timeout.
         within: Duration,
     },
-    /// The silence is outside of the supported range.
+    /// The [session timeout](super::WantedLock::silence) is outside of the supported range.
     #[error(
         "a silence of {0:?} is out of range: {min:?} to {max:?}",
         min = super::MIN_SILENCE,
@@ -86,8 +86,8 @@ pub enum NotLocked {
 leasehold_core::debug_as_message!(NotLocked);
 
 impl NotLocked {
-    /// Returns whether the outcome is unknown, which it never is: if the server grants the lock after the
-    /// failure, the closed connection releases it.
+    /// Always returns `false`, because the outcome is known: the lock is not held. Even if the server grants
+    /// the lock after the failure, closing the connection releases it.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
         false
@@ -106,7 +106,7 @@ pub enum SessionLost {
         /// Why the connection ended.
         why: Arc<str>,
     },
-    /// No proof arrived in time. The server releases the lock when it gives up on this host.
+    /// The server did not confirm the lock in time. It releases the lock when the session times out.
     #[error("{key} can no longer be trusted: the server did not confirm it within {silence:?}")]
     Silent {
         /// The lock.
@@ -139,9 +139,10 @@ pub enum SessionLost {
 leasehold_core::debug_as_message!(SessionLost);
 
 impl SessionLost {
-    /// Returns whether it is unknown what became of the lock: the server may keep it until it notices that
-    /// the connection is closed. If not, the lock or its connection has certainly ended. Either way, it must
-    /// not be used any more.
+    /// Returns `true` if the server may keep the lock until it notices that the connection is closed.
+    ///
+    /// `false` means that the lock was released, or that its connection has ended. In either case, stop using
+    /// the lock.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
         matches!(self, Self::Silent { .. } | Self::Failed { .. } | Self::Pooled { .. })
