@@ -30,8 +30,10 @@ pub struct Config {
 }
 
 impl Config {
-    /// The defaults for the file at `path`: a request waits up to 1 s for another process's lock, and the
-    /// store checks once per second for changes without an event.
+    /// Creates the default configuration for the database file at `path`.
+    ///
+    /// The [busy timeout](Self::with_busy_timeout) and the [safety poll](Self::with_safety_poll) interval are
+    /// both 1 s.
     #[must_use]
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self {
@@ -43,12 +45,15 @@ impl Config {
         }
     }
 
-    /// Parses an address: `PATH`, taken literally, or `sqlite:PATH` or `sqlite:///ABSOLUTE/PATH`,
-    /// percent-decoded, with optional parameters such as `?busy_timeout=500ms&safety_poll=2s`.
+    /// Parses an address in one of these forms:
+    ///
+    /// - `PATH`, which is taken literally.
+    /// - `sqlite:PATH` or `sqlite:///ABSOLUTE/PATH`. The path is percent-decoded, and may be followed by
+    ///   parameters such as `?busy_timeout=500ms&safety_poll=2s`.
     ///
     /// # Errors
-    /// [`StoreErrorKind::Config`] for a store that could not be shared (`:memory:`, no path), another scheme,
-    /// an unknown parameter, or a value out of range.
+    /// Returns [`StoreErrorKind::Config`] if the path is empty or `:memory:`, since processes could not share
+    /// such a database. Also returns it for another scheme, an unknown parameter or a value out of range.
     pub fn parse(address: &str) -> Result<Self, StoreErrorKind> {
         let url = if address.contains("sqlite:") { normalize(address)? } else { address.to_owned() };
         let Some(rest) = url.strip_prefix("sqlite:") else {
@@ -101,12 +106,12 @@ impl Config {
         Ok(Self::new(path))
     }
 
-    /// Sets the busy timeout, 0 to [`MAX_PATIENCE`]: how long a request waits while another process has the
-    /// database locked. A renewal gains nothing from waiting beyond the time for which its holder may still
-    /// rely on the lease.
+    /// Sets how long a request waits while another process has the database locked. The default is 1 s.
+    ///
+    /// Raising the timeout beyond the time for which a holder may rely on its lease does not help renewals.
     ///
     /// # Errors
-    /// [`StoreErrorKind::Config`] if it is out of range.
+    /// Returns [`StoreErrorKind::Config`] if `busy_timeout` exceeds [`MAX_PATIENCE`].
     pub fn with_busy_timeout(self, busy_timeout: Duration) -> Result<Self, StoreErrorKind> {
         if busy_timeout > MAX_PATIENCE {
             return refuse(format!(
@@ -116,11 +121,13 @@ impl Config {
         Ok(Self { busy_timeout, ..self })
     }
 
-    /// Sets the safety poll, [`MIN_SAFETY_POLL`] to [`MAX_PATIENCE`]: how late a change is noticed if its
-    /// event was lost. The poll reads shared memory, not the disk.
+    /// Sets how often the store polls for changes, in case a file event was lost. The default is 1 s.
+    ///
+    /// The poll reads shared memory, not the disk.
     ///
     /// # Errors
-    /// [`StoreErrorKind::Config`] if it is out of range.
+    /// Returns [`StoreErrorKind::Config`] if `safety_poll` is below [`MIN_SAFETY_POLL`] or above
+    /// [`MAX_PATIENCE`].
     pub fn with_safety_poll(self, safety_poll: Duration) -> Result<Self, StoreErrorKind> {
         if !(MIN_SAFETY_POLL..=MAX_PATIENCE).contains(&safety_poll) {
             return refuse(format!(
@@ -137,7 +144,7 @@ impl Config {
         Self { clock, ..self }
     }
 
-    /// Sets the boot id, for tests. Claims with another boot id are expired.
+    /// Overrides the boot id, for tests. Leases acquired under a different boot id count as expired.
     #[must_use]
     pub fn with_boot(self, boot: impl Into<Arc<str>>) -> Self {
         Self { boot: Some(boot.into()), ..self }
@@ -148,7 +155,7 @@ impl Config {
     }
 }
 
-/// Validates and decodes what stands between `sqlite:` and the query.
+/// Validates and decodes the text between `sqlite:` and the query.
 fn parse_url_path(path: &str) -> Result<PathBuf, StoreErrorKind> {
     let path = match path.strip_prefix("//") {
         None => path,

@@ -14,19 +14,27 @@ use leasehold_core::{
 };
 use std::{fmt, sync::Arc};
 
-/// Leases in one SQLite file, for the processes of one host.
+/// A lease store backed by one SQLite file, shared by the processes of one host.
 ///
-/// It owns two threads, which end when the last clone is dropped. The drop waits for a change in progress,
-/// usually a few milliseconds. Dropping the store does not release its leases; they expire after their ttl.
+/// The store owns two threads, which exit when its last clone is dropped. That drop blocks until any write in
+/// progress finishes, usually a few milliseconds. Dropping the store does not release its leases; they expire
+/// after their ttl.
 ///
-/// [`open`](DriverStore::open) creates the file if it is missing. On Unix, only the owner has access to its
-/// directory (0700) and its files (0600). Its errors, by kind: the address is not valid (`Config`); the file
-/// belongs to another program (`Foreign`) or to a newer version (`NewerSchema`); it is damaged (`Corrupt`),
-/// not accessible (`Denied`, `ReadOnly`, `Unreachable`), or locked for longer than the busy timeout
-/// (`Locked`); or the disk is full (`Full`). An existing file is not changed by a failed `open`.
+/// [`open`](DriverStore::open) creates the file if it is missing. On Unix, directories are created with mode
+/// 0700 and files with mode 0600, so only the owner has access.
+///
+/// A failed `open` leaves an existing file unchanged, and returns one of these error kinds:
+///
+/// - `Config`: the address is invalid.
+/// - `Foreign`: the file belongs to another program.
+/// - `NewerSchema`: a newer version of leasehold wrote the file.
+/// - `Corrupt`: the file is damaged.
+/// - `Denied`, `ReadOnly` or `Unreachable`: the file is not accessible.
+/// - `Locked`: the file stayed locked for longer than the busy timeout.
+/// - `Full`: the disk is full.
 pub type SqliteStore = DriverStore<SqliteDriver>;
 
-/// Entries in one SQLite file.
+/// The [`Driver`] behind [`SqliteStore`], which reads and writes the entries of one SQLite file.
 pub struct SqliteDriver {
     reader: Arc<Worker>,
     // Writes have a separate thread, so that a request that waits for another process's lock does not delay

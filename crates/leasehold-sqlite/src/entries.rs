@@ -1,8 +1,8 @@
 //! Reads and writes the rows of the table `entry` within one transaction.
 //!
-//! Whether an entry is live is decided against one reading of the clock. It has expired if its time is over
-//! or belongs to an earlier boot of the host. It is orphaned if its *session*, a file lock that its writer
-//! held, has ended with that process.
+//! A transaction uses one reading of the clock to decide which entries are live. An entry is expired if its
+//! deadline has passed or was set during an earlier boot of the host. It is orphaned if the process that
+//! wrote it has exited, which releases that process's *session* file lock.
 //!
 //! A key consists of a collection, a group (the column `name`) and an item. In a watched collection, each
 //! write gives the row a new, higher `number`, by which subscriptions find the changes.
@@ -100,7 +100,7 @@ mod renew_param {
 /// The collection in which a trigger leaves a tombstone for each deleted lease.
 const REMOVED: &str = "removed";
 
-/// The version in the answer to a deletion, which leaves no row to take one from.
+/// The placeholder version returned for a deletion, since no row remains to supply a real one.
 const DELETED_VERSION: i64 = 0;
 
 /// Changed keys with their current entries. `None` stands for a deleted or unreadable row.

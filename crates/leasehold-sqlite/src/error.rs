@@ -46,8 +46,9 @@ impl Fault {
         Self::Known(StoreErrorKind::Config(problem.into().into()))
     }
 
-    /// Whether the transaction might succeed without one of its changes. False if the file is locked: each
-    /// change would wait again.
+    /// Returns whether a single change may have failed the transaction, so that retrying the changes
+    /// separately could help. A locked file does not qualify, because every retry would wait for the lock
+    /// again.
     pub(crate) fn may_be_caused_by_one_change(&self) -> bool {
         match self {
             Self::Sqlite(error) => !matches!(error.sqlite_error_code(), Some(ErrorCode::DatabaseBusy)),
@@ -143,7 +144,7 @@ fn sqlite_kind(error: &SqliteError, db: &Path, busy_timeout: Duration) -> StoreE
         (ErrorCode::DiskFull, _) => StoreErrorKind::Full,
         (ErrorCode::NotADatabase, _) => StoreErrorKind::Foreign { found: "not a SQLite database".into() },
         (ErrorCode::DatabaseCorrupt, _) => corrupt("SQLite reports that the file is malformed"),
-        // SQLite reports most disk errors alike, so the filesystem is checked.
+        // SQLite uses the same codes for most disk errors, so inspect the filesystem to find the cause.
         (ErrorCode::CannotOpen | ErrorCode::SystemIoFailure, _) => disk::diagnose_io_error(db),
         _ => StoreErrorKind::Other,
     }

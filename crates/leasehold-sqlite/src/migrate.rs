@@ -30,11 +30,14 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Upgrades a file to the current schema, preserving fencing tokens, the highest token that each resource has
 /// accepted, and each lease's note and previous holder. A missing file is created.
 ///
-/// It is one transaction, so it may be interrupted, repeated, and run by several processes at once.
+/// The upgrade runs in one transaction, so it is safe to interrupt, to repeat, and to run from several
+/// processes at once.
 ///
 /// # Errors
-/// The errors of opening a [`SqliteStore`]; `NotLaidOut` while a program of the earlier version holds a lease
-/// or a gate; `Locked` after 30 s. Nothing was changed then.
+/// Returns the same errors as opening a [`SqliteStore`]. It also fails, without changing the file, with:
+///
+/// - `NotLaidOut` while a program of the earlier version holds a lease or a gate (a lock on a resource);
+/// - `Locked` if the file stays locked for 30 s.
 pub async fn migrate(config: &Config) -> Result<(), StoreError> {
     match SqliteStore::with(config).await {
         Err(error) if matches!(error.kind(), StoreErrorKind::NotLaidOut(_)) => {}

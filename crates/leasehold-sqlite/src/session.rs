@@ -107,8 +107,8 @@ pub(crate) fn list_ended(files: &Files) -> Vec<SessionId> {
         names.partition(|name| name.starts_with(UNFINISHED_PREFIX));
     for name in unfinished {
         let path = files.sessions.join(name);
-        // A file that is being created is locked. If it is removed before that, its rename fails, and the
-        // next request creates another one.
+        // Skip locked files, which another process is still setting up. Removing a file just before its
+        // creator locks it is safe: the creator's rename fails, and its next request creates a new file.
         if File::open(&path).is_ok_and(|file| file.try_lock().is_ok()) {
             drop(std::fs::remove_file(path));
         }

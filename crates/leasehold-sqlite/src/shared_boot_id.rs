@@ -1,9 +1,10 @@
 //! The boot id that all processes share while they have the store open.
 //!
-//! Times in the store belong to the clock of one boot, which the kernel identifies in a file. A container may
-//! have another file mounted in its place, and would then take the leases of other processes for those of an
-//! earlier boot. But file locks do not survive a boot: as long as any process has the store open, the boot is
-//! the same, whatever id the kernel reports.
+//! Stored times are only valid within one boot, whose id the kernel exposes in a file. A container may mount
+//! a different file over it, and would then treat other processes' leases as left over from an earlier boot.
+//!
+//! So the first process to open the store records its boot id, and every process holds a shared lock on that
+//! record. File locks do not survive a reboot, so a locked record always belongs to the current boot.
 
 use crate::{busy_wait::BusyWait, error::Fault, files::Files, platform};
 use leasehold_core::StoreErrorKind;

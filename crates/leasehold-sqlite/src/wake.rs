@@ -1,7 +1,7 @@
-//! How processes wake each other: with a file that is written to after each change that other processes may
-//! be waiting for.
+//! Cross-process notifications. After each change that others may be waiting for, a process writes to the
+//! *wake file*, which subscriptions watch.
 //!
-//! The database itself would not do, because every renewal writes to it, and must not wake other processes.
+//! Watching the database file instead would wake every process on every renewal.
 //!
 //! Subscriptions also listen to the *session* files, which processes keep open and locked until they end.
 

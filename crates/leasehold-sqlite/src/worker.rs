@@ -1,4 +1,4 @@
-//! A thread with its own connection, because SQLite blocks, and an async runtime must not.
+//! A dedicated thread with its own connection, which keeps SQLite's blocking calls off the async runtime.
 //!
 //! It does not use the runtime's pool for blocking tasks: an application that fills the pool would lose its
 //! leases.

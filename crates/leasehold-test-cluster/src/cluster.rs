@@ -29,10 +29,11 @@ const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// default ttl.
 const RECOVERY_TIME: Duration = Duration::from_secs(75);
 
-/// The replicas of one run, and their faults. [`run`](crate::run) passes it to the test.
+/// A handle for starting replicas and injecting faults. [`run`](crate::run) passes one to the test for each
+/// seed.
 ///
-/// It dereferences to the [`Replica`] of the test itself, which is called `client`. The client does not
-/// listen, never crashes or pauses, and has only the faults that affect all hosts.
+/// It dereferences to the test's own [`Replica`], named `client`. The client accepts no connections, and
+/// never crashes or pauses. It is subject only to faults that affect all hosts.
 ///
 /// ```
 /// use std::{cell::Cell, rc::Rc};
@@ -81,14 +82,16 @@ impl Cluster {
         self.world.trial.seed
     }
 
-    /// Adds replicas, and waits until `main` has returned on each. What it returns, such as an election, is
-    /// kept until the process ends. After a crash or a shutdown, `main` runs again in a new process, on a new
-    /// runtime.
+    /// Adds `replicas` replicas, and waits until `main` has returned on each of them.
     ///
-    /// The replicas are called `r1`, `r2` and so on, also after a restart. They share one store and one
-    /// database, in memory.
+    /// The value that `main` returns, such as an election handle, is kept alive until the replica's process
+    /// exits. When a replica restarts after a crash or shutdown, `main` runs again on a new runtime.
     ///
-    /// If `main` fails before the first fault, the test fails. Later, it is tried again each second.
+    /// The replicas are named `r1`, `r2` and so on, and keep their names across restarts. They share one
+    /// in-memory store and one in-memory database.
+    ///
+    /// An error from `main` fails the test if no fault has been injected yet. After the first fault, `main`
+    /// is retried every second instead.
     ///
     /// # Panics
     /// If the cluster would exceed 200 replicas, or if a `main` has not returned after two simulated minutes.
@@ -114,9 +117,10 @@ impl Cluster {
         }
     }
 
-    /// Runs `work` under one [round of faults](Self::disturb) after the other. Then it [heals](Self::heal)
-    /// the cluster, and gives it 75 s to recover. Faults take simulated time, so let the work last for a
-    /// minute or more.
+    /// Runs `work` while injecting consecutive [rounds of faults](Self::disturb), and returns its output.
+    ///
+    /// When `work` completes, this [heals](Self::heal) the cluster and waits 75 s for it to recover. Make
+    /// `work` last at least a minute of simulated time, so that a whole round can run.
     ///
     /// # Panics
     /// If there is no replica, or if the work ends before the first fault.
@@ -141,13 +145,14 @@ impl Cluster {
         output
     }
 
-    /// Ends the faults of the last round, and runs a new one. Some of its faults come at random times, and
-    /// others wait for a commit, a step of a handoff, or the end of a task or a job. That takes 15 s to a
-    /// minute.
+    /// Ends the previous round's faults, and injects a new round of random faults.
     ///
-    /// Some faults are still in force when this returns, but they leave the store, the database and one
-    /// replica of each `start` working. So your service should work too, apart from one entity, whose row the
-    /// database may refuse.
+    /// Some faults start at random times. Others are triggered by a commit, a handoff step, or the end of a
+    /// task or job. A round takes 15 to 60 s of simulated time.
+    ///
+    /// Some faults remain active when this returns. They leave the store, the database and at least one
+    /// replica from each [`start`](Self::start) call working, so your service should be available. The
+    /// exception is that the database may keep rejecting the row of a single entity.
     ///
     /// # Panics
     /// If there is no replica.
@@ -155,8 +160,9 @@ impl Cluster {
         self.selection.run(&self.world, &mut self.begin_round()).await;
     }
 
-    /// Ends the faults of the last round, and makes links, the store or the database slow, for one replica or
-    /// for all. Nothing is broken.
+    /// Ends the previous round's faults, and injects one to three random slowdowns, but no outage.
+    ///
+    /// Each slowdown delays the network, the store or the database, for one replica or for all of them.
     ///
     /// # Panics
     /// If there is no replica.
@@ -230,8 +236,9 @@ impl Cluster {
         self.restart_with(replica.as_ref(), None).await;
     }
 
-    /// [Restarts](Self::restart) these replicas one after the other with another program, which they also run
-    /// after later crashes. Name only some to keep a mixed fleet.
+    /// Simulates a rolling upgrade by [restarting](Self::restart) `replicas` one at a time with a new `main`.
+    ///
+    /// They keep the new `main` after later crashes. To test mixed versions, pass only some of the replicas.
     ///
     /// # Panics
     /// Like [`restart`](Self::restart).

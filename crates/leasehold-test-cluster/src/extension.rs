@@ -81,13 +81,14 @@ pub fn witness(number: i64) {
     LOG.with_borrow_mut(|log| log.add_to_digest(number));
 }
 
-/// Like [`Cluster::disturb`], but only with the faults that wait for this moment. The workload has 12 s to
-/// reach it.
+/// Like [`Cluster::disturb`], but injects only faults that `moment` triggers. The workload must reach that
+/// moment within 12 s for them to fire.
 pub async fn disturb_at(cluster: &Cluster, moment: Moment) {
     cluster.disturb_at(moment).await;
 }
 
-/// Empties the store. No seed does this, because it breaks an assumption of most invariants.
+/// Deletes all entries in the store. Random faults never do this, because most invariants assume that the
+/// store keeps its data.
 pub async fn lose_store_data() -> Result<(), BoxError> {
     let driver = world::current().ok_or("only a test of a cluster has a store")?.store.driver().clone();
     LOG.with_borrow_mut(|log| log.note("the store loses its data"));
@@ -146,7 +147,8 @@ pub fn sql(statements: &[&str]) -> Result<Option<i64>, BoxError> {
     Ok(execute(statements)?)
 }
 
-/// The names under which [`Findings::reached`] counts the faults, and the moments at which they are aimed.
+/// Returns the names of the coverage counters in [`Findings::reached`]: one per kind of fault, one per
+/// [`Moment`], and one for cancelled handoffs.
 pub fn faults() -> impl Iterator<Item = &'static str> {
     Kind::NAMES.into_iter().chain(Moment::ALL.map(Moment::name)).chain([CALLED_OFF])
 }

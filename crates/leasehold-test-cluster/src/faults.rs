@@ -88,8 +88,8 @@ pub(crate) enum Kind {
     DatabaseDown {
         hangs: bool,
     },
-    /// The database carries out each request, and no answer arrives. Unless it hangs, the connection breaks
-    /// at once.
+    /// The database executes each request, but the response is lost. The request times out if `hangs` is set,
+    /// and otherwise fails as if the connection broke.
     MuteDatabase {
         hangs: bool,
     },
@@ -356,8 +356,8 @@ impl Fault {
     /// Returns whether this fault may stay active until the next round of faults. That is allowed only if the
     /// cluster can still serve the client under it.
     ///
-    /// The `spared` replicas must keep working, although they may be slow. `has_tiebreaker` says that enough
-    /// are spared for a third replica to tell which end of a broken link is isolated.
+    /// The `spared` replicas must keep working, although they may be slow. `has_tiebreaker` is true if enough
+    /// replicas are spared that a third one can decide which end of a broken link is isolated.
     pub(crate) fn may_last(self, spared: &[Host], has_tiebreaker: bool) -> bool {
         match self.kind {
             Kind::SlowLinks { .. }
@@ -366,7 +366,7 @@ impl Fault {
             | Kind::SlowDatabase { .. }
             | Kind::BadRow { .. }
             | Kind::ClockOffset { .. } => true,
-            // Calls would not fit their timeouts.
+            // These faults would make calls time out.
             Kind::NarrowLinks { .. } | Kind::SlowCommits { .. } | Kind::BackPressure { .. } => false,
             // A leader keeps its lease while some replicas can reach it, so a caller that is cut off is not
             // served.

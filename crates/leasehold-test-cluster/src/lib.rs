@@ -49,11 +49,12 @@ pub use leasehold_entity::Replica;
 use leasehold::{BoxError, store::sync::lock};
 use std::{convert::Infallible, ops::Range};
 
-/// Runs `test` once for each seed, on all cores, and returns the number of faults. Call it from an ordinary
-/// `#[test]`.
+/// Runs `test` once for each seed, in parallel on all cores, and returns the total number of faults injected.
+/// Call it from an ordinary `#[test]`.
 ///
-/// With [`exact_replay!`], a seed repeats its whole run, and a failure is shrunk to the faults that it needs.
-/// Without it, a seed repeats only the plan of its faults, so a failure may need several runs to show again.
+/// With [`exact_replay!`], each seed reproduces its run exactly, and a failure is shrunk to the faults needed
+/// to trigger it. Without the macro, a seed determines only which faults are planned, so reproducing a
+/// failure may take several runs.
 ///
 /// | environment variable | effect |
 /// |---|---|
@@ -70,10 +71,10 @@ use std::{convert::Infallible, ops::Range};
 /// * with [`exact_replay!`], any other thread panics or the run's process dies.
 ///
 /// The panic message contains the seed, the faults in order, your own log messages and some of leasehold's.
-/// For a panic that is part of your test, use [`resume_unwind`](std::panic::resume_unwind).
+/// To panic on purpose without failing the run, use [`resume_unwind`](std::panic::resume_unwind).
 ///
-/// Without [`exact_replay!`], a run that hangs prints this message and ends the whole test binary, because
-/// nothing else ends its thread.
+/// Without [`exact_replay!`], a hung run prints that report and terminates the whole test binary, because its
+/// thread cannot be stopped in any other way.
 #[track_caller]
 pub fn run(seeds: Range<u64>, test: impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync) -> u64 {
     let findings = search::search(seeds, search::Goal::SmallFailure, test);
@@ -87,7 +88,7 @@ pub fn run(seeds: Range<u64>, test: impl AsyncFn(&Cluster) -> Result<(), BoxErro
 /// again a second later. Await this in a handler or a task, in place of [`std::process::abort`].
 ///
 /// # Panics
-/// Outside of a replica of a test cluster.
+/// Panics if the caller is not running on a replica of a test cluster.
 pub async fn abort() -> Infallible {
     let has_aborted = world::current().is_some_and(|world| world.abort());
     assert!(has_aborted, "only a replica of a test cluster can abort");

@@ -1,9 +1,10 @@
 //! Runs the database of a test cluster on a real PostgreSQL server, in simulated time, with the real driver
 //! and SQL.
 //!
-//! The thread of the run blocks while a second thread carries out one request, so no simulated time passes.
-//! Requests overlap only where a fault says so: a commit stays open, or a user's transaction has locked rows.
-//! The fault also decides how a wait for such a *rival* ends, and so a seed repeats exactly.
+//! The simulation thread blocks while a second thread executes each request, so no simulated time passes.
+//! Transactions overlap only when a fault creates a *rival*: a commit that stays open, or a user's
+//! transaction that locks rows. The fault also determines whether a request blocked by a rival times out or
+//! proceeds, which keeps the run deterministic.
 //!
 //! A *claim* is the commit by which a replica records itself in the *owner row* of a shard. That row fences
 //! off stale commits, which this module tests by sending *duplicates* of earlier ones.
@@ -278,7 +279,7 @@ impl Server {
         let outcome =
             self.call_backend(async move |backend| backend.run(host, now, job.run, policy).await)?;
 
-        // A commit that has failed is known to have changed nothing, so it must not come again.
+        // Duplicate only successful commits. The sender of a failed commit relies on it never taking effect.
         if let Some(duplicate) = job.duplicate
             && outcome == RequestOutcome::Succeeded
         {
@@ -341,8 +342,8 @@ impl Server {
         })
     }
 
-    /// Replaces the driver of `host` if its process is new, or has given up an open commit. In the second
-    /// case, a real driver would open a new connection.
+    /// Replaces the driver of `host` if its process has restarted, or if it sends a commit while an abandoned
+    /// one still occupies its connection. A real driver would open a new connection in both cases.
     fn reconnect_if_needed(&mut self, host: Host, is_commit: bool) -> Result<()> {
         let runtime = Handle::current().id();
         let has_restarted = self.runtimes.insert(host, runtime).is_some_and(|before| before != runtime);

@@ -43,22 +43,28 @@ thread_local! {
 /// leasehold_test_cluster::exact_replay!();
 /// ```
 ///
-/// It replaces `getrandom` and `clock_gettime` of the C library, and each seed runs in a process of its own.
-/// Within a run, random numbers come from the seed, std's `Instant` agrees with tokio's, and `SystemTime` is
-/// the replica's time of day, with its faults. All other threads and tests get the functions of the C
-/// library.
+/// The macro overrides the C library's `getrandom` and `clock_gettime`, and makes each seed run in a separate
+/// process. On the thread of a run:
 ///
-/// These do not repeat:
-/// * what happens on other threads, also in `spawn_blocking`;
-/// * the numbers of `getrandom` 0.2, which asks the kernel itself, and so those of `rand` 0.8 and `ring`;
-/// * addresses, and so the order of `hashbrown`'s own maps, whose hasher is seeded by them;
-/// * values that your code has drawn before the call of `run`.
+/// - random numbers are derived from the seed;
+/// - std's `Instant` agrees with tokio's;
+/// - `SystemTime` reads the replica's simulated wall clock, including any injected clock skew.
+///
+/// All other threads and tests still use the C library's functions.
+///
+/// The following remain nondeterministic:
+///
+/// - anything on other threads, including `spawn_blocking` closures;
+/// - random numbers from `getrandom` 0.2 (used by `rand` 0.8 and `ring`), which calls the kernel directly;
+/// - memory addresses, and therefore the iteration order of `hashbrown`'s maps, whose hasher they seed;
+/// - random values that your code generates before it calls `run`.
 ///
 /// A seed that fails is run again, and its report warns if the two runs differ.
 ///
-/// The process of a seed runs your test function again up to the call of `run`, which must be on the test's
-/// own thread. The process exits inside that call. So a run cannot leave results in your variables, and their
-/// destructors do not run there: make a temporary folder or a container inside the run.
+/// Call `run` on the test's own thread. For each seed, a child process executes your test function from the
+/// beginning, and exits inside that call. As a result, changes that a run makes to your variables are not
+/// visible after `run` returns. The child also never drops values created before the call, so create
+/// temporary directories and containers inside the closure that you pass to `run`.
 ///
 /// The macro expands to nothing outside of `cfg(test)`, so it never affects your production binary. It also
 /// expands to nothing on targets other than 64-bit Linux, where a seed repeats only its faults.

@@ -300,7 +300,7 @@ fn draw_targeted_fault(moment: Moment, rng: &mut StdRng) -> TargetedFault {
             let length = Length::Fixed(random_millis(rng, 31_000..=35_000));
             return TargetedFault { target: Target::All, kind: Kind::CutLinks, length };
         }
-        // A successor that stops calls the handoff off.
+        // Shutting the successor down cancels the handoff.
         Moment::HandoffReady | Moment::HandoffQuiescing if rng.random_bool(0.6) => (Target::Peer, stop),
         Moment::BeforeDelivery if rng.random_bool(0.7) => {
             let length = Length::Fixed(random_millis(rng, 2000..=5000));

@@ -219,7 +219,8 @@ fn run_until_failure(
     outcomes
 }
 
-/// Runs a failure again as it is, and shrinks it if it fails in the same way.
+/// Reruns a failed trial unchanged, and shrinks it if it fails in the same way. Adds a warning to the failure
+/// if the two runs differ.
 fn repeat_and_shrink(mut failure: Failure, run: impl Fn(&Trial) -> Outcome) -> Failure {
     let rerun = run(&failure.trial);
     let fails_alike = failure_signature(&rerun) == failure_signature(&failure.outcome);
@@ -250,7 +251,8 @@ fn shrink(mut trial: Trial, mut outcome: Outcome, run: impl Fn(&Trial) -> Outcom
     let mut chunk_size = outcome.injected.len();
     while chunk_size > 0 {
         let faults_before: Vec<_> = outcome.injected.iter().copied().collect();
-        // The last faults are left out first: those after the cause can go without any effect on it.
+        // Try removing the latest faults first, since those injected after the cause cannot have contributed
+        // to it.
         for chunk in faults_before.rchunks(chunk_size) {
             let kept: BTreeSet<_> =
                 outcome.injected.iter().copied().filter(|fault| !chunk.contains(fault)).collect();

@@ -17,8 +17,8 @@ use std::{
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Trial {
     pub(crate) seed: u64,
-    /// The numbers of the planned faults that are injected, or `None` for all. The others have no effect, but
-    /// keep their time in the plan.
+    /// The numbers of the planned faults to inject, or `None` for all. A skipped fault still takes up its
+    /// time in the plan, so that later faults do not move.
     pub(crate) kept: Option<BTreeSet<u32>>,
     /// The database, or `None` for SQLite. It follows from the seed, so the text leaves it out.
     pub(crate) postgres: Option<Template>,

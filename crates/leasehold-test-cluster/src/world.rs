@@ -71,7 +71,7 @@ pub(crate) struct World {
     pub(crate) machines: RefCell<Vec<Machine>>,
     /// How many planned faults have come due, including those that the trial leaves out.
     pub(crate) fault_count: Cell<u64>,
-    /// The numbers of the faults that have begun, and that the trial keeps.
+    /// The numbers of the planned faults that were actually injected.
     pub(crate) injected_faults: RefCell<BTreeSet<u32>>,
     /// The faults that wait for a process to reach a critical step.
     pub(crate) trap_state: RefCell<TrapState>,

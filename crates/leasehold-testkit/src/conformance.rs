@@ -37,11 +37,12 @@
 //! No case depends on the speed of the machine: a lease that must stay held has a ttl of at least half an
 //! hour, or the longest that the store allows.
 //!
-//! Two cases cannot run on every subject: rule 8 needs a way to damage a record, and the age of messages
-//! needs simulated time. [`run_all`] then fails. The other runners write `not run: CASE: REASON` to
-//! the standard error, which `cargo test` shows. Shared holds are optional: every runner reports the cases
-//! `sharers_…` in that way if the store refuses to share. A store on a
-//! [`Driver`](leasehold_core::driver::Driver) always supports shared holds.
+//! Some cases cannot run against every store. They are reported on stderr as `not run: CASE: REASON`:
+//!
+//! - Rule 8 needs a way to damage a record, and the case for message expiry needs simulated time. [`run_all`]
+//!   fails if either cannot run. The other runners only report it.
+//! - The `sharers_…` cases need shared holds, which are optional, so skipping them never fails a test. A
+//!   store built on a [`Driver`](leasehold_core::driver::Driver) always supports shared holds.
 //!
 //! The suite cannot check which failures the store's contents survive, or what happens when its server fails.
 //! Test that with the real server and the [`faults`](crate::faults).
@@ -177,7 +178,7 @@ fn report_not_run(name: &str, reason: &str) {
 /// from which it can derive a unique key prefix.
 ///
 /// # Panics
-/// After all have run, with the names of those that failed.
+/// Panics if any case failed. All selected cases run first, and the message lists the failures.
 pub fn run_each<F: Future<Output = Subject>>(
     is_selected: impl Fn(&Case) -> bool,
     build: impl Fn(usize) -> F,
@@ -199,7 +200,8 @@ pub fn run_each<F: Future<Output = Subject>>(
 /// of the case, from which it can derive a unique key prefix.
 ///
 /// # Panics
-/// After all have ended, with the names of those that failed or could not run on their subject.
+/// Panics if any case failed or could not run on its subject. All cases run first, and the message lists the
+/// failures.
 pub fn run_all<F: Future<Output = Subject>>(build: impl Fn(usize) -> F + Sync) {
     let next_number = AtomicUsize::new(0);
     let run_remaining_cases = || {

@@ -39,21 +39,21 @@
 //! # fn main() {}
 //! ```
 //!
-//! Implement [`Counter`] too, and write `fenced_resource!(fresh, halfway)`, for the cases in which a writer
-//! is dropped, stalls, or loses its guard between reading and writing.
+//! To also test writers that are dropped, stall or lose their lock between a read and a write, implement
+//! [`Counter`] and use `fenced_resource!(fresh, halfway)`.
 //!
-//! For a server that is slow to start, write `fenced_resource!(fresh, halfway, on start)`. It makes one test,
-//! which calls `start` once, and `fresh` for each case with an [`Arc`] of the server.
+//! If the server is slow to start, use `fenced_resource!(fresh, halfway, on start)`. This generates a single
+//! test, which calls `start` once and passes an [`Arc`] of the server to `fresh` for each case.
 //!
 //! The suite cannot check which failures the stored token survives, or what is known after an answer was
 //! lost. Test that with the real server and the [`faults`](crate::faults).
 //!
 //! # What an adapter does
-//! 1. It gets the token from the writer with `mark.present`, which fails if the term is over or of another
-//!    lease, and returns how long the write may take.
-//! 2. It compares the token with the highest one stored for the mark, updates that, and writes, all in one
-//! atomic step of the resource. 3. If the write fails, it returns `Failed` only if certainly nothing was
-//! written, and `Unknown` otherwise.
+//! 1. Call `mark.present` to get the writer's token and the time left for the write.
+//! 2. In one atomic operation, compare the token with the mark's highest, store it, and write.
+//! 3. On failure, return `Failed` only if it is certain that nothing was written, and `Unknown` otherwise.
+//!
+//! `mark.present` fails if the writer's term has ended or belongs to a different lease.
 
 #[doc(hidden)]
 pub mod cases;
@@ -94,10 +94,10 @@ pub fn term(mark: &Mark, fence: Fence, trusted_for: Duration) -> GrantWriter {
 /// The time limit of one case. It is far above what any needs, and only turns a hang into a failure.
 const CASE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Makes a `#[test]` of each case of the [suite](mod@crate::fenced), over the resource that an `async fn`
-/// builds.
+/// Generates a `#[test]` for each case of the [suite](mod@crate::fenced). Pass it an `async fn` that builds
+/// the resource under test.
 ///
-/// Attributes before the function's name, such as `#[ignore = "needs Redis"]`, go to each test.
+/// Attributes placed before the function's name, such as `#[ignore = "needs Redis"]`, apply to every test.
 #[macro_export]
 macro_rules! fenced_resource {
     ($(#[$attribute:meta])* $build:path $(, on $start:path)?) => {

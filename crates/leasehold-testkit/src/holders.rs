@@ -88,12 +88,13 @@ impl Holder {
     }
 }
 
-/// Freezes the leader among the store's servers for longer than a ttl, by calling `pause` and then `resume`.
-/// Meanwhile 16 leases are held, and a rival tries to acquire them. The lease names begin with `prefix`.
-/// Returns the number of terms that survived; the others expired.
+/// Checks that leases stay exclusive while the store's leader server is frozen for longer than a ttl.
+///
+/// Holds 16 leases whose names begin with `prefix`, while `rival` tries to acquire them. `pause` must freeze
+/// the server, and `resume` must unfreeze it. Returns how many of the 16 terms did not expire.
 ///
 /// # Panics
-/// If the store ends a term that its holder trusts.
+/// Panics if the store ends a term while its holder still relies on it.
 pub async fn frozen_leader(
     store: &impl LeaseStore,
     rival: &impl LeaseStore,
@@ -145,9 +146,13 @@ async fn take_over(rival: &impl LeaseStore, claim: &Claim) {
     }
 }
 
-/// Checks that terms survive slow answers: each takes a quarter of the ttl, for three ttls. Then the proxy
-/// silently drops all traffic on the open connections. `store` must connect through `proxy`, and use the
-/// default timeouts. `is_shared` selects shared instead of exclusive leases.
+/// Checks that holders keep their leases through slow responses and dead connections.
+///
+/// With a ttl of 10 s, responses are delayed by 2.5 s for 30 s. Later, the proxy silently drops all traffic
+/// on the open connections.
+///
+/// `store` must connect through `proxy` and use the default timeouts. `is_shared` selects shared instead of
+/// exclusive leases.
 ///
 /// # Panics
 /// If a term is lost.
@@ -181,9 +186,10 @@ pub async fn slow_answers(proxy: &Proxy, store: &impl LeaseStore, is_shared: boo
     }
 }
 
-/// Checks that a renewal recovers when its first request, a read, meets silent connections. The read is
-/// needed because the lease was acquired through `other`, a second client, so `store` has not cached it.
-/// `store` must connect through the proxy, and have the default time limits.
+/// Checks that retrying a renewal succeeds while its first attempt hangs on a dead connection.
+///
+/// The lease is acquired through `other`, a second client, so `store` must read it before renewing it. That
+/// read is the request that hangs. `store` must connect through `proxy` and use the default timeouts.
 ///
 /// # Panics
 /// If the holder's retries do not succeed before its first attempt ends.

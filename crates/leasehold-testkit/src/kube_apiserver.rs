@@ -45,8 +45,8 @@ impl KubeApiServer {
     /// The token of the user.
     pub const TOKEN: &'static str = "canary-token";
 
-    /// Starts the server, and waits until it accepts the user. It needs the [programs](needs::program) of
-    /// `kubernetes` and `etcd-3.4`.
+    /// Starts the server, and waits until it accepts requests from the user `app`. The packages `kubernetes`
+    /// and `etcd-3.4` must be installed; see [`needs::program`].
     ///
     /// # Errors
     /// [`StartError`] if the server did not start.

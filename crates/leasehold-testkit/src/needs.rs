@@ -86,8 +86,8 @@ pub fn linux() {
     require(cfg!(target_os = "linux"), "Linux; run these tests there, for example in a container");
 }
 
-/// Requires Linux namespaces, for a test that creates them by `unshare` with these options, such as
-/// `--mount`. Users other than root create them within a user namespace.
+/// Requires that `unshare` can create Linux namespaces with `options`, such as `--mount`. For users other
+/// than root, the check runs inside a user namespace.
 ///
 /// # Panics
 /// If this machine does not allow it.

@@ -1,17 +1,20 @@
 //! Tests of the server failures that a store must survive: lost answers, broken or silent connections, a
 //! paused server, and a restart.
 //!
-//! Pass two functions to [`outages!`](crate::outages!): one that starts a server, which may be your own
-//! [`Server`](crate::server::Server), and one that opens a store on it at a given address. If the store can
-//! determine whether a write was applied after its reply was lost, also pass three substrings that identify
-//! on the wire the requests that acquire, renew and release the lease `feed`.
+//! [`outages!`](crate::outages!) takes these arguments:
+//!
+//! - A function that starts a server, which may be your own [`Server`](crate::server::Server).
+//! - A function that opens a store on that server, connecting to a given address.
+//! - Optionally, three substrings that identify the acquire, renew and release requests for the lease `feed`
+//!   on the wire. Pass them if the store can find out whether a write was applied after losing its reply.
 //!
 //! Where a check takes `store` and `other`, they are two independent clients of the same server.
 //!
 //! Each function leaves its lease free, so they can also run one after another on one server.
 //!
-//! The store's timeouts must fire while the server is paused, so they cannot be very long. A healthy request
-//! that times out is sent again. Only [`lost_answers`] needs every answer in time: allow 5 s or more for it.
+//! Configure the store with short timeouts, because the checks wait for them to fire while the server is
+//! paused. Most checks retry a request that times out spuriously. [`lost_answers`] does not, so give it a
+//! timeout of at least 5 s.
 //!
 //! ```ignore
 //! leasehold_testkit::outages!(server, open, ["\"cas\""; 3]);
@@ -224,7 +227,8 @@ pub async fn retry_acquire(store: &impl LeaseStore, request: &AcquireRequest) ->
 /// Releases a claim, and retries on store errors.
 ///
 /// # Panics
-/// If the claim was over before any request could have ended it, or as [`retry`].
+/// Panics if the claim turns out to be lost, unless an earlier attempt with an unknown outcome may have
+/// released it. Also panics if no attempt succeeds within [`PATIENCE`].
 pub async fn retry_release(store: &impl LeaseStore, claim: &Claim) {
     // A request with an unknown outcome may have released the claim, so `NotHolder` is expected after one.
     let mut may_be_released = false;

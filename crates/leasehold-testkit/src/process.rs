@@ -38,8 +38,9 @@ const ROLE_VARIABLE: &str = "LEASEHOLD_ROLE";
 /// How often [`Process::wait`] checks whether the program has exited.
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// A running program, by default in a process group of its own. It is killed with everything it started when
-/// this is dropped, and also when the test process itself is killed.
+/// A handle to a child process, which by default runs in its own process group.
+///
+/// The child and its descendants are killed when the handle is dropped, or when the test process is killed.
 ///
 /// Its output is captured. When an expectation fails, the methods panic with that output, so that the cause
 /// is visible. Only the `async` methods need a tokio runtime.

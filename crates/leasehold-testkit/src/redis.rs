@@ -105,9 +105,11 @@ impl Redis {
         self.config("replicaof", &format!("{} {}", primary.addr().ip(), primary.addr().port()))
     }
 
-    /// Makes the server a Cluster node that has no peers yet. Its bus gets a free port: see
-    /// [`RedisServer::bus`]. The node timeout is a minute, so that a busy machine takes no slot out of
-    /// service.
+    /// Makes the server a Redis Cluster node without peers. The cluster bus listens on a free port, which
+    /// [`RedisServer::bus`] returns.
+    ///
+    /// The node timeout is one minute, so that nodes are not marked as failed just because the machine is
+    /// busy.
     #[must_use]
     pub fn cluster_node(mut self) -> Self {
         self.is_cluster_node = true;

@@ -51,9 +51,13 @@ impl S3 {
     /// The administrator's `AWS_SECRET_ACCESS_KEY`.
     pub const SECRET: &str = "secret-of-the-administrator";
 
-    /// Starts the [program](crate::needs::program) `minio`, and waits until it serves. It starts the
-    /// simulator moto instead if `LEASEHOLD_MOTO` names a folder with moto's Python packages, or if there is
-    /// no MinIO and Python has moto.
+    /// Starts the server, and creates the bucket [`Self::BUCKET`].
+    ///
+    /// The server is normally the [program](crate::needs::program) `minio`. The simulator moto is used
+    /// instead if:
+    ///
+    /// - `LEASEHOLD_MOTO` names a directory with moto's Python packages; or
+    /// - MinIO is not installed and moto is.
     ///
     /// # Errors
     /// [`StartError`] if the server did not start.
@@ -89,9 +93,10 @@ impl S3 {
         format!("s3://{}/leasehold?endpoint={}&sign=no", Self::BUCKET, self.url())
     }
 
-    /// Sends a request as the administrator, for an object such as `/leasehold/lease/feed`, or for a
-    /// subresource of the bucket such as `?versioning`. `what` is relative to the bucket, and must already
-    /// be percent-encoded. Returns the response with its headers.
+    /// Sends a request as the administrator, and returns the response including its headers.
+    ///
+    /// `what` is a percent-encoded path relative to the bucket. It names an object, such as
+    /// `/leasehold/lease/feed`, or a subresource, such as `?versioning`.
     ///
     /// # Errors
     /// If the server does not answer, or refuses.

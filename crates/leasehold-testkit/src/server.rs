@@ -25,7 +25,7 @@ use tempfile::TempDir;
 
 /// How long a server may take to start and to stop. It is generous, because Java servers start slowly.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// How many times a server is started before its exit counts as its own failure, and not as a port conflict.
+/// The maximum number of start attempts. An early exit is retried because a port conflict may have caused it.
 const MAX_START_ATTEMPTS: usize = 5;
 /// The pause between two attempts to bind the same port again.
 const RESTART_INTERVAL: Duration = Duration::from_millis(100);

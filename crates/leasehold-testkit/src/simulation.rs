@@ -70,7 +70,7 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
-/// Runs the world of a seed. `mutant` plants a deliberate bug, to test that the checks detect it.
+/// Runs the simulation for `seed`. `mutant` plants a deliberate bug, to test that the checks detect it.
 #[must_use]
 pub fn run(seed: u64, mutant: Option<Mutant>) -> Run {
     let mut world = world::World::new(Setup::drawn(seed, mutant));
@@ -82,7 +82,7 @@ impl Run {
     /// Checks every invariant, and returns the event counts of the run.
     ///
     /// # Errors
-    /// [`Failure`] names the seed and shows the events.
+    /// Returns a [`Failure`] with the seed and the violations if any invariant was broken.
     pub fn check(&self) -> Result<Traffic, Failure> {
         let until = (self.setup.chaos + self.setup.calm).as_nanos() as u64;
         let mut violations = safety(&self.history);

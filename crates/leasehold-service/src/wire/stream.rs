@@ -28,15 +28,16 @@ use std::{
 };
 use tonic::Streaming;
 
-/// The largest part of a request or a reply. A leader of release 0.1.5 takes no larger request in a stream.
+/// The maximum size of one part of a request or reply. Leaders running release 0.1.5 do not accept a larger
+/// request on a stream.
 pub(crate) const PART_BYTES: usize = 16 << 10;
-/// The bytes that a message allocates with its first item.
+/// The capacity that a message allocates when its first item is added.
 const INITIAL_CAPACITY: usize = 512;
-/// A message ends with the item that reaches this size, or earlier.
+/// The size at which a message is full. The last item is not split, so a message can exceed this size.
 pub(crate) const MESSAGE_BYTES: usize = 64 << 10;
-/// How much of a reply is sent before its caller has asked for [more](tag::MORE).
+/// The leader pauses a reply after this many bytes, until the caller sends [`tag::MORE`].
 pub(crate) const REPLY_PAUSE_BYTES: usize = 256 << 10;
-/// A leader begins no new batch while this many bytes of events are not [taken](tag::TAKEN).
+/// The leader starts no new batch of events while this many bytes await a [`tag::TAKEN`] from the subscriber.
 pub(crate) const UNTAKEN_BYTES: u64 = 256 << 10;
 
 /// The types of items. Unknown tags are skipped.
@@ -60,12 +61,13 @@ pub(crate) mod tag {
     /// From the caller: the total size, in 4 bytes, of the multi-part request that the next item begins. This
     /// lets the leader reject the request without reading it.
     pub(crate) const SIZE: u8 = 9;
-    /// From either side: a request for a receipt. The item's number is that of the mark, and not of a call.
+    /// From either side: a *mark*, which asks the peer for a [`RECEIPT`]. The item's number identifies the
+    /// mark instead of a call.
     pub(crate) const MARK: u8 = 10;
-    /// From either side: everything up to the mark of this number has arrived. The body says when, in 8 bytes
-    /// of microseconds from any fixed moment.
+    /// From either side: acknowledges everything up to the mark with this number. The 8-byte body is the
+    /// mark's arrival time, in microseconds since an arbitrary fixed instant.
     pub(crate) const RECEIPT: u8 = 11;
-    /// From a subscriber: the item's number is the total bytes of the batches that it has taken.
+    /// From a subscriber: the item's number is the total size in bytes of the batches consumed so far.
     pub(crate) const TAKEN: u8 = 12;
 }
 
@@ -143,8 +145,11 @@ pub(crate) struct Head {
     pub(crate) metadata: Bytes,
 }
 
-/// A call as the leader reads it: the [wait](Envelope::wait) in milliseconds; the recipient, the
-/// `traceparent`, the `tracestate` and the metadata, each after its length; and the request.
+/// A call as decoded by the leader. On the wire, it consists of:
+///
+/// - the [wait](Envelope::wait) in milliseconds, in 4 bytes;
+/// - the recipient, `traceparent`, `tracestate` and metadata, each prefixed with a 4-byte length;
+/// - the request's JSON, which fills the rest of the item.
 pub(crate) struct Request {
     pub(crate) to: Bytes,
     pub(crate) envelope: Envelope,
@@ -193,13 +198,13 @@ fn split_field(bytes: &mut Bytes) -> Option<Bytes> {
     if length <= bytes.len() { Some(bytes.split_to(length)) } else { None }
 }
 
-/// Returns the messages of either direction.
+/// Decodes a request or response body into a stream of gRPC messages.
 pub(crate) fn messages(body: Incoming) -> Streaming<Bytes> {
     // The limit allows for the last item of a message, which may extend beyond `MESSAGE_BYTES`.
     Streaming::new_request(Raw, body, None, Some(2 * MESSAGE_BYTES))
 }
 
-/// Returns a [`body`] of whole messages, which ends with its status.
+/// Returns a response [`body`] that yields each message from `next`, followed by trailers with status OK.
 pub(crate) fn response(
     mut next: impl FnMut(&mut Context<'_>) -> Poll<Option<Bytes>> + Send + Unpin + 'static,
 ) -> tonic::body::Body {

@@ -2,9 +2,9 @@
 //! fill the network's buffers, where no urgent call can overtake them.
 //!
 //! The sender puts [*marks*](super::stream::tag::MARK) among its messages, and the receiver acknowledges them
-//! with *receipts*, which show the rate of the link. The window is `rate * (round trip + TARGET_DELAY) +
-//! MIN_SIZE`. So it grows until the link is full, and several senders share a link. FAST TCP has the same
-//! rule.
+//! with *receipts*, from which the sender estimates the link's throughput. As in FAST TCP, the window is
+//! `rate * (round trip + TARGET_DELAY) + MIN_SIZE`. At 1 MB/s with a 50 ms round trip, that is 250 kB plus 32
+//! KiB. This rule grows the window until the link is saturated, and lets several senders share a link.
 //!
 //! A receipt says when its mark has arrived. That separates queueing on the forward path, which should shrink
 //! the window, from delay on the return path, which needs a larger window. Only differences of those times
@@ -18,14 +18,14 @@ use tokio::time::Instant;
 
 /// The smallest window, which also applies before the link is measured. Two parts keep the slowest link busy.
 const MIN_SIZE: usize = 2 * super::stream::PART_BYTES;
-/// The largest window for one stream. HTTP/2 lets no more through it.
+/// The largest window for one stream, which is the limit of HTTP/2's flow control.
 pub(super) const MAX_SIZE: usize = STREAM_WINDOW as usize;
 /// The target for the queueing delay on the link. With a much lower one, a busy process would look like a
 /// full link.
 const TARGET_DELAY: Duration = Duration::from_millis(200);
 /// How many marks a full window carries, so that receipts free it in steps.
 const MARKS_PER_WINDOW: usize = 4;
-/// How often the idle link is measured, at most.
+/// The minimum interval between measurements of an idle link.
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 /// The shortest round trip that a rate is computed from. A paused clock can show one of zero.
 const MIN_ROUND_TRIP: Duration = Duration::from_micros(10);
@@ -33,7 +33,7 @@ const MIN_ROUND_TRIP: Duration = Duration::from_micros(10);
 /// The congestion window of one outbox, and the measurements that it is computed from.
 #[derive(Default)]
 pub(super) struct Window {
-    /// The latest round trip, without the wait behind this sender's own bytes.
+    /// The latest round-trip time, excluding the time spent queued behind this sender's own data.
     round_trip: Duration,
     /// The round trip before the latest receipt.
     earlier_round_trip: Duration,
@@ -47,7 +47,7 @@ pub(super) struct Window {
     unmarked_bytes: usize,
 }
 
-/// The latest mark that met no queue.
+/// The latest mark that arrived without queueing delay. The delay of later marks is measured against it.
 #[derive(Clone, Copy)]
 struct Baseline {
     sent_at: Instant,
@@ -80,7 +80,7 @@ impl Window {
         self.round_trip.min(self.earlier_round_trip)
     }
 
-    /// Returns the size of the window, as far as one stream can use it.
+    /// Returns the window size in bytes, capped at the limit for a single stream.
     pub(super) fn size(&self) -> usize {
         self.size_for(1)
     }
@@ -90,7 +90,8 @@ impl Window {
         MIN_SIZE.saturating_add(bandwidth_delay_product as usize).min(MAX_SIZE.saturating_mul(streams))
     }
 
-    /// Returns whether `streams` streams, which take turns, may send more. If not, a receipt is outstanding.
+    /// Returns whether more data may be sent when `streams` streams share the window. This is false only
+    /// while a receipt is outstanding, so the sender can wait for that receipt.
     pub(super) fn has_room(&self, streams: usize) -> bool {
         self.marks.is_empty() || self.in_flight() < self.size_for(streams)
     }
@@ -99,7 +100,8 @@ impl Window {
         self.marks.iter().fold(self.unmarked_bytes, |sum, mark| sum + mark.covered_bytes)
     }
 
-    /// Returns how long `bytes` further bytes take to arrive. Zero while the rate is unknown.
+    /// Estimates the time to deliver the data in flight plus another `bytes`. Returns zero while the rate is
+    /// unknown.
     pub(super) fn time_for(&self, bytes: usize) -> Duration {
         Duration::try_from_secs_f64((self.in_flight() + bytes) as f64 / self.bytes_per_second)
             .unwrap_or_default()

@@ -112,13 +112,14 @@ pub(crate) fn make_db(db: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// If root creates a file, it gets the owner of the store, or else of its directory. Otherwise an
-/// administrator who only looks at a store could lock out the service.
+/// When running as root, gives the new file at `path` the same owner as the database, or as its directory if
+/// there is no database yet. Otherwise an administrator who merely inspects a store could leave root-owned
+/// files that lock out the service.
 fn inherit_owner(db: &Path, path: &Path) {
     let db_metadata = if path == db { None } else { std::fs::metadata(db).ok() };
     let Some(owner) = db_metadata.or_else(|| std::fs::metadata(db.parent()?).ok()) else { return };
     if owner.uid() != 0 && rustix::process::geteuid().is_root() {
-        // If this is not permitted, the owner stays the same.
+        // Best effort: if this is not permitted, root remains the owner and can still use the file.
         drop(std::os::unix::fs::lchown(path, Some(owner.uid()), Some(owner.gid())));
     }
 }
@@ -127,7 +128,7 @@ fn inherit_owner(db: &Path, path: &Path) {
 fn apply_mode(file: &File, mode: u32) {
     let differs = file.metadata().is_ok_and(|metadata| metadata.mode() & 0o777 != mode);
     if differs {
-        // Only the owner of a file can change its permissions.
+        // The error is ignored, because the file may belong to another user, who alone can change its mode.
         drop(file.set_permissions(Permissions::from_mode(mode)));
     }
 }

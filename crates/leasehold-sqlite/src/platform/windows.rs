@@ -25,8 +25,9 @@ pub(crate) const HAS_CRASH_WITNESS: bool = false;
 /// How soon a waiter learns of a change. Windows may delay a file event, so this is the mean wait for a poll.
 pub(crate) const WAKE_UP: Duration = Duration::from_millis(50);
 
-/// Windows has no documented boot id. But the kernel builds this registry key anew at each boot, and every
-/// user may read when it was written. A later step of the wall clock does not change that time.
+/// Returns the last-write time of the registry key `HARDWARE\DESCRIPTION`, since Windows has no documented
+/// boot id. The kernel recreates this key at each boot, and any user can read its timestamp. Adjusting the
+/// wall clock later does not change the timestamp.
 pub(crate) fn boot_id() -> Option<String> {
     let name = Some(r"HARDWARE\DESCRIPTION");
     let key = HKEY::LOCAL_MACHINE.RegOpenKeyEx(name, co::REG_OPTION::default(), co::KEY::QUERY_VALUE).ok()?;
@@ -132,7 +133,7 @@ pub(crate) fn file_id(path: &Path) -> Option<FileId> {
     Some(FileId { device: found.volume_serial_number(), inode: found.file_index() })
 }
 
-/// Windows lets nobody remove or rename a file that SQLite has open.
+/// Always `false`, because Windows does not allow removing or renaming a file that SQLite has open.
 pub(crate) fn has_moved(_: &rusqlite::Connection) -> bool {
     false
 }
@@ -191,7 +192,8 @@ pub(crate) fn disk(path: &Path) -> Option<Disk> {
     Some(Disk { kind, free, read_only: flags.has(co::FILE_VOL::READ_ONLY_VOLUME) })
 }
 
-/// The owner of a file does not explain a refusal on Windows, so this names the command that does.
+/// Returns a hint to run `icacls`, because on Windows access depends on the ACL rather than on the file's
+/// owner.
 pub(crate) fn describe_owners(db: &Path) -> Option<String> {
     Some(format!("`icacls \"{}\"` shows who has access", db.parent()?.display()))
 }

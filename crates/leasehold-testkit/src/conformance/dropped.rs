@@ -13,7 +13,7 @@ use crate::{
 };
 use leasehold_core::{Acquire, Claim, Release, ReleaseOptions, Renew, Renewal, Scope};
 
-/// A dropped request has an unknown outcome (I7), which a request with the same attempt id settles.
+/// A cancelled acquire has an unknown outcome (I7). Retrying with the same attempt id must resolve it.
 pub(super) async fn a_dropped_acquire_was_sent_or_never_asked(s: Subject) {
     let mut last_fence = None;
     Stepper::at_every_await(async |stepper| {

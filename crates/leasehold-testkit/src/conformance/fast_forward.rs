@@ -13,8 +13,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The ttl given to an entry whose time is used up, so that the server itself expires it.
 const MIN_TTL: Duration = Duration::from_millis(1);
 
-/// Lets time pass on a real server by shortening the ttl of its live entries. Claims can then have a ttl of
-/// minutes, so a stalled test machine does not expire them by accident.
+/// Simulates elapsed time on a real server by shortening the ttl of its live entries.
+///
+/// For example, advancing by 60 s leaves 40 s on an entry that had 100 s. Tests can therefore use long ttls,
+/// which do not expire by accident when the test machine stalls.
 ///
 /// Values and versions stay as they are. An entry with no time left gets a ttl of 1 ms, so that the server
 /// itself expires it.

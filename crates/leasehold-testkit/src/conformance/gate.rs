@@ -1,9 +1,11 @@
 //! Conformance cases for gates. A gate is a lock on a resource, at which the store refuses stale fencing
 //! tokens on the resource's behalf.
 //!
-//! `admit` checks a token (a *fence*) against the highest accepted one, the *mark*, and raises the mark to
-//! it. `hold_gate` also locks the gate until its guard is dropped, and `share_gate` lets in all callers with
-//! the same token.
+//! The gate stores the highest token (*fence*) that it has accepted, called the *mark*.
+//!
+//! - `admit` rejects a token below the mark, and otherwise raises the mark to that token.
+//! - `hold_gate` also locks the gate until the returned guard is dropped.
+//! - `share_gate` is like `hold_gate`, but callers with the same token can hold the gate together.
 //!
 //! Invariants such as I1 are listed in `docs/invariants.md`.
 

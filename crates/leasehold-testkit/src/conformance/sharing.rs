@@ -211,7 +211,8 @@ pub(super) async fn sharers_hand_on_the_note_and_the_failure_of_a_writer(s: Subj
     assert_eq!((next.predecessor.work(), next.inherited), (WorkEnd::Failed, note), "I9");
 }
 
-/// A term is outranked if a higher token than its own is known, which a request states as its floor.
+/// A request must not join a shared term whose token is below the request's floor, the highest token that its
+/// sender has seen.
 pub(super) async fn sharers_do_not_join_an_outranked_term(s: Subject) {
     let a = join(&s.store, "a", s.ttl).await;
     let with_floor = |floor| AcquireRequest { floor: Some(floor), ..shared_request("b", s.ttl) };

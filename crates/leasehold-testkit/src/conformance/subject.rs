@@ -27,7 +27,8 @@ const MAX_NAME_BYTES: usize = 200;
 type DamageHook = Arc<dyn Fn(LeaseName) -> BoxFuture<'static, ()> + Send + Sync>;
 type CrashHook = Arc<dyn Fn(ReplicaId) -> BoxFuture<'static, ()> + Send + Sync>;
 
-/// A fresh, empty store, seen through two handles.
+/// The store under test: two handles to the same empty store, and hooks to advance its time and inject
+/// faults.
 pub struct Subject {
     /// The store.
     pub store: SharedStore,
@@ -151,8 +152,8 @@ impl Subject {
         })
     }
 
-    /// Sets a function that makes the store see a replica's process as ended. Needed by stores whose
-    /// [`Capabilities`](leasehold_core::Capabilities) promise a crash witness.
+    /// Sets a function that simulates the crash of a replica's process. It is required if the store's
+    /// [`Capabilities`](leasehold_core::Capabilities) set `crash_witness`, meaning that it detects crashes.
     #[must_use]
     pub fn crashed_by(
         mut self,
@@ -162,7 +163,7 @@ impl Subject {
         self
     }
 
-    /// Lets time pass at the store.
+    /// Advances the store's time by `duration`.
     pub async fn pass(&self, duration: Duration) {
         self.time.pass(duration).await;
     }

@@ -13,9 +13,11 @@ use std::{
 /// The faults that a [`FaultyStore`](super::FaultyStore) injects, and its request counts. Clones share one
 /// plan.
 ///
-/// For each request, the first of these that applies wins: the verb's *script* (the queue filled by
-/// [`next`](Self::next)), its permanent fault ([`always`](Self::always)), and the [`seeded`](Self::seeded)
-/// mix. Otherwise there is no fault.
+/// Each request gets its fault, if any, from the first of these sources that has one:
+///
+/// 1. The *script* for its [`Verb`], a queue that [`next`](Self::next) fills.
+/// 2. The permanent fault for its verb, set by [`always`](Self::always).
+/// 3. The random mix, set by [`seeded`](Self::seeded).
 #[derive(Debug, Clone, Default)]
 pub struct Faults {
     plan: Arc<Mutex<Plan>>,
@@ -92,8 +94,8 @@ impl Faults {
         lock(&self.plan).mix = Some((mix, rng));
     }
 
-    /// Sets a hook for the test cluster. It is called before each write of a ledger that ends a run. If it
-    /// returns `true`, the write is lost.
+    /// Sets a hook for the test cluster, called before each write that records the end of a scheduled job. If
+    /// the hook returns `true`, the write is lost.
     #[doc(hidden)]
     pub fn on_job_end(&self, is_lost: fn() -> bool) {
         lock(&self.plan).on_job_end = Some(is_lost);

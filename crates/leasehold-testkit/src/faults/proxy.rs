@@ -152,8 +152,10 @@ impl Proxy {
         self.update_settings(|settings| settings.refuse = true);
     }
 
-    /// Keeps the next `connections` from reaching the server. Each gets `answer` once it has sent something,
-    /// and is closed gracefully, as by a load balancer without a backend. Replaces an earlier call.
+    /// Rejects the next `connections` connections, like a load balancer without a backend.
+    ///
+    /// The proxy waits for the client's first bytes, replies with `answer`, and closes the connection
+    /// gracefully. Calling this again replaces both the count and the answer.
     pub fn turn_away(&self, connections: usize, answer: &[u8]) {
         self.update_settings(|settings| {
             settings.rejections_left = connections;

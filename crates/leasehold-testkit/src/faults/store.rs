@@ -370,8 +370,8 @@ impl LeaseStore for FaultyStore {
         })
     }
 
-    /// Counts as a release, and gets the faults of one. Declines while other faults are planned for acquire
-    /// requests, so that the caller sends the two separately.
+    /// Is counted as a [`Verb::Release`], and gets that verb's faults. Returns `None` if this would bypass a
+    /// fault planned for [`Verb::Acquire`], so that the caller sends two separate requests.
     fn release_and_acquire<'a>(
         &'a self,
         claim: &'a Claim,

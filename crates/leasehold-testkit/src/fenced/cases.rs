@@ -209,7 +209,7 @@ enum Interruption {
     Drop,
     /// Its term ends, and it loses the session or lock that excluded other writers.
     LostGuard,
-    /// A stall, and a successor that reads before it writes.
+    /// It pauses as in `Stall`, but the successor increments the value instead of overwriting it.
     StallWithReadingSuccessor,
 }
 

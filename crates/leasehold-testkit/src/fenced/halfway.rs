@@ -9,7 +9,8 @@ pub trait Counter: Resource {
     /// Reads the number, waits at `halfway`, and writes the number plus one. If the read and the write are
     /// a single request, wait before sending it.
     ///
-    /// Keep `halfway` for as long as the write can still take effect.
+    /// Do not drop `halfway` while the write can still take effect. The suite treats its drop as the end of
+    /// the write.
     fn increment(
         &self,
         mark: &Mark,
@@ -17,8 +18,10 @@ pub trait Counter: Resource {
         halfway: Halfway,
     ) -> impl Future<Output = Result<(), FencedError>> + Send;
 
-    /// Revokes the lock or session with which the paused writer excludes others. The default does nothing,
-    /// which suits resources that rely only on the writer's term, which the suite ends itself.
+    /// Revokes the lock or session that gives the paused writer exclusive access.
+    ///
+    /// The default does nothing. That is enough if the resource relies only on the writer's term, because the
+    /// suite ends the term itself.
     fn lose_guard(&self, _mark: &Mark) -> impl Future<Output = ()> + Send {
         async {}
     }

@@ -7,9 +7,12 @@ use super::{
 };
 use std::{collections::BTreeSet, ops::Range, time::Duration};
 
-/// Checks every vacancy after all faults have ended ([`What::Healed`]). It must not last longer than `bound`
-/// while at least one replica wants the lease and is able to ask for it. `until` is the end of the
-/// observation, on the clock of [`Event::at`]. A history without a `Healed` event fails the check.
+/// Returns a violation for each time that a lease stayed vacant for longer than `bound`.
+///
+/// A vacancy counts only after all faults have ended ([`What::Healed`]), and only while at least one replica
+/// wants the lease and can request it. A history without a `Healed` event fails the check.
+///
+/// `until` is the time at which observation ended, on the clock of [`Event::at`].
 #[must_use]
 pub fn check(history: &[Event], bound: Duration, until: u64) -> Vec<Violation> {
     let Some(healed) = history.iter().find(|event| event.what == What::Healed) else {

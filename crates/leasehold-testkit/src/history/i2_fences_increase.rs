@@ -3,8 +3,11 @@
 use super::{Event, Step, Violation, What, terms::by_lease};
 use leasehold_core::ReplicaId;
 
-/// Checks the grants in the store's order. Grants that replicas report are compared only if their order is
-/// certain, because one was requested after the other was answered.
+/// Returns a violation for each grant whose fencing token did not increase.
+///
+/// Grants that the store recorded are compared in the order it issued them. Two grants that replicas reported
+/// are compared only if one was requested after the other was answered, since their order is otherwise
+/// unknown.
 ///
 /// Sharers, the joint holders of a shared term, report their grants as the replica `(shared)`, which is the
 /// holder that the store shows. Only their grants may repeat a token.

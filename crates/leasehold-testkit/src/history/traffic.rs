@@ -13,11 +13,11 @@ use std::collections::BTreeSet;
 pub struct Traffic {
     /// Terms that began.
     pub grants: usize,
-    /// Terms that began after another replica's.
+    /// Terms whose holder differs from that of the previous term.
     pub takeovers: usize,
     /// Terms whose predecessor was not released. Always 0 for a history without the store's events.
     pub expiries: usize,
-    /// Handoffs whose leader learned of its successor's term.
+    /// Handoffs in which the former leader learned that its successor had taken over.
     pub handovers: usize,
     /// Writes that a resource accepted.
     pub accepted: usize,
@@ -25,7 +25,7 @@ pub struct Traffic {
     pub refused: usize,
 }
 
-/// Too little happened: the history proves nothing.
+/// The error returned when a history has fewer events of some kind than the test requires.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("too little happened to prove anything: {what} were {found}, at least {needed} are needed")]
 pub struct Vacuous {

@@ -120,8 +120,10 @@ impl PostgresServer {
         self.try_sql(statements).unwrap_or_else(|error| panic!("{statements}\non {}: {error}", self.addr()))
     }
 
-    /// Opens a connection as the superuser. Prefer it for polling: [`Self::sql`] starts a program each time,
-    /// and blocks the thread that the awaited tasks need.
+    /// Opens a persistent connection as the superuser.
+    ///
+    /// Use this for polling. [`Self::sql`] spawns `psql` on every call and blocks the thread, which can
+    /// starve the tasks that the test is waiting for.
     ///
     /// # Panics
     /// If `psql` cannot be started, and outside a runtime.
@@ -175,9 +177,11 @@ impl PostgresServer {
         self.sql(TERMINATE_CLIENTS_SQL).parse().expect("a number")
     }
 
-    /// Empties the server for the next case that shares it, which is much cheaper than a new server or
-    /// database. It ends all sessions, drops all schemas and added roles, and resets the settings of the role
-    /// `postgres`. Other settings stay.
+    /// Resets the server so that another test case can reuse it. This is much faster than creating a new
+    /// server or database.
+    ///
+    /// Terminates all sessions, drops the schemas and roles that tests created, empties the schema `public`,
+    /// and resets the settings of the role `postgres`. Other settings are unchanged.
     ///
     /// # Panics
     /// If the server does not answer.

@@ -22,7 +22,7 @@ const QUICK_TIMEOUTS: Timeouts = Timeouts { down_after_ms: 500, failover_ms: 2_0
 /// Ten minutes, so that a failover happens only when the test asks for one.
 const MANUAL_TIMEOUTS: Timeouts = Timeouts { down_after_ms: 600_000, failover_ms: 600_000 };
 
-/// Servers and sentinels. Dropping it kills all of them.
+/// A Redis Sentinel deployment: a primary, two replicas and three sentinels. Dropping it kills all of them.
 #[derive(Debug)]
 pub struct Sentinels {
     /// The servers; the first one began as the primary.
@@ -119,7 +119,8 @@ impl Sentinels {
         if let Some(port) = tls.as_ref().and_then(|tls| tls.ports.first()) {
             primary.set_port(*port);
         }
-        // The replicas must follow first: a sentinel looks for them at its start, and then only every 10 s.
+        // Start replication before the sentinels, which discover replicas at startup and then only every 10
+        // s.
         Self::start_replication(&servers, primary).await;
 
         let mut sentinels = Vec::new();

@@ -1,9 +1,9 @@
 //! The state of one simulated replica: its process, its clock and its state machines. The module `world`
 //! drives it.
 //!
-//! A replica *campaigns* for the lease, and then leads for one *term*. Meanwhile its *tenure* renews the
-//! store's record of that, the *claim*, and a *worker* does units of work. Times of type `u64` are
-//! nanoseconds of the simulation.
+//! A replica *campaigns* for the lease, and then leads for one *term*. The store's record of that term is the
+//! *claim*. While the replica leads, its [`Tenure`] renews the claim and its *worker* performs units of work.
+//! Times of type `u64` are simulated nanoseconds.
 
 use super::{clock::SkewedClock, store::Answer};
 use leasehold_core::{

@@ -100,8 +100,10 @@ impl Setup {
         }
     }
 
-    /// Returns the time within which a vacancy must be filled once all faults have ended. That is one ttl,
-    /// for which a candidate may still consider the lease held, plus the longest back-off of a campaign.
+    /// Returns the longest time that a lease may stay vacant once all faults have ended.
+    ///
+    /// A candidate may consider the lease held for one more ttl, and may back off for up to 5 s. With a ttl
+    /// of 2 s, the bound is therefore 7 s.
     #[must_use]
     pub fn bound(&self) -> Duration {
         progress_bound(&self.timing)

@@ -339,7 +339,8 @@ impl World {
                 tenure::Action::Renew { sent, .. } => {
                     let renewal = Renewal { claim: term.claim.clone(), ttl: self.setup.timing.ttl() };
                     let pending = Pending::Renewal { sent, fence: term.claim.fence };
-                    // The tenure times an attempt out itself, and still gets a late answer.
+                    // Set no timeout here: `Tenure` has its own, and must still receive answers that arrive
+                    // late.
                     self.send(node, Request::Renew(renewal), pending, None);
                 }
                 tenure::Action::Extend(until) => {
@@ -372,8 +373,8 @@ impl World {
         self.deliver_at(node, self.now + duration, Input::EndWork { unit });
     }
 
-    /// Writes the result of a unit of work, without another check. A worker that was paused in between writes
-    /// late, and the fencing token must stop it.
+    /// Writes the result of a unit of work without rechecking the lease. If the worker was paused during the
+    /// unit, the write may be stale, and only the fencing token protects the resource.
     fn end_work(&mut self, node: usize, unit: u64) {
         let ttl = self.setup.timing.ttl();
         let pause = self.rng.between(ttl / 40, ttl / 10).as_nanos() as u64;
@@ -620,8 +621,8 @@ impl World {
         self.nodes[node].successor = Successor::new(me, self.name.clone());
     }
 
-    /// Asks the leader to hand over, to any candidate or to a named one, which may be itself. Sometimes it
-    /// must leave in any case.
+    /// Asks the leader to hand the lease to any candidate, or to a random replica, which may be the leader
+    /// itself. Some requests also require it to step down if the handoff fails.
     fn hand_off(&mut self, node: usize) {
         let ttl = self.setup.timing.ttl();
         // Half of the indices are out of range, and stand for any candidate.
