@@ -29,7 +29,7 @@
 //!    the answer, and is left as it is.
 //! 8. **Keys are data**: passed as parameters, encoded without collisions, compared byte by byte.
 //! 9. **Correctness never depends on notifications.** One that is late, lost or refused may cause a delay,
-//! but must never lose a change.
+//!    but must never lose a change.
 //!
 //! Every future may be dropped at any await: the request was then either sent or not, and the connection
 //! stays usable.

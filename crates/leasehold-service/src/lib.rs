@@ -46,7 +46,7 @@
 //!
 //! # Map
 //! * [`Replica`]: starts one process of a service, and shuts it down gracefully. [`prelude`]: what most
-//! programs import.
+//!   programs import.
 //! * [`protocol!`] and [`Protocol`]: the types that callers and the actor share.
 //! * [`Network`]: a node's connections, and its listener. [`Transport`]: how they are secured.
 //! * [`Reply`], [`Peer`], [`Publisher`] and [`ServiceMessage`]: what the actor uses.

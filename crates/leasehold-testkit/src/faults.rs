@@ -1,7 +1,7 @@
 //! Fault injection between a program and its store.
 //!
 //! * [`FaultyStore`] is an in-process wrapper for any store. It delays or loses requests and answers, hangs,
-//! fails or panics.
+//!   fails or panics.
 //! * [`Proxy`] forwards real TCP connections. It delays, discards or truncates their bytes, or resets them,
 //!   either immediately or when the client sends a given command.
 
