@@ -18,6 +18,9 @@
 //! dyn_driver      the driver as a trait object, so that the modules above are compiled once
 //! forward         delegates from the generic `DriverStore` to the type-erased store
 //! ```
+//!
+//! A *term* is the time for which a lease is held under one fencing token. A shared term has several holders,
+//! the *sharers*. A *slot* is a time at which a schedule is due.
 
 mod cache;
 mod candidates;
@@ -52,8 +55,8 @@ use subscriber::Subscribers;
 
 /// A store on top of a driver, with every operation that leasehold needs.
 ///
-/// Clones share the same connections, which close with the last clone. Claims are not released then; they
-/// expire with their ttl.
+/// Clones share the same connections, which close when the last clone is dropped. Dropping the store does not
+/// release the leases that were acquired through it; they are left to expire.
 pub struct DriverStore<D: Driver> {
     // The only trait object in `erased` is `driver`, so the type `D` already determines unwind safety.
     erased: AssertUnwindSafe<ErasedStore>,
@@ -215,7 +218,9 @@ struct GroupListing {
 
 /// The result type of a store operation, which distinguishes a definite failure from an unknown outcome.
 trait Outcome: Sized {
+    /// Returns the outcome of an operation that certainly changed nothing.
     fn refused(error: StoreError) -> Self;
+    /// Returns the outcome of an operation that may have taken effect.
     fn unknown(error: StoreError) -> Self;
 }
 

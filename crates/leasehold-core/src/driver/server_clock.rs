@@ -15,7 +15,8 @@ const UNKNOWN_OFFSET: i64 = i64::MIN;
 /// An estimate of a server's clock: the time that it last reported, plus the time elapsed since. Use this to
 /// implement [`Driver::time`](super::Driver::time).
 ///
-/// With [`learn`](Self::learn), the estimate has two bounds:
+/// With [`learn`](Self::learn), the estimate has two bounds, provided that both clocks have advanced equally
+/// since the last request:
 ///
 /// - It is never behind the server's clock. Otherwise a server that lost its latest fencing tokens could
 ///   issue them again.

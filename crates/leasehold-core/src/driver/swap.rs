@@ -15,7 +15,8 @@ pub struct Swap {
     pub write: Write,
     /// The change of the entry's attachment.
     pub attachment: Attachment,
-    /// How long the entry is live from now on. With `None`, it is not live.
+    /// How long from now the entry is *live*, that is, within its time to live. With `None`, the entry is not
+    /// live after the swap, like that of a released lease.
     pub ttl: Option<Duration>,
     /// Whether the entry ends with the session of this process. The driver opens the session before it
     /// writes, and refuses an entry whose session it cannot see. Only for stores with
@@ -67,8 +68,8 @@ pub enum Write {
     Delete,
 }
 
-/// The change of an attachment: up to 256 KiB, which only [`Driver::attachment`](super::Driver::attachment)
-/// reads.
+/// The change of an entry's attachment. An attachment is up to 256 KiB of data beside the value, which is
+/// read separately with [`Driver::attachment`](super::Driver::attachment).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Attachment {
     /// The attachment stays.

@@ -1,7 +1,10 @@
 //! The last known state of each lease.
 //!
-//! The cache only saves reads. The store still checks the condition of every write, and an operation that
-//! needs no write always reads from the store.
+//! A write is decided on the cached state, which saves a read. That is safe because the store checks the
+//! condition of the write. An operation that needs no write reads from the store instead.
+//!
+//! The cache also supplies a lower bound for new fencing tokens, and shows which leases this process holds,
+//! so that it takes the messages about them.
 
 use crate::{
     BootClock, Claim, Clock, Fence, LeaseName, Moment, ReplicaId,
@@ -51,7 +54,7 @@ impl Snapshot {
         Ok(Self::new(Arc::new(lease), Some(entry.version.clone()), entry.liveness))
     }
 
-    /// Returns the swap from this state to the next.
+    /// Returns the swap from this state to the next. If `next` has a holder, the swap waits for replication.
     pub(super) fn swap_to(&self, key: &Key, next: &Next) -> Swap {
         let holder = next.lease.holder();
         Swap {
@@ -84,7 +87,7 @@ pub(super) struct LeaseCache {
 #[derive(Debug, Default)]
 struct Leases {
     by_name: HashMap<LeaseName, Snapshot>,
-    /// The size at which the next eviction happens.
+    /// The size at which the next eviction happens, unless [`MIN_CAPACITY`] is larger.
     eviction_threshold: usize,
 }
 
@@ -115,8 +118,8 @@ impl LeaseCache {
         Some((snapshot.lease.clone(), snapshot.version.clone()?))
     }
 
-    /// Stores the state of a lease. If the cache is full, first evicts all leases that this process does not
-    /// hold.
+    /// Stores the state of a lease. Adding a new name to a full cache first evicts all leases that this
+    /// process does not hold.
     pub(super) fn remember(&self, name: &LeaseName, mut snapshot: Snapshot) {
         let mut leases = lock(&self.leases);
         let attempt = |snapshot: &Snapshot| snapshot.lease.holder().map(|holder| holder.attempt);

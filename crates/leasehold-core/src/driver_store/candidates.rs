@@ -53,7 +53,7 @@ fn parse_candidacy(key: Key, entry: &Entry) -> Option<Candidacy> {
     })
 }
 
-/// Groups entries by lease, each group in the order of rank.
+/// Groups entries by lease, each group sorted by [`rank`]. Unreadable entries are skipped.
 fn group_by_lease(entries: Listed) -> HashMap<LeaseName, Vec<Candidacy>> {
     // The driver lists the entries in the order of their creation, so the index tells `rank` who came first.
     let mut ranked: Vec<_> =

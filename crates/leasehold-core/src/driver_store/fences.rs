@@ -1,7 +1,8 @@
 //! Implements [`FenceChecks`], for resources that cannot compare fencing tokens themselves.
 //!
 //! For each resource and lease, the store keeps a *mark*, the highest accepted token, and a *gate*, a lock
-//! for the current writer. The gate is *closed* while a writer holds it.
+//! for the current writer. A writer *closes* the gate to lock it, and *opens* it to unlock it. To *admit* a
+//! token is to check that it is not below the mark, and to raise the mark to it.
 
 use super::{
     ErasedStore, Shared,
@@ -12,6 +13,10 @@ use crate::{
     driver::{Collection, Condition, DriverError, Entry, Key, Selection, Swap, Swapped},
 };
 use std::sync::Arc;
+
+/// The error for a caller with [`IfHeld::GiveUp`] that finds the gate held. `Accepted` is free for this use,
+/// because success is `Ok`. [`Shared::try_gate`] turns it into `Ok(None)`, so users never see it.
+const GATE_HELD: Admit = Admit::Accepted;
 
 /// A fencing token that a caller presents to a resource.
 struct FenceRequest<'a> {
@@ -100,7 +105,7 @@ impl Shared {
             let raise = Swap::put(request.mark_key(), condition, request.fence.to_string(), None);
             match self.swap(Swap { confirmed: true, ..raise }).await? {
                 Swapped::Done(_) => return Ok(Admit::Accepted),
-                // Too few copies of the store have the mark, and a failover could lower it again, so the
+                // Too few replicas of the store have the mark, and a failover could lower it again, so the
                 // token does not count as accepted.
                 Swapped::Unconfirmed(_, kind) => return Err(DriverError::unknown(kind)),
                 Swapped::Conflict(other) => mark = other,
@@ -108,9 +113,9 @@ impl Shared {
         }
     }
 
-    /// Admits the token, and acquires the gate of a resource. `Err(Admit::Accepted)` means that the token is
-    /// valid, but the gate is held and the caller chose not to wait.
-    async fn enter_gate(
+    /// Checks the token, and then [closes the gate](Self::close_gate), or joins the callers in this process
+    /// that share it. Fails with [`GATE_HELD`] if the gate is held and the caller chose not to wait.
+    async fn check_and_close_gate(
         self: &Arc<Self>,
         request: &FenceRequest<'_>,
         mode: Mode,
@@ -133,7 +138,7 @@ impl Shared {
     }
 
     /// Closes the gate in the store, and admits the token. `mark` is the mark as it was read before. Errors
-    /// are as for [`enter_gate`](Self::enter_gate).
+    /// are as for [`check_and_close_gate`](Self::check_and_close_gate).
     async fn close_gate(
         self: &Arc<Self>,
         request: &FenceRequest<'_>,
@@ -154,14 +159,13 @@ impl Shared {
         let close_result = gate::close(self.clone(), key, request.fence, mode, if_held).await;
         let guard = close_result.map_err(|error| match error {
             CloseError::Stale(stale) => Admit::Stale(stale.logged(request.resource)),
-            // This happens only with `IfHeld::GiveUp`, and `try_gate` turns it into `Ok(None)`.
-            CloseError::Held => Admit::Accepted,
+            CloseError::Held => GATE_HELD,
             CloseError::Driver(error) => to_outcome(error),
         })?;
 
         // Check again: a higher fencing token may have been accepted in the meantime.
         if let Err(outcome) = self.require_admission(request).await {
-            // Release the gate before returning, because the caller's process may exit right after the error.
+            // Open the gate before returning, because the caller's process may exit right after the error.
             guard.open().await;
             return Err(outcome);
         }
@@ -177,14 +181,14 @@ impl Shared {
         }
     }
 
-    /// Acquires the gate without waiting. Returns `None` if it has holders that the caller cannot join.
+    /// Closes the gate without waiting. Returns `None` if it has holders that the caller cannot join.
     async fn try_gate(
         self: &Arc<Self>,
         request: FenceRequest<'_>,
         mode: Mode,
     ) -> Result<Option<GateGuard>, Admit> {
-        match self.enter_gate(&request, mode, IfHeld::GiveUp).await {
-            // The token is valid, but the gate is held.
+        match self.check_and_close_gate(&request, mode, IfHeld::GiveUp).await {
+            // This is `GATE_HELD`.
             Err(Admit::Accepted) => Ok(None),
             result => result.map(Some),
         }
@@ -219,7 +223,7 @@ impl FenceChecks for ErasedStore {
     ) -> BoxFuture<'a, Result<GateGuard, Admit>> {
         Box::pin(async move {
             self.shared
-                .enter_gate(&FenceRequest { resource, lease, fence }, Mode::Exclusive, IfHeld::Wait)
+                .check_and_close_gate(&FenceRequest { resource, lease, fence }, Mode::Exclusive, IfHeld::Wait)
                 .await
         })
     }
@@ -249,7 +253,9 @@ impl FenceChecks for ErasedStore {
         fence: Fence,
     ) -> BoxFuture<'a, Result<GateGuard, Admit>> {
         Box::pin(async move {
-            self.shared.enter_gate(&FenceRequest { resource, lease, fence }, Mode::Shared, IfHeld::Wait).await
+            self.shared
+                .check_and_close_gate(&FenceRequest { resource, lease, fence }, Mode::Shared, IfHeld::Wait)
+                .await
         })
     }
 }

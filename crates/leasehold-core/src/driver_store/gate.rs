@@ -1,5 +1,6 @@
 //! The *gate* of a resource: a lock that is stored as an expiring entry with the ids of its holders. The gate
-//! is *closed* while the entry exists.
+//! is *closed* while the entry exists, and *open* otherwise. Holders *enter* and *leave* it: the first to
+//! enter closes it, and the last to leave opens it.
 //!
 //! The entry's value is `HOLDER`, or `FENCE HOLDER HOLDER…` if the gate is shared. Every write resets the
 //! entry to the full ttl, so one holder's write never shortens another holder's time. The last holder to
@@ -26,7 +27,7 @@ use tokio::{
     time::sleep,
 };
 
-/// How long a gate stays closed after its process has ended.
+/// The initial ttl of a gate's entry. A gate whose holders have crashed stays closed until its ttl is over.
 const GATE_TTL: Duration = Duration::from_secs(10);
 /// On a slow server, the ttl of an exclusive gate is this multiple of a write's latency, up to
 /// [`MAX_GATE_TTL`].
@@ -35,7 +36,7 @@ const MAX_GATE_TTL: Duration = Duration::from_secs(60);
 /// How long before expiry a holder stops trusting the gate, which leaves it time to stop its work.
 const TRUST_MARGIN: Duration = Duration::from_secs(2);
 const EXTEND_EVERY: Duration = Duration::from_secs(2);
-/// The shortest pause between two attempts to close a gate.
+/// The shortest pause before trying again, if the gate was held or a request failed.
 const POLL_EVERY: Duration = Duration::from_millis(20);
 /// How often a gate is polled within the store's [`wake_up`](crate::Capabilities::wake_up) time. This slows
 /// the polling on stores that report changes late, where requests are expensive.
@@ -54,6 +55,7 @@ const VERSIONS_AS_EXTENSION: usize = 3;
 /// How many holder ids fit into the value of an entry.
 const MAX_HOLDERS: usize = 100;
 
+/// Whether a gate can have several holders.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
     Exclusive,
@@ -79,8 +81,9 @@ pub(super) enum CloseError {
 
 type CloseResult<T> = Result<T, CloseError>;
 
-/// Acquires the gate of the resource whose mark is stored under `mark_key`, and keeps it closed until the
-/// guard is dropped. `if_held` decides whether to wait for holders that the caller cannot join.
+/// Closes the gate of the resource whose mark is stored under `mark_key`. A spawned task extends the gate
+/// until the guard is dropped or the gate is lost. `if_held` decides whether to wait for holders that the
+/// caller cannot join.
 pub(super) async fn close(
     shared: Arc<Shared>,
     mark_key: Key,
@@ -192,7 +195,8 @@ impl Holder {
             }
         }
 
-        // Nothing is sent on these two channels. Each signals by dropping its sender.
+        // These two channels signal by dropping their senders: `guard_tx` tells this task to leave the gate,
+        // and `_opened_tx` tells the guard that this task has ended.
         let (guard_tx, mut guard_rx) = oneshot::channel::<()>();
         let (_opened_tx, opened_rx) = oneshot::channel();
         let trusted_until = Arc::new(AtomicU64::new(sent_at.after(ttl.trusted_for()).as_nanos()));
@@ -222,6 +226,8 @@ impl Holder {
 
     /// Extends the gate until the guard is dropped, and then leaves it. Returns `false` as soon as the gate
     /// turns out to be lost.
+    ///
+    /// Each extension advances `trusted_until`. A mark above this holder's token is published on `highest`.
     async fn keep_closed(
         &self,
         mut gate: Gate,
@@ -323,14 +329,17 @@ impl Holder {
             match self.shared.swap(Swap { confirmed: true, ..put }).await {
                 Ok(Swapped::Done(version)) => return Ok((Gate { version, value }, sent_at)),
                 Ok(Swapped::Unconfirmed(version, kind)) => {
+                    // A failover could lose this write and let a second writer in, so undo it.
                     self.leave(Gate { version, value }).await;
                     return Err(CloseError::Driver(DriverError::unknown(kind)));
                 }
                 Ok(Swapped::Conflict(entry)) => match entry.map(Gate::from) {
+                    // This holder is listed already, or may add itself. Write again at once.
                     Some(gate) if self.holds(&gate) || self.may_join(&gate) => {
                         current_gate = Some(gate);
                         continue;
                     }
+                    // Others hold the gate, so the failed attempts have left nothing to undo.
                     Some(gate) => {
                         self.check_may_wait(&gate)?;
                         failures = 0;
@@ -346,7 +355,7 @@ impl Holder {
         Err(CloseError::Driver(StoreErrorKind::Closed.into()))
     }
 
-    /// Extends the gate by `ttl.next` from now.
+    /// Extends the gate to `ttl.next` from now, and updates `gate` to the entry as last seen.
     async fn extend(&self, gate: &mut Gate, ttl: Ttl) -> Result<Extension, DriverError> {
         let mut newer_versions = 0;
         // After a conflict, another holder has written, or the answer to an earlier extension was lost.
@@ -393,8 +402,8 @@ impl Holder {
         }
     }
 
-    /// Removes this holder from the gate. Returns `false` if the store shows that it was no longer a holder.
-    /// If the requests fail, the gate opens when its entry expires.
+    /// Removes this holder from the gate. Returns `false` if the gate had certainly been lost before. If all
+    /// requests fail, returns `true`, and the gate opens when its entry expires.
     async fn leave(&self, mut gate: Gate) -> bool {
         let mut failures = 0;
         while self.holds(&gate) {

@@ -66,7 +66,8 @@ impl Shared {
         answer
     }
 
-    /// Runs the compare-and-swap loop for a lease with an exclusive holder.
+    /// Runs the compare-and-swap loop of [`change`](Self::change), and keeps the cache up to date. Sharers
+    /// have a loop of their own.
     async fn swap_exclusive<A>(
         &self,
         name: &LeaseName,
@@ -118,9 +119,10 @@ impl Shared {
                     snapshot = self.parse_lease(&key, entry.as_ref())?;
                     self.cache.remember(name, snapshot.clone());
                     is_fresh = true;
-                    // The lease is vacant again, so a whole term may have passed within one round trip. A
-                    // caller this slow is never told that the lease is held, and so never joins the queue.
-                    // Count the conflict, so that it eventually asks the others to pause.
+                    // The swap lost, yet the lease is vacant: another client may have acquired and released
+                    // it within one round trip. A caller this slow could starve, because it queues for a
+                    // lease only after seeing it held. Count the conflict, so that `contention` eventually
+                    // asks the other clients to pause.
                     if verb == Verb::Acquire && !snapshot.liveness.is_live() {
                         Box::pin(contention.on_conflict(Duration::ZERO)).await;
                     }
@@ -152,17 +154,16 @@ impl Shared {
         snapshot: &mut Snapshot,
     ) -> Result<(), DriverError> {
         if verb == Verb::Acquire && snapshot.version.is_none() && self.clock_floor().is_none() {
-            // The entry may have been deleted. If tokens do not follow a clock, only the resources' marks
-            // show how high the counter was.
+            // The entry may have been deleted, so only the marks show how high the counter was.
             let highest = self.highest_mark(name).await.map_err(|error| error.with_unknown(false))?;
             Arc::make_mut(&mut snapshot.lease).fence = highest;
         }
         Ok(())
     }
 
-    /// Revokes a grant that too few copies of the store have. The note and the reservation that it consumed
-    /// are restored, but its fencing token stays used. If the same attempt has been repeated since, the entry
-    /// has a new version, and this leaves it alone.
+    /// Revokes a grant that too few replicas of the store have. The note and the successor's reservation that
+    /// it consumed are restored, but its fencing token stays used. If the same attempt has been repeated
+    /// since, the entry has a new version, and is left alone.
     ///
     /// Returns the error for the failed acquisition. Its outcome is unknown if the revocation failed too.
     async fn revoke_grant(
@@ -184,7 +185,7 @@ impl Shared {
         let if_live = revocation(true);
         let mut result = self.swap(if_live).await;
         if matches!(&result, Ok(Swapped::Conflict(Some(entry))) if entry.version == version) {
-            // The claim expired while the store waited for its copies.
+            // The grant expired while the store waited for its replicas.
             let if_expired = revocation(false);
             result = self.swap(if_expired).await;
         }
@@ -266,6 +267,7 @@ impl Shared {
         })
     }
 
+    /// Tries to acquire a lease exclusively. A grant includes the inherited note.
     async fn acquire(&self, request: &AcquireRequest) -> Result<Acquire, DriverError> {
         if request.attempt.is_shared() {
             // A caller-supplied id happens to look like a sharer's. This refusal asks for a fresh attempt.
@@ -286,8 +288,11 @@ impl Shared {
         }
     }
 
-    /// Releases and acquires in one swap on the cached state. Returns `None` in unusual cases, which the
-    /// caller handles with two separate operations.
+    /// Releases and acquires in one swap on the cached state.
+    ///
+    /// Returns `None` if nothing was written: the request is invalid, the cached state does not allow the
+    /// combined change, or the swap met a conflict or was refused. The caller then uses two separate
+    /// operations.
     async fn release_and_acquire(
         &self,
         claim: &Claim,
@@ -413,10 +418,10 @@ impl Shared {
                 answers[index] = Some(self.failure_outcome(error, Verb::Renew, &claim.name));
                 continue;
             }
+            let Some((lease, version)) = self.cache.held_by(claim) else { continue };
             // A batch must not have a key twice, so a second renewal of one lease is left for later.
-            if let Some((lease, version)) = self.cache.held_by(claim)
-                && batched_names.insert(&claim.name)
-            {
+            let is_first_of_lease = batched_names.insert(&claim.name);
+            if is_first_of_lease {
                 swaps.push(Swap::extend(Key::lease(&claim.name), version, *ttl));
                 batched_leases.push((index, lease));
             }
@@ -534,8 +539,8 @@ fn findings_for(errors: impl Iterator<Item = StoreError>) -> Vec<Finding> {
     }
     if let [first, ..] = &damaged[..] {
         let text = format!(
-            "Leases that cannot be read: {}. No replica can acquire them; other leases are not affected. Repair or \
-             remove them. The first: {first}.",
+            "Leases that cannot be read: {}. No replica can acquire them; other leases are not affected. \
+             Repair or remove them. The first: {first}.",
             damaged.len()
         );
         findings.push(Finding { severity: Severity::Warning, code: "damaged-leases", text });
@@ -619,6 +624,7 @@ impl LeaseStore for ErasedStore {
         }
         let decide = move |lease: &Lease, liveness| {
             let mut decision = lease.release(liveness, claim, options);
+            // Raise the counter in the same write, so that the next token exceeds `floor`.
             if let Decision::Write(next, _) = &mut decision {
                 next.lease.fence = next.lease.fence.max(Some(floor));
             }

@@ -24,8 +24,8 @@ fn parse_ledger(driver: &dyn DynDriver, key: &Key, entry: &Entry) -> Result<Stor
     Ok(StoredLedger { ledger: Arc::new(ledger), version: entry.version.clone() })
 }
 
-/// Refuses a ledger too far in the future: a host whose clock is years ahead would claim years' worth of
-/// slots, which would then never run.
+/// Refuses to claim slots more than [`MAX_CLOCK_SKEW`] ahead of the store's clock. Otherwise a host whose
+/// clock is years ahead would claim years' worth of slots, which would then never run.
 fn check_clock(
     driver: &dyn DynDriver,
     before: Option<&StoredLedger>,
@@ -47,7 +47,8 @@ fn check_clock(
     Err(StoreErrorKind::ClockAhead(ahead).into())
 }
 
-/// Writes `next`, if the stored ledger is still `before`.
+/// Writes `next` if it passes [`check_clock`] and the stored ledger is still `before`. Waits for the write to
+/// be replicated.
 async fn write_ledger(
     shared: &Shared,
     schedule: &LeaseName,

@@ -46,9 +46,11 @@ fn encode(message: &Message) -> String {
     };
     let Message { from, lease, kind, trace, .. } = message.clone();
     let tracestate = trace.tracestate().map(str::to_owned);
+    // Serializing strings cannot fail.
     serde_json::to_string(&StoredMessage { from, lease, kind, trace, tracestate, body }).unwrap_or_default()
 }
 
+/// Parses the value of an entry. Returns `None` if it is malformed.
 fn decode(value: &str) -> Option<Message> {
     let StoredMessage { from, lease, kind, trace, tracestate, body } = serde_json::from_str(value).ok()?;
     let body = match body {
@@ -64,6 +66,7 @@ fn decode(value: &str) -> Option<Message> {
     })
 }
 
+/// Validates a message, and stores it under a random key for at most [`MAX_MESSAGE_AGE`].
 async fn send(shared: &Shared, to: &ReplicaId, message: &Message) -> Result<(), DriverError> {
     bounds::message(message)?;
     let key = Key::new(Collection::Message, to.as_str(), &AttemptId::random().to_hex());
@@ -89,7 +92,8 @@ pub(super) async fn fetch(
     take(shared, recipient, interest, waiting).await
 }
 
-/// Removes the `waiting` messages from the store, and returns those that this process must deliver.
+/// Removes the `waiting` messages, given oldest first, from the store, and returns those that this process
+/// must deliver.
 ///
 /// Messages meant for another process stay in the store. Delivery is best effort, so a message is dropped
 /// without an error if:
@@ -114,6 +118,7 @@ pub(super) async fn take(
     let mut decoded_messages = Vec::new();
     for (key, entry) in waiting {
         let message = decode(&entry.value);
+        // A message that cannot be decoded is removed too.
         if message.as_ref().is_none_or(is_for_this_process) {
             deletions.push(Swap::delete(key, Condition::Unchanged { version: entry.version, live: true }));
             decoded_messages.push(message);

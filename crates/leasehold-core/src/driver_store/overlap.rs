@@ -19,6 +19,7 @@ use tokio::sync::watch;
 #[derive(Default)]
 pub(super) struct Overlaps(Mutex<HashMap<LeaseName, watch::Sender<State>>>);
 
+/// The value of the channel that the renewals of one lease share.
 #[derive(Default)]
 struct State {
     /// How many renewals have begun.
@@ -27,16 +28,17 @@ struct State {
     confirmed: Option<Arc<RenewalWrite>>,
 }
 
-/// A state of the lease that a renewal has sent to the store.
+/// A state of the lease that a renewal writes to the store.
 pub(super) struct RenewalWrite {
     pub(super) lease: Lease,
     /// How many renewals had begun before this write was sent.
     renewals_begun: u64,
 }
 
-/// The handle of one renewal. The renewals of a lease are numbered in the order in which they began.
+/// The handle of one renewal.
 pub(super) struct Overlap {
     state_tx: watch::Sender<State>,
+    /// The value of [`State::renewals_begun`] just after this renewal was counted.
     sequence_number: u64,
 }
 

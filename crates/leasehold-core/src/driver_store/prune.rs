@@ -1,10 +1,15 @@
-//! Removes leases that have long been unused, and all entries of *retired* names, which the caller promises
-//! never to use again.
+//! Removes leases that have long been unused, and the entries of *retired* names, which the caller promises
+//! never to use again. Retired names that are still in use are spared.
 //!
-//! A run first goes through the leases, page by page. For retired names, it then goes through the *marks*,
-//! the highest fencing tokens that resources have accepted, and removes each with its *gate*, the resource's
-//! write lock. Where pruning by age is possible, tokens follow the store's clock, and so can be compared with
-//! a time.
+//! A run has three phases:
+//!
+//! - It goes through the leases, page by page.
+//! - For retired names, it goes through the *marks*, the highest fencing tokens that resources have accepted.
+//!   A mark whose lease is gone is removed with its *gate*, the resource's write lock.
+//! - Unless it is a dry run, it sweeps away expired candidates, messages and gates.
+//!
+//! Where pruning by age is possible, tokens follow the store's clock, and so can be compared with a time. In
+//! the key of a lease or a mark, `group` is the name of the lease.
 
 use super::Shared;
 use crate::{
@@ -79,8 +84,8 @@ pub(super) fn pages<'a>(
 /// error says why this store cannot prune by age.
 fn cutoff_for_age(shared: &Shared, age: Duration) -> Result<u64, &'static str> {
     let now = shared.clock_floor().ok_or(
-        "this store counts fence tokens per lease, and keeps no time of use: a removed lease would restart its count. Remove \
-         names that are never used again with `prune --retired PREFIX`, without an age",
+        "this store counts fence tokens per lease, and keeps no time of use: a removed lease would restart \
+         its count. Remove names that are never used again with `prune --retired PREFIX`, without an age",
     )?;
     // Add the skew, so that no token is issued twice: the next token of a removed lease comes from the clock
     // alone, and another process's estimate of that clock may lag behind this one's.
@@ -116,6 +121,7 @@ impl Pruning<'_> {
         page.sort_by(|(a, _), (b, _)| a.cmp(b));
         let mut removals = Vec::new();
         for (key, entry) in page {
+            // An entry whose key is not a valid lease name is not a lease.
             if LeaseName::from_stored(key.group.clone()).is_err() {
                 continue;
             }
@@ -140,6 +146,7 @@ impl Pruning<'_> {
                 // A token shows only when a term began, so also ask the driver when each lease was last used.
                 let keys: Vec<_> = batch.iter().map(|swap| swap.key.clone()).collect();
                 let mut last_uses = driver.used_until(&keys).await?.into_iter();
+                // `retain` visits the swaps in order, so each is paired with the time for its key.
                 batch.retain(|_| last_uses.next().flatten().is_none_or(|used_at| used_at < self.cutoff));
             }
             self.remove(batch, report).await?;
@@ -195,8 +202,8 @@ impl Pruning<'_> {
         self.remove(removals, report).await
     }
 
-    /// Drops the removals of names that have a candidate, a schedule or a running group. Those will be used
-    /// again, whatever the caller has promised.
+    /// When pruning retired names, drops the removals of those that have a candidate, a schedule or a running
+    /// shard group. They will be used again, whatever the caller has promised.
     async fn spare_names_in_use(&mut self, removals: &mut Vec<Swap>) -> Result<(), DriverError> {
         let Some(prefix) = self.retired_prefix else { return Ok(()) };
         if removals.is_empty() {
@@ -210,12 +217,12 @@ impl Pruning<'_> {
 
         let mut is_complete = true;
         if self.names_with_candidates.is_none() {
-            let shared_rosters: HashSet<_> =
-                removals.iter().filter_map(|swap| shared_roster(&swap.key.group)).collect();
+            let parent_rosters: HashSet<_> =
+                removals.iter().filter_map(|swap| parent_roster(&swap.key.group)).collect();
             let groups: Vec<_> = removals
                 .iter()
                 .map(|swap| &*swap.key.group)
-                .chain(shared_rosters.iter().map(String::as_str))
+                .chain(parent_rosters.iter().map(String::as_str))
                 .collect();
             let listing = self.shared.list_groups(Collection::Candidate, &groups).await?;
             self.names_with_candidates = Some(names(listing.entries));
@@ -231,13 +238,13 @@ impl Pruning<'_> {
         Ok(())
     }
 
-    /// Returns whether a lease, or the group or semaphore that it is a part of, is known to have candidates
-    /// or a schedule.
+    /// Returns whether a lease, or the shard group or semaphore that it is a part of, is known to have
+    /// candidates or a schedule.
     fn is_in_use(&self, lease: &str) -> bool {
         let is_listed = |name: &str| {
             self.names_with_candidates.iter().chain(&self.scheduled_names).any(|names| names.contains(name))
         };
-        is_listed(lease) || shared_roster(lease).is_some_and(|roster| is_listed(&roster))
+        is_listed(lease) || parent_roster(lease).is_some_and(|roster| is_listed(&roster))
     }
 
     /// Sends the removals, and adds those that succeed to `report`, even if others fail. A dry run only
@@ -257,7 +264,7 @@ impl Pruning<'_> {
                     report.leases.extend(LeaseName::from_stored(key.group));
                 }
                 Ok(Swapped::Done(_)) if key.collection == Collection::FenceMark => report.marks += 1,
-                // An entry that was written in the meantime stays.
+                // Gates are not counted, and an entry that was written in the meantime stays.
                 Ok(_) => {}
                 Err(error) => result = Err(error),
             }
@@ -307,13 +314,13 @@ impl Pruning<'_> {
     }
 }
 
-/// Returns the name under which the members of a shard group, or the waiters of a semaphore, are listed, if
-/// `lease` is a part of one. For example, `jobs/shard/3` gives `jobs/members`, and `pool/place/0` gives
+/// If `lease` is a part of a shard group or a semaphore, returns the name of the *roster* that lists its
+/// members or waiters. For example, `jobs/shard/3` gives `jobs/members`, and `pool/place/0` gives
 /// `pool/waiters`.
 ///
 /// A group's `layout` leases are included: without them, a running group would admit replicas with another
 /// number of shards. Named partitions are excluded, because single ones are retired while their group runs.
-fn shared_roster(lease: &str) -> Option<String> {
+fn parent_roster(lease: &str) -> Option<String> {
     let (parent, last) = lease.rsplit_once('/')?;
     match parent.rsplit_once('/') {
         _ if last == "layout" => Some(format!("{parent}/members")),

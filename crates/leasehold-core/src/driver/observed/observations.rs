@@ -20,7 +20,7 @@ pub(super) struct Observations {
     skew: Duration,
     // A std mutex: it is never held across an await.
     by_key: Mutex<BTreeMap<Key, Observation>>,
-    /// The last position that was derived from the time.
+    /// The last result of [`Self::next_position`].
     last_position: AtomicU64,
 }
 
@@ -44,8 +44,10 @@ impl Observations {
     /// clock. A new revision restarts the ttl. The store's clock shortens the remaining time only for a
     /// document that was never seen before.
     ///
-    /// `store_time` is the present time, and `renewed_at` returns that of the last renewal, both in
-    /// milliseconds since 1970.
+    /// A document without a ttl is never live: it is forgotten, and reported as `Expired`.
+    ///
+    /// `store_time` is the store's present time, and `renewed_at` returns the time of the last renewal, both
+    /// in milliseconds since 1970.
     pub(super) fn liveness(
         &self,
         key: &Key,
@@ -90,9 +92,10 @@ impl Observations {
         lock(&self.by_key).get(key).is_some_and(|observation| observation.is_overdue)
     }
 
-    /// Records a document that this process has just written, which restarts its ttl.
+    /// Records and caches a document that this process has just written, which restarts its ttl. Messages and
+    /// documents without a ttl are forgotten instead.
     pub(super) fn on_written(&self, key: &Key, document: Document) {
-        // A document without a ttl does not expire, and a message concerns only its reader.
+        // Without a ttl there is no expiry to track, and a message's expiry concerns only its reader.
         if document.content.ttl.is_none() || key.collection == Collection::Message {
             return self.forget(key);
         }
