@@ -23,7 +23,7 @@ use leasehold_entity::extension::admin::{self, Action, Admin, Error, Options, Sh
 use serde_json::{Value, json};
 use std::io::Read;
 
-/// How many keys one request reads.
+/// How many keys or history entries one request reads, and how many keys one request erases.
 const KEYS_PER_PAGE: usize = 1000;
 /// The page size for rows with a payload, which can be up to 256 KiB each.
 const ROWS_PER_PAGE: usize = 100;
@@ -45,6 +45,8 @@ impl From<Error> for Exit {
     }
 }
 
+/// Runs a subcommand of `entity`. With `--json`, a write that fails in the database also prints whether it
+/// may have taken effect.
 pub(super) async fn entity(Entity { verb, at, json }: Entity, common: Common) -> Result<Exit, Exit> {
     let is_write = may_write(&verb);
     let missing = || usage_error("name the database of the entities with --database or LEASEHOLD_DATABASE");
@@ -76,7 +78,7 @@ const fn may_write(verb: &EntityVerb) -> bool {
     }
 }
 
-/// Returns whether a command writes in several steps.
+/// Returns whether a command writes in several steps, so that a signal can leave it half done.
 pub(super) const fn writes_in_steps(verb: &EntityVerb) -> bool {
     may_write(verb) && !matches!(verb, EntityVerb::Send { .. } | EntityVerb::Reset { .. })
 }
@@ -150,7 +152,7 @@ impl EntityCommands {
         print(&table::render(["KIND", "GROUP", "SHARDS"], rows))
     }
 
-    /// Prints one entity, with at most `limit` rows of each of its lists.
+    /// Prints one entity, with at most `limit` each of its timers, tasks, messages and dead letters.
     async fn show(&self, kind: &str, key: &str, limit: usize, common: Common) -> Result<(), Exit> {
         // Read one extra row, to learn whether a list is truncated.
         let entity = self.admin.entity(kind, key, limit + 1).await?;
@@ -162,8 +164,8 @@ impl EntityCommands {
             _ if !has_store && !self.json => Some("unknown without --store"),
             _ => None,
         };
-        let render = if self.json { render::entity_json } else { render::entity_text };
-        print(&render(&entity, &causes, owner, limit))?;
+        let render_entity = if self.json { render::entity_json } else { render::entity_text };
+        print(&render_entity(&entity, &causes, owner, limit))?;
         // The entity is printed even if the store has failed, but the exit status reports that failure.
         owner_result.map(drop)
     }
@@ -218,9 +220,9 @@ impl EntityCommands {
     ) -> Result<(), Exit> {
         let json = read_input(value)?;
         let name = args.name.as_deref();
-        let old = self.admin.checkpoint(&args.lease, name).await?.map(|old| old.version);
+        let old_version = self.admin.checkpoint(&args.lease, name).await?.map(|old| old.version);
         let missing = || usage_error("this checkpoint has no value: check it, or give --value-version");
-        let stored = Stored { version: value_version.or(old).ok_or_else(missing)?, json };
+        let stored = Stored { version: value_version.or(old_version).ok_or_else(missing)?, json };
         self.admin.reset(&args.lease, name, &stored).await?;
         print_change(&self.format_checkpoint(args, &stored))
     }
@@ -239,7 +241,7 @@ impl EntityCommands {
         }
     }
 
-    /// Prints keys, page by page.
+    /// Prints up to `limit` keys, each formatted by `line`, and a note if there are more.
     async fn list(
         &self,
         kind: &str,

@@ -1,4 +1,4 @@
-//! `fence check`: accept or refuse a token for a resource.
+//! `fence check`: accepts or refuses a fencing token for a resource.
 //!
 //! With a command, it also holds the resource's *gate* while that command runs. The gate is a lock in the
 //! store, for resources that cannot compare fencing tokens themselves.
@@ -34,6 +34,7 @@ const SHARED_GATE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(2);
 const GATE_REMOVED_MESSAGE: &str = "the store has lost the gate (by an eviction, a failover or a deletion)";
 
+/// Checks the token, and runs the command, if there is one, while holding the gate.
 pub(super) async fn check(check: FenceCheck, common: Common) -> Result<Exit, Exit> {
     let (reaper, mut signals) = reaper_and_signals()?;
     let session = Session::open(common).await?;
@@ -50,6 +51,7 @@ pub(super) async fn check(check: FenceCheck, common: Common) -> Result<Exit, Exi
             run_with_gate(&check, &session, spec, &reaper, &mut signals).await
         }
     };
+    // `--lease` may name a group of shards or a semaphore by mistake, instead of one of its leases.
     if exit == Exit::Usage
         && let Some(composite) = Composite::find(&check.lease, &session).await
     {
@@ -80,13 +82,15 @@ async fn admit(check: &FenceCheck, session: &Session) -> Result<Exit, Exit> {
     })
 }
 
+/// A gate that this process holds.
 struct EnteredGate {
     guard: GateGuard,
     /// Whether the token belongs to a shared lease, whose holders enter the gate together.
     is_shared: bool,
 }
 
-/// Enters the gate. Returns `None` if `try_once` is set and the gate is held.
+/// Enters the gate, waiting while another command holds it. With `try_once`, returns `None` instead of
+/// waiting.
 async fn enter_gate(
     check: &FenceCheck,
     session: &Session,
@@ -218,7 +222,8 @@ async fn run(
         return Exit::Signalled(signal.as_raw());
     }
 
-    // A separate guard process kills the command at this deadline, even if this process is paused.
+    // A watchdog process (the child's "guard", unrelated to `GateGuard`) kills the command at this deadline,
+    // even if this process is paused.
     let deadline = || gate.trusted_until().after(GATE_LOSS_GRACE);
     let keeper = Keeper::without_term(reaper);
     let mut child = match Child::spawn(&keeper, spec.clone(), Terminal::of_this_process(), deadline).await {

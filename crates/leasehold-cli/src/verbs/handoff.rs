@@ -49,6 +49,7 @@ const DEFAULT_WITHIN: Duration = Duration::from_secs(30);
 /// factor is sized for the store that needs the most requests for such an exchange.
 const READS_PER_EXCHANGE: u32 = 25;
 
+/// Requests the handoff, and maps its result to an exit status. With `--json`, also prints the [`Report`].
 pub(super) async fn handoff(handoff: Handoff, common: Common) -> Result<Exit, Exit> {
     let start = RequestStart { id: HandoffId::random(), at: Instant::now() };
     let (exit, report) = match perform(&handoff, common, start).await {
@@ -103,7 +104,8 @@ async fn perform(handoff: &Handoff, common: Common, start: RequestStart) -> Resu
         return Ok(start.report(Verdict::Vacated, None, Some(why)));
     };
     if claim.replica.is_shared() {
-        let why = "a shared term cannot be handed over; to end it, stop the members that share it, which `status` lists";
+        let why = "a shared term cannot be handed over; to end it, stop the members that share it, which \
+                   `status` lists";
         say::note(format_args!("lease {}: {why}", handoff.name));
         return Ok(start.report(Verdict::Kept, None, Some(why.into())));
     }
@@ -193,7 +195,8 @@ impl PendingHandoff<'_> {
         self.session.handle.send(&self.claim.replica, &message).await
     }
 
-    /// Prints the leader's steps until the last one, or until the record shows the result.
+    /// Prints the leader's steps until the last one, or until the record shows the result. Resends the
+    /// request as long as the leader has not answered.
     async fn follow(&mut self, mut inbox: Inbox) -> Result<Report, StoreError> {
         let started_at = Instant::now();
         // Allow for the leader's longest possible handoff, plus a margin for the messages in transit.
@@ -280,7 +283,8 @@ impl PendingHandoff<'_> {
             ),
             _ if !is_timed_out => return None,
             Verdict::Kept if self.last_step.is_none() => {
-                "; it did not answer: it may be another client or an older version of leasehold, be paused, or be disconnected; it may still get the request within a minute"
+                "; it did not answer: it may be another client or an older version of leasehold, be paused, \
+                 or be disconnected; it may still get the request within a minute"
                     .into()
             }
             Verdict::Kept => "; it sent no further messages, and may still hand over".into(),

@@ -22,6 +22,7 @@ const SHELL: &str = "/bin/sh";
 /// The `--on-failure` command. It inherits the environment and the user of the scheduled job.
 #[derive(Clone)]
 pub(super) struct OnFailure {
+    /// The name of the schedule.
     name: LeaseName,
     command: Order,
     reaper: Reaper,
@@ -43,7 +44,7 @@ impl OnFailure {
     pub(super) async fn run(self, failure: Failure) {
         let Some(command) = with_failure(self.command, failure) else { return };
         if let Err(problem) = run_with_timeout(command, &self.reaper).await {
-            say::note(format_args!("schedule {}: the --on-failure command {problem}", self.name));
+            say::note(format_args!("schedule {}: {problem}", self.name));
         }
     }
 }
@@ -60,7 +61,8 @@ fn command_for(script: &str) -> Order {
     Order::new(SHELL.into(), vec!["-c".into(), script.into()])
 }
 
-/// Describes the failure in the command's environment. Returns `None` for an unknown kind of failure.
+/// Describes the failure in the command's environment, and passes any kept output of the job on its standard
+/// input. Returns `None` for an unknown kind of failure.
 fn with_failure(command: Order, failure: Failure) -> Option<Order> {
     match failure {
         Failure::GivenUp { run, output, .. } => {
@@ -87,8 +89,8 @@ fn with_summary(command: Order, slot: Slot, kind: &str, reason: &str) -> Order {
         .with("LEASEHOLD_REASON", crate::escape::line(reason))
 }
 
-/// Runs the command for at most [`TIMEOUT`], and kills whatever it leaves behind. The error completes the
-/// sentence "the command …".
+/// Runs the command for at most [`TIMEOUT`], and kills whatever it leaves behind. The error is a message for
+/// the user.
 async fn run_with_timeout(command: Order, reaper: &Reaper) -> Result<(), String> {
     let keeper = Keeper::without_term(reaper);
 
@@ -101,8 +103,8 @@ async fn run_with_timeout(command: Order, reaper: &Reaper) -> Result<(), String>
         .await
         .run(spawn)
         .await
-        .map_err(|error| format!("cannot be started: {error}"))?;
-    let mut child = spawned.ok_or("was not started in time")?;
+        .map_err(|error| format!("the --on-failure command cannot be started: {error}"))?;
+    let mut child = spawned.ok_or("the --on-failure command was not started in time")?;
 
     let send_deadlines = child.keep_trusted(move || deadline);
     let exit = child.wait_for_exit();
@@ -114,12 +116,13 @@ async fn run_with_timeout(command: Order, reaper: &Reaper) -> Result<(), String>
     let has_leftovers = !child.is_gone();
     child.kill().await;
     match status {
-        Ok(status) if has_leftovers => {
-            Err(format!("ended with {status}, and left processes in the background, which were killed"))
-        }
+        Ok(status) if has_leftovers => Err(format!(
+            "the --on-failure command ended with {status}, and left processes in the background, which were \
+             killed"
+        )),
         Ok(ChildStatus::Exited(0)) => Ok(()),
-        Ok(status) => Err(format!("ended with {status}")),
-        Err(_) => Err(format!("was killed after {TIMEOUT:?}")),
+        Ok(status) => Err(format!("the --on-failure command ended with {status}")),
+        Err(_) => Err(format!("the --on-failure command was killed after {TIMEOUT:?}")),
     }
 }
 

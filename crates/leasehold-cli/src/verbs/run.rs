@@ -38,9 +38,10 @@ use std::{
 const MAX_NAMES: usize = 64;
 /// How long a wait for a lease lasts before it is reported.
 const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(2);
-/// How much longer the wait lasts before it is checked for a deadlock.
+/// How long after the report of a wait it is checked for a deadlock.
 const DEADLOCK_WARNING_DELAY: Duration = Duration::from_secs(8);
 
+/// Acquires the leases or a place, runs the command, and releases what it has acquired.
 pub(super) async fn run(run: Run, common: Common, telemetry: &Observed) -> Result<Exit, Exit> {
     let Run { limit, sharing, holding: lease_options, waiting, lost, command } = run;
     let timing = validate_timing_and_warn(&lease_options)?;
@@ -155,8 +156,8 @@ async fn refuse_nested_hold(
         return ancestor::refuse_deadlock(session, places, waiting.conflict_exit_code).await;
     }
 
-    // `--try` cannot deadlock. A nested sharer is refused anyway, because its attempt would succeed or fail
-    // by chance, depending on whether a writer is waiting.
+    // `--try` cannot deadlock, but only an exclusive attempt on a single lease skips the check. A nested
+    // sharer, for example, would succeed or fail by chance, depending on whether a writer is waiting.
     if !waiting.try_once || sharing.shared || all_names.len() > 1 {
         for lease_name in all_names {
             ancestor::refuse_deadlock(session, [lease_name.clone()], waiting.conflict_exit_code).await?;
@@ -235,8 +236,9 @@ async fn report_nested_wait(session: &Session, names: &[LeaseName], has_started:
     }
 }
 
-/// Returns the holder of the first of these leases that this replica has not acquired yet. Returns `None` if
-/// that lease is vacant, or if the store fails.
+/// Returns the claim on the first of these leases that this replica has not acquired yet. The caller is still
+/// waiting, so the last lease counts as not acquired. Returns `None` if that lease is not held, or if the
+/// store fails.
 async fn blocking_claim(session: &Session, names: &[LeaseName]) -> Option<Claim> {
     let (last, earlier) = names.split_last()?;
     for name in earlier {
@@ -302,10 +304,10 @@ pub(super) fn report_hold_error(error: &HoldError, conflict_exit_code: u8, lost:
             say::to_a_person(error);
             return not_acquired;
         }
-        HoldError::NotAcquired { defeat, .. } => match defeat {
-            Defeat::TimedOut { last: Some(Obstacle::Held(_)) } => not_acquired,
-            _ => Exit::Unreachable,
-        },
+        HoldError::NotAcquired { defeat: Defeat::TimedOut { last: Some(Obstacle::Held(_)) }, .. } => {
+            not_acquired
+        }
+        HoldError::NotAcquired { .. } => Exit::Unreachable,
         HoldError::Lost(why) => {
             let cause = &why.cause;
             say::note(format_args!("lease {} was lost: {cause}", why.name));

@@ -1,4 +1,4 @@
-//! `schedule`: lists schedules, shows their next slots and their history, runs slots by hand, and removes
+//! `schedule`: lists schedules, shows their next slots and their history, runs slots manually, and removes
 //! schedules.
 //!
 //! A *slot* is one time at which a schedule is due, and its *timetable* is the cron expression or interval
@@ -68,6 +68,7 @@ async fn next(next: Next, common: Common) -> Result<Exit, Exit> {
         if let Some(paused) = &ledger.paused {
             say::note(format_args!("schedule {name} is paused: {}", paused.reason));
         }
+        // Skip the slots that the ledger has already decided, even if this host's clock is behind it.
         (ledger.definition.timetable.clone(), now().max(ledger.through))
     };
 
@@ -80,9 +81,13 @@ async fn next(next: Next, common: Common) -> Result<Exit, Exit> {
         say::note(warning);
     }
 
-    let line = |slot| match (next.json, timetable.local(slot)) {
-        (true, local) => json(&[serde_json::json!({ "slot": slot, "local": local })]),
-        (false, local) => format!("{slot}  {local}\n"),
+    let line = |slot| {
+        let local = timetable.local(slot);
+        if next.json {
+            json(&[serde_json::json!({ "slot": slot, "local": local })])
+        } else {
+            format!("{slot}  {local}\n")
+        }
     };
     let slots = timetable.after(next.after.unwrap_or(after)).take(next.count.into());
     Ok(say::answer(&slots.map(line).collect::<String>(), Exit::Done))
@@ -196,6 +201,7 @@ async fn remove(args: Named, common: Common) -> Result<Exit, Exit> {
     remove_ledger(&args, common).await.map_err(report_failure)
 }
 
+/// Deletes the schedule's ledger, and prints a confirmation.
 async fn remove_ledger(args: &Named, common: Common) -> Result<Exit, Exit> {
     let session = Session::open(common).await?;
     let name = &session.resolve_name(&args.name).await?;

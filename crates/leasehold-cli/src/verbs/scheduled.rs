@@ -68,7 +68,7 @@ impl SlotCommand {
         self.runner.command.send_output_to_stderr();
     }
 
-    /// See [`Order::digest`](crate::child::Order::digest).
+    /// Returns a hash of what the command does. See [`Order::digest`](crate::child::Order::digest).
     pub(super) fn digest(&self) -> String {
         self.runner.command.digest()
     }
@@ -94,7 +94,7 @@ impl SlotCommand {
         schedule.on_failure(move |failure| hook.clone().run(failure))
     }
 
-    /// Runs one attempt of a slot.
+    /// Runs one attempt of a slot, and passes the end of its standard error to `run`, if that is kept.
     pub(super) async fn run(self, run: Run) -> Result<(), BoxError> {
         let mut signals = Signals::listen()?;
         let _running = RunningGuard::new(self.running.clone());
@@ -106,8 +106,10 @@ impl SlotCommand {
         self.report_outcome(outcome)
     }
 
-    /// Reports the end of the command on the channel, and returns the result of the attempt for the
-    /// scheduler.
+    /// Returns the result of the attempt for the scheduler, and sends a [`CommandEnd`] on the channel.
+    ///
+    /// Nothing is sent if the runner gave up on the command, or if the command failed after the scheduler had
+    /// asked it to stop.
     fn report_outcome(&self, outcome: RunOutcome) -> Result<(), BoxError> {
         let status = match outcome {
             RunOutcome::Exited { status, on_request: true } => {
@@ -118,6 +120,7 @@ impl SlotCommand {
                 self.report(CommandEnd::Signalled(signal));
                 return Err("a signal arrived before the command was started".into());
             }
+            // A command that exits cleanly when asked to stop counts as successful.
             RunOutcome::Ended(status) if status.code() == 0 => status,
             // The scheduler has asked for the stop, so it counts this error as an interruption, and the slot
             // stays due.
@@ -214,7 +217,8 @@ pub(super) async fn not_found(session: &Session, name: &LeaseName) -> Exit {
     ))
 }
 
-/// Reports why a schedule cannot run. `slot` reports lost leases itself.
+/// Reports why a schedule cannot run, and returns the exit status. A caller that expects
+/// `ScheduleError::Hold` must handle it first, because it counts as an internal error here.
 pub(super) fn report_schedule_error(error: &ScheduleError) -> Exit {
     if let ScheduleError::Store(error) = error {
         return report_store_error(error);

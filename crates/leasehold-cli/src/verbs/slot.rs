@@ -31,9 +31,10 @@ use leasehold::{
 use std::{ffi::OsString, time::Duration};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-/// How long to wait for an unreachable store. A slot is lost if no host reaches the store.
+/// How long to wait for an unreachable store. A slot is not run if no host reaches the store.
 const STORE_WAIT: Duration = Duration::from_secs(60);
 
+/// Runs the slot with the *promise* that `--promise` selects: at most once, or at least once.
 pub(super) async fn slot(args: Slot, common: Common, telemetry: &Observed) -> Result<Exit, Exit> {
     if let Some(warning) = args.promised.unused() {
         say::note(warning);
@@ -74,8 +75,8 @@ pub(super) struct OneShot<'a> {
     pub(super) spec: Option<Order>,
 }
 
-/// Starts a node, calls `run`, and shuts the node down. Returns what `run` returns, and the status of each
-/// command that exited by itself.
+/// Starts a node, calls `run`, and shuts the node down. Returns what `run` returns, and the status from each
+/// [`CommandEnd::Exited`]. Fails early on a termination signal, or if the command cannot be started.
 pub(super) async fn perform<T>(
     one_shot: OneShot<'_>,
     common: Common,
@@ -189,13 +190,15 @@ async fn wait_for_early_exit(
                 CommandEnd::CannotStart(exit) => return exit,
                 CommandEnd::Signalled(signal) => return Exit::Signalled(signal.as_raw()),
             },
-            signal = signals.next_end_beside(|| command.is_running()) => return Exit::Signalled(signal.as_raw()),
+            signal = signals.next_end_beside(|| command.is_running()) => {
+                return Exit::Signalled(signal.as_raw());
+            }
         }
     }
 }
 
-/// Returns the exit status for the slot's outcome. `last_exit` is that of the last attempt, or `Exit::Done`
-/// if no command has exited by itself.
+/// Returns the exit status for the slot's outcome, and prints the reason if the slot was not run or leasehold
+/// ended its command. `last_exit` is the last status that [`perform`] collected, or `Exit::Done` if none.
 fn exit_status(args: &Slot, outcome: Option<SlotOutcome>, last_exit: Exit) -> Exit {
     let name = &args.holding.name;
     let at = args.at;

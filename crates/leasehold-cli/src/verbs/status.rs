@@ -24,7 +24,7 @@ use report::Report;
 use seats::SharerList;
 use serde::Serialize;
 
-/// One lease as `--json` shows it. Times are in milliseconds.
+/// One lease as `--json` shows it. A *term* is one uninterrupted period of holding the lease.
 #[derive(Debug, Serialize)]
 pub(crate) struct Row {
     pub(crate) lease: String,
@@ -36,6 +36,7 @@ pub(crate) struct Row {
     /// The holder, or the successor.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) replica: Option<String>,
+    /// The time until the term or the reservation expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) remaining_ms: Option<u64>,
     /// When the term began, in RFC 3339, by this host's clock.
@@ -46,7 +47,7 @@ pub(crate) struct Row {
     /// Whether the store notices a crash of the holder at once, without waiting for the ttl.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) crash_witness: bool,
-    /// The sharers, if the lease is shared.
+    /// The replicas that hold the lease together, if it is shared like a read lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) shared: Option<SharerList>,
     pub(crate) predecessor: PreviousTerm,
@@ -79,6 +80,7 @@ pub(crate) struct Waiter {
     shared: bool,
 }
 
+/// Prints the status of the given names, or of the whole store if there are none.
 pub(super) async fn status(list: List, common: Common) -> Result<Exit, Exit> {
     let session = Session::open_to_read(common).await?;
     let mut report = Report::new(list.json);

@@ -1,5 +1,5 @@
-//! `entity failures` and `entity dead-letters`, which list an entity type's failed work, such as messages,
-//! timers and tasks.
+//! `entity failures` and `entity dead-letters`, which list the failed messages, timers, tasks and alarms of
+//! a *kind*, that is, of all entities of one type.
 //!
 //! A *dead letter* is work that is kept but no longer attempted, usually because it has failed too often.
 
@@ -43,8 +43,8 @@ impl EntityCommands {
         Ok(())
     }
 
-    /// Returns an entity's failures grouped by cause if one of its lists has more than `limit` rows, and
-    /// otherwise nothing. Without this summary, `entity show` could cut off the only row that has an error.
+    /// Returns the `limit` largest groups of an entity's failures if `entity show` truncates one of its
+    /// lists, and otherwise nothing. Without this summary, the only row with an error could be cut off.
     pub(super) async fn causes_if_truncated(
         &self,
         entity: &Entity,

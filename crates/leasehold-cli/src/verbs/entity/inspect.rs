@@ -64,8 +64,8 @@ impl EntityCommands {
         ))
     }
 
-    /// Prints the turns of one entity: forwards from the sequence number `after` if that is given, and
-    /// otherwise backwards from `before` or from the latest turn.
+    /// Prints up to `limit` entries of an entity's history, each of which records a turn. Reads forwards from
+    /// the sequence number `after` if that is given, and otherwise backwards from `before` or from the end.
     pub(super) async fn history(
         &self,
         kind: &str,
@@ -96,6 +96,7 @@ impl EntityCommands {
     }
 }
 
+/// Formats one key of `entity stuck` as a line of JSON.
 fn stuck_json(stuck: &Stuck) -> String {
     let mut object = json!(stuck);
     // `since_ms` stays for compatibility. `since_at_ms` is named like the other timestamps.

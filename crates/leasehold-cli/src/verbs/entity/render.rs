@@ -34,6 +34,7 @@ pub(super) fn key(key: &str) -> String {
     if escape::line(key) == key && !key.starts_with('"') { key.to_owned() } else { format!("{key:?}") }
 }
 
+/// Like [`message_text`], as one JSON object.
 pub(super) fn message_json(message: &Message) -> String {
     object(&json!(message), [raw_json_field("body", &message.body)])
 }
@@ -80,11 +81,17 @@ fn message_subject(message: &Message) -> String {
     }
 }
 
+/// Like [`entry_text`], as one JSON object.
 pub(super) fn entry_json(entry: &HistoryRow) -> String {
     let HistoryRow { sequence, at_ms, trigger, variant, sender_kind, sender_key, trace_id, values } = entry;
     let fields = json!({
-        "sequence": sequence, "committed_at_ms": at_ms, "trigger": trigger, "variant": variant, "sender_kind": sender_kind,
-        "sender_key": sender_key, "trace_id": trace_id,
+        "sequence": sequence,
+        "committed_at_ms": at_ms,
+        "trigger": trigger,
+        "variant": variant,
+        "sender_kind": sender_kind,
+        "sender_key": sender_key,
+        "trace_id": trace_id,
     });
     object(&fields, [raw_json_field("recorded", values.as_deref().unwrap_or("[]"))])
 }
@@ -110,8 +117,15 @@ pub(super) fn entry_text(entry: &HistoryRow) -> String {
 pub(super) fn entity_json(entity: &Entity, causes: &[Group], owner: Option<&str>, limit: usize) -> String {
     let Entity { kind, key, shard, lease, fence, state, alarm, rows } = entity;
     let mut fields = json!({
-        "kind": kind, "key": key, "shard": shard, "lease": lease, "fence": fence, "owner": owner, "alarm": alarm,
-        "version": state.as_ref().map(|state| state.version), "has_more": rows.iter().any(|rows| rows.len() > limit),
+        "kind": kind,
+        "key": key,
+        "shard": shard,
+        "lease": lease,
+        "fence": fence,
+        "owner": owner,
+        "alarm": alarm,
+        "version": state.as_ref().map(|state| state.version),
+        "has_more": rows.iter().any(|list| list.len() > limit),
     });
     if !causes.is_empty() {
         fields["causes"] = json!(causes);
@@ -169,7 +183,8 @@ fn alarm_text(alarm: &Alarm) -> String {
     format!("due {}, failures {failures}{since}{error}", time(*due_at_ms))
 }
 
-/// Formats a Unix time in milliseconds as RFC 3339, or as a plain number if it is out of range.
+/// Formats a Unix time in milliseconds as RFC 3339, or as a plain number if it is out of range. `None` gives
+/// the placeholder for a missing value.
 pub(super) fn time(ms: Option<i64>) -> String {
     let show = |ms| {
         jiff::Timestamp::from_millisecond(ms).map_or_else(|_| format!("{ms} ms"), |at| format!("{at:.0}"))

@@ -18,21 +18,26 @@ use serde_json::json;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const NOTHING_CHANGED: &str = "nothing was changed, because this command applies to none of the selected work; `leasehold entity failures` lists what has failed, and `show` the work of a key";
+const NOTHING_CHANGED: &str = "nothing was changed, because this command applies to none of the selected \
+    work; `leasehold entity failures` lists what has failed, and `show` lists the work of a key";
 
 /// A repair reports its progress once it has examined this many rows. Smaller ones take under a second.
 const LONG_REPAIR_ROWS: u64 = 1000;
 /// How often a long repair reports its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Returns what an id must refer to for this action, as part of an error message.
-const fn expected_target(action: Action) -> &'static str {
+/// Returns the error message for an `id` that names no work to which `action` applies.
+fn unknown_id_message(action: Action, kind: &str, id: impl std::fmt::Display) -> String {
     match action {
-        Action::List => "dead letter",
-        Action::Revive => "dead letter, and no work that has failed, with the id",
-        Action::Drop => "dead letter, and no waiting work, with the id",
-        Action::Retry => "waiting work that has failed with the id",
-        Action::SetAside => "waiting work with the id",
+        Action::List => format!("the kind `{kind}` has no dead letter {id}"),
+        Action::Revive => {
+            format!("the kind `{kind}` has no dead letter, and no work that has failed, with the id {id}")
+        }
+        Action::Drop => {
+            format!("the kind `{kind}` has no dead letter, and no waiting work, with the id {id}")
+        }
+        Action::Retry => format!("the kind `{kind}` has no waiting work that has failed with the id {id}"),
+        Action::SetAside => format!("the kind `{kind}` has no waiting work with the id {id}"),
     }
 }
 
@@ -45,7 +50,12 @@ impl EntityCommands {
         self.repair(action, &args.repair, Options { keeps_order, ..Options::default() }).await
     }
 
-    /// Runs `set-aside`. With `includes_waiting`, it also applies to work that has not failed.
+    /// Runs `set-aside`. Unless ids are given, it applies to:
+    ///
+    /// - all waiting work that matches the filter, if `includes_waiting` is set;
+    /// - else, if the filter is just a key, that key's *mailbox*: its waiting messages, whether or not they
+    ///   have failed, but not its timers and tasks;
+    /// - else the matching work that has failed.
     pub(super) async fn set_aside(&self, repair: &Repair, includes_waiting: bool) -> Result<(), Exit> {
         let has_only_key = repair.filter.key.is_some() && to_admin_filter(&repair.filter).is_empty();
         let scope = if includes_waiting {
@@ -77,7 +87,7 @@ impl EntityCommands {
             && self.lacks_group(kind, group).await?
         {
             say::note(format_args!(
-                "nothing was changed, because the kind `{kind}` has no group {group}, or no longer; \
+                "nothing was changed, because the kind `{kind}` has no group {group}, or no longer has it; \
                  `leasehold entity failures` lists its groups"
             ));
             // The documented procedure is `revive` followed by `retry`. The group may be gone after `revive`,
@@ -121,14 +131,14 @@ impl EntityCommands {
                 action == Action::Retry && !self.admin.act(&selection, Action::List, 1).await?.is_empty();
             let hint =
                 if is_dead_letter { "; it is a dead letter, so use `leasehold entity revive`" } else { "" };
-            result =
-                Err(usage_error(&format!("the kind `{kind}` has no {} {id}{hint}", expected_target(action))));
+            result = Err(usage_error(&(unknown_id_message(action, kind, id) + hint)));
         }
         self.report_totals(&totals, options)?;
         result
     }
 
-    /// Applies the action page by page, and prints each row that it changes.
+    /// Applies the action page by page, and prints each row that it changes, or would change in a dry run.
+    /// A long repair also reports its progress on standard error.
     async fn apply_to_all(
         &self,
         selection: &Selection<'_>,
@@ -183,7 +193,7 @@ impl EntityCommands {
         }
         if is_partial {
             say::note(
-                "only the first 100,000 tasks in a pause were searched for those that no program can read",
+                "only the first 100,000 postponed tasks were examined, so some tasks may have been missed",
             );
         }
         Ok(())
@@ -198,16 +208,18 @@ impl EntityCommands {
         let [failing, dead] = [backlog.failing, backlog.dead_letters]
             .map(|count| if count >= MOST_COUNTED { format!("at least {count}") } else { count.to_string() });
         say::note(format!(
-            "{summary}; the kind has {dead} dead letters, and {failing} whose latest attempt has failed: see \
-             `leasehold entity failures`"
+            "{summary}; the kind has {dead} dead letters, and {failing} work items whose latest attempt has \
+             failed: see `leasehold entity failures`"
         ));
     }
 
+    /// Formats each row as a line of text or JSON.
     pub(super) fn message_lines(&self, rows: &[Message]) -> String {
-        let render = if self.json { render::message_json } else { render::message_text };
-        rows.iter().map(|row| render(row) + "\n").collect()
+        let render_row = if self.json { render::message_json } else { render::message_text };
+        rows.iter().map(|row| render_row(row) + "\n").collect()
     }
 
+    /// Formats the rows of a page, followed by its alarms.
     fn page_lines(&self, page: &Page) -> String {
         let mut lines = self.message_lines(&page.rows);
         for key in &page.alarms {

@@ -49,7 +49,7 @@ pub(super) enum Verdict {
     Kept,
     /// No replica holds the lease.
     Vacated,
-    /// The store failed.
+    /// This command failed before it learned the outcome, for example because the store was unreachable.
     Unknown,
 }
 
@@ -73,7 +73,7 @@ impl Verdict {
         }
     }
 
-    /// Returns the name of the final step with which a leader reports this outcome.
+    /// Returns the name of the final step for this outcome, as [`News::step`] has it.
     pub(super) const fn step(self) -> &'static str {
         match self {
             Self::HandedOver | Self::Unconfirmed => "done",
@@ -83,8 +83,8 @@ impl Verdict {
         }
     }
 
-    /// Returns the exit status. `Exit::Vacated` covers every case in which the old term has ended but the
-    /// requested successor is not known to be running.
+    /// Returns the default exit status for this outcome. `Exit::Vacated` means that the old term has ended,
+    /// but the requested successor is not known to be running.
     pub(super) const fn exit(self) -> Exit {
         match self {
             Self::HandedOver => Exit::Done,

@@ -28,10 +28,12 @@ const HEADINGS: [&str; 6] = ["SLOT", "OUTCOME", "ATTEMPTS", "REPLICA", "ENDED", 
 #[derive(Serialize)]
 pub(crate) struct Row {
     slot: Slot,
+    /// How the run ended, or `running` or `waiting` if its slot is open.
     outcome: &'static str,
     attempts: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     replica: Option<String>,
+    /// When the last attempt ended. Here and in `retry_at`, `Slot` serves as a plain timestamp.
     #[serde(skip_serializing_if = "Option::is_none")]
     ended: Option<Slot>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -57,6 +59,7 @@ struct Attempt {
     stderr: Option<String>,
 }
 
+/// Prints the history of one schedule. Kept standard error is included only with `--stderr`.
 pub(super) async fn history(args: History, common: Common) -> Result<Exit, Exit> {
     let session = Session::open_to_read(common).await?;
     let name = session.resolve_name(&args.named.name).await?;
@@ -89,6 +92,7 @@ pub(crate) async fn read_rows(name: &LeaseName, ledger: &Ledger, store: &StoreHa
 }
 
 impl Row {
+    /// Creates a row without the details from the ledger, such as the replica and the failed attempts.
     pub(super) fn from_outcome(slot: Slot, outcome: &SlotOutcome, attempts: u32) -> Self {
         Self {
             slot,

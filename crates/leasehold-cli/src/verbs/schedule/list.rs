@@ -29,8 +29,9 @@ use unicode_width::UnicodeWidthStr;
 
 const HEADINGS: [&str; 5] = ["SCHEDULE", "STATE", "DUE", "NEXT", "SUCCEEDED"];
 const NAME_COLUMN: usize = 0;
+/// The column that shows the *timetable*: the schedule's cron expression or interval.
 const DUE_COLUMN: usize = 2;
-/// The maximum width of a line on a terminal.
+/// The width to which lines are shortened on a terminal, as long as names stay distinct.
 const MAX_WIDTH: usize = 100;
 /// Timetables are shortened before names are, down to this many columns.
 const MIN_DUE_WIDTH: usize = 16;
@@ -46,6 +47,8 @@ struct Row {
     needs_attention: bool,
 }
 
+/// Prints the schedules. With `--check`, exits with [`Exit::Failing`] if one of them needs attention. An
+/// unreadable ledger is reported and skipped, and its error takes precedence in the exit status.
 pub(super) async fn list(args: ListSchedules, common: Common) -> Result<Exit, Exit> {
     let session = Session::open_to_read(common).await?;
     let prefix = session.resolve_names(args.starting_with.as_slice()).await?.pop();

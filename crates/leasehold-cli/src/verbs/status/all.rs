@@ -33,6 +33,7 @@ struct Listing<'a> {
     /// Leases that are named like parts of a group. They are kept until the end, because the lease that marks
     /// the group may be on any page.
     unassigned: Vec<LeaseRecord>,
+    /// The *places* of each semaphore: its leases, one for each permit.
     semaphores: BTreeMap<String, Vec<LeaseRecord>>,
 }
 
@@ -79,6 +80,7 @@ pub(super) async fn read(session: &Session, report: &mut Report) -> Result<(), E
 }
 
 impl Listing<'_> {
+    /// Classifies a lease by its name. A name without a `/` cannot belong to a group or a semaphore.
     fn add(&mut self, record: LeaseRecord) {
         if !record.name.as_str().contains('/') {
             self.unprinted.push(record);
@@ -104,7 +106,7 @@ impl Listing<'_> {
         self.semaphores.entry(name.to_owned()).or_default().push(record);
     }
 
-    /// Loads the rosters of `names`, unless an earlier read has returned all rosters of the store.
+    /// Replaces `self.rosters` with the rosters of `names`, unless it already has all rosters of the store.
     async fn read_rosters(&mut self, names: Vec<LeaseName>) -> Result<(), Exit> {
         if !self.rosters.is_complete && !names.is_empty() {
             self.rosters =
