@@ -4,10 +4,13 @@
 //! Each stream has one batch in flight. There is no batching delay: the next batch is made of the requests
 //! that arrived in the meantime.
 //!
-//! This layer treats shards and keys as opaque names. An [`Owner`] reserves [memory](budget) for a
-//! [`change`], and submits it. The [`queue`] chooses the changes of the next batch, within a [`limit`]. The
-//! [`batcher`] commits them, and calls each sender back when its change has ended. The [`reader`] batches
-//! reads with a queue of its own. Both report to [`health`], as do the jobs of [`upkeep`].
+//! This layer treats shards and keys as opaque names. A term writes through an [`Owner`], which reserves
+//! [memory](budget) for a [`change`] (the writes of one handler run or checkpoint save) and submits it. The
+//! [`queue`] chooses the changes of the next batch, within a [`limit`]. The [`batcher`] commits them and
+//! reports each outcome, and [`destinations`] wakes the receivers of their messages.
+//!
+//! The [`reader`] batches reads with a queue of its own. The batcher, the reader and the jobs of [`upkeep`]
+//! report their failures to [`health`].
 
 mod batcher;
 pub(crate) mod budget;
@@ -74,6 +77,7 @@ pub(crate) struct Backend {
     pub(crate) database: Arc<dyn Database>,
     pub(crate) health: Arc<Health>,
     pub(crate) destinations: Destinations,
+    /// Bounds the memory of the changes that wait for their commit.
     uncommitted: Arc<MemoryBudget>,
     changes: UnboundedSender<Change>,
     read_requests: UnboundedSender<ReadRequest>,
@@ -106,8 +110,8 @@ impl Backend {
         self.health.supervise("the count of messages", move |_| count_backlogs(weak.clone()));
     }
 
-    /// Uses up the budget of uncommitted changes, for the test cluster. Each party can then have only one
-    /// small change uncommitted.
+    /// Uses up the budget of uncommitted changes until the result is dropped, for the test cluster.
+    /// Meanwhile, each [`budget::Party`] can reserve memory for only one small change at a time.
     pub(crate) fn exhaust_budget(&self) -> budget::Reservation {
         self.uncommitted.charge(budget::Party::new(budget::NO_OWNER, WorkClass::Call, 0), UNCOMMITTED_BYTES)
     }

@@ -38,9 +38,10 @@ use std::{
 /// One entity without a node, network or storage, to test its handlers. [`call!`](leasehold_service::call)
 /// works with it.
 ///
-/// A turn runs as it does in production: all values pass through JSON, the limits of size apply, and a turn
-/// that fails changes nothing. But it has no time limit, and [`Turn::committed`](crate::Turn::committed)
-/// returns at once. To deliver a message from another entity, pass it to [`receive`](Self::receive).
+/// A turn (one run of a handler) works as in production: all values pass through JSON, the size limits apply,
+/// and a turn that fails changes nothing. But it has no time limit, and
+/// [`Turn::committed`](crate::Turn::committed) returns at once. To deliver a message from another entity,
+/// pass it to [`receive`](Self::receive).
 ///
 /// ```
 /// # use leasehold::BoxError;
@@ -81,11 +82,12 @@ use std::{
 /// ```
 pub struct TestEntity<E: Entity> {
     runner: RunnerOf<E>,
+    /// Supplies the key. In production, it also tracks the key's uncommitted changes.
     lineage: Arc<Lineage>,
     stored: Option<State>,
     alarm: Option<Duration>,
     events: Vec<Bytes>,
-    /// The messages that were not taken, and the timers and tasks.
+    /// The pending timers and tasks, and the sent messages that `take_messages` has not removed yet.
     rows: Vec<NewMessage>,
     /// When each timer and task was set, by its name.
     set_at: HashMap<Arc<str>, SystemTime>,
@@ -116,7 +118,7 @@ impl<E: Entity> TestEntity<E> {
         }
     }
 
-    /// Gives the entity a row with this state.
+    /// Sets the stored state of the entity.
     ///
     /// # Panics
     /// If a turn could not store that state.
@@ -198,6 +200,7 @@ impl<E: Entity> TestEntity<E> {
     /// [`CallError::Failed`] if the turn fails; [`CallError::NotDelivered`] if there is no task of that name,
     /// or the result does not round-trip through JSON.
     pub async fn finish_task(&mut self, name: &str, result: E::Protocol) -> Result<(), CallError> {
+        // The braces move the result, so that it is dropped before the `await`.
         let json =
             to_json("result", &{ result }).map_err(|why| CallError::NotDelivered(Reason::Malformed(why)))?;
         let is_task = self.find_row(name).is_some_and(|row| row.task.is_some());
@@ -272,8 +275,8 @@ impl<E: Entity> TestEntity<E> {
         self.events.drain(..).map(|json| decode(&json).expect("an event that subscribers can read")).collect()
     }
 
-    /// Returns all entries of the entity's [history](crate::History), the oldest first. A test entity always
-    /// keeps one.
+    /// Returns all entries of the entity's [history](crate::History), the oldest first. History is always
+    /// enabled for a `TestEntity`.
     ///
     /// # Panics
     /// If a recorded value is not a `V`.

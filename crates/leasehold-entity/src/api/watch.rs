@@ -43,8 +43,8 @@ pub(super) struct Start<T, E> {
     pub(super) position: Position,
 }
 
-/// The future that subscribes and asks. It yields `None` if the entity has moved to another group between the
-/// subscription and the request.
+/// The future that subscribes and asks. It yields `None`, and must be retried, if the entity has moved to
+/// another group of shards between the subscription and the request.
 type StartFuture<T, E> = BoxFuture<'static, Result<Option<Start<T, E>>, CallError>>;
 
 /// Follows one entity. Created by [`EntityRef::watch`](crate::EntityRef::watch). Drop it to unsubscribe.
@@ -94,8 +94,7 @@ type StartFuture<T, E> = BoxFuture<'static, Result<Option<Start<T, E>>, CallErro
 pub struct Watch<T, E> {
     /// Subscribes anew, and repeats the request.
     subscribe_and_ask: Box<dyn Fn() -> StartFuture<T, E> + Send>,
-    /// The request for a fresh reply. It is kept here, so that a `recv` that is dropped again and again still
-    /// gets its reply.
+    /// The restart in progress. It is stored here so that cancelling `recv` does not discard its progress.
     pending_start: Option<StartFuture<T, E>>,
     /// The latest reply, until it has been yielded.
     reply: Option<T>,
@@ -105,6 +104,7 @@ pub struct Watch<T, E> {
 }
 
 impl<T, E: DeserializeOwned + Send + 'static> Watch<T, E> {
+    /// Subscribes and waits for the first reply. Retries if the entity moves between those two steps.
     pub(super) async fn start(
         subscribe_and_ask: impl Fn() -> StartFuture<T, E> + Send + 'static,
     ) -> Result<Self, CallError> {
@@ -150,6 +150,7 @@ impl<T, E: DeserializeOwned + Send + 'static> Watch<T, E> {
                 return Ok(Progress::Reply(reply));
             }
             let Some(position) = self.position else {
+                // There was a gap, so start over with a new subscription and a fresh reply.
                 let answer = self.pending_start.get_or_insert_with(&self.subscribe_and_ask).await;
                 self.pending_start = None;
                 if let Some(start) = answer? {

@@ -3,7 +3,7 @@
 //! A batch has one *part* for each [`Owner`], which is the holder of one shard or checkpoint. Each owner has
 //! an *owner row* in the database with the sequence number of its last write. The database writes a part only
 //! if that row still has the part's previous sequence number, and then gives the row the part's own number.
-//! An owner's first part is its *claim*, which takes the row over.
+//! The exception is an owner's first part, its *claim*, which takes the row over from an earlier owner.
 //!
 //! After an unknown outcome, a part is *in doubt*: it may have been written, or may still be. Its owner then
 //! sends nothing but an empty part with the same previous number, which *settles* the doubt:
@@ -14,6 +14,10 @@
 //!
 //! The [`Queue`] isolates the keys of a failed batch. This file decides when a change that keeps failing is
 //! rejected, together with its *lineage*: the later changes of the same key that build on it.
+//!
+//! An owner *ends* when it can commit no more, for example because it has lost its lease. A change is
+//! *aborted* if its owner has ended or its lineage is rejected. The batcher then *gives it up*, which
+//! completes it with an error.
 
 use super::{
     Owner,
@@ -48,7 +52,7 @@ const HANDOFF_COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 const REJECT_AFTER_FAILURES: u32 = 5;
 /// How long a change must fail while other keys succeed, before it is rejected. A count alone is not enough,
 /// because one brief outage can cause several failures in a row.
-const REJECT_CAUSE_AFTER: Duration = Duration::from_secs(5);
+const REJECT_CULPRIT_AFTER: Duration = Duration::from_secs(5);
 /// How long a change must fail before it is rejected, when no other key has succeeded in the meantime to show
 /// that this change is at fault.
 const REJECT_ANYWAY_AFTER: Duration = Duration::from_mins(1);
@@ -77,7 +81,8 @@ pub(super) fn start(database: Arc<dyn Database>, health: &Arc<Health>) -> mpsc::
 struct Batcher<'a> {
     database: Arc<dyn Database>,
     queue: Queue<'a, Change>,
-    /// The latest successful batch. Its callbacks run while the database works on the next one.
+    /// The latest batch that the database has answered without an error. Its callbacks run while the database
+    /// works on the next one.
     written_batch: Vec<Change>,
     /// The parts in doubt, in the order in which they are to be settled.
     in_doubt_parts: Vec<InDoubtPart>,
@@ -97,7 +102,10 @@ struct Batcher<'a> {
 fn log_rejection(change: &Change, error: &str) {
     let lease = change.lease();
     if let Some(instruments) = change.owner.instruments() {
-        leasehold::log_or_count!(warn, target: TARGET, instruments.incidents(), lease, cause: error, "the database has rejected a change", error);
+        leasehold::log_or_count!(
+            warn, target: TARGET, instruments.incidents(), lease, cause: error,
+            "the database has rejected a change", error
+        );
     } else {
         tracing::warn!(target: TARGET, %lease, error, "the database has rejected a change of a checkpoint");
     }
@@ -134,8 +142,8 @@ impl<'a> Batcher<'a> {
     /// Commits batches until the channel of changes is closed.
     async fn run(mut self) {
         loop {
-            // Settling and aborting can end changes. The changes of a key must end in order, so confirm the
-            // previous batch first.
+            // Settling and aborting can complete changes. The changes of a key must complete in order, so
+            // confirm the previous batch first.
             if !self.in_doubt_parts.is_empty() || self.queue.has_isolated_items() {
                 self.confirm_written();
             }
@@ -148,7 +156,7 @@ impl<'a> Batcher<'a> {
                 }
             }
             if self.queue.has_isolated_items() {
-                self.end_aborted(None);
+                self.give_up_aborted(None);
             }
 
             let changes = self.queue.next_pipelined(self.written_batch.len());
@@ -177,7 +185,8 @@ impl<'a> Batcher<'a> {
         }
     }
 
-    /// Sends `changes` as one batch, and confirms the previous batch while the database works on it.
+    /// Sends `changes` as one batch, and confirms the previous batch while the database works on it. Ends the
+    /// owners that have lost their rows. After a failure, this [recovers](Self::recover) before it returns.
     async fn commit(&mut self, mut changes: Vec<Change>) {
         // The sort is stable, so the changes of one key keep their order.
         changes.sort_by(|a, b| (a.owner.order(), a.key()).cmp(&(b.owner.order(), b.key())));
@@ -264,7 +273,8 @@ impl<'a> Batcher<'a> {
         let span = tracing::info_span!(
             target: TARGET, parent: None, "entity.commit",
             turns = turns as i64, shards = parts.len() as i64,
-            otel.kind = "client", otel.status_code = Empty, otel.status_description = Empty, "error.type" = Empty,
+            otel.kind = "client", otel.status_code = Empty, otel.status_description = Empty,
+            "error.type" = Empty,
         );
 
         let sent_at = Instant::now();
@@ -317,7 +327,8 @@ impl<'a> Batcher<'a> {
             if cause == Cause::Row || keeps_failing {
                 let change = lone_key.first();
                 log_rejection(change, &why);
-                // Each call that writes has a receipt, so a change without one is not a call.
+                // If the refused change is not a call, the calls behind it may succeed without it, and should
+                // be retried. Each call that writes has a receipt (its stored reply).
                 let spares_calls = cause == Cause::Row && change.writes.receipt.is_none();
                 change.rejection = Some(Rejection { why, fault, spares_calls });
             }
@@ -381,8 +392,8 @@ impl<'a> Batcher<'a> {
         }
     }
 
-    /// Rejects the changes of each key that writes. No probe can show when a full disk has room again, so the
-    /// callers are told at once, and the reads go on.
+    /// Handles a full disk: marks the changes of each key that writes for rejection, and returns the batch to
+    /// the queue. No probe can show when the disk has space again, so writes fail fast, and reads go on.
     fn reject_writes(&mut self, mut changes: Vec<Change>, took: Duration, why: &str) {
         for key_changes in changes.chunk_by_mut(|a, b| a.has_same_owner(b) && a.key() == b.key()) {
             if key_changes.iter().any(|change| change.size() > 0) {
@@ -411,7 +422,10 @@ impl<'a> Batcher<'a> {
             Err(fault) => {
                 if !in_doubt_parts[0].is_logged {
                     in_doubt_parts[0].is_logged = true;
-                    tracing::warn!(target: TARGET, error = fault.why, "the outcome of a commit is still unknown; its shards wait");
+                    tracing::warn!(
+                        target: TARGET, error = fault.why,
+                        "the outcome of a commit is still unknown; its shards wait"
+                    );
                 }
                 self.settle_count = in_doubt_parts.len().div_ceil(2);
                 self.settle_at = Instant::now() + self.settle_pauses.next_delay();
@@ -483,6 +497,9 @@ impl<'a> Batcher<'a> {
 
     /// Sends probes until one succeeds. Retrying real batches instead would shrink the batch limit, and a
     /// replica without shards would have nothing to send that shows whether the outage continues.
+    ///
+    /// While the probes fail, this holds back new calls, and gives up aborted changes. It returns early if
+    /// the channel of changes is closed.
     async fn await_database(&mut self) {
         let began = Instant::now();
         let mut pauses = retry_pauses();
@@ -495,15 +512,15 @@ impl<'a> Batcher<'a> {
                 outage_guard = Some(self.queue.check.mark_down());
             }
             self.last_error = fault.why;
-            self.end_aborted(Some(began));
+            self.give_up_aborted(Some(began));
             sleep(pauses.next_delay()).await;
         }
         self.queue.check.record_success();
     }
 
-    /// Gives up the queued changes that can no longer be committed. In an outage, a change that was never
-    /// sent counts as failing since `outage_began`.
-    fn end_aborted(&mut self, outage_began: Option<Instant>) {
+    /// Applies [`abort_if_due`] to each queued change, and gives up those that are then aborted. In an
+    /// outage, a change that was never sent counts as failing since `outage_began`.
+    fn give_up_aborted(&mut self, outage_began: Option<Instant>) {
         // One pass does both, so that a rejection reaches the later changes of its lineage, and not the
         // earlier ones.
         let aborted_changes = self.queue.extract(|change| {
@@ -518,7 +535,7 @@ impl<'a> Batcher<'a> {
 
 /// Whether the first change of a key has failed alone often enough, and for long enough, to be rejected.
 fn has_exhausted_retries(key: &mut IsolatedKey<Change>) -> bool {
-    let reject_after = if key.is_cause { REJECT_CAUSE_AFTER } else { REJECT_ANYWAY_AFTER };
+    let reject_after = if key.is_culprit { REJECT_CULPRIT_AFTER } else { REJECT_ANYWAY_AFTER };
     let failing_since = key.first().failing_since;
     key.failed_alone >= REJECT_AFTER_FAILURES
         && failing_since.is_some_and(|since| since.elapsed() >= reject_after)
@@ -530,7 +547,8 @@ fn abort_if_due(change: &Change, outage_began: Option<Instant>, last_error: &str
     let failing_since = change.failing_since.or(outage_began);
     let is_past_handoff_timeout =
         failing_since.is_some_and(|since| since.elapsed() >= HANDOFF_COMMIT_TIMEOUT);
-    // A blocked change is not rejected yet, because its part may turn out to be written.
+    // A change is blocked while its owner has a part in doubt. It is not rejected yet, because that part may
+    // turn out to be written.
     if let Some(rejection) = &change.rejection
         && !change.is_blocked()
     {

@@ -6,8 +6,10 @@
 //!
 //! A party may reserve more as long as it holds fewer bytes than are still free. With a budget of 16 MiB, for
 //! example, the first party can reserve 8 MiB, a second one 4 MiB, and a third 2 MiB. Released bytes go to
-//! the waiting party that holds the least, and the requests of one party are served in order. The size of a
-//! request does not decide whether it is granted, so the last one can exceed the limit.
+//! the waiting party that holds the least, and the requests of one party are served in order.
+//!
+//! The limit is soft. A granted request need not fit into the free bytes, and a party that holds nothing is
+//! granted one request of up to [`LARGE`] bytes even if the budget is exhausted.
 
 use super::WorkClass;
 use crate::lock;
@@ -111,8 +113,8 @@ impl Account {
 }
 
 impl Accounts {
-    /// Changes the account of a party, and keeps its rank up to date. An account that holds and wants nothing
-    /// is removed.
+    /// Changes the account of a party, and keeps its rank up to date. An account without reserved bytes or
+    /// waiting requests is removed.
     fn update<T>(&mut self, party: Party, change: impl FnOnce(&mut Account) -> T) -> T {
         let account = self.parties.entry(party).or_default();
         if let Some(previous) = account.rank(party) {
@@ -214,7 +216,7 @@ impl Reservation {
         self.budget.held() > self.budget.size && has_other_reservations()
     }
 
-    /// Whether other requests of the reservation's party wait.
+    /// Whether the reservation's party has queued requests. Abandoned ones count until they are purged.
     pub(crate) fn has_waiters(&self) -> bool {
         lock(&self.budget.accounts).parties.get(&self.party).is_some_and(|account| !account.queue.is_empty())
     }

@@ -1,8 +1,9 @@
 //! A *change* is what one turn (a run of an entity's handler) or one save of a checkpoint submits to the
-//! batcher. It ends when it is committed, rejected or given up, and its sender is then called back.
+//! batcher. It *completes* when its callback runs, after a commit or because it can never be committed.
 //!
 //! Each change belongs to an [`Owner`], the holder of its shard or checkpoint. A batch merges the changes of
 //! one owner into a *part*. A part is *in doubt* while it is unknown whether the database has written it.
+//! An owner *ends* when it can commit no more, for example because it has lost its lease.
 
 use super::{Owner, WorkClass, budget::Reservation, queue::Item};
 use crate::{
@@ -22,7 +23,7 @@ use tracing::Span;
 /// changes. This is also the unit of size in a batch, where a larger change counts as several.
 pub(super) const CHANGE_BYTES: usize = 4 << 10;
 
-/// The changes of one key that build on each other. They end in their order, and if one is rejected, so are
+/// The changes of one key that build on each other. They complete in order, and if one is rejected, so are
 /// all later ones.
 pub(crate) struct Lineage {
     pub(crate) key: Arc<str>,
@@ -104,7 +105,7 @@ impl<T> RowChange<T> {
     }
 }
 
-/// What one turn writes. If that is nothing, its commit only confirms that the term still owns the rows.
+/// What one turn writes. If that is nothing, its commit only confirms that the owner still holds its rows.
 #[derive(Default)]
 pub(crate) struct Writes {
     pub(crate) state: RowChange<State>,
@@ -143,7 +144,7 @@ pub(super) struct Change {
     pub(super) lineage: Arc<Lineage>,
     pub(super) writes: Writes,
     pub(super) span: Span,
-    /// The callback and the reserved memory. `None` when the change has ended.
+    /// The callback and the reserved memory. `None` once the change has completed.
     completion: Option<Completion>,
     /// The sequence number of the latest part with which the change has failed, if any.
     pub(super) failed_sequence: Option<i64>,
@@ -153,13 +154,13 @@ pub(super) struct Change {
     pub(super) rejection: Option<Rejection>,
 }
 
-/// What a change holds until it ends.
+/// What a change holds until it completes.
 pub(super) struct Completion {
     pub(super) callback: Callback,
     pub(super) reservation: Reservation,
 }
 
-/// Tells the sender of a change how it has ended.
+/// Reports the outcome of a change to its submitter.
 type Callback = Box<dyn FnOnce(Result<(), StorageError>) + Send + Sync>;
 
 impl Change {
@@ -203,8 +204,8 @@ impl Change {
         self.finish(Err(error));
     }
 
-    /// Reports success to the sender, or the owner's error if it has one. An owner whose part was not written
-    /// has always ended with an error by this point.
+    /// Completes a change whose batch the database has answered. Reports success unless the owner has ended.
+    /// That check suffices, because the batcher first ends each owner whose part was not written.
     pub(super) fn confirm(self) {
         let result = match self.owner.error() {
             Some(error) => Err(error.clone()),
@@ -229,7 +230,7 @@ impl Change {
 impl Drop for Change {
     /// Ends the owner if a panic has lost this change, because later changes must not build on it. The
     /// callback is resubmitted with an empty change, so that the restarted batcher reports the error to the
-    /// sender.
+    /// submitter.
     fn drop(&mut self) {
         if std::thread::panicking()
             && let Some(Completion { callback, reservation }) = self.completion.take()

@@ -4,8 +4,8 @@
 //! After a commit, local receivers are woken directly. Remote ones get a *hint*, which is a best-effort
 //! notification that they have messages.
 //!
-//! A sender reads only this cache. A task counts the waiting messages of each known kind every few seconds,
-//! so a burst can exceed the limits.
+//! A sender queries the database only for a kind that is not cached yet. A task counts the waiting messages
+//! of each cached kind every few seconds, so a burst can exceed the limits.
 
 use super::Backend;
 use crate::{
@@ -65,7 +65,7 @@ pub(crate) trait Receiver: Send + Sync {
 pub(crate) struct Destinations {
     /// The kinds that this process has served or sent to.
     by_kind: Mutex<HashMap<Arc<str>, Destination>>,
-    /// The kinds that this process serves.
+    /// The hosts of the kinds that this process serves.
     served: Mutex<Vec<Weak<dyn Receiver>>>,
 }
 
@@ -110,7 +110,8 @@ impl Destinations {
         by_kind.insert(kind.into(), Destination { group, count });
     }
 
-    /// Whether a receiver of these messages had too many waiting messages at the last count.
+    /// Whether any of these messages is for a kind or a key that was full at the last count. Ignores counts
+    /// that are older than [`COUNT_TTL`].
     pub(crate) fn is_full(&self, sent: &[NewMessage]) -> bool {
         let by_kind = lock(&self.by_kind);
         let is_full = |message: &NewMessage| {
@@ -123,13 +124,13 @@ impl Destinations {
         sent.iter().any(|row| row.is_message() && is_full(row))
     }
 
-    /// Whether a kind as a whole had too many waiting messages at the last count.
+    /// Like [`is_full`](Self::is_full), but checks only the limit of the kind as a whole.
     pub(crate) fn is_kind_full(&self, kind: &str) -> bool {
         lock(&self.by_kind).get(kind).and_then(Destination::fresh_count).is_some_and(|count| count.is_full)
     }
 
-    /// Wakes the receivers of committed messages. Hints use the network of a served kind, so a process that
-    /// serves no kind sends none.
+    /// Wakes the entities that committed messages are addressed to. Hints use the network of a served kind,
+    /// so a process that serves no kind sends none.
     pub(crate) fn wake(&self, sent: &[NewMessage]) {
         let messages: Vec<_> = sent.iter().filter(|row| row.is_message()).collect();
         let served = if messages.is_empty() { Vec::new() } else { self.served() };
@@ -153,7 +154,7 @@ impl Destinations {
     }
 }
 
-/// Wakes the receiver of a message. Returns false if this process does not serve it.
+/// Wakes the entity that `message` is addressed to. Returns false if this process does not serve it.
 fn wake_locally(served: &[Arc<dyn Receiver>], message: &NewMessage) -> bool {
     for receiver in served.iter().filter(|receiver| receiver.kind() == message.kind) {
         let is_woken = receiver.wake(&message.key, message.slot);
@@ -165,17 +166,19 @@ fn wake_locally(served: &[Arc<dyn Receiver>], message: &NewMessage) -> bool {
 }
 
 impl Backend {
-    /// Fails if one of these rows is for a kind that the database does not know. Database errors are retried
-    /// indefinitely.
+    /// Looks up and caches the unknown kinds among these rows. Fails if the database does not know one of
+    /// them. Database errors are retried indefinitely.
     pub(crate) async fn check_destinations(&self, sent: &[NewMessage]) -> Result<(), StorageError> {
         let first_unknown_kind = || {
             let by_kind = lock(&self.destinations.by_kind);
             sent.iter().map(|message| message.kind).find(|kind| !by_kind.contains_key(*kind))
         };
         while let Some(kind) = first_unknown_kind() {
-            if !retry_until_answered(|| self.refresh_group(kind)).await {
+            let exists = retry_until_answered(|| self.refresh_group(kind)).await;
+            if !exists {
                 return Err(StorageError::Config(format!(
-                    "this database has never had entities of the kind `{kind}`: serve it before you send to it"
+                    "this database has never had entities of the kind `{kind}`: \
+                     serve it before you send to it"
                 )));
             }
         }

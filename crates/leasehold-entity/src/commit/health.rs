@@ -4,6 +4,9 @@
 //! A replica is *unfit*, and leads only if no other can, while one type of request keeps failing or hanging,
 //! or a task keeps panicking. Each type of request reports to a [`Check`] of its own. A watchdog ticks once a
 //! second, finds the requests that hang, and lets old failures expire.
+//!
+//! Independently of that, the task that commits marks the database as *down* while even its empty probes
+//! fail. This makes new calls wait.
 
 use crate::{TARGET, database::Fault, lock};
 use futures_util::FutureExt;
@@ -85,6 +88,7 @@ enum OutageScope {
 }
 
 impl Health {
+    /// Creates a healthy state, and spawns its watchdog on the current runtime.
     pub(crate) fn start() -> Arc<Self> {
         let health = Arc::new(Self {
             checks: Mutex::default(),
@@ -122,8 +126,8 @@ impl Health {
         Check { health: self.clone(), number }
     }
 
-    /// Runs a task on the runtime of the storage, which may outlive the caller's. After a panic, it is
-    /// started again.
+    /// Spawns `task` with a new [`Check`] on the runtime of the storage, which may outlive the caller's. A
+    /// panic is recorded as a failure, and the task is restarted after one [`TICK`].
     pub(crate) fn supervise<F: Future<Output = ()> + Send>(
         self: &Arc<Self>,
         name: &'static str,
@@ -149,7 +153,10 @@ impl Health {
         let was_unfit = self.unfit.borrow().is_some();
         if cause.is_some() != was_unfit {
             if let Some(error) = &cause {
-                tracing::warn!(target: TARGET, error, "the database still fails; this replica leads only if no other can");
+                tracing::warn!(
+                    target: TARGET, error,
+                    "the database still fails; this replica leads only if no other can"
+                );
             }
             self.unfit.send_replace(cause.map(|why| Unfit { why: why.into(), is_certain: true }));
         }
@@ -185,9 +192,13 @@ impl CheckState {
         }
     }
 
+    /// Begins an outage and logs it, or prolongs the current one with a new reason and scope.
     fn fail(&mut self, why: String, scope: OutageScope) {
         if self.outage.is_none() {
-            tracing::warn!(target: TARGET, request = self.name, error = why, "the database of the entities has failed; calls wait for it");
+            tracing::warn!(
+                target: TARGET, request = self.name, error = why,
+                "the database of the entities has failed; calls wait for it"
+            );
         }
         let now = Instant::now();
         let began_at = self.outage.as_ref().map_or(now, |outage| outage.began_at);
@@ -203,7 +214,10 @@ impl CheckState {
             let request = self.name;
             let error = &outage.why;
             let seconds = outage.began_at.elapsed().as_secs();
-            tracing::warn!(target: TARGET, request, error, seconds, "the database of the entities is still failing");
+            tracing::warn!(
+                target: TARGET, request, error, seconds,
+                "the database of the entities is still failing"
+            );
             outage.logged_at = Instant::now();
         }
     }
@@ -249,7 +263,7 @@ impl Check {
         std::mem::replace(&mut state.pending_ticks, ticks)
     }
 
-    /// Awaits an answer, and records it.
+    /// Like [`wait`](Self::wait), but also records the success or failure of `request`.
     pub(crate) async fn run<T>(&self, request: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
         let answer = self.wait(request).await;
         self.record(answer.as_ref().err().map(|fault| &*fault.why));
@@ -282,7 +296,10 @@ impl Check {
             state.fail(why.to_owned(), OutageScope::ThisReplica);
         } else if state.outage.is_some() {
             state.outage = None;
-            tracing::info!(target: TARGET, request = state.name, "the database of the entities answers again");
+            tracing::info!(
+                target: TARGET, request = state.name,
+                "the database of the entities answers again"
+            );
         } else {
             return;
         }

@@ -2,6 +2,9 @@
 //!
 //! The duration of a request is a fixed latency plus a transfer time that grows with its size. Only the
 //! transfer time is limited, so a distant database keeps large batches, and a narrow link gets small ones.
+//!
+//! [`Limit`] applies both to a *batch* of queued items, and to a *page* of rows that one statement reads or
+//! deletes. [`ShortLimit`] further restricts the batches of background work.
 
 use super::health::Check;
 use crate::database::{Answer, Fault};
@@ -55,12 +58,13 @@ impl Limit {
         Self { size: max_size, max_size, latency: Duration::ZERO, slow_batch: None, has_failed: false }
     }
 
-    /// The size of the next request. After a slow or failed request it is 1, to measure the latency or to
-    /// rule out the size as the cause.
+    /// The size of the next request. It is 1 after a slow request, to measure the latency, and after a failed
+    /// page, to rule out the size as the cause.
     pub(crate) const fn get(&self) -> usize {
         if self.slow_batch.is_some() || self.has_failed { 1 } else { self.size }
     }
 
+    /// Whether the latest request of [`page`](Self::page) has failed.
     pub(crate) const fn has_failed(&self) -> bool {
         self.has_failed
     }
@@ -92,9 +96,11 @@ impl Limit {
         }
     }
 
-    /// Asks for as many rows as the limit allows; `count_rows` finds their number in the answer. After a
-    /// failure, this asks for a single row, and returns the error only if that fails too. The caller records
-    /// that error.
+    /// Asks for as many rows as the limit allows, and adapts the limit to the outcome. `count_rows` finds the
+    /// number of rows in the answer.
+    ///
+    /// A failed request for several rows is retried with a single one. Success is recorded in `check`, but
+    /// recording a returned error is left to the caller.
     pub(crate) async fn page<'a, T>(
         &mut self,
         check: &Check,
@@ -151,8 +157,8 @@ impl ShortLimit {
         if expects_calls { self.size } else { usize::MAX }
     }
 
-    /// Raises the limit by a quarter if a batch took at most twice the latency, and lowers it by a quarter
-    /// otherwise.
+    /// Adapts to a batch that has reached this limit. Raises the limit by a quarter if the batch took at most
+    /// twice the latency, and lowers it by a quarter otherwise.
     pub(super) fn adapt(&mut self, size: usize, took: Duration, limit: &Limit) {
         // A batch below this limit does not show how long one at the limit takes.
         if size < self.size {

@@ -5,8 +5,11 @@
 //! write. A batch has one part for each owner, which is written only if that row is as the owner has left it.
 //! The first part is the *claim*, which takes the row from an earlier term.
 //!
-//! The sequence number keeps an attempt that arrives late from overwriting later commits,
-//! which the fencing token alone would allow.
+//! The sequence number keeps an attempt that arrives late from overwriting later commits, which the fencing
+//! token alone would allow.
+//!
+//! An [`Owner`] *ends* with the first error after which it can commit no more. A rejected change does not end
+//! it, and fails only its [`Lineage`]: the changes of one key that build on each other.
 
 use super::{
     Backend, Lineage, WorkClass, Writes,
@@ -134,8 +137,8 @@ impl Owner {
         result_rx.await.unwrap_or_else(|_| Err(runtime_ended()))
     }
 
-    /// Queues a change, and calls `callback` when it has ended. Without a `reservation`, the change's memory
-    /// is charged even if that exceeds the budget.
+    /// Queues a change, and later calls `callback` with its outcome. `reservation` is resized to the change,
+    /// or created if it is `None`, even if that exceeds the budget.
     ///
     /// The callback receives [`StorageError::Invalid`] if the change was rejected. After any other error, the
     /// change's outcome is unknown, and the owner has [ended](Self::ended).
@@ -183,6 +186,7 @@ impl Owner {
         self.error.wait().await.clone()
     }
 
+    /// Whether a commit has found the owner row missing.
     pub(crate) fn lacks_row(&self) -> bool {
         self.lacks_row.load(SeqCst)
     }
@@ -196,6 +200,7 @@ impl Owner {
         self.handles.as_ref().is_some_and(|handles| handles.outlet.is_closed())
     }
 
+    /// Ends the owner if its term is over.
     pub(super) fn end_if_lost(&self) {
         if let Err(lost) = self.term.check() {
             self.end(lost.into());
@@ -248,7 +253,8 @@ impl Owner {
     }
 
     /// Works out from the owner row why `part` was not written. Succeeds only if an earlier attempt has
-    /// written it. If another term has taken the row, this also ends the owner's term.
+    /// written it. Otherwise, this also sets `lacks_row` if the row is gone, ends the term if another term
+    /// has taken the row, or logs that the database has lost commits.
     fn check_unwritten(&self, part: &Part, row: Option<OwnerRow>) -> Result<(), StorageError> {
         let lease = &part.lease;
         let Some(row) = row else {
@@ -261,7 +267,8 @@ impl Owner {
                 return Err(StorageError::Unclaimed(why));
             }
             return Err(StorageError::Unclaimed(format!(
-                "the owner row of {lease} for the kind `{}` is gone. If a restore has not brought it back, restart a replica",
+                "the owner row of {lease} for the kind `{}` is gone. \
+                 If a restore has not brought it back, restart a replica",
                 part.kind
             )));
         };
@@ -287,13 +294,15 @@ impl Owner {
 
     /// Logs that the database has lost confirmed commits, and returns the error that should end the owner.
     fn report_lost_commits(&self) -> StorageError {
-        let why = "the database has lost commits that it had confirmed, as after a restore or a failover to a lagging server";
+        let why = "the database has lost commits that it had confirmed, \
+                   as after a restore or a failover to a lagging server";
         tracing::error!(target: TARGET, lease = %self.term.name(), "{why}");
         StorageError::Unclaimed(why.into())
     }
 
     /// Reads rows of one key. Each table comes with the maximum number of bytes to return from it. While the
-    /// database fails, this waits. An error ends the owner.
+    /// database fails, this waits. If the owner row is missing or older than the last commit, this fails and
+    /// ends the owner.
     pub(crate) async fn read(
         self: &Arc<Self>,
         lineage: &Arc<Lineage>,
@@ -312,6 +321,7 @@ impl Owner {
             Some(Record::Owner { fence, sequence }) if (fence, sequence) >= committed => return Ok(results),
             // A commit finds out whether the row is gone, or only this connection lacks it.
             None => self.claim().await?,
+            // The owner row is older than the last commit.
             Some(_) => {}
         }
         // The read has missed a confirmed commit, so neither its results nor its connection can be trusted.

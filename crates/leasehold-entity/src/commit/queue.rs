@@ -28,7 +28,7 @@
 //! 2. Each failure splits the batch further, until an item fails alone. After a refused row, 100 items go in
 //!    batches of 25, then 7, 2 and 1. The quarters that have not been tried keep their size.
 //! 3. A key that fails alone pauses for longer each time. If the database has refused its row, or other keys
-//!    succeed between its failures, it is known as a *cause*. The queue retries for ever; its user decides
+//!    succeed between its failures, it is a known *culprit*. The queue retries for ever; its user decides
 //!    when to give an item up.
 //! 4. A key leaves the isolation when it has no items left. One that has failed alone stays for a while,
 //!    unless it succeeds.
@@ -49,10 +49,10 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// The pause of a key after a failure. It is short, because most keys of a failed batch are not the cause.
+/// A key's initial pause after a failure. It is short, because most keys of a failed batch are not at fault.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
-/// The limit of a key's pause, which doubles each time that the key fails alone. Other requests to the
-/// database are retried at the same pace.
+/// The limit of a key's backoff, which doubles each time that the key fails alone. Only slow failures lead to
+/// a longer pause. Other requests to the database are retried at the same pace.
 const LONGEST_BACKOFF: Duration = Duration::from_millis(500);
 /// The maximum ratio of a key's pause to the duration of its failed request. A key whose requests keep
 /// failing after 2 s pauses for 6 s, so it blocks other keys for only a quarter of the time.
@@ -65,7 +65,7 @@ const LONGEST_SLOW_PAUSE: Duration = Duration::from_secs(15);
 const IDLE_ISOLATION_PERIOD: Duration = Duration::from_mins(1);
 /// Into how many batches a failed one is split. With quarters, five rounds find one item among the 1,024 of a
 /// full batch.
-const SPLIT_INTO: usize = 4;
+const SPLIT_FACTOR: usize = 4;
 /// The log warns when a key has failed alone this many times. A single failure may be chance.
 const WARN_AFTER_FAILURES: u32 = 3;
 /// If this many keys fail alone, and none succeeds, the database is blamed. One or two keys may just have bad
@@ -160,12 +160,12 @@ pub(crate) struct IsolatedKey<T> {
     pub(crate) failed_alone: u32,
     /// Whether the key is known to cause failures: the database has refused its row, or it has failed alone
     /// both before and after the success of another key.
-    pub(crate) is_cause: bool,
+    pub(crate) is_culprit: bool,
 }
 
 impl<'a, T: Item> Queue<'a, T> {
-    /// Creates an empty queue. `max_size` bounds the sum of the [sizes](Item::size) in a batch. A batch ends
-    /// with the item that reaches the bound.
+    /// Creates an empty queue. `max_size` is a soft limit for the sum of the [sizes](Item::size) in a batch:
+    /// the last item may exceed it.
     pub(crate) fn new(items_rx: &'a mut UnboundedReceiver<T>, check: Check, max_size: usize) -> Self {
         Self {
             items_rx,
@@ -286,7 +286,8 @@ impl<'a, T: Item> Queue<'a, T> {
         }
     }
 
-    /// Takes an ordinary batch from the lanes.
+    /// Takes an ordinary batch from the lanes. An item that is blocked, or whose key is isolated, moves to
+    /// `isolated` instead.
     fn next_waiting(&mut self) -> Vec<T> {
         let mut batch = Vec::new();
         let mut size = 0;
@@ -331,7 +332,7 @@ impl<'a, T: Item> Queue<'a, T> {
         'keys: for (_, key) in self.isolated.iter_mut().filter(|(name, _)| name.kind == kind) {
             while key.is_ready(now) {
                 let item_size = key.items[0].size();
-                let key_limit = if key.is_cause && item_size > 0 {
+                let key_limit = if key.is_culprit && item_size > 0 {
                     // A key that is known to cause failures goes alone, so that it cannot fail the others.
                     1
                 } else if key.last_failure == Some(self.failures) {
@@ -408,7 +409,9 @@ impl<'a, T: Item> Queue<'a, T> {
         extracted_items
     }
 
-    /// Adapts the limits to the time that a batch took, and clears its keys of their failures.
+    /// Resets the batch limits of the isolated keys in `batch`. If it has items with a non-zero size, this
+    /// also clears the failure counts of their keys, adapts the limits to `took`, and reports a success to
+    /// the health check.
     pub(crate) fn succeeded(&mut self, batch: &[T], took: Duration) {
         // Stop counting at two, because it only matters whether there are none, one or several.
         let items_with_rows = batch.iter().filter(|item| item.size() > 0).take(2).count();
@@ -429,13 +432,15 @@ impl<'a, T: Item> Queue<'a, T> {
             key.max_batch_items = usize::MAX;
             if item.size() > 0 {
                 key.failed_alone = 0;
-                key.is_cause = false;
+                key.is_culprit = false;
             }
         }
     }
 
-    /// Takes back a batch that has failed, and isolates its keys. If it had only one item, returns the key of
-    /// that item, so that the caller can decide to give it up.
+    /// Takes back a failed batch, isolates and pauses its keys, and informs the health check. Shrinks the
+    /// limit if the batch may have been too large.
+    ///
+    /// If the batch had only one item, returns its key, so that the caller can decide to give the item up.
     pub(crate) fn failed(
         &mut self,
         batch: Vec<T>,
@@ -459,7 +464,7 @@ impl<'a, T: Item> Queue<'a, T> {
         // kind.
         let is_mixed = batch.iter().any(|item| item.kind() != batch[0].kind());
         self.max_retry_items =
-            if should_retry_whole || is_mixed { batch.len() } else { batch.len().div_ceil(SPLIT_INTO) };
+            if should_retry_whole || is_mixed { batch.len() } else { batch.len().div_ceil(SPLIT_FACTOR) };
         self.pause_keys(&batch, took, cause, why);
         self.put_back(batch);
         self.report_failure(cause, why);
@@ -481,7 +486,8 @@ impl<'a, T: Item> Queue<'a, T> {
         }
     }
 
-    /// Records the latest failure in each key of its batch, and sets the pause of that key.
+    /// Records the latest failure in each key of its batch, and sets the pause of that key. A key that has
+    /// failed alone may also be marked as a culprit, and logged.
     fn pause_keys(&mut self, batch: &[T], took: Duration, cause: Cause, why: &str) {
         let now = Instant::now();
         let successes = self.successes;
@@ -495,11 +501,14 @@ impl<'a, T: Item> Queue<'a, T> {
                 pause = pause.max(slow_pause).min(LONGEST_SLOW_PAUSE);
                 let have_others_succeeded = key.failed_alone > 0 && key.successes_at_failure < successes;
                 if cause == Cause::Row || have_others_succeeded {
-                    key.is_cause = true;
+                    key.is_culprit = true;
                 }
                 key.failed_alone = key.failed_alone.saturating_add(1);
                 if key.failed_alone == WARN_AFTER_FAILURES && cause == Cause::Unknown {
-                    tracing::warn!(target: TARGET, lease = item.lease(), error = why, "the requests for one key keep failing");
+                    tracing::warn!(
+                        target: TARGET, lease = item.lease(), error = why,
+                        "the requests for one key keep failing"
+                    );
                 }
             }
             key.paused_until = now + pause;
@@ -517,14 +526,15 @@ impl<'a, T: Item> Queue<'a, T> {
             Cause::Row => {}
             Cause::Outage => self.check.record_failure(why),
             Cause::Unknown if self.is_widespread() => self.check.record_failure(why),
+            // The database has answered the empty request, and too few keys fail to blame it.
             Cause::Unknown => self.check.record_success(),
         }
     }
 
-    /// Whether several keys have failed alone since the latest success, and are not known as causes.
+    /// Whether several keys that are not known culprits have failed alone since the latest success.
     pub(crate) fn is_widespread(&self) -> bool {
         let is_unexplained = |key: &&IsolatedKey<T>| {
-            key.failed_alone > 0 && !key.is_cause && key.successes_at_failure == self.successes
+            key.failed_alone > 0 && !key.is_culprit && key.successes_at_failure == self.successes
         };
         self.isolated.values().filter(is_unexplained).take(WIDESPREAD_KEYS).count() == WIDESPREAD_KEYS
     }
@@ -545,11 +555,12 @@ impl<T: Item> IsolatedKey<T> {
             successes_at_failure: 0,
             max_batch_items: usize::MAX,
             failed_alone: 0,
-            is_cause: false,
+            is_culprit: false,
         }
     }
 
-    /// The oldest item of the key. After [`Queue::failed`], that is the one which has failed.
+    /// The oldest item of the key. After [`Queue::failed`], that is the one which has failed. Panics if the
+    /// key has no items.
     pub(crate) fn first(&mut self) -> &mut T {
         &mut self.items[0]
     }

@@ -24,8 +24,8 @@ const MAX_BATCH_KEYS: usize = 256;
 
 /// The reads of one key, while they wait for a batch.
 pub(super) struct ReadRequest {
-    /// The reads of the key's rows, followed by that of the *owner row* of its shard, which shows who may
-    /// write them. This is never empty.
+    /// The rows to read, at least one. The queue files the request under the key of the first, and the lease
+    /// of the last. For an entity, the last is its shard's *owner row*, which shows who may write the shard.
     reads: Vec<Read>,
     /// Receives one answer for each element of `reads`.
     reply: oneshot::Sender<Vec<Option<Record>>>,
@@ -87,7 +87,7 @@ impl Item for ReadRequest {
     }
 
     fn lease(&self) -> &str {
-        // The last read is that of the owner row, whose key is the name of the lease.
+        // An owner reads its owner row last, and the key of that row is the name of the lease.
         &self.reads[self.reads.len() - 1].key
     }
 
@@ -110,6 +110,7 @@ impl Item for ReadRequest {
 async fn run_reader(database: &dyn Database, mut queue: Queue<'_, ReadRequest>) {
     loop {
         if queue.has_isolated_items() {
+            // Drop abandoned requests now, so that they do not stay queued throughout their keys' pauses.
             queue.extract(ReadRequest::is_abandoned);
         }
         let mut batch = queue.next();
@@ -162,6 +163,8 @@ async fn read_batch(database: &dyn Database, queue: &mut Queue<'_, ReadRequest>,
 
 /// Sends empty reads until one succeeds. Retrying real batches instead would shrink the batch limit, and a
 /// replica without shards would have nothing to send that shows whether the outage continues.
+///
+/// Meanwhile, this drops abandoned requests. It returns early if the channel is closed.
 async fn await_database(database: &dyn Database, queue: &mut Queue<'_, ReadRequest>, mut pauses: Backoff) {
     while !queue.is_closed() {
         let has_answered = queue.check.run(database.read(Vec::new())).await.is_ok();

@@ -9,22 +9,22 @@ use crate::{
 use std::{sync::Weak, time::Duration};
 use tokio::time::{Instant, sleep};
 
-/// The pause between sweeps. It is short, because an idle replica learns from them whether its database
-/// works.
+/// The pause between *sweeps*, which delete expired rows. It is short, because sweeps also show an idle
+/// replica whether its database works.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 /// The pause after a sweep that was refused. It is longer, because each attempt leaves an error in the
 /// database server's log, or waits for a lock.
 const SWEEP_RETRY_DELAY: Duration = Duration::from_secs(15);
 /// How many rows one request deletes at most, so that no commit waits long behind it.
 const MAX_SWEEP_ROWS: usize = 5000;
-/// How often the log repeats that a job is refused. This is rare, because the refusal may be intended, as
-/// when an operator has made the history append-only.
+/// How often the log repeats that a job is refused. The interval is long, because the refusal may be
+/// intended, as when an operator has made the history append-only.
 const REMIND_EVERY: Duration = Duration::from_hours(1);
 
 /// Reports the outcomes of one job. A failure counts against the replica's health only if a ping fails too.
 pub(crate) struct Upkeep {
     check: Check,
-    /// When the job's failure was last logged. `None` while the job works.
+    /// When a refusal of the job was last logged. A success resets this to `None`.
     warned_at: Option<Instant>,
 }
 
@@ -50,7 +50,8 @@ impl Upkeep {
         let fault = match answer {
             Ok(value) => {
                 self.check.record_success();
-                if self.warned_at.take().is_some() {
+                let was_refused = self.warned_at.take().is_some();
+                if was_refused {
                     tracing::info!(target: TARGET, job, "a job of upkeep works again");
                 }
                 return Some(value);
