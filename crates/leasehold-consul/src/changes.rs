@@ -1,8 +1,9 @@
 //! Receives changes by Consul's blocking queries. Such a query waits until a key below a prefix changes, and
 //! then returns all keys below that prefix.
 //!
-//! A subscription has one query for leases and one for messages, however many topics it watches, because by
-//! default an agent accepts only 200 connections per host. Each query covers the common prefix of its topics.
+//! A subscription watches *topics*: one lease, all leases, or a replica's messages. It has at most one query
+//! for leases and one for messages, because by default an agent accepts only 200 connections per host. Each
+//! query covers the common prefix of its topics.
 
 mod query;
 
@@ -85,7 +86,7 @@ impl Changes for ConsulChanges {
                 return Ok(change);
             }
             let Self { client, topics, queries, .. } = self;
-            let changes = poll_fn(|context| {
+            let next_changes = poll_fn(|context| {
                 for query in queries.iter_mut() {
                     if let Poll::Ready(result) = query.poll(client, topics, context) {
                         return Poll::Ready(result);
@@ -93,7 +94,7 @@ impl Changes for ConsulChanges {
                 }
                 Poll::Pending
             });
-            self.changes.extend(changes.await?);
+            self.changes.extend(next_changes.await?);
         }
     }
 

@@ -68,12 +68,14 @@ async fn check_key_validation(link: &Link, keys: &Keys) -> Option<Finding> {
     String::from_utf8_lossy(&answer.body).contains("invalid key name").then(|| Finding {
         severity: Severity::Warning,
         code: "restricted-names",
-        text: "The agent refuses `%` in keys, as Consul 1.21.5 does. Names with other characters than letters, digits, `-`, `_` \
-               and `.` cannot be used, and neither can shards and semaphores. Install a later release."
+        text: "The agent refuses `%` in keys, as Consul 1.21.5 does. Names with other characters than \
+               letters, digits, `-`, `_` and `.` cannot be used, and neither can shards and semaphores. \
+               Install a later release."
             .to_owned(),
     })
 }
 
+/// Fetches and parses `/v1/{target}`. Any status but 200 is an error.
 async fn get_json<T: DeserializeOwned>(link: &Link, target: &str) -> Result<T, DriverError> {
     let answer = link.call(&Method::GET, target, Bytes::new()).await?;
     match serde_json::from_slice(&answer.body) {
@@ -82,22 +84,24 @@ async fn get_json<T: DeserializeOwned>(link: &Link, target: &str) -> Result<T, D
     }
 }
 
+/// Checks that the cluster has a leader and enough servers. `leader` is its address, or empty if it has none.
 fn check_servers(leader: &str, servers: usize) -> Vec<Finding> {
     let mut findings = Vec::new();
     if leader.is_empty() {
-        let text = "The servers have no leader, so no lease is granted or renewed. More than half of them must be able \
-                    to reach each other. Start the missing servers, and check the network between them.";
+        let text = "The servers have no leader, so no lease is granted or renewed. More than half of them \
+                    must be able to reach each other. Start the missing servers, and check the network \
+                    between them.";
         findings.push(Finding { severity: Severity::Danger, code: "no-leader", text: text.to_owned() });
     }
 
     let text = match servers {
         1 => {
-            "There is only one server. While it is down, no lease is granted or renewed, and if its disk fails, all \
-             leases are lost. Three servers tolerate the loss of one."
+            "There is only one server. While it is down, no lease is granted or renewed, and if its disk \
+             fails, all leases are lost. Three servers tolerate the loss of one."
         }
         2 => {
-            "There are only two servers. While either is down, no lease is granted or renewed. Three servers tolerate \
-             the loss of one."
+            "There are only two servers. While either is down, no lease is granted or renewed. Three servers \
+             tolerate the loss of one."
         }
         _ => return findings,
     };
@@ -128,8 +132,9 @@ fn check_agent(agent: &Host, settings: Option<&Settings>, servers: usize) -> Vec
 
     let is_local_single_server = agent.is_loopback() && servers == 1;
     if settings.has_acls == Some(false) && !is_local_single_server {
-        let text = "The cluster requires no authentication, so anyone who can reach one of its agents can take, end or \
-                    damage every lease. Enable access control lists, and put a token in the address.";
+        let text = "The cluster requires no authentication, so anyone who can reach one of its agents can \
+                    take, end or damage every lease. Enable access control lists, and put a token in the \
+                    address.";
         add(Severity::Warning, "no-authentication", text.to_owned());
     }
 

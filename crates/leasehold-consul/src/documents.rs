@@ -1,6 +1,7 @@
-//! Implements [`Documents`] on Consul's KV store, with one key for each entry.
+//! Implements [`Documents`] on Consul's KV store, with one key for each document.
 //!
-//! This module only reads and writes. `ObservedDriver` builds on it, and decides when an entry has expired.
+//! A *document* is the stored form of an entry, such as a lease or a message. Nothing here expires entries:
+//! `ObservedDriver` builds on this module, and decides when they have expired.
 
 mod pages;
 
@@ -28,7 +29,9 @@ const MAX_CLOCK_SKEW: Duration = Duration::from_mins(5);
 /// How soon a subscriber usually learns of a change. This equals the shortest time between blocking queries.
 const WAKE_UP_DELAY: Duration = Duration::from_millis(20);
 
-/// The keys of one store in Consul.
+/// Reads, writes and watches the documents below one key prefix in Consul.
+///
+/// Applications use it through [`ConsulStore`](crate::ConsulStore).
 pub struct ConsulDocuments {
     pub(crate) client: Arc<KvClient>,
     address: String,
@@ -104,6 +107,7 @@ impl Documents for ConsulDocuments {
         let keys = &self.client.keys;
         let mut path_prefix = keys.prefix_of_selection(collection, selection);
         if matches!(selection, Selection::Group(_)) && collection.has_items() {
+            // The slash excludes other groups whose names start with this group's name.
             path_prefix.push('/');
         }
         let pairs = self.client.read(&(recurse_path(&path_prefix) + "&consistent")).await?;
@@ -139,6 +143,8 @@ impl Connect for ConsulDocuments {
         config.address()
     }
 
+    /// Checks access to the cluster, and creates the empty key `PREFIX/message/` if it is missing and the
+    /// token may write.
     async fn connect(config: &Config) -> Result<Self, DriverError> {
         let client = Arc::new(KvClient { link: Link::new(config), keys: Keys::new(config.prefix.clone()) });
 
@@ -146,15 +152,18 @@ impl Connect for ConsulDocuments {
         // the token is accepted. It also yields the agent's time. A listing would not check the token,
         // because it silently omits keys that the token may not read.
         let folder = client.keys.message_folder();
-        let result = client.read(&format!("kv/{folder}?consistent")).await;
-        if result.map_err(|error| error.with_unknown(false))?.is_empty() {
+        let folder_pairs = client
+            .read(&format!("kv/{folder}?consistent"))
+            .await
+            .map_err(|error| error.with_unknown(false))?;
+        if folder_pairs.is_empty() {
             // Create the key that keeps the folder of messages from being empty. A blocking query on an empty
             // folder would return whenever any key of the cluster changes.
             match client.change(Transaction::create_empty(&folder)).await {
                 Err(error) if *error.kind() != StoreErrorKind::Denied => {
                     return Err(error.with_unknown(false));
                 }
-                // A read-only token is denied, but does not need to create the key.
+                // Either the key exists now, or the token is read-only and can do without it.
                 _ => {}
             }
         }

@@ -28,7 +28,8 @@ enum Reason {
     Config(StoreErrorKind),
 }
 
-/// Errors that Consul returns before anything is changed.
+/// The kind of an error that Consul returns before anything is changed. Each variant maps to the
+/// [`StoreErrorKind`] of the same name.
 #[derive(Debug, Clone, Copy)]
 enum Refusal {
     Denied,
@@ -54,24 +55,28 @@ const REFUSALS: &[KnownRefusal] = &[
     KnownRefusal {
         text: "invalid key name",
         kind: Refusal::Config,
-        advice: "Consul 1.21.5 refuses names with other characters than letters, digits, `-`, `_` and single dots: install a later \
-         release. Those refuse `..` as a part of a name, unless `disable_kv_key_validation` is set",
+        advice: "Consul 1.21.5 refuses names with other characters than letters, digits, `-`, `_` and \
+                 single dots: install a later release. Later releases refuse `..` as a part of a name, \
+                 unless `disable_kv_key_validation` is set",
     },
     KnownRefusal {
         text: "Permission denied",
         kind: Refusal::Denied,
-        advice: "no token was given, or it lacks `key_prefix \"PREFIX/\" { policy = \"write\" }`, with the prefix of the \
-         address; CONSUL_HTTP_TOKEN is not used if CONSUL_HTTP_ADDR names another agent",
+        advice: "no token was given, or it lacks `key_prefix \"PREFIX/\" { policy = \"write\" }`, with the \
+                 prefix of the address; CONSUL_HTTP_TOKEN is not used if CONSUL_HTTP_ADDR names another \
+                 agent",
     },
     KnownRefusal {
         text: "ACL not found",
         kind: Refusal::Denied,
-        advice: "the token does not exist, or was deleted; it comes from the address, else from CONSUL_HTTP_TOKEN_FILE or CONSUL_HTTP_TOKEN",
+        advice: "the token does not exist, or was deleted; it comes from the address, else from \
+                 CONSUL_HTTP_TOKEN_FILE or CONSUL_HTTP_TOKEN",
     },
     KnownRefusal {
         text: "No cluster leader",
         kind: Refusal::Unreachable,
-        advice: "more than half of all servers must be able to reach each other; check them with `consul operator raft list-peers`",
+        advice: "more than half of all servers must be able to reach each other; check them with `consul \
+                 operator raft list-peers`",
     },
     KnownRefusal {
         text: "No known Consul servers",
@@ -96,7 +101,8 @@ const REFUSALS: &[KnownRefusal] = &[
     KnownRefusal {
         text: "rate limit",
         kind: Refusal::Unreachable,
-        advice: "raise `limits.request_limits` of the servers or `limits.rpc_rate` of the agent, or send fewer requests",
+        advice: "raise `limits.request_limits` of the servers or `limits.rpc_rate` of the agent, or send \
+                 fewer requests",
     },
     KnownRefusal {
         text: "too large",
@@ -125,8 +131,8 @@ impl Failure {
     }
 
     pub(crate) fn timeout(waited: Duration) -> Self {
-        let message = "the agent does not answer; it is overloaded, cannot reach a server, or the servers are electing a leader; \
-                    for a slow server, use a longer ttl or response_timeout";
+        let message = "the agent does not answer; it is overloaded, cannot reach a server, or the servers \
+                       are electing a leader; for a slow server, use a longer ttl or response_timeout";
         Self { reason: Reason::Timeout(waited), message: message.to_owned() }
     }
 
@@ -142,7 +148,7 @@ impl Failure {
         Self { reason: Reason::Status(status), message }
     }
 
-    /// Whether another connection may succeed.
+    /// Whether the connection could not be opened or broke, so that another one may succeed.
     pub(crate) const fn is_connection_failure(&self) -> bool {
         matches!(self.reason, Reason::Lost | Reason::Unsent)
     }
@@ -173,7 +179,8 @@ impl From<Failure> for DriverError {
 /// Classifies an error response by its text if that is known, and otherwise by its status.
 fn status_error(status: StatusCode, message: String) -> DriverError {
     // The error page of a gateway may contain any words, so match the text only for a status that Consul
-    // itself uses. Of the server errors, those are 500 and 503.
+    // itself uses. Of the server errors, those are 500 and 503. A 200 gets here if its body is an error, or
+    // cannot be parsed.
     let is_from_consul = is_refusal(status.as_u16()) || matches!(status.as_u16(), 200 | 500 | 503);
     if is_from_consul && let Some(refusal) = REFUSALS.iter().find(|refusal| message.contains(refusal.text)) {
         return refusal.kind.to_error(message, refusal.advice);

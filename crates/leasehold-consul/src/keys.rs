@@ -1,4 +1,4 @@
-//! Maps entries to Consul keys, and back.
+//! Maps the [`Key`] of an entry to its *path*, the name under which Consul stores it, and back.
 //!
 //! ```text
 //! leasehold/lease/LEASE          a lease
@@ -12,7 +12,7 @@
 use leasehold_core::driver::{Collection, Key, Selection, Topic, path};
 use std::sync::Arc;
 
-/// Builds and parses the keys below one prefix.
+/// Builds and parses the paths below one prefix.
 #[derive(Debug, Clone)]
 pub(crate) struct Keys {
     prefix: Arc<str>,
@@ -23,6 +23,7 @@ impl Keys {
         Self { prefix }
     }
 
+    /// Returns the path of an entry, including the store's prefix.
     pub(crate) fn path(&self, key: &Key) -> String {
         format!("{}/{}", self.prefix, path::of(key))
     }

@@ -1,7 +1,7 @@
 //! Sends HTTP requests to the Consul agent.
 //!
-//! An agent accepts 200 connections from one host, and all processes on the host use the same agent. So each
-//! store limits its concurrent requests, and with them its connections.
+//! By default, an agent accepts 200 connections from one host, and the processes of a host usually share one
+//! agent. So each store limits its concurrent requests, and with them its connections.
 
 use crate::{config::Config, error::Failure};
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -29,7 +29,8 @@ use std::{
 };
 use tokio::{sync::Semaphore, time::timeout};
 
-/// The maximum number of requests in flight, not counting blocking queries.
+/// The maximum number of concurrent calls that one set of [`Connections`] admits. Blocking queries do not
+/// count.
 const MAX_CONCURRENT_REQUESTS: usize = 8;
 /// How long an unused connection is kept.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -47,8 +48,8 @@ pub(crate) struct Link {
     clock: ServerClock,
 }
 
-/// A set of connections. It is replaced when one of them stops responding, which also reloads the
-/// certificates.
+/// A set of connections, which are opened on demand. It is replaced when one of them fails or stops
+/// responding, which also reloads the certificates.
 pub(crate) struct Connections {
     client: Client<leasehold_net::Connector, Full<Bytes>>,
     permits: Semaphore,
@@ -103,12 +104,13 @@ impl Link {
         &self.config.limits
     }
 
-    fn connect(&self) -> Result<Connections, Failure> {
+    fn new_connections(&self) -> Result<Connections, Failure> {
         Connections::new(&self.config).map_err(Failure::config)
     }
 
+    /// Returns the current set of connections, and creates one if there is none.
     pub(crate) fn connections(&self) -> Result<Arc<Connections>, Failure> {
-        self.pool.get(|| self.connect())
+        self.pool.get(|| self.new_connections())
     }
 
     /// Whether `connections` is the current set, and has not been replaced.
@@ -116,8 +118,10 @@ impl Link {
         self.pool.is_latest(connections)
     }
 
-    /// Sends a request that is not a blocking query. It first waits for a concurrency permit, and a slow
-    /// `GET` is hedged on a new connection. `target` is the path and query after `/v1/`.
+    /// Sends a request that is not a blocking query. `target` is the path and query after `/v1/`.
+    ///
+    /// This first waits for a concurrency permit. A slow `GET` is hedged on a new connection, and a throttled
+    /// request is retried with back-off. The answer updates the estimate of the agent's [time](Self::time).
     pub(crate) async fn call(&self, method: &Method, target: &str, body: Bytes) -> Result<Answer, Failure> {
         let limits = self.limits();
         let body = &body;
@@ -135,12 +139,12 @@ impl Link {
         let _permit = connections.permits.acquire().await;
         let hedge_delay = limits.renewal_patience();
         let is_repeatable = method == Method::GET;
-        let answer = self.pool.send(limits, hedge_delay, is_repeatable, || self.connect(), attempt);
+        let answer = self.pool.send(limits, hedge_delay, is_repeatable, || self.new_connections(), attempt);
         Box::pin(answer).await.unwrap_or_else(|| Err(Failure::timeout(limits.request())))
     }
 
     /// Sends a blocking query, which the agent holds for up to `max_wait` until something changes. If no
-    /// answer arrives within `max_wait` plus the usual request timeout, `connections` is retired.
+    /// answer arrives within `max_wait` plus the usual request timeout, `connections` is replaced.
     pub(crate) async fn blocking_query(
         &self,
         connections: &Arc<Connections>,
@@ -156,6 +160,7 @@ impl Link {
         })
     }
 
+    /// Sends one request and reads the whole answer, without a time limit.
     async fn send(
         &self,
         connections: &Arc<Connections>,

@@ -84,8 +84,8 @@ impl<'a> Transaction<'a> {
         Self { verbs: &["cas"], key, index: ABSENT_INDEX, value: None }
     }
 
-    /// Builds a transaction that removes a document if its modify index is `index`. `delete-cas` alone would
-    /// also succeed if the document no longer exists.
+    /// Builds a transaction that removes a document if its modify index is `index`. It checks the index
+    /// separately, because Consul's `delete-cas` also succeeds if the document no longer exists.
     pub(crate) const fn remove(key: &'a str, index: u64) -> Self {
         Self { verbs: &["check-index", "delete"], key, index, value: None }
     }
@@ -152,7 +152,8 @@ impl Pair {
         hasher.finish()
     }
 
-    /// Parses the pair into a key and a document. Returns `None` if the key does not belong to leasehold.
+    /// Parses the pair into a key and a document, or an error in its place if the value is damaged. Returns
+    /// `None` if the key does not belong to leasehold.
     pub(crate) fn document(&self, keys: &Keys) -> Option<(Key, Result<Document, DriverError>)> {
         let key = keys.read(&self.key)?;
         let json = BASE64_STANDARD.decode(self.value.as_deref().unwrap_or_default());
@@ -172,5 +173,5 @@ pub(crate) fn revision(index: u64, content: &Content) -> Revision {
 /// Extracts the modify index, the part of a revision that Consul compares. A malformed revision yields
 /// [`ABSENT_INDEX`].
 pub(crate) fn index(revision: &Revision) -> u64 {
-    revision.split(' ').next().and_then(|index| index.parse().ok()).unwrap_or_default()
+    revision.split(' ').next().and_then(|index| index.parse().ok()).unwrap_or(ABSENT_INDEX)
 }

@@ -1,8 +1,11 @@
-//! A blocking query, which Consul answers when something has changed.
+//! Watches a prefix with a blocking query: a series of requests, each of which Consul answers when something
+//! has changed.
 //!
 //! Every renewal is a change, and each answer contains everything below the prefix. To limit bandwidth, the
-//! interval between queries grows with the size of the last answer. With a few leases, changes are reported
+//! interval between requests grows with the size of the last answer. With a few leases, changes are reported
 //! at once; with a thousand, twice a second.
+//!
+//! The requests only read, so their errors are marked as having had no effect (`with_unknown(false)`).
 
 use crate::{
     error::Failure,
@@ -24,39 +27,39 @@ use std::{
 };
 use tokio::time::sleep;
 
-/// How long a query waits for a change.
+/// How long a request waits for a change.
 const MAX_WAIT: Duration = Duration::from_secs(30);
 /// The limit on the average bandwidth of one [`Query`].
 const MAX_BYTES_PER_SECOND: f64 = 1e6;
-/// The shortest time between two queries.
+/// The shortest time between two requests.
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
-/// The shortest time between two queries while there are no keys, because Consul then answers whenever any
+/// The shortest time between two requests while there are no keys, because Consul then answers whenever any
 /// key of the cluster changes.
 const MIN_INTERVAL_WITHOUT_KEYS: Duration = Duration::from_millis(500);
 
-/// Watches one prefix by repeated blocking queries, and finds the changes between consecutive answers.
+/// Watches one prefix by repeated blocking requests, and finds the changes between consecutive answers.
 pub(super) struct Query {
     pub(super) collection: Collection,
     /// The prefix of the keys that the query covers.
     path_prefix: String,
-    /// The `X-Consul-Index` of the last answer. The next query waits until the index exceeds it.
+    /// The `X-Consul-Index` of the last answer. The next request waits until the index exceeds it.
     index: u64,
     /// The documents of the last answer, each with its [`Pair::fingerprint`].
     fingerprints: HashMap<Key, u64>,
-    /// When the last query was sent.
+    /// When the last request was sent.
     last_sent_at: Moment,
-    /// How long after `last_sent_at` the next query may start.
+    /// How long after `last_sent_at` the next request may start.
     interval: Duration,
-    pending: Option<PendingQuery>,
-    /// Whether the previous query failed. A connection failure is reported only if it follows another
+    pending: Option<PendingRequest>,
+    /// Whether the previous request failed. A connection failure is reported only if it follows another
     /// failure.
     has_failed: bool,
 }
 
-/// The query in progress.
-struct PendingQuery {
+/// The request in progress.
+struct PendingRequest {
     connections: Arc<Connections>,
-    /// Resolves to the time at which the query was sent, and its result.
+    /// Resolves to the time at which the request was sent, and its result.
     answer: BoxFuture<'static, (Moment, Result<Answer, Failure>)>,
 }
 
@@ -102,8 +105,8 @@ impl Query {
         result
     }
 
-    /// Switches to a prefix that covers fewer keys. No read is needed, because the next query continues from
-    /// the index of the last answer.
+    /// Switches to a prefix that covers fewer keys. No read is needed, because the next request continues
+    /// from the index of the last answer.
     pub(super) fn narrow(&mut self, path_prefix: String) {
         if path_prefix != self.path_prefix {
             self.path_prefix = path_prefix;
@@ -111,7 +114,7 @@ impl Query {
         }
     }
 
-    /// Drops the query in progress if its connections have been replaced. The next poll sends it again.
+    /// Drops the request in progress if its connections have been replaced. The next poll sends it again.
     pub(super) fn restart_if_stale(&mut self, client: &KvClient) {
         self.pending.take_if(|pending| !client.link.is_latest(&pending.connections));
     }
@@ -128,7 +131,8 @@ impl Query {
         changes.map_err(|error| error.with_unknown(false))
     }
 
-    /// Polls the blocking query for changes of `topics`, and starts one if none is in progress.
+    /// Polls for changes of `topics`, and starts a request if none is in progress. The list is empty if the
+    /// request ended without such a change; the caller then polls again.
     pub(super) fn poll(
         &mut self,
         client: &Arc<KvClient>,
@@ -151,7 +155,7 @@ impl Query {
 
         let had_failed = std::mem::replace(&mut self.has_failed, answer.is_err());
         Poll::Ready(match answer {
-            // The agent may have been restarted. Nothing is missed, because the query names the last index.
+            // The agent may have been restarted. Nothing is missed, because the retry names the last index.
             Err(failure) if failure.is_connection_failure() && !had_failed => Ok(Vec::new()),
             Err(failure) => Err(DriverError::from(failure).with_unknown(false)),
             Ok(answer) => {
@@ -161,8 +165,8 @@ impl Query {
         })
     }
 
-    /// Creates the next query, which waits for the rest of the interval before it is sent.
-    fn start_request(&self, client: &Arc<KvClient>) -> Result<PendingQuery, Failure> {
+    /// Creates the next request, which waits for the rest of the interval before it is sent.
+    fn start_request(&self, client: &Arc<KvClient>) -> Result<PendingRequest, Failure> {
         let target =
             format!("{}&index={}&wait={}s", recurse_path(&self.path_prefix), self.index, MAX_WAIT.as_secs());
         let connections = client.link.connections()?;
@@ -177,7 +181,7 @@ impl Query {
             // Consul waits longer than requested by up to one sixteenth.
             (sent_at, client.link.blocking_query(&query_connections, &target, MAX_WAIT + MAX_WAIT / 16).await)
         });
-        Ok(PendingQuery { connections, answer })
+        Ok(PendingRequest { connections, answer })
     }
 
     /// Returns the changes of `topics` since the previous answer, and makes this answer the new baseline.
@@ -204,14 +208,14 @@ impl Query {
         changes.extend(removed_keys.filter(is_subscribed).map(Change::Removed));
 
         // The index decreases after a snapshot is restored, and when Consul forgets removed keys. The next
-        // query must then restart from 0. Otherwise use at least 1: some releases report an index of 0, and a
-        // query with that index never blocks.
+        // request must then restart from 0. Otherwise use at least 1: some releases report an index of 0, and
+        // a request with that index never blocks.
         self.index = if index < self.index { 0 } else { index.max(1) };
         Ok(changes)
     }
 }
 
-/// Returns the minimum time between the query that got this answer and the next one. It grows with the size
+/// Returns the minimum time between the request that got this answer and the next one. It grows with the size
 /// of the answer to limit bandwidth: 500 kB gives 500 ms.
 fn interval_after(answer: &Answer) -> Duration {
     if answer.status == StatusCode::NOT_FOUND {
@@ -220,6 +224,7 @@ fn interval_after(answer: &Answer) -> Duration {
     MIN_INTERVAL.max(Duration::from_secs_f64(answer.body.len() as f64 / MAX_BYTES_PER_SECOND))
 }
 
+/// Returns the change for a new or modified pair, or `None` if its key does not belong to leasehold.
 fn to_change(client: &KvClient, pair: &Pair) -> Option<Change> {
     Some(match pair.document(&client.keys)? {
         (key, Ok(document)) => Change::Written(key, document),

@@ -15,6 +15,7 @@ use std::sync::Arc;
 const MAX_PREFIX_BYTES: usize = 100;
 /// The default port of an agent.
 const DEFAULT_PORT: u16 = 8500;
+/// The default port of an agent for `consuls://`.
 const DEFAULT_TLS_PORT: u16 = 8501;
 
 /// Parses `consul[s]://[:TOKEN@][HOST][/PREFIX][?QUERY]`, and completes it from the environment.
@@ -41,8 +42,8 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     let (host, path) = location.split_once('/').unwrap_or((location, ""));
     if host.contains(',') {
         return refuse(
-            "the address must name one agent, usually that of this host; the agent knows all servers, and asks another \
-             one if the first fails",
+            "the address must name one agent, usually that of this host; the agent knows all servers, and \
+             asks another one if the first fails",
         );
     }
     parameters.alias("dc", "datacenter")?;
@@ -57,7 +58,7 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     }
 
     // The token is taken from the first of: `token_env` or `token_file`, the userinfo, the `token` parameter,
-    // and the environment. The address comes first, because it is specific to this store.
+    // and the `CONSUL_*` variables. Those come last, because they are not specific to this store.
     let query_token = parameters.take("token").map(Secret::new);
     let inline_token = userinfo.map(parse_userinfo_token).transpose()?.or(query_token);
 
@@ -117,7 +118,8 @@ fn parse_prefix(path: &str) -> Result<Arc<str>, StoreErrorKind> {
     if prefix.len() > MAX_PREFIX_BYTES || !prefix.split('/').all(is_valid_segment) {
         // The message omits the prefix, because it may be the rest of a token.
         return refuse(format!(
-            "invalid prefix after the host: write one such as app/leases, of letters, digits, - _ . and at most {MAX_PREFIX_BYTES} bytes"
+            "invalid prefix after the host: write one such as app/leases, of letters, digits, - _ . and at \
+             most {MAX_PREFIX_BYTES} bytes"
         ));
     }
     Ok(prefix.into())

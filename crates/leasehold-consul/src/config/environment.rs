@@ -27,7 +27,8 @@ pub(super) fn agent() -> Result<Agent, StoreErrorKind> {
     match (scheme, Host::parse(authority.trim_end_matches('/'), default_port, "")) {
         ("http" | "https", Ok(host)) if !host.name.contains(['/', '@']) => Ok(Agent { host, is_encrypted }),
         _ => refuse(
-            "CONSUL_HTTP_ADDR must be HOST:PORT, with http:// or https://; sockets and paths are not supported",
+            "CONSUL_HTTP_ADDR must be HOST:PORT, with http:// or https://; sockets and paths are not \
+             supported",
         ),
     }
 }
@@ -40,7 +41,8 @@ pub(super) fn agent() -> Result<Agent, StoreErrorKind> {
 pub(super) fn applies_to(address_agent: &Host, is_encrypted: bool) -> bool {
     if !is_encrypted && is_set_to("CONSUL_HTTP_SSL", true) {
         warn_once(
-            "CONSUL_HTTP_SSL asks for TLS, but the address does not, so the CONSUL_… variables are not used: write consuls://",
+            "CONSUL_HTTP_SSL asks for TLS, but the address does not, so the CONSUL_… variables are not used: \
+             write consuls://",
         );
         return false;
     }
@@ -53,16 +55,19 @@ pub(super) fn applies_to(address_agent: &Host, is_encrypted: bool) -> bool {
     env_agent.host.is_same(address_agent) && !is_downgrade
 }
 
-/// Applies the namespace variable, and rejects the partition variable. If the address has a host, both are
-/// ignored with a warning instead. Earlier versions ignored them for such an address, so applying them would
-/// give old and new replicas different sets of leases.
+/// Applies `CONSUL_NAMESPACE` unless the address names a namespace, and rejects `CONSUL_PARTITION`. The value
+/// `default` counts as unset.
+///
+/// If the address has a host, both are ignored with a warning instead. Earlier versions ignored them for such
+/// an address, so applying them would give old and new replicas different sets of leases.
 pub(super) fn apply_scope_variables(
     parameters: &mut Parameters,
     has_host: bool,
 ) -> Result<(), StoreErrorKind> {
     let is_set = |name| variable(name).is_some_and(|value| value != "default");
     if is_set("CONSUL_PARTITION") {
-        let problem = "CONSUL_PARTITION is not supported; leases are in the partition of the agent or the token: unset it for this process";
+        let problem = "CONSUL_PARTITION is not supported; leases are in the partition of the agent or the \
+                       token: unset it for this process";
         if !has_host {
             return refuse(problem);
         }
@@ -72,7 +77,8 @@ pub(super) fn apply_scope_variables(
     if is_set("CONSUL_NAMESPACE") && !parameters.has("namespace") {
         if has_host {
             warn_once(
-                "CONSUL_NAMESPACE is not used for an address with a host: add namespace= to the address on all replicas, or unset it",
+                "CONSUL_NAMESPACE is not used for an address with a host: add namespace= to the address on \
+                 all replicas, or unset it",
             );
         } else {
             parameters.or_variable("namespace", "CONSUL_NAMESPACE");
@@ -82,14 +88,17 @@ pub(super) fn apply_scope_variables(
 }
 
 /// Reads the TLS settings from the address, and takes the missing ones from the environment.
+///
+/// `CONSUL_HTTP_SSL_VERIFY=false` turns verification off, unless the address has `ca` or `skip_verify`. A
+/// warning is logged if that overrides a CA from the environment.
 pub(super) fn tls(parameters: &mut Parameters) -> Result<Option<TlsClient>, StoreErrorKind> {
-    // No variable may turn verification off if the address itself configures it.
     let address_sets_verification = parameters.has("ca") || parameters.has("skip_verify");
     let skips_verification = is_set_to("CONSUL_HTTP_SSL_VERIFY", false) && !address_sets_verification;
     parameters.or_variable("ca", "CONSUL_CACERT");
     if skips_verification && (parameters.has("ca") || variable("CONSUL_CAPATH").is_some()) {
         warn_once(
-            "CONSUL_HTTP_SSL_VERIFY=false turns off the check against CONSUL_CACERT or CONSUL_CAPATH: unset it",
+            "CONSUL_HTTP_SSL_VERIFY=false turns off the check against CONSUL_CACERT or CONSUL_CAPATH: unset \
+             it",
         );
     }
 
@@ -105,8 +114,8 @@ pub(super) fn tls(parameters: &mut Parameters) -> Result<Option<TlsClient>, Stor
     Ok(Some(client))
 }
 
-/// Reads the token from `CONSUL_HTTP_TOKEN_FILE`, or else from `CONSUL_HTTP_TOKEN`. An unreadable file causes
-/// only a warning, because the agent may need no token.
+/// Reads the token from `CONSUL_HTTP_TOKEN_FILE`, or from `CONSUL_HTTP_TOKEN` if that yields none. An
+/// unreadable file causes only a warning, because the agent may need no token.
 pub(super) fn token() -> Option<Secret> {
     const FILE_VARIABLE: &str = "CONSUL_HTTP_TOKEN_FILE";
     let read = |path: String| {

@@ -13,7 +13,7 @@ use leasehold_core::driver::{
 };
 use percent_encoding::utf8_percent_encode;
 
-/// The maximum number of documents in one page. Most pages have far fewer.
+/// The maximum number of documents that are planned for one page. Most pages have far fewer.
 const MAX_PAGE_DOCUMENTS: usize = 2 * PAGE;
 
 /// What one request reads.
@@ -25,6 +25,8 @@ enum PageRequest {
 }
 
 impl ConsulDocuments {
+    /// Streams the documents whose name starts with `prefix`. Each page is read on demand, so the pages do
+    /// not form one snapshot.
     pub(super) fn list_pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a, Document> {
         let read =
             move |requests| stream::iter(requests).then(move |request| self.read_page(collection, request));

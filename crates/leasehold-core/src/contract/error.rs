@@ -46,7 +46,8 @@ pub enum StoreErrorKind {
     Denied,
     /// A value in the store is damaged, or was not written by leasehold. It was not changed.
     #[error(
-        "the value at {key} is damaged, or was not written by leasehold ({problem}); it was not changed: inspect it, then remove or repair it"
+        "the value at {key} is damaged, or was not written by leasehold ({problem}); it was not changed: \
+         inspect it, then remove or repair it"
     )]
     Corrupt {
         /// Which key, row or file.
@@ -60,12 +61,14 @@ pub enum StoreErrorKind {
         /// What the store seems to be.
         found: Arc<str>,
     },
-    /// The store has no schema, or that of an earlier version of leasehold. The text says what to do.
+    /// The store has no schema (*layout*), or that of an earlier version of leasehold. The text says what to
+    /// do.
     #[error("{0}")]
     NotLaidOut(Arc<str>),
     /// The schema of the store belongs to a newer version of leasehold.
     #[error(
-        "the store has layout version {found}, but this program supports only versions up to {known}: upgrade this program"
+        "the store has layout version {found}, but this program supports only versions up to {known}: \
+         upgrade this program"
     )]
     NewerSchema {
         /// The version of the store's schema.
@@ -78,8 +81,8 @@ pub enum StoreErrorKind {
     FenceExhausted(crate::Fence),
     /// The store has not issued this fencing token for this lease.
     #[error(
-        "fence {fence} was never issued for this lease (this store issued {}); resource {resource} was not changed: \
-         check which lease and which store the token is from",
+        "fence {fence} was never issued for this lease (this store issued {}); resource {resource} was not \
+         changed: check which lease and which store the token is from",
         highest.map_or_else(|| "none".to_owned(), |highest| format!("{highest} at most"))
     )]
     NeverIssued {
@@ -97,7 +100,8 @@ pub enum StoreErrorKind {
     /// The store did not extend the claim, because it cannot find the session of this process. The claim is
     /// tied to that session so that a crash ends it. The store client reopens the session automatically.
     #[error(
-        "the store has lost the session of this process; the session is being reopened. If this lasts, run `leasehold doctor`"
+        "the store has lost the session of this process; the session is being reopened. If this lasts, run \
+         `leasehold doctor`"
     )]
     SessionMissing,
     /// The store accepts no writes until its operator repairs it. The text gives the reason.
@@ -119,7 +123,8 @@ pub enum StoreErrorKind {
     /// A newer version of leasehold wrote a record in a format that this version must not use. Other records
     /// are not affected.
     #[error(
-        "{key} has format {found}, of a later version of leasehold, and was not changed: upgrade this program, which reads formats up to {known}"
+        "{key} has format {found}, of a later version of leasehold, and was not changed: upgrade this \
+         program, which reads formats up to {known}"
     )]
     #[non_exhaustive]
     NewerFormat {
@@ -261,7 +266,7 @@ impl StoreError {
     }
 
     /// Returns whether the operation may have taken effect, or still may. If not, it certainly changed
-    /// nothing. A failed read is never unknown.
+    /// nothing. For a read, this is `false` unless [`with_unknown`](Self::with_unknown) has set it.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
         self.is_unknown
@@ -363,8 +368,8 @@ pub fn chain<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (
     std::iter::successors(Some(error), |&error| error.source())
 }
 
-/// Formats an error and all its causes, each after a colon. A cause is left out if `message` or another cause
-/// already contains its text.
+/// Returns the text to append to `message`: `error` and its causes, each after a colon. Any of them is left
+/// out if `message` or another of them already contains its text.
 #[must_use]
 pub fn causes(message: &str, error: &(dyn Error + 'static)) -> String {
     let message_words = words(message);

@@ -5,6 +5,9 @@
 //!
 //! A gate on a server expires unless it is extended. Its holder *trusts* it, that is, relies on it to exclude
 //! other writers, only until a deadline shortly before that expiry.
+//!
+//! The gate is *lost* once it is no longer trusted: either the deadline has passed, or the gate was
+//! *removed*, which means that it disappeared from the store before the deadline.
 
 use crate::{BootClock, Clock, Fence, Moment};
 use std::{
@@ -26,15 +29,18 @@ const DEADLINE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// Dropping the guard opens the gate. If that needs a request to the store, it is sent in the background, so
 /// the runtime must keep running. Call [`open`](Self::open) instead if the program is about to exit.
+///
+/// A [shared gate](crate::FenceChecks::share_gate) opens only when its last holder has left. Dropping or
+/// opening one guard gives up only that guard's share.
 pub struct GateGuard {
     #[allow(dead_code, reason = "held for its drop")]
     release_on_drop: Box<dyn Send + Sync>,
-    // Nothing is sent on this channel. The sender is dropped once the gate is open.
+    /// Nothing is sent on this channel. The sender is dropped once the gate is open.
     opened: Option<oneshot::Receiver<()>>,
     /// The deadline until which the gate is trusted, in nanoseconds on the boot clock. `None` if it never
     /// expires.
     trusted_until: Option<Arc<AtomicU64>>,
-    /// Becomes true if the store loses the gate while it is trusted.
+    /// Becomes true if the gate disappears from the store while it is trusted.
     removed: Option<watch::Receiver<bool>>,
     /// The highest fencing token that the resource has accepted, if the gate tracks it.
     highest: Option<watch::Receiver<Fence>>,
@@ -95,8 +101,8 @@ impl GateGuard {
         self.highest.clone()
     }
 
-    /// Returns whether the store has lost the gate before it was due to expire. Another writer may have
-    /// entered already.
+    /// Returns whether the gate was found to have disappeared from the store while it was trusted. Another
+    /// writer may have entered already.
     #[must_use]
     pub fn is_removed(&self) -> bool {
         self.removed.as_ref().is_some_and(|removed| *removed.borrow())
@@ -120,8 +126,8 @@ impl GateGuard {
         Moment::from_nanos(nanos)
     }
 
-    /// Resolves when other writers may no longer be excluded: the store could not be reached for some
-    /// seconds, or has [lost the gate](Self::is_removed).
+    /// Resolves when other writers may no longer be excluded: the [deadline](Self::trusted_until) has passed,
+    /// or the gate was [removed](Self::is_removed). Never resolves for a gate that does not expire.
     pub async fn lost(&self) {
         if self.trusted_until.is_none() {
             // Avoid a timer, because the runtime may not have timers enabled.
@@ -151,8 +157,8 @@ impl GateGuard {
         let _ = self.open_checked().await;
     }
 
-    /// Like [`open`](Self::open). Returns `false` if it turns out that the store had [lost the
-    /// gate](Self::is_removed).
+    /// Like [`open`](Self::open), but returns `false` if the gate was [removed](Self::is_removed). A gate
+    /// that has merely expired yields `true`.
     pub async fn open_checked(self) -> bool {
         let Self { release_on_drop, opened, removed, .. } = self;
         drop(release_on_drop);

@@ -1,5 +1,5 @@
-//! The outcomes of store operations. Every write has four: it succeeded, its precondition did not hold, it
-//! failed without effect (`Refused`), or it may or may not have taken effect (`Unknown`).
+//! The outcomes of conditional writes to a store. Each has four: it succeeded, its precondition did not hold,
+//! it failed without effect (`Refused`), or it may or may not have taken effect (`Unknown`).
 //!
 //! A *claim* is the store's record that a replica holds a lease under one fencing token. A *term* is the time
 //! for which that claim lasts.
@@ -13,7 +13,7 @@ use std::{fmt, time::Duration};
 pub enum Acquire {
     /// The lease was granted.
     Granted(Granted),
-    /// Another replica holds the lease, or the lease is reserved for a successor.
+    /// The lease is held under another claim, possibly of the same replica, or is reserved for a successor.
     Held(Held),
     /// The request failed, and certainly changed nothing.
     Refused(StoreError),
@@ -176,8 +176,8 @@ pub struct Stale {
 }
 
 impl Stale {
-    /// The target of the log events for refusals by a resource outside of any node, with the fields
-    /// `resource`, `presented` and `highest`. Metrics count them.
+    /// The target of the events that [`logged`](Self::logged) emits, with the fields `resource`, `presented`
+    /// and `highest`. Metrics count them.
     pub const LOG_TARGET: &'static str = "leasehold::stale";
 
     /// Logs the refusal at level info and returns it, for resources that check tokens without a leasehold

@@ -71,10 +71,11 @@ impl LeaseRecord {
         }
     }
 
-    /// Returns whether two records are the same apart from their times.
+    /// Returns whether two records show the same lease in the same term and state.
     ///
-    /// This compares the name, counter, claim, reservation and predecessor. A renewed lease therefore matches
-    /// its earlier record, but a lease with a new term does not.
+    /// This compares the name, the counter, the claim's token and attempt id, the successor, and the
+    /// predecessor's token and end reason. A renewed lease therefore matches its earlier record, but a lease
+    /// with a new term does not.
     #[must_use]
     pub fn same_standing(&self, other: &Self) -> bool {
         let claim_id = |record: &Self| record.claim().map(|claim| (claim.fence, claim.attempt));

@@ -5,6 +5,9 @@
 //! is the highest token that its sender has seen. *Sharers* hold one term together, like the readers of a
 //! read-write lock.
 //!
+//! The *counter* of a lease is the highest token that the store knows for it, and its *roster* lists the
+//! candidates that wait for it. An *attempt id* identifies one acquisition across repeated requests.
+//!
 //! # Rules for implementations
 //!
 //! 1. **acquire is one atomic step** on the server: it writes record and fencing token together. The token is
@@ -23,8 +26,8 @@
 //! 5. **release may name a successor and a window**: until the window ends, only the successor can acquire
 //!    the lease. The release also stores the note and the trace context.
 //! 6. **acquire returns the predecessor**: how the previous term ended, its fencing token, note and trace (of
-//!    the release, or else of the acquire). Only the very next term receives a note; if that term expires,
-//!    the note is lost.
+//!    the release, or else of the acquire). Only the very next term receives a note, unless that term is
+//!    released [unused](ReleaseOptions::unused) and so passes it on. If that term expires, the note is lost.
 //! 7. **watch reports vacancy too**, survives reconnection, and reads everything again after it. It need not
 //!    report expiry, because a waiter knows the remaining time. A [live](Scope::Live) scope is one
 //!    subscription, however many names it has.
@@ -185,7 +188,7 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
     fn address(&self) -> &str;
 
     /// Returns how long one operation may take on a slow server. A caller's own limit should not be shorter.
-    /// Zero, the default, for a store without a server.
+    /// The default is zero, which suits a store without a server.
     fn time_limit(&self) -> Duration {
         Duration::ZERO
     }
@@ -270,8 +273,10 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
 
     /// Performs a [`release`](Self::release) and then an [`acquire`](Self::acquire) of the same lease, as one
     /// atomic step, and returns both answers. To resolve an unknown outcome, repeat the two operations
-    /// separately. Returns `None`, the default, if nothing was changed; the caller must then call `release`
-    /// and `acquire`, which report the reason.
+    /// separately.
+    ///
+    /// Returns `None` if nothing was changed; the caller must then call `release` and `acquire`, which report
+    /// the reason. The default always returns `None`.
     #[doc(hidden)]
     fn release_and_acquire<'a>(
         &'a self,
@@ -304,7 +309,7 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
     }
 
     /// Returns every lease whose name begins with `prefix` (bytes, no wildcards), ordered by name. A damaged
-    /// record is an error in its own place, and does not hide the others.
+    /// record yields an `Err` element, and does not hide the others.
     fn list<'a>(
         &'a self,
         prefix: &'a str,
@@ -456,6 +461,9 @@ pub trait Messages: Send + Sync + 'static {
 ///
 /// Each pair of resource and lease has its own *mark*, the highest token accepted so far, because the fencing
 /// tokens of two leases cannot be compared.
+///
+/// A *gate* is a lock on a resource, which the store keeps while a writer works. The methods that take it
+/// return the [`Admit`] outcome as their error if the token is stale or the store fails.
 pub trait FenceChecks: Send + Sync + 'static {
     /// Accepts and remembers `fence`, or refuses it as stale, in one atomic step. A fencing token that the
     /// lease has never issued is refused too. Otherwise one wrong number could block all later writers for
@@ -476,8 +484,8 @@ pub trait FenceChecks: Send + Sync + 'static {
         fence: Fence,
     ) -> BoxFuture<'a, Result<GateGuard, Admit>>;
 
-    /// Like [`hold_gate`](Self::hold_gate), but returns `None` instead of waiting if the gate is held. The
-    /// default implementation calls `hold_gate`, so it does wait.
+    /// Like [`hold_gate`](Self::hold_gate), but lets the store return `None` instead of waiting if the gate
+    /// is held. A store must override this to avoid the wait, because the default calls `hold_gate`.
     fn try_gate<'a>(
         &'a self,
         resource: &'a ResourceName,

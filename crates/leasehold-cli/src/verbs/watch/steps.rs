@@ -62,6 +62,7 @@ pub(super) struct HandoffEvent {
 }
 
 impl Steps {
+    /// Opens the inbox. If that fails, prints a note, and no steps are reported.
     pub(super) async fn open(session: &Session) -> Self {
         // The inbox gets a new id, because two readers of one inbox would take each other's messages.
         let reply_to = config::default_replica();
@@ -81,7 +82,9 @@ impl Steps {
         }
     }
 
-    /// Asks the leader, once in each term, to send its steps. Leases beyond [`MAX_FOLLOWED`] are skipped.
+    /// Asks the leader, once in each term, to send its steps. The request is sent in the background.
+    ///
+    /// Leases beyond [`MAX_FOLLOWED`] are skipped. The first time that happens, a note is printed.
     pub(super) fn follow(&mut self, record: &LeaseRecord) {
         if self.inbox.is_none() {
             return;
@@ -114,7 +117,8 @@ impl Steps {
         });
     }
 
-    /// Waits for the next step of any watched lease. Never returns if there is no inbox.
+    /// Waits for the next step of any followed lease, and skips other messages. Never returns if there is no
+    /// inbox.
     pub(super) async fn next(&mut self) -> HandoffEvent {
         while let Some(inbox) = &mut self.inbox {
             let Some(message) = inbox.next().await else {

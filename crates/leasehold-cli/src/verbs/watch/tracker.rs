@@ -7,7 +7,7 @@ use crate::events::{self, Event, Past};
 use jiff::Timestamp;
 use leasehold::{
     Fence, Predecessor, ReplicaId,
-    store::{EndReason, LeaseRecord, LeaseState},
+    store::{LeaseRecord, LeaseState},
 };
 
 /// Remembers the last state of one lease, so that only changes are printed.
@@ -19,6 +19,7 @@ pub(super) struct Tracker {
     state: Option<State>,
 }
 
+/// A [`LeaseState`] reduced to what identifies it, so that a renewal does not count as a change.
 #[derive(Debug, Clone, PartialEq)]
 enum State {
     Held(Fence),
@@ -37,7 +38,7 @@ impl Tracker {
     /// Records the new state, and returns a line of text or JSON for each event that it implies.
     pub(super) fn update(&mut self, record: &LeaseRecord, json: bool) -> String {
         let at = Timestamp::now();
-        let changes = self.changes(record);
+        let changes = self.advance(record);
         changes
             .iter()
             .map(|Change { event, replica, fence }| {
@@ -50,7 +51,8 @@ impl Tracker {
             .collect()
     }
 
-    fn changes<'a>(&mut self, record: &'a LeaseRecord) -> Vec<Change<'a>> {
+    /// Records the new state, and returns the changes since the previous one, oldest first.
+    fn advance<'a>(&mut self, record: &'a LeaseRecord) -> Vec<Change<'a>> {
         let mut changes = Vec::new();
         let predecessor = &record.predecessor;
         if predecessor.fence() > self.last_ended_term {
@@ -103,12 +105,10 @@ fn end_of_term(predecessor: &Predecessor) -> Option<Change<'_>> {
         Predecessor::Forced { by, reason, .. } => {
             Event::Forced { by: by.to_string(), reason: reason.to_string() }
         }
-        _ => match predecessor.end_reason() {
-            reason @ (EndReason::Expired | EndReason::Crashed) => {
-                Event::Lost { cause: reason.as_str().to_owned() }
-            }
-            _ => return None,
-        },
+        Predecessor::Expired(_) | Predecessor::Crashed(_) => {
+            Event::Lost { cause: predecessor.end_reason().as_str().to_owned() }
+        }
+        _ => return None,
     };
     Some(Change { event, replica: Some(&ended.replica), fence: Some(ended.fence) })
 }

@@ -12,7 +12,8 @@
 //! | barrier | `barr`, the low 5 bytes of the token, the low 4 bytes of the number of renewals, `shr` |
 //! | lull | `lull`, 9 random bytes, `shr` |
 //!
-//! Release 0.1.8 treats both as sharers of the lowest priority, and so waits for neither.
+//! The suffix `shr` marks the id of a sharer. Replicas of release 0.1.8, which has no hints, therefore treat
+//! both as sharers of the lowest priority, and wait for neither.
 
 use super::Candidacy;
 use crate::{AttemptId, Fence, LeaseName, ReplicaId};
@@ -87,6 +88,7 @@ impl Candidacy {
         Self { name: name.clone(), replica: ReplicaId::shared(), id, priority: HINT_PRIORITY }
     }
 
+    /// Returns whether this entry is a hint of the kind that `tag` identifies.
     fn has_tag(&self, tag: [u8; 4]) -> bool {
         self.priority == HINT_PRIORITY && self.id.is_shared() && self.id.as_bytes().starts_with(&tag)
     }
