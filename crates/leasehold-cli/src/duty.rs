@@ -55,8 +55,9 @@ pub(crate) struct CommandRunner {
     pub(crate) health: Option<HealthCheck>,
     /// The command's time limit.
     pub(crate) at_most_for: Option<Duration>,
-    /// Whether the command is the job of a schedule. Such jobs often come from cron, which leaves background
-    /// processes alone, so they get a warning when theirs are ended.
+    /// Whether the command is the job of a schedule. If so, ending its background processes logs a warning,
+    /// since cron would have left them running. Also, the warning about a missing directory for notes is
+    /// logged once per process instead of once per term.
     pub(crate) is_slot: bool,
     /// The command's shard, under `elect --shards`.
     pub(crate) shard: Option<ShardPosition>,
@@ -115,7 +116,8 @@ pub(crate) enum RunOutcome {
 }
 
 impl CommandRunner {
-    /// Configures the runner for one slot of a schedule, which the command finds in its environment.
+    /// Configures the runner for one slot of a schedule: describes the slot in the command's environment, and
+    /// sets up the capture of its output.
     pub(crate) fn for_slot(mut self, run: &leasehold::schedule::Run) -> Self {
         self.is_slot = true;
         let schedule = run.id().schedule;
@@ -161,7 +163,8 @@ impl CommandRunner {
 
     /// Runs the command for as long as the term allows.
     ///
-    /// Dropping the future kills the command's group, and the term waits until that is gone.
+    /// If the lease is lost, the future stays pending until the library drops it. Dropping it kills the
+    /// command's process group, and the term waits until that group is gone.
     pub(crate) async fn run(&self, term: &Term, signals: &mut Signals) -> RunOutcome {
         let drain = self.drain.as_ref().map(Drain::register_command);
         let is_stopping = drain.as_ref().is_some_and(CommandDrain::is_stopping);
@@ -268,13 +271,16 @@ impl CommandRunner {
         CommandEnd { status: group_end.status, stop_reason, last_signal, had_leftovers }
     }
 
-    /// Reports the end of the command in its span and in the log.
+    /// Records the command's exit in its span, and warns if a scheduled job left background processes.
     fn trace_end(&self, term: &Term, span: &mut CommandSpan, end: &CommandEnd) {
         let was_asked_to_stop =
             matches!(end.stop_reason, Some(StopReason::Quiesce(_))) || end.last_signal == Some(Signal::TERM);
         span.set_exited(end.status, was_asked_to_stop);
         if end.had_leftovers && self.is_slot {
-            tracing::warn!(lease = %term.name(), "the command left processes in the background, which were ended; let it `wait` for them");
+            tracing::warn!(
+                lease = %term.name(),
+                "the command left processes in the background, which were ended; let it `wait` for them"
+            );
         }
     }
 
@@ -310,16 +316,23 @@ impl CommandRunner {
         std::iter::once(term.clone()).chain(others.filter_map(|name| term.of(name)))
     }
 
-    /// Completes when the command must be ended.
+    /// Completes when the command must be ended. A failed health check or an exceeded time limit is also
+    /// printed, and recorded as the reason for the end of the term.
     async fn wait_for_stop_reason(&self, term: &Term, drain: Option<&CommandDrain>) -> StopReason {
         tokio::select! {
             biased;
             within = term.quiescing() => StopReason::Quiesce(within),
             // `Drain::run` enforces the time limit.
-            Some(()) = OptionFuture::from(drain.map(CommandDrain::wait_for_start)) => StopReason::Quiesce(Duration::MAX),
+            Some(()) = OptionFuture::from(drain.map(CommandDrain::wait_for_start)) => {
+                StopReason::Quiesce(Duration::MAX)
+            }
             unhealthy = self.watch_health(term) => {
                 let reason = unhealthy.failure.to_string();
-                say::note(format_args!("lease {}: {reason}; giving up the lease; {}", term.name(), unhealthy.advice()));
+                say::note(format_args!(
+                    "lease {}: {reason}; giving up the lease; {}",
+                    term.name(),
+                    unhealthy.advice()
+                ));
                 self.give_up(term, "health-cmd", reason)
             }
             limit = wait_for_time_limit(self.at_most_for) => {
@@ -343,16 +356,18 @@ impl CommandRunner {
 
         static WARNED: AtomicBool = AtomicBool::new(false);
         let notes = Notes::open(term, keeper).await;
-        // On a read-only file system, each slot would repeat the warning.
-        if let Err(error) = &notes
-            && !(self.is_slot && WARNED.swap(true, Ordering::Relaxed))
-        {
-            tracing::warn!(%error, "no directory for notes; this term reads and leaves no note");
+        if let Err(error) = &notes {
+            // Schedules warn only once, because on a read-only file system every slot fails in this way.
+            let is_repeat = if self.is_slot { WARNED.swap(true, Ordering::Relaxed) } else { false };
+            if !is_repeat {
+                tracing::warn!(%error, "no directory for notes; this term reads and leaves no note");
+            }
         }
         notes.ok()
     }
 
-    /// Records that no command ran, so that the next term inherits the note that this one was given.
+    /// Records for `--events` that no command ran, and lets the next term inherit the note that this one was
+    /// given.
     fn on_not_started(&self, term: &Term) {
         for term in self.terms(term) {
             self.events.record_outcome(term.name(), "not-started", None);
@@ -423,7 +438,7 @@ async fn wait_to_be_dropped<T>() -> T {
     std::future::pending().await
 }
 
-/// Completes when a command has reached its time limit.
+/// Sleeps for the time limit, and returns it. Never completes if there is no limit.
 async fn wait_for_time_limit(at_most_for: Option<Duration>) -> Duration {
     match at_most_for {
         Some(limit) => {

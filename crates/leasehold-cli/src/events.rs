@@ -55,6 +55,7 @@ struct EventRecord<'a> {
     replica: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     fence: Option<u64>,
+    /// Whether the lease is held in shared mode. Omitted if false.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     shared: bool,
 }
@@ -78,7 +79,7 @@ impl<'a> EventRecord<'a> {
         }
     }
 
-    fn text(&self) -> String {
+    fn to_json_line(&self) -> String {
         // Serializing strings and numbers cannot fail.
         serde_json::to_string(self).map_or_else(|_| String::new(), |json| crate::escape::line(&json) + "\n")
     }
@@ -132,6 +133,7 @@ impl Events {
             return;
         }
         let Some(mut event) = Event::from_happening(&observed.what) else { return };
+        // Consume the recorded outcome, so that a later term does not report it again.
         if let Event::WorkerEnded { outcome, status } = &mut event
             && let Some(command) = lock(&self.outcomes).remove(&observed.lease)
         {
@@ -142,7 +144,7 @@ impl Events {
                 *outcome = command.outcome;
             }
         }
-        // A clock beyond the year 9999 is no reason to lose the event.
+        // Clamp a time that `Timestamp` cannot represent, instead of dropping the event.
         let at = Timestamp::try_from(observed.at).unwrap_or(Timestamp::MAX);
         self.write(at, &observed.lease, observed.fence, observed.is_shared, &event);
     }
@@ -176,7 +178,7 @@ impl Events {
         if let Some(writer) = &self.writer {
             let record =
                 EventRecord { shared, ..EventRecord::new(at, lease, Some(&self.replica), fence, event) };
-            writer.put(record.text().into_bytes());
+            writer.put(record.to_json_line().into_bytes());
         }
     }
 }
@@ -190,7 +192,7 @@ pub fn line(
     fence: Option<Fence>,
     event: &Event,
 ) -> String {
-    EventRecord::new(at, lease, replica, fence, event).text()
+    EventRecord::new(at, lease, replica, fence, event).to_json_line()
 }
 
 #[cfg(test)]

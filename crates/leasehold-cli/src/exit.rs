@@ -17,7 +17,7 @@ pub enum Exit {
     Child(ChildStatus),
     /// This process received termination signal n before it had started a command: 128+n.
     Signalled(i32),
-    /// `schedule list --check` found a schedule that needs attention: 1, as for a failed slot.
+    /// `schedule list --check` found a schedule that needs attention: 1.
     Failing,
     /// The command line was wrong: 64. Nothing was sent to any store, no command was started.
     Usage,
@@ -90,7 +90,7 @@ impl Exit {
     }
 }
 
-/// The status that shells use for a command that was not started.
+/// Maps a failure to start the command to 126 or 127, as shells do, or to 70 if the host is out of resources.
 impl From<SpawnError> for Exit {
     fn from(error: SpawnError) -> Self {
         match error.source.kind() {

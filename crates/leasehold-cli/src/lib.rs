@@ -1,4 +1,6 @@
-//! The program `leasehold`, as a library so that its parts can be read, documented and tested.
+//! The `leasehold` program, which runs commands under distributed leases.
+//!
+//! It is a library so that its parts can be documented and tested. The entry point is [`main()`].
 //!
 //! # Map
 //! * [`cli`]: the command line. [`config`]: defaults. [`exit`]: the exit statuses.
@@ -63,7 +65,8 @@ impl child::Guard {
     }
 }
 
-/// Checks that a few file descriptors are free. Otherwise the runtime panics, and files seem to be missing.
+/// Checks that a few file descriptors are free. Without them, building the runtime would panic, and files
+/// would seem to be missing.
 fn check_descriptors() -> std::io::Result<()> {
     const PROBE_PIPES: usize = 4;
     // The pipes are collected so that all of them are open at the same time.
@@ -85,8 +88,8 @@ fn build_runtime() -> std::io::Result<tokio::runtime::Runtime> {
 
 /// Returns which warnings about the store's settings are logged.
 ///
-/// A long-running subcommand logs all of them, once. A one-shot subcommand without a terminal logs only
-/// dangers, because cron would mail the warnings after every run.
+/// Subcommands that hold no lease log none. One-shot subcommands without a terminal log only dangers, because
+/// cron would mail the warnings after every run. The others log all of them.
 fn findings_to_log(verb: &cli::Verb) -> log::Findings {
     use cli::Verb::{Run, Schedule, Slot};
     match verb {
@@ -125,6 +128,8 @@ fn start_telemetry_and_log(parsed: &cli::Parsed) -> Result<observed::Observed, E
     Ok(exporters)
 }
 
+/// Parses the command line, sets up the process, and runs the subcommand, or the guard if this is a guard
+/// process.
 fn run_program() -> Exit {
     if child::Guard::is_requested(std::env::args_os()) {
         return child::Guard::main();

@@ -91,7 +91,8 @@ impl Level {
 /// Writes the program's own messages to a JSON log, whatever its level.
 static JSON_DISPATCH: OnceLock<Dispatch> = OnceLock::new();
 
-/// Which findings about the store's settings are logged when it is opened.
+/// Which *findings*, the warnings about a store's settings, are logged when the store is opened. At the level
+/// `info` or a more verbose one, all are logged regardless.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Findings {
     None,
@@ -144,7 +145,8 @@ pub(crate) fn start_with(
 
 /// Returns the filter for `level`, without noisy dependencies and unwanted findings.
 fn target_filter(level: Level, findings: Findings) -> Targets {
-    // Ractor logs each step of an actor's life, and intended stops as errors. The library logs what matters.
+    // Silence ractor, which logs every lifecycle step and reports deliberate stops as errors. The leasehold
+    // library logs the relevant events itself.
     let mut filter = Targets::new().with_default(level.filter()).with_target("ractor", LevelFilter::OFF);
     // Our own errors already include the messages of the Kubernetes client.
     filter = filter.with_target("kube_client", LevelFilter::OFF);
@@ -206,7 +208,8 @@ impl<'w> FormatFields<'w> for EscapedFields {
     }
 }
 
-/// A writer that never waits and never fails.
+/// Queues log lines for standard error without blocking or failing. JSON is escaped here, whereas text has
+/// already been escaped by [`EscapedFields`].
 struct Stderr {
     format: Format,
 }

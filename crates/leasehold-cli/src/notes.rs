@@ -1,7 +1,8 @@
 //! Passes *notes*, the bytes that one term (a period of holding a lease) leaves for the next, to and from the
 //! child process as files.
 //!
-//! The directory is private to this user, and is removed when the term ends.
+//! The files are in a temporary directory that is private to this user. Dropping [`Notes`] removes it in the
+//! background.
 
 use crate::child::Keeper;
 use leasehold::{
@@ -77,11 +78,12 @@ impl Notes {
         self.keeper.call(move || Self::leave_note_from(&path, &term)).await;
     }
 
-    /// Leaves the content of the file as the term's note. Failures are only logged.
+    /// Leaves the content of the file as the term's note, unless it is missing or empty. Failures are only
+    /// logged.
     fn leave_note_from(path: &Path, term: &Term) {
         let mut note = Vec::new();
         // Check the type first, because opening a FIFO blocks until it has a writer.
-        let file_size = fs::metadata(path).and_then(|metadata| {
+        let read_result = fs::metadata(path).and_then(|metadata| {
             if !metadata.is_file() {
                 return Err(io::Error::other("it is not a file"));
             }
@@ -89,7 +91,7 @@ impl Notes {
             Ok(metadata.len())
         });
 
-        match file_size {
+        match read_result {
             Ok(_) if note.is_empty() => {}
             // Only the beginning was read, so report the size of the file.
             Ok(size) if size > MAX_NOTE => {

@@ -74,8 +74,9 @@ impl Observed {
             && let Some(address) = self.telemetry().and_then(Telemetry::metrics_address)
         {
             tracing::warn!(
-                "leasehold listens on {address} because of OTEL_METRICS_EXPORTER, so its command cannot; to leave that port to the \
-                 command, pass --metrics with another address, such as 127.0.0.1:0; to keep it, pass --metrics {address}"
+                "leasehold listens on {address} because of OTEL_METRICS_EXPORTER, so its command cannot; \
+                 to leave that port to the command, pass --metrics with another address, such as \
+                 127.0.0.1:0; to keep it, pass --metrics {address}"
             );
         }
     }
@@ -156,7 +157,7 @@ impl Observed {
     }
 }
 
-/// The span of a whole run.
+/// The span that covers this invocation of the program.
 pub(crate) struct RootSpan {
     context: Context,
     /// Whether this process started the span in `context`, and so must end it.
@@ -165,13 +166,14 @@ pub(crate) struct RootSpan {
 }
 
 impl RootSpan {
+    /// Records the program's exit status, and ends the span.
     pub(crate) fn end(self, exit: Exit) {
         if !self.has_span {
             return;
         }
         let span = self.context.span();
         span.set_attribute(KeyValue::new("process.exit.code", i64::from(exit.code())));
-        if let Some(kind) = run_error_type(exit) {
+        if let Some(kind) = root_error_type(exit) {
             span.set_attribute(KeyValue::new("error.type", kind));
             span.set_status(Status::error(kind));
         }
@@ -179,9 +181,9 @@ impl RootSpan {
     }
 }
 
-/// Returns the error of the run itself. A lease that another replica holds is no error, and a command's
-/// status is in its own span.
-const fn run_error_type(exit: Exit) -> Option<&'static str> {
+/// Returns the `error.type` of the root span, if any. A lease that another replica holds is not an error, and
+/// a command's status is recorded in the command's span.
+const fn root_error_type(exit: Exit) -> Option<&'static str> {
     match exit {
         Exit::Unreachable | Exit::Unknown => Some("store-unreachable"),
         Exit::Internal => Some("internal"),
@@ -237,7 +239,7 @@ pub(crate) struct CommandSpan {
 /// How a command ended.
 #[derive(Clone, Copy)]
 enum Outcome {
-    /// The command was killed, because its lease was lost.
+    /// The command was killed because the future that ran it was dropped, as when the lease is lost.
     Killed,
     NotStarted,
     Exited(ChildStatus),
@@ -270,6 +272,7 @@ impl CommandSpan {
         self.pid = Some(pid);
     }
 
+    /// Records the exit status. Dying of TERM is not an error if `was_asked_to_stop` is set.
     pub(crate) fn set_exited(&mut self, status: ChildStatus, was_asked_to_stop: bool) {
         let died_of_term = status.code() == ChildStatus::Signalled(Signal::TERM.as_raw()).code();
         self.outcome = if was_asked_to_stop && died_of_term {
@@ -325,7 +328,7 @@ fn parent_context(trace: &TraceContext) -> Context {
     if context.is_valid() { Context::new().with_remote_span_context(context) } else { Context::current() }
 }
 
-#[allow(clippy::disallowed_methods, reason = "what people read may use the wall clock")]
+#[allow(clippy::disallowed_methods, reason = "span timestamps are wall-clock times")]
 fn now() -> SystemTime {
     SystemTime::now()
 }

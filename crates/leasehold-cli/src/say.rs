@@ -1,8 +1,7 @@
 //! The program's messages and output.
 //!
 //! `println!` and `eprintln!` panic when their stream is closed; these functions tolerate that.
-//! Standard output belongs to the child process in `run`, `elect` and `fence check`: only the other
-//! subcommands write to it.
+//! Subcommands that run a command, such as `run` and `elect`, leave standard output to that command.
 
 use crate::{background_writer::BackgroundWriter, escape, exit::Exit, log};
 use rustix::io::Errno;
@@ -18,7 +17,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 /// A write to standard output failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Unwritten {
-    /// The reader has closed the pipe, which is not an error.
+    /// The reader has closed the pipe, as `head` does. This does not make the program fail.
     #[error("standard output was closed by its reader")]
     ReaderGone,
     /// The output is incomplete, for example because the disk is full.

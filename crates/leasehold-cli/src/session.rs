@@ -27,7 +27,7 @@ use std::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-/// The longest that opening a store may take. Each of its steps has a shorter limit.
+/// The time limit of one attempt to open a store. Each step of an attempt has a shorter limit.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(120);
 /// How many round trips a shutdown allows for: a renewal in flight, the record of a slot, a release, and the
 /// withdrawal of a candidate, plus two to spare.
@@ -59,9 +59,9 @@ pub(crate) struct Session {
 impl Session {
     /// Opens the store and the events file, and reports a failure on stderr.
     ///
-    /// A missing SQLite file is treated as an empty store, and is not created: a file created by root would
-    /// lock out the service's user. The store is still created if the address asks for that, with `mode=rwc`
-    /// or PostgreSQL's `migrate=yes`.
+    /// A missing SQLite file is treated as an empty store, and is not created unless the address has
+    /// `mode=rwc`: a file created by root would lock out the service's user. Similarly, a PostgreSQL store is
+    /// created if the address has `migrate=yes`.
     pub(crate) async fn open(common: Common) -> Result<Self, Exit> {
         let url = store_url(common.store.clone())?;
         let missing_path = if asks_to_create_file(&url) { None } else { absent_file(&url) };
@@ -69,13 +69,13 @@ impl Session {
         Self::open_at(url, empty, common, NO_WAIT).await
     }
 
-    /// Like [`open`](Self::open), for a subcommand that only reads.
+    /// Like [`open`](Self::open), but also accepts a read-only PostgreSQL connection.
     pub(crate) async fn open_to_read(mut common: Common) -> Result<Self, Exit> {
         common.store = common.store.map(|url| allow_read_only(&url));
         Self::open(common).await
     }
 
-    /// Like [`open`](Self::open), for a subcommand that writes even to an empty store.
+    /// Like [`open`](Self::open), but creates a missing SQLite file.
     pub(crate) async fn open_or_create(common: Common) -> Result<Self, Exit> {
         Self::open_within(common, NO_WAIT).await
     }
@@ -121,6 +121,7 @@ impl Session {
         }
     }
 
+    /// Opens or creates the store, retrying for `max_wait`; `None` is no limit.
     async fn open_within(common: Common, max_wait: Option<Duration>) -> Result<Self, Exit> {
         Self::open_at(store_url(common.store.clone())?, None, common, max_wait).await
     }
@@ -151,7 +152,8 @@ impl Session {
         })
     }
 
-    /// Starts a node on the store. Its events go to `--events` and to telemetry.
+    /// Starts a node on the store, and reports a failure on stderr. The node's events go to `--events` and to
+    /// telemetry, and its latency is recorded for [`shut_down`](Self::shut_down).
     pub(crate) async fn node(&self, exporters: &Observed) -> Result<Node, Exit> {
         let events = self.events.clone();
         let latency = self.latency.clone();
@@ -218,7 +220,8 @@ pub(crate) fn store_url(address: Option<String>) -> Result<String, Exit> {
         }
         Some(url) if url.starts_with("memory:") => {
             say::note(
-                "a store in the memory of one process cannot exclude other processes: use a store that all replicas can reach",
+                "a store in the memory of one process cannot exclude other processes: use a store that \
+                 all replicas can reach",
             );
             Err(Exit::Usage)
         }
@@ -226,8 +229,8 @@ pub(crate) fn store_url(address: Option<String>) -> Result<String, Exit> {
         None => {
             let url = config::default_store();
             say::note(format_args!(
-                "no store given: using {url}, which other hosts cannot see (set LEASEHOLD_STORE or --store to the \
-                 store that all replicas share, or to this one)"
+                "no store given: using {url}, which other hosts cannot see (set LEASEHOLD_STORE or \
+                 --store to the store that all replicas share, or to this one)"
             ));
             Ok(url)
         }
@@ -333,7 +336,8 @@ async fn connect(url: &str, max_wait: Option<Duration>) -> Result<SharedStore, E
     }
 }
 
-/// Reports a failure of the store. An invalid address is a usage error.
+/// Prints a failure of the store, and returns the exit status. An invalid configuration and a fencing token
+/// that was never issued are usage errors.
 pub(crate) fn report_store_error(error: &StoreError) -> Exit {
     say::note(error);
     match error.kind() {

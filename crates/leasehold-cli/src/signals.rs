@@ -27,8 +27,8 @@ const HANDLED: [Signal; 9] = [
 
 /// Blocks TTOU. It must be called on the main thread, before other threads exist.
 ///
-/// TTOU stops a background process that writes to its terminal or changes the foreground group. We are in the
-/// background while the command has the terminal, and a stopped wrapper renews no lease.
+/// TTOU stops a background process that writes to its terminal or changes the foreground group. This process
+/// is in the background while the command has the terminal, and could not renew its lease if it were stopped.
 pub fn prepare() {
     let mut ttou = SigSet::empty();
     ttou.add(NixSignal::SIGTTOU);
@@ -75,7 +75,7 @@ impl Signals {
     /// Installs the handlers. This permanently disables the default action of the handled signals.
     ///
     /// A signal that was ignored when the program started stays ignored, for the command too: that is what
-    /// `nohup` and the background jobs of scripts rely on.
+    /// `nohup` and the background jobs of scripts rely on. Detecting such signals requires `/proc`.
     ///
     /// # Errors
     /// If a handler cannot be installed.

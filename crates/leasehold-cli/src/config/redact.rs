@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 /// A query parameter is secret if its name contains one of these words.
-const SECRET_PARAMETERS: [&str; 5] = ["pass", "secret", "token", "auth", "key"];
+const SECRET_NAME_PARTS: [&str; 5] = ["pass", "secret", "token", "auth", "key"];
 
 /// Returns `url` with its password and the values of secret parameters replaced by `***`.
 ///
@@ -31,7 +31,7 @@ fn mask_userinfo_password(url: &str) -> Cow<'_, str> {
     }
 }
 
-/// Returns whether Redis clients accept `scheme`. They use `unix` for Unix sockets.
+/// Returns whether `scheme` looks like one that Redis clients use, including `unix` for Unix sockets.
 fn is_redis_scheme(scheme: &str) -> bool {
     let scheme = scheme.to_ascii_lowercase();
     ["redis", "valkey", "unix"].iter().any(|name| scheme.contains(name))
@@ -72,7 +72,7 @@ fn mask_keyword_password(text: Cow<'_, str>) -> Cow<'_, str> {
 fn is_secret(pair: &str) -> bool {
     pair.split_once('=').is_some_and(|(name, value)| {
         let name = name.to_ascii_lowercase();
-        !value.is_empty() && SECRET_PARAMETERS.iter().any(|secret| name.contains(secret))
+        !value.is_empty() && SECRET_NAME_PARTS.iter().any(|secret| name.contains(secret))
     })
 }
 

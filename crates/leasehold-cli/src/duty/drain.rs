@@ -35,14 +35,16 @@ enum Stage {
     Running,
     /// The process looks for successors. Each command drains as soon as it has one.
     Searching,
+    /// The search has timed out, so commands drain even without a successor.
     Draining,
-    /// A second signal has come, or no command is left.
+    /// No command is left, the drain has timed out, the node has shut down, or a second signal has arrived.
     Over,
 }
 
 /// The drain of this process. Clones share their state.
 #[derive(Debug, Clone)]
 pub(crate) struct Drain {
+    /// The value of `--drain`.
     limit: Duration,
     /// Each running command has a receiver.
     stage: watch::Sender<Stage>,
@@ -64,12 +66,15 @@ impl Drain {
         Self { limit, stage: watch::Sender::new(Stage::Running) }
     }
 
+    /// Returns the handle for one command. [`run`](Self::run) counts that command as running until the handle
+    /// is dropped.
     pub(super) fn register_command(&self) -> CommandDrain {
         CommandDrain { limit: self.limit, stage: self.stage.subscribe() }
     }
 
-    /// Publishes how long this replica's commands may take to end. The field `priority` of the roster entry
-    /// carries that time: the drain plus the grace, in seconds.
+    /// Spawns a task that publishes how long this replica's commands may take to end, and retries on failure.
+    /// The field `priority` of the roster entry carries that time: the drain plus the grace period, in
+    /// seconds.
     pub(crate) fn announce(&self, session: &Session, node: &Node, grace: Duration) -> Announcement {
         let entry = Candidacy {
             name: roster_name(node.replica()),
@@ -103,8 +108,11 @@ impl Drain {
         Ok(Duration::from_secs(seconds.unwrap_or(0)))
     }
 
-    /// Begins to shut the node down, and waits until its commands have exited, the drain times out, or a
-    /// second termination signal arrives. `stop_time` is the time that a command needs after its drain.
+    /// Drains the running commands, and prevents new ones from starting. Returns at once if none is running.
+    ///
+    /// Otherwise it extends systemd's stop timeout, begins to shut the node down, and waits until the
+    /// commands have exited, the drain times out, or a second termination signal arrives. `stop_time` is the
+    /// time that a command needs after its drain.
     ///
     /// The caller then shuts the node down with its usual limit, so that an unreachable store cannot delay
     /// the exit for the whole drain period.

@@ -1,6 +1,6 @@
 //! `--health-cmd`: a periodic check that a command still works.
 //!
-//! A process that hangs would keep its lease for ever, because its wrapper renews it. Only an
+//! A command that hangs would keep its lease for ever, because this process goes on renewing it. Only an
 //! application-specific check can detect that.
 
 use super::CommandRunner;
@@ -22,7 +22,8 @@ pub(crate) struct HealthCheck {
     timeout: Duration,
     /// The number of consecutive failures that end the command.
     retries: u32,
-    /// The time after the command's start in which failures do not count, until a check has succeeded.
+    /// The time after the command's start in which failures do not count. The first successful check ends it
+    /// early.
     start_period: Duration,
 }
 
@@ -62,7 +63,8 @@ impl Unhealthy {
                 "raise --health-timeout for a slow check, or --health-retries to allow more failures in a row"
             }
             (HealthFailure::Hung(_), false) => {
-                "no check has succeeded: raise --health-timeout for a slow check, or --health-start-period for a slow start"
+                "no check has succeeded: raise --health-timeout for a slow check, or \
+                 --health-start-period for a slow start"
             }
             (HealthFailure::Failed(_), false) => {
                 "no check has succeeded: raise --health-start-period for a slow start"
@@ -88,7 +90,8 @@ pub(super) enum HealthFailure {
 
 const SHELL: &str = "/bin/sh";
 
-/// Builds the health command. It runs through the shell, or directly in an image that has no shell.
+/// Builds the health command. It runs through the shell, or directly in a container image that has none. In
+/// that case, a script that needs a shell or names a missing program is reported as a usage error.
 fn health_command(script: &str) -> Result<Order, Exit> {
     static HAS_SHELL: LazyLock<bool> = LazyLock::new(|| Path::new(SHELL).exists());
     if *HAS_SHELL {
@@ -135,14 +138,21 @@ impl CommandRunner {
                     failures = 0;
                 }
                 Err(failure) if is_starting => {
-                    tracing::info!(lease = %term.name(), "{failure}; this does not count in the start period");
+                    tracing::info!(
+                        lease = %term.name(),
+                        "{failure}; this does not count in the start period"
+                    );
                 }
                 Err(failure) => {
                     failures += 1;
                     if failures >= health.retries {
                         return Unhealthy { failure, was_healthy };
                     }
-                    tracing::warn!(lease = %term.name(), "{failure}; this is failure {failures} of {}", health.retries);
+                    tracing::warn!(
+                        lease = %term.name(),
+                        "{failure}; this is failure {failures} of {}",
+                        health.retries
+                    );
                 }
             }
         }
@@ -176,7 +186,10 @@ impl Checker<'_> {
         let exit = timeout(self.timeout, child.wait_for_exit()).await;
         if exit.is_ok() && !self.has_warned && !child.is_gone() {
             self.has_warned = true;
-            tracing::warn!(lease = %self.term.name(), "the health command left processes in the background, which were killed");
+            tracing::warn!(
+                lease = %self.term.name(),
+                "the health command left processes in the background, which were killed"
+            );
         }
         child.kill().await;
         match exit {

@@ -47,29 +47,37 @@ impl CommandRunner {
             return pending().await;
         }
         if notes.is_none() {
-            tracing::warn!(lease = %term.name(), "this term reports no load; set TMPDIR to a writable directory");
+            tracing::warn!(
+                lease = %term.name(),
+                "this term reports no load; set TMPDIR to a writable directory"
+            );
             return pending().await;
         }
 
-        let mut has_warned_of_value = false;
+        let mut has_warned_of_misreading = false;
         let mut has_warned_of_error = false;
         loop {
             sleep(POLL_INTERVAL).await;
             let load_file = path(notes);
-            // The file is not read on the keeper thread, which must stay free to end the command.
+            // Use the blocking pool, because the thread that does the other file operations of `Notes` must
+            // stay free to end the command.
             match spawn_blocking(move || read(&load_file)).await {
                 Ok(Ok(Some(Report { load, warning }))) => {
                     term.set_load(load);
                     if let Some(why) = warning
-                        && !has_warned_of_value
+                        && !has_warned_of_misreading
                     {
-                        has_warned_of_value = true;
+                        has_warned_of_misreading = true;
                         tracing::warn!(lease = %term.name(), load, why, "LEASEHOLD_LOAD_OUT may be misread");
                     }
                 }
                 Ok(Err(error)) if !has_warned_of_error && error.kind() != io::ErrorKind::NotFound => {
                     has_warned_of_error = true;
-                    tracing::warn!(lease = %term.name(), %error, "LEASEHOLD_LOAD_OUT cannot be read; the shard keeps its last load");
+                    tracing::warn!(
+                        lease = %term.name(),
+                        %error,
+                        "LEASEHOLD_LOAD_OUT cannot be read; the shard keeps its last load"
+                    );
                 }
                 // Keep the last load. The file is missing or empty, an error was already logged, or the
                 // blocking task failed.
@@ -98,7 +106,8 @@ fn read(path: &Path) -> io::Result<Option<Report>> {
     // The line is omitted from the error, because it may be any output of the command.
     let invalid = || {
         io::Error::other(
-            "the first word of its last line must be a number of at least 0, such as 1234.5, without a unit or separators of thousands",
+            "the first word of its last line must be a number of at least 0, such as 1234.5, without a \
+             unit or separators of thousands",
         )
     };
     let text = String::from_utf8_lossy(&tail);
@@ -115,7 +124,8 @@ fn misreading_warning(line: &str, load: f64, written_at: Option<Duration>) -> Op
     let unit = line.split_whitespace().nth(1);
     if unit.is_some_and(has_si_prefix) {
         Some(
-            "its unit has a prefix such as k or M, which is ignored; write all loads in one unit, and leave it out",
+            "its unit has a prefix such as k or M, which is ignored; write all loads in one unit, and \
+             leave it out",
         )
     } else if written_at.is_some_and(|at| resembles_timestamp(load, at)) {
         Some("its last line seems to begin with the time; write the load first")
@@ -134,7 +144,7 @@ fn is_utf16(bytes: &[u8]) -> bool {
 }
 
 /// Returns whether a word is like `k`, `MB/s` or `Gibit`. Tools change such a prefix with the size of the
-/// number.
+/// number, so the numbers alone are not comparable.
 fn has_si_prefix(word: &str) -> bool {
     const UNITS: [&str; 14] =
         ["", "b", "bit", "bits", "byte", "bytes", "bps", "pps", "rps", "qps", "ops", "req", "msg", "hz"];
@@ -142,7 +152,7 @@ fn has_si_prefix(word: &str) -> bool {
     word.strip_prefix(['k', 'm', 'g', 't']).is_some_and(|unit| UNITS.contains(&unit.trim_start_matches('i')))
 }
 
-/// Returns whether a number is about this Unix time, in a unit from seconds to nanoseconds.
+/// Returns whether `number` is close to the Unix time `time`, in a unit from seconds to nanoseconds.
 fn resembles_timestamp(number: f64, time: Duration) -> bool {
     [1.0, 1e3, 1e6, 1e9]
         .iter()

@@ -1,7 +1,8 @@
 //! Ends a command within the time that its term allows, and reports if it had to be killed.
 //!
-//! A *term* is the time for which this replica holds the lease. If it ends on purpose, the command first gets
-//! TERM and the time of `--drain` to finish. Then comes the *grace*: the time between another TERM and KILL.
+//! A *term* is the time for which this replica holds the lease. A command is ended with TERM, and with KILL
+//! after the *grace period*. If `--drain` is set and the lease is given up voluntarily, a *drain* comes
+//! first: an earlier TERM, followed by that much time to finish.
 
 use super::{CommandRunner, drain::CommandDrain};
 use crate::{
@@ -16,8 +17,8 @@ use tokio::time::sleep;
 
 /// The upper bound on the time that [`usable_time`] reserves for killing and reaping.
 const MAX_KILL_TIME: Duration = Duration::from_secs(2);
-/// The longest wait between two checks of the term's deadline. The timer does not count the time of a
-/// suspend.
+/// The longest sleep between two checks of the term's deadline. Timers stop while the host is suspended, so
+/// one long sleep could overshoot the deadline.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why a command is ended.
@@ -43,7 +44,8 @@ const LEASE_ENDS: &str = "the lease could not be renewed, and then only --grace 
 const SECOND_SIGNAL: &str = "a second signal has cut its drain short";
 
 impl CommandRunner {
-    /// Ends what is left of the command's group. `why` is `None` if the command has exited by itself.
+    /// Ends what is left of the command's process group, and prints a message if that takes KILL. `why` is
+    /// `None` if the command has exited by itself.
     pub(super) async fn end(
         &self,
         child: &mut Child,
@@ -131,7 +133,8 @@ fn usable_time(within: Duration) -> Duration {
     within - (within / 10).min(MAX_KILL_TIME)
 }
 
-/// Reports that a command was killed because its run was dropped, as when the lease is lost.
+/// A drop guard that prints that the command was killed. It fires if the future that runs the command is
+/// dropped, as when the lease is lost.
 pub(super) struct KillReport<'a> {
     /// `None` once the report is cancelled.
     term: Option<&'a Term>,

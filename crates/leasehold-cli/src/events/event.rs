@@ -21,7 +21,7 @@ pub enum Event {
         /// How long the replica waited for the lease. Only the holder reports this.
         #[serde(skip_serializing_if = "Option::is_none")]
         waited_ms: Option<u64>,
-        /// How long the claim may be trusted without a renewal. Only the holder reports it.
+        /// How long the holder may rely on the lease without a renewal. Only the holder reports this.
         #[serde(skip_serializing_if = "Option::is_none")]
         trusted_ms: Option<u64>,
     },
@@ -58,7 +58,7 @@ pub enum Event {
     },
     /// The command and all of its group have ended.
     WorkerEnded {
-        /// `finished`, `failed`, `not-started`, `killed`.
+        /// One of `finished`, `failed`, `not-started` and `killed`.
         outcome: &'static str,
         /// The command's exit status, 128+n for signal n, where it is known.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -154,7 +154,8 @@ pub enum Event {
 /// How the previous term ended, and its fencing token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Past {
-    /// `none`, `released`, `handed-off`, `expired`, `crashed`, `forced`.
+    /// How the term ended: `released`, `handed-off`, `expired`, `crashed` or `forced`. It is `none` if there
+    /// was no term before.
     pub fate: &'static str,
     /// The fencing token of that term, or `None` if there was no term before.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -178,7 +179,7 @@ impl From<News> for Event {
 }
 
 impl Event {
-    /// Converts an event of the library. `None` if this program does not know it.
+    /// Converts an event of the library. Returns `None` if it has no counterpart here.
     pub(crate) fn from_happening(happening: &Happening) -> Option<Self> {
         Some(match happening {
             Happening::Campaigning => Self::Campaigning,

@@ -14,7 +14,7 @@ const SHORT_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_m
 /// How long a server that has just come up may refuse valid credentials. Consul does, while it replays its
 /// log.
 const AUTH_WARM_UP: Duration = Duration::from_secs(10);
-/// A server that accepts a connection and is silent for this long may be a database that is waking up.
+/// If a failed attempt took at least this long, the server may be a suspended database that is waking up.
 const SLOW_ANSWER: Duration = Duration::from_secs(1);
 /// How long to keep retrying a database that may be waking up, even if the caller asked not to wait.
 const WAKE_UP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,9 +52,11 @@ impl Retries {
         Self { started_at: Instant::now(), max_wait, store_kind, pauses, short_pauses, last_down_at: None }
     }
 
-    /// Decides whether to retry after an attempt that failed with `failure` and lasted for `took`.
+    /// Decides whether to retry after an attempt that failed with `failure` and lasted for `took`. Returns
+    /// `None` to give up.
     pub(super) fn after(&mut self, failure: &StoreErrorKind, took: Duration) -> Option<Retry> {
-        if !self.is_transient(failure) {
+        let is_transient = self.record_and_classify(failure);
+        if !is_transient {
             return None;
         }
 
@@ -84,7 +86,7 @@ impl Retries {
 
     /// Returns whether a retry may help. It records the time of an outage, because a denial is transient only
     /// within [`AUTH_WARM_UP`] of one.
-    fn is_transient(&mut self, failure: &StoreErrorKind) -> bool {
+    fn record_and_classify(&mut self, failure: &StoreErrorKind) -> bool {
         use StoreErrorKind::{Denied, Locked, NotWriting, ReadOnly, TimedOut, Unreachable};
         match failure {
             // For a file, only lock contention is transient. A server may start, be promoted, or find its
