@@ -25,14 +25,14 @@ use std::{
 ///
 /// Clones share one deadline, which each successful renewal moves. [`Grant::check`] compares the clock with
 /// the deadline *at the moment of the call*. So it is right even after the process was paused, or its runtime
-/// was blocked. It costs one clock reading and one atomic load.
+/// was blocked. For a single lease, a successful check costs one clock reading and one atomic load.
 ///
 /// The process may still be paused between the check and the write that follows. Only a resource that
 /// compares fencing tokens is safe then.
 #[derive(Clone)]
 pub struct Grant {
     state: Arc<GrantState>,
-    /// The grants of all leases, if the work runs under several.
+    /// If the work runs under several leases, the grants of all of them, including this one.
     all: Option<Arc<[Self]>>,
 }
 
@@ -185,8 +185,8 @@ impl Grant {
         Self { state: self.state.clone(), all: Some(all) }
     }
 
-    /// Returns the grant whose trust ends first. Among ended grants, a lost one comes before a released one,
-    /// because the loss is the cause.
+    /// Returns the state of the grant whose trust ends first. Among ended grants, a lost one comes before a
+    /// released one, because the loss is what ended the work.
     fn first_to_end(&self) -> &GrantState {
         let Some(all) = &self.all else { return &self.state };
         let sort_key =
@@ -220,6 +220,8 @@ impl Grant {
 
     /// Returns the local deadline until which the holder may rely on the lease. If the work runs under
     /// several leases, this is the earliest of their deadlines.
+    ///
+    /// After [`GrantWriter::end`], this is [`Moment::ORIGIN`].
     #[must_use]
     pub fn trusted_until(&self) -> Moment {
         let deadline = Moment::from_nanos(self.state.trusted_until.load(Ordering::Acquire));
@@ -256,9 +258,10 @@ impl Grant {
 
     /// Returns permission to begin an operation that takes at most `op_budget`.
     ///
-    /// # Errors [`PermitError::Lost`] if the claim can no longer be trusted. [`PermitError::TooShort`] if it
-    /// may expire before the operation has finished. In that case, try again after the next renewal, which by
-    /// default is due within a third of the ttl.
+    /// # Errors
+    /// - [`PermitError::Lost`] if the claim can no longer be trusted.
+    /// - [`PermitError::TooShort`] if it may expire before the operation has finished. Try again after the
+    ///   next renewal, which by default is due within a third of the ttl.
     pub fn permit(&self, op_budget: Duration) -> Result<Permit, PermitError> {
         let permit = self.check()?;
         let remaining = self.remaining();

@@ -15,7 +15,8 @@ pub enum Standing {
         /// The local deadline until which the holder may rely on the lease.
         until: Moment,
     },
-    /// The last renewal failed. The lease is still held. Do not begin work that cannot finish before `until`.
+    /// The last renewal failed or was skipped. The lease is still held. Do not begin work that cannot finish
+    /// before `until`.
     Jeopardy {
         /// The local deadline until which the holder may rely on the lease.
         until: Moment,
@@ -30,14 +31,15 @@ pub enum Standing {
         /// The step.
         step: Step,
     },
-    /// The term is over. This is the last standing of every term.
+    /// The term is over, whether by a loss or by a voluntary release. This is the last standing of every
+    /// term.
     Lost {
         /// The reason.
         cause: LostCause,
     },
 }
 
-/// Why a renewal failed.
+/// Why the lease was not renewed.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub enum JeopardyCause {
@@ -140,7 +142,8 @@ impl LostCause {
 /// The lease is no longer held, as far as this process knows.
 #[derive(Clone, PartialEq, thiserror::Error)]
 #[error(
-    "lease {name} is no longer held under fence {fence}: {cause}; stop the work, and start nothing under this fence token"
+    "lease {name} is no longer held under fence {fence}: {cause}; stop the work, and start nothing under \
+     this fence token"
 )]
 pub struct Lost {
     /// The lease.

@@ -2,13 +2,12 @@
 //! over.
 //!
 //! ```text
-//!             renewed                    renewed
-//!            ┌───────┐                ┌───────────┐
-//!            ▼       │   failed       │           ▼
-//!  begin ─► Held ────┴─────────────► Jeopardy ──► Held
-//!            │                        │
-//!            │ not the holder         │ end of trust · not the holder
-//!            └──────────► Over ◄──────┘
+//!                  renewal failed
+//!  begin ─► Held ─────────────────► Jeopardy
+//!            │   ◄─────────────────    │
+//!            │        renewed          │
+//!            └────────► Over ◄─────────┘
+//!     end of trust, not the holder, or outranked
 //! ```
 //!
 //! The machine is pure: each event comes with the present time, and the result is a list of actions for the
@@ -98,7 +97,8 @@ pub struct Anomaly {
     pub remaining: Duration,
 }
 
-/// The state machine of a holder.
+/// The state machine that renews a lease for one term. Create it with [`begin`](Self::begin), and drive it
+/// with [`step`](Self::step).
 #[derive(Debug, Clone, PartialEq)]
 pub struct Tenure {
     timing: Timing,
@@ -127,13 +127,14 @@ struct Attempt {
 
 /// The shortest timeout of an attempt, unless trust ends earlier. A healthy store may need a few round trips.
 const MIN_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(25);
-/// The delay after a failed renewal is at least 1/16 of the renewal interval, clamped to these bounds. This
-/// limits the request rate near the end of a term if the store fails immediately.
+/// The upper bound of the *retry floor*, the shortest delay after a failed renewal. The floor limits the
+/// request rate near the end of a term if the store fails immediately.
 const MAX_RETRY_FLOOR: Duration = Duration::from_millis(100);
+/// The lower bound of the retry floor.
 const MIN_RETRY_FLOOR: Duration = Duration::from_millis(5);
-/// A renewal may be sent up to 1/64 of its interval early, to join others. So a process sends at most 64
-/// requests per interval, however many leases it holds.
-const REQUESTS_PER_INTERVAL: u32 = 64;
+/// A renewal may be sent up to 1/64 of its interval early, to join others. So the regular renewals of any
+/// number of leases form about 64 batches per interval at most.
+const BATCHES_PER_INTERVAL: u32 = 64;
 /// The limit of the initial back-off, so that the first retry comes soon even for a long lease.
 const MAX_BACKOFF_BASE: Duration = Duration::from_secs(1);
 /// The back-off grows to the renewal interval, but not beyond this.
@@ -213,7 +214,7 @@ impl Tenure {
     #[must_use]
     pub fn batched_from(&self) -> Option<Moment> {
         let is_idle = self.in_flight.is_none() && self.jeopardy.is_none() && !self.is_over;
-        is_idle.then(|| self.next_attempt.before(self.timing.renew_every() / REQUESTS_PER_INTERVAL))
+        is_idle.then(|| self.next_attempt.before(self.timing.renew_every() / BATCHES_PER_INTERVAL))
     }
 
     /// Handles one event and returns what to do next. An ended tenure ignores all events.
@@ -272,6 +273,8 @@ impl Tenure {
         }
     }
 
+    /// Extends trust to `until` if that is later, reports a clock anomaly if there is one, and announces that
+    /// the lease is held.
     fn on_renewed(&mut self, until: Moment, remaining: Duration, actions: &mut Vec<Action>) {
         let asked = self.timing.ttl();
         if remaining > asked {
@@ -284,12 +287,14 @@ impl Tenure {
         actions.push(Action::Announce(Standing::Held { until: self.trusted_until }));
     }
 
+    /// Schedules a retry, and puts the lease in jeopardy. Consecutive failures of one kind are announced
+    /// once.
     fn on_failure(&mut self, now: Moment, cause: JeopardyCause, actions: &mut Vec<Action>) {
         // Wait at most a third of the remaining trust, so that more attempts fit. The minimum prevents a hot
         // loop.
-        let min_delay = (self.timing.renew_every() / 16).clamp(MIN_RETRY_FLOOR, MAX_RETRY_FLOOR);
+        let retry_floor = (self.timing.renew_every() / 16).clamp(MIN_RETRY_FLOOR, MAX_RETRY_FLOOR);
         let remaining_trust = self.trusted_until.since(now);
-        let delay = self.backoff.next_delay().min(remaining_trust / 3).max(min_delay);
+        let delay = self.backoff.next_delay().min(remaining_trust / 3).max(retry_floor);
         self.next_attempt = now.after(delay);
 
         let is_announced = self.jeopardy.as_ref().is_some_and(|previous| same_kind(previous, &cause));
@@ -331,7 +336,8 @@ impl Tenure {
         }
     }
 
-    /// Sends a renewal if one is due or a recheck is pending, unless another is in flight.
+    /// Sends a renewal if one is due or a recheck is pending, unless another is in flight. If the worker is
+    /// stuck, a due renewal counts as failed instead, and a recheck is dropped.
     fn renew_if_due(&mut self, now: Moment, actions: &mut Vec<Action>) {
         let is_due = now >= self.next_attempt;
         let needs_renewal = is_due || self.needs_recheck;

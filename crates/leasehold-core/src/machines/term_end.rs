@@ -1,15 +1,19 @@
 //! The end of a term, from leading to released.
 //!
-//! ```text
-//!              hand over           one is ready
-//!  ┌─► Leading ──────────► Searching ──┐
-//!  │      │ leave              │ none   │   time is over, or the worker ended
-//!  │      └────────────────────┴────────┴─► Quiescing ──► Joining ─┐ joined
-//!  └──── Resuming ◄──── the successor withdrew ┘                   ▼
-//!  Over ◄───────────────────────────────── Releasing ◄── StoppingRenewer
-//!    └──── Assuming ◄── released ── Committing, if there is a successor ◄┘
-//! ```
-//! A lost lease leads to Joining from every state in which the worker runs.
+//! | State             | Waits for                                   | Usual next state            |
+//! |-------------------|---------------------------------------------|-----------------------------|
+//! | `Leading`         | A request to hand over or to leave          | `Searching` or `Quiescing`  |
+//! | `Searching`       | A candidate that is ready                   | `Quiescing`                 |
+//! | `Quiescing`       | The worker to finish                        | `Joining` or `Reporting`    |
+//! | `Resuming`        | The worker to continue, after a withdrawal  | `Leading` or `Searching`    |
+//! | `Joining`         | The worker and its tasks to end             | `StoppingRenewer`           |
+//! | `Reporting`       | The exit report of an already joined worker | `StoppingRenewer`           |
+//! | `StoppingRenewer` | The actor that renews the lease to end      | `Releasing` or `Committing` |
+//! | `Releasing`       | A release without a successor               | `Over`                      |
+//! | `Committing`      | A release in the successor's favour         | `Assuming`                  |
+//! | `Assuming`        | The successor to take over                  | `Over`                      |
+//!
+//! A lost lease leads to `Joining` from every state in which the worker runs.
 //!
 //! There is one state machine per term. A term that is [handed over](crate::handoff) ends like any other: the
 //! worker is asked to finish, is killed if it takes too long, and is joined; then the renewer ends, and then
@@ -17,7 +21,8 @@
 //! takeover after it.
 //!
 //! A lease is released only after its worker has ended (I6 in `docs/invariants.md`): [`Action::Release`]
-//! never comes before [`Event::WorkerJoined`]. Renewals continue until then.
+//! never comes before [`Event::WorkerJoined`]. Renewals continue until then, unless the lease is lost or the
+//! killed worker does not end in time.
 //!
 //! This file has the transitions that all terms share. Those specific to a handoff are in
 //! `term_end/search.rs` and `term_end/handoff.rs`.
@@ -81,7 +86,7 @@ enum WorkerStatus {
     AlreadyStopped(State),
 }
 
-/// One step of the machine, which collects its actions.
+/// The context for handling one event. It collects the resulting actions.
 struct Transition<'a> {
     term: &'a Term,
     now: Moment,
@@ -102,7 +107,7 @@ impl TermEnd {
         self.state.phase()
     }
 
-    /// Returns the deadline of the handoff in progress.
+    /// Returns when the worker must have finished for the handoff in progress, if there is one.
     #[must_use]
     pub fn handoff_deadline(&self) -> Option<Moment> {
         self.state.handoff().map(|handoff| handoff.until)
@@ -181,8 +186,8 @@ impl TermEnd {
         proposals.iter().map(|proposal| (&proposal.to, proposal.id))
     }
 
-    /// Returns the candidates of the open proposals that are not silent, in the order in which they were
-    /// asked.
+    /// Returns the candidates that have an open proposal and have not gone silent, in the order in which they
+    /// were asked.
     #[doc(hidden)]
     pub fn live_candidates(&self) -> impl Iterator<Item = &ReplicaId> {
         let search = if let State::Searching(search) = &self.state { Some(search) } else { None };
@@ -251,7 +256,7 @@ impl Transition<'_> {
                 }
                 State::Releasing(waiting) => self.on_release_timeout(waiting),
                 State::Committing(committing) => self.on_commit_deadline(committing),
-                State::Assuming(assuming) => self.on_takeover_deadline(assuming),
+                State::Assuming(assuming) => self.conclude_takeover(assuming),
                 state @ (State::Leading | State::StoppingRenewer { .. } | State::Over) => state,
             };
         }
@@ -263,11 +268,14 @@ impl Transition<'_> {
         if let Some(handoff) = state.handoff_mut() {
             handoff.search_until = self.now;
         }
-        self.limit_work(state, within)
+        self.finish_within(state, within)
     }
 
     /// Makes the worker finish within `within`, or by an earlier deadline that it already has.
-    fn limit_work(&mut self, mut state: State, within: Duration) -> State {
+    ///
+    /// A search ends, and the handoff in progress can no longer be aborted. After the release, the limit
+    /// applies to the wait for the successor's worker instead.
+    fn finish_within(&mut self, mut state: State, within: Duration) -> State {
         let end = self.now.after(within);
         if let Some(handoff) = state.handoff_mut() {
             handoff.must_end_by(end);
@@ -281,6 +289,7 @@ impl Transition<'_> {
                 let handoff = self.end_search(*search);
                 self.quiesce(end, Some(handoff))
             }
+            // There is still time to search for another successor, so let the worker resume.
             State::Resuming { until, handoff } if self.now < handoff.search_until => {
                 State::Resuming { until: end.min(until), handoff }
             }
@@ -326,6 +335,7 @@ impl Transition<'_> {
 
     fn on_worker_joined(&mut self, state: State) -> State {
         match self.exit_running_state(state) {
+            // The join overtook `WorkerEnded`. Wait for that event before releasing.
             WorkerStatus::WasRunning(handoff) => {
                 State::Reporting { until: self.now.after(self.term.plan.join), handoff }
             }
@@ -354,6 +364,7 @@ impl Transition<'_> {
             }
             WorkerStatus::AlreadyStopped(State::Reporting { handoff, until }) => {
                 self.fail_handoff(handoff);
+                // If the renewer still runs, keep waiting for `WorkerEnded`.
                 if renewer == Renewer::Running {
                     State::Reporting { until, handoff: None }
                 } else {
@@ -485,7 +496,8 @@ impl Transition<'_> {
         self.actions.push(Action::ReportStep(step));
     }
 
-    /// Sends a message about the proposal `id`. `remaining` is how long this side continues with it.
+    /// Sends a message about the proposal `id`. `remaining` tells the receiver how much longer the leader
+    /// waits for it.
     fn send(
         &mut self,
         handoff: &Handoff,

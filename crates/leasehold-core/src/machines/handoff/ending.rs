@@ -10,7 +10,7 @@ pub enum Ending {
     Done {
         /// The successor.
         to: ReplicaId,
-        /// The successor's fencing token, as the successor or the record reports it.
+        /// The successor's fencing token, as reported by the successor or by the store.
         fence: Fence,
     },
     /// The old leader still leads, under the same fencing token, and its worker continues.
@@ -21,7 +21,10 @@ pub enum Ending {
 }
 
 impl Ending {
-    /// Returns the outcome's name: `done`, `aborted`, or `vacated` for [`Released`](Self::Released).
+    /// Returns the outcome's name: `done`, `aborted` or `vacated`.
+    ///
+    /// [`Released`](Self::Released) is called `vacated`, because outcomes are also reported as steps, among
+    /// which `released` means [`Step::Released`](super::Step::Released).
     #[must_use]
     pub const fn as_str(&self) -> &'static str {
         match self {
@@ -94,11 +97,11 @@ pub enum Vacated {
     /// its ttl.
     #[error("the worker did not end, so the lease was not released; it expires within its ttl")]
     Overrun,
-    /// The store did not confirm the release. The claim is over now, or expires within its ttl.
+    /// The store did not confirm the release. Either it took effect, or the lease expires within its ttl.
     #[error("the store did not confirm the release; the lease expires within its ttl at the latest")]
     Unsettled,
-    /// The successor acquired the lease, but its worker did not start. It releases the lease, and passes the
-    /// note on.
+    /// The successor acquired the lease, but its worker did not start. The successor releases the lease, and
+    /// passes the old worker's [`Note`](crate::Note) on to the next leader.
     #[error("the successor acquired the lease, but its worker did not start; any candidate may lead now")]
     NotStarted,
     /// The successor acquired the lease, and stopped reporting while its worker was starting. It may have

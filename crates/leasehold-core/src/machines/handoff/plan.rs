@@ -6,15 +6,14 @@
 
 use std::time::Duration;
 
-/// How long each step may take when a term ends. [`Plan::new`] clamps every value to between a millisecond
-/// and a day.
+/// How long each step may take when a term ends. See [`Plan::new`] for the range of the values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Plan {
     /// How long to wait for a new candidate to appear in the roster. The roster is read repeatedly while it
     /// has no candidate to ask.
     pub enlist: Duration,
     /// How long a candidate may take to answer, or to report that it is warming up, before the next is asked
-    /// as well.
+    /// as well. This also limits the last read of the lease's record, which checks for a takeover.
     pub answer: Duration,
     /// How long the worker may take to finish its unit of work in a handoff.
     ///
@@ -32,7 +31,7 @@ pub struct Plan {
     pub commit: Duration,
     /// The delay between retries of the release.
     pub retry: Duration,
-    /// How long the lease is reserved for the successor.
+    /// How long the released lease is reserved for the successor.
     pub window: Duration,
 }
 
@@ -89,7 +88,7 @@ impl Plan {
         self.join + self.commit + self.window + self.answer
     }
 
-    /// Returns the part of `within` that is reserved for the worker.
+    /// Returns the part of `within` that the search must leave for the worker to finish.
     pub(crate) fn reserve(&self, within: Duration) -> Duration {
         self.quiesce.min(within / 2)
     }

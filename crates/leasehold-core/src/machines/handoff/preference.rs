@@ -10,8 +10,8 @@
 use crate::{AttemptId, Candidacy, Moment, ReplicaId};
 use std::{collections::HashMap, time::Duration};
 
-/// The rules for a handoff to a candidate of higher priority. They keep leadership from flapping. `cool_down`
-/// and `stay` are capped at one week.
+/// The delays before a handoff to a candidate of higher priority. `cool_down` and `stay` are capped at one
+/// week.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Preference {
     /// How long a candidate must have been in the roster without a break before the leader hands over to it.
@@ -63,14 +63,15 @@ pub struct Preferring {
 }
 
 impl Preferring {
-    /// Creates the state for a new term of a leader of this priority.
+    /// Creates the state for a new term of a leader of this priority, and starts the first cool-down.
     #[must_use]
     pub fn begin(preference: Preference, priority: i32, now: Moment) -> Self {
         let not_before = now.after(preference.cool_down.min(MAX_DELAY));
         Self { preference, priority, not_before, first_seen: HashMap::new() }
     }
 
-    /// Keeps this leader for `at_least` from now, because an operator has chosen it.
+    /// Suspends automatic handoffs for `at_least` from now, capped at one week. Call this when an operator
+    /// has chosen this leader. It never shortens the current cool-down or stay.
     pub fn stay(&mut self, now: Moment, at_least: Duration) {
         self.not_before = self.not_before.max(now.after(at_least.min(MAX_DELAY)));
     }

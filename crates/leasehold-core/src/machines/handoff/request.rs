@@ -1,9 +1,11 @@
 //! Requesting a handoff by message, from any machine that reaches the store, and following its progress.
 //!
-//! The requester opens an inbox of its own, and sends the request to the replica that the record shows as the
-//! holder. If that replica is gone, there is no answer, so the requester needs a timeout. Anyone with access
-//! to the store can send a request. That grants no new power, because the same access allows `release
-//! --force`.
+//! The requester opens an inbox of its own, and sends a [`Request`] to the replica that holds the lease. That
+//! replica answers with progress reports ([`News`]). If it is gone, there is no answer, so the requester
+//! needs a timeout.
+//!
+//! Anyone with access to the store can send a request. That grants no new power, because the same access
+//! allows `leasehold release --force`.
 
 #[doc(hidden)]
 #[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
@@ -72,7 +74,7 @@ pub struct News {
 pub enum Outcome {
     /// Another replica leads.
     Done,
-    /// The old leader still leads. This includes refused requests.
+    /// The request had no effect on the lease: the handoff was aborted, or the request was refused.
     Aborted,
     /// The old leader no longer leads, and no replica is known to have taken over.
     Released,
@@ -150,6 +152,8 @@ struct NewsBody {
 }
 
 /// Encodes a request of `from`, whose inbox will receive the progress reports.
+///
+/// The time limit is capped at [`MAX_REMAINING`], and a long [reason](Request::reason) is cut.
 #[must_use]
 pub fn encode(request: &Request, from: &ReplicaId) -> Message {
     let to = match &request.to {
@@ -167,7 +171,7 @@ pub fn encode(request: &Request, from: &ReplicaId) -> Message {
     build_message(ASK, &request.lease, from, &body, &request.trace)
 }
 
-/// Decodes a request.
+/// Decodes a request, and applies the same limits as [`encode`].
 ///
 /// # Errors
 /// [`Unreadable`] if the kind, size, version or body is not valid. The caller should ignore the message.

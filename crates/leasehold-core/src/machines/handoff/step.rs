@@ -4,24 +4,26 @@ use super::{Ending, To};
 use crate::ReplicaId;
 use std::sync::Arc;
 
-/// One step of a handoff, as events and spans show it. The successor reports the variants from `WarmingUp` to
-/// `Assumed`, and the leader reports all others.
+/// One step of a handoff, as events and spans show it.
+///
+/// The successor reports `WarmingUp`, `WarmedUp`, `Declining`, `StoodDown` and `Assumed`. The leader reports
+/// the other steps.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Step {
     /// The handoff was requested.
     Asked(To),
-    /// A candidate was asked.
+    /// The leader proposed to this candidate that it take over.
     Proposed(ReplicaId),
-    /// The candidate declined, for this reason.
+    /// The candidate declined, withdrew, or failed to start its worker, for this reason.
     Declined(ReplicaId, Arc<str>),
-    /// The candidate did not answer in time, so the next is asked as well.
+    /// The candidate did not answer in time, so the next one gets a proposal as well.
     Silent(ReplicaId),
     /// The candidate is ready.
     Ready(ReplicaId),
     /// The worker was asked to finish.
     Quiescing,
-    /// The worker was asked to continue, because no candidate takes over after all.
+    /// The worker was asked to continue, because the chosen successor has withdrawn.
     Resuming,
     /// The worker has been joined.
     Joined,
@@ -36,13 +38,14 @@ pub enum Step {
     WarmedUp(ReplicaId),
     /// The successor has told the given leader that it will not take over, and why.
     Declining(ReplicaId, Arc<str>),
-    /// The successor's part has ended without a takeover; it is an ordinary candidate again.
+    /// The successor has left the given leader's handoff without a takeover, and is an ordinary candidate
+    /// again.
     StoodDown(ReplicaId),
     /// The successor's worker has started, and the given leader was told so.
     Assumed(ReplicaId),
 
-    /// A step of the leader, after `Released`: the successor reports that its worker is still starting.
-    /// Repeated every 2 s.
+    /// After the release, the leader has learned that this successor's worker is still starting. The
+    /// successor repeats that message every 2 s.
     Starting(ReplicaId),
 }
 

@@ -1,13 +1,17 @@
 //! Taking over: the successor's side of a handoff.
 //!
-//! ```text
-//!                propose            warmed up
-//!  Candidate ──────────────► Warming ───────────► Ready
-//!      ▲  ▲                     │ unfit             │
-//!      │  └─────────────────────┴───────────────────┘ abort, silence, another holder
-//!      └── Starting ◄── acquired ───────────────────┘
-//!          until the worker has started (Assumed is sent), or has failed to (NotStarted)
-//! ```
+//! | Stage      | Event                                   | Next stage | Message to the leader |
+//! |------------|-----------------------------------------|------------|-----------------------|
+//! | Candidate  | A proposal arrives                      | Warming up |                       |
+//! | Warming up | The warm-up finishes                    | Ready      | `Ready`               |
+//! | Warming up | The warm-up fails                       | Candidate  | `Decline`             |
+//! | Ready      | The lease is acquired                   | Starting   |                       |
+//! | Starting   | The worker has started                  | Leader     | `Assumed`             |
+//! | Starting   | The worker fails to start               | Candidate  | `NotStarted`          |
+//!
+//! The lease may also be acquired during the warm-up. The successor *stands down*, and is an ordinary
+//! candidate again, if the leader aborts, another replica acquires the lease, or the handoff times out before
+//! the lease is acquired.
 //!
 //! This machine never acquires the lease. That is left to the *campaign*, the machine that sends acquire
 //! requests, because a lease's local deadline is counted from when its request was sent. This machine warms
@@ -40,7 +44,7 @@ pub enum Readiness {
     Ready,
 }
 
-/// The state machine of a successor.
+/// The state machine of a candidate that may be asked to take over. Drive it with [`step`](Self::step).
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Successor {
     me: ReplicaId,
@@ -73,12 +77,14 @@ struct ActiveHandoff {
     warm_up: WarmUp,
     /// Whether the lease was released in favour of this replica.
     is_chosen: bool,
-    /// How long this replica should keep the lease at least, once it has taken over.
+    /// How long to suspend automatic handoffs after the takeover. Reset to zero when [`Action::Stay`] is
+    /// emitted.
     stay: Duration,
     /// Set while the worker starts, after the lease was acquired.
     starting: Option<WorkerStart>,
 }
 
+/// The start of the worker, whose progress is reported to the old leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct WorkerStart {
     /// The fencing token of the new term.
@@ -129,8 +135,10 @@ impl Successor {
         Some(if is_ready { Readiness::Ready } else { Readiness::WarmingUp })
     }
 
-    /// Returns whether an operator has asked for the handoff in progress. Its leader then remains a
-    /// candidate.
+    /// Returns whether this replica is waiting for the lease in a handoff that an operator has requested. The
+    /// leader of such a handoff remains a candidate.
+    ///
+    /// Returns `false` once the lease is [acquired](Self::acquired), or if the proposal's `stay` is zero.
     #[doc(hidden)]
     #[must_use]
     pub fn is_requested(&self) -> bool {
@@ -168,14 +176,15 @@ impl Successor {
                 }
             }
             Event::Observed(record) => self.on_record(&record, &mut actions),
-            Event::Granted(fence) => self.on_granted(now, fence, &mut actions),
+            Event::Granted(fence) => self.on_worker_started(now, fence, &mut actions),
         }
 
         self.handle_deadlines(now, &mut actions);
         actions
     }
 
-    /// Reports that the campaign has won under `fence`, and the worker is starting.
+    /// Reports that the campaign has acquired the lease under `fence`, and the worker is starting. The result
+    /// includes [`Action::Stay`] if the proposal asked for it.
     ///
     /// The machine then sends progress reports to the old leader, until the caller passes [`Event::Granted`]
     /// or calls [`not_started`](Self::not_started). Skip this call if the worker starts immediately.
@@ -214,12 +223,14 @@ impl Successor {
             Some(_) if now >= active.until => {
                 self.last_ended = self.active.take().map(|active| active.handoff);
             }
+            // A progress report is due. The recursive call schedules the next one.
             Some(WorkerStart { fence, report_at }) if now >= report_at => {
                 active.starting = Some(WorkerStart { fence, report_at: now.after(REPORT_EVERY) });
                 self.reply(now, MessageKind::Starting { fence }, actions);
                 self.handle_deadlines(now, actions);
             }
             Some(WorkerStart { report_at, .. }) => actions.push(Action::WakeAt(report_at)),
+            // The lease is not acquired yet, and the leader still waits. Report a slow warm-up once.
             None if now < active.until => match active.warm_up {
                 WarmUp::ReportAt(at) if now >= at => {
                     active.warm_up = WarmUp::Reported;
@@ -286,6 +297,7 @@ impl Successor {
         }
     }
 
+    /// Joins a new handoff and begins the warm-up, or declines if this replica is unwilling to lead.
     fn on_proposal(
         &mut self,
         now: Moment,
@@ -352,7 +364,8 @@ impl Successor {
         }
     }
 
-    fn on_granted(&mut self, now: Moment, fence: Fence, actions: &mut Vec<Action>) {
+    /// Completes the handoff in progress, if `fence` belongs to a later term than the one being handed over.
+    fn on_worker_started(&mut self, now: Moment, fence: Fence, actions: &mut Vec<Action>) {
         self.highest_fence = self.highest_fence.max(Some(fence));
         if self.active.as_ref().is_some_and(|active| fence > active.fence) {
             self.reply(now, MessageKind::Assumed { fence }, actions);
@@ -373,7 +386,8 @@ impl Successor {
         }
     }
 
-    /// Tells the campaign, once for each reservation, that the lease is reserved for this replica.
+    /// Handles a reservation for this replica, made by the term under `fence`. The first time it is seen,
+    /// this marks the replica as chosen, and tells the campaign to acquire the lease.
     fn on_reservation(&mut self, fence: Fence, actions: &mut Vec<Action>) {
         if self.reported_reservation.is_none_or(|reported| reported < fence) {
             self.reported_reservation = Some(fence);

@@ -31,23 +31,24 @@ pub const VERSION: u32 = 1;
 pub const OLDEST_READER: u32 = 1;
 /// The largest body that is read, in bytes. Written bodies are much smaller.
 pub const MAX_BODY_BYTES: usize = 4096;
-/// The longest `why` of a [`MessageKind::Decline`], in bytes. A longer one is cut at a character boundary.
+/// The longest reason in a message, such as the `why` of a [`MessageKind::Decline`], in bytes. A longer one
+/// is cut at a character boundary.
 pub const MAX_WHY_BYTES: usize = 500;
-/// The limit to which `remaining` is clamped. No plan is longer, and the reader must not wait forever.
+/// The upper bound of [`HandoffMessage::remaining`], so that no message makes its reader wait forever.
 pub const MAX_REMAINING: Duration = Duration::from_hours(48);
-
-/// The limit to which `stay` is clamped.
+/// The upper bound of the `stay` of a [`MessageKind::Propose`].
 pub const MAX_STAY: Duration = Duration::from_hours(24 * 7);
 
 const KIND_PREFIX: &str = "handoff.";
-/// This kind lacks the prefix, because releases up to 0.1.8 warn of an unknown kind that has it.
+/// This kind lacks [`KIND_PREFIX`], because releases up to 0.1.8 log a warning for each unknown kind with
+/// that prefix.
 const WARMING_UP: &str = "handoff-warming-up";
 
 /// Why a message could not be read. It had no effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Unreadable {
-    /// The message is not about a handoff. This is not an error: it may be meant for another reader.
+    /// The message's kind is not one that this decoder handles. It may be meant for another reader.
     #[error("not a message about a handoff")]
     NotOurs,
     /// A newer program wrote a kind of message that this one does not know.
@@ -82,11 +83,16 @@ struct Body {
     v: u32,
     /// The oldest protocol version that can read the message.
     min: u32,
+    /// The id of the handoff, as 32 hex digits.
     handoff: String,
+    /// The fencing token of the term that is being handed over.
     fence: u64,
+    /// How much longer the sender takes part in the handoff.
     remaining_ms: u64,
+    /// Why the candidate declined, or why its worker did not start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     why: Option<String>,
+    /// In a proposal, how long the successor should suspend automatic handoffs.
     #[serde(default, skip_serializing_if = "is_zero")]
     stay_ms: u64,
     /// The fencing token of the successor's term, once it has acquired the lease.
@@ -108,7 +114,8 @@ struct Header {
     min: u32,
 }
 
-/// Encodes the message, with `from` as its sender.
+/// Encodes the message, with `from` as its sender. Its fields are limited to [`MAX_REMAINING`], [`MAX_STAY`]
+/// and [`MAX_WHY_BYTES`].
 #[must_use]
 pub fn encode(message: &HandoffMessage, from: &ReplicaId) -> Message {
     let why = match &message.kind {

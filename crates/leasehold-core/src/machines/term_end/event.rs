@@ -1,4 +1,7 @@
 //! The events at the end of a term, and the actions that follow.
+//!
+//! A *term* is an unbroken hold of a lease, and its *claim* is the store's record of that hold. The *roster*
+//! is the store's list of candidates. A worker may leave a *note* for the next leader.
 
 use crate::{
     Fence, Moment, Release, ReplicaId,
@@ -6,14 +9,15 @@ use crate::{
 };
 use std::time::Duration;
 
-/// An event of a term.
+/// An input to the [`TermEnd`](super::TermEnd) state machine.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
     /// The moment of [`Action::WakeAt`] has come. Waking too early or too often does no harm.
     Wake,
     /// End the term without a successor.
     Leave {
-        /// How long the worker may take to finish. If this is sent several times, the shortest time counts.
+        /// How long the worker may take to finish. If this is sent several times, the earliest deadline
+        /// applies.
         within: Duration,
     },
     /// Hand the lease over.
@@ -100,7 +104,7 @@ pub enum Action {
         /// The reason.
         why: Refusal,
     },
-    /// The handoff has ended: answer all its requesters that were not refused.
+    /// The handoff has ended: send the ending to each requester whose request was not refused.
     EndHandoff {
         /// The handoff.
         id: HandoffId,

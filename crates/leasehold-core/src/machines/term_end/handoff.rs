@@ -1,10 +1,10 @@
 //! What a handoff adds to the end of a term once its successor is chosen: the release in its favour, and the
 //! wait for its takeover.
 //!
-//! In [`State::Committing`], the leader repeats the release until the store confirms it. The lease is then
-//! reserved for the successor. In [`State::Assuming`], the leader waits for the successor to acquire the
-//! lease and to start its worker. It learns of that from the successor's messages and from the lease's
-//! record. Either may be lost, or arrive before the store has answered the release.
+//! In [`State::Committing`], the leader repeats the release until the store confirms it or time runs out. The
+//! release reserves the lease for the successor. In [`State::Assuming`], the leader waits for the successor
+//! to acquire the lease and to start its worker. It learns of that from the successor's messages and from the
+//! lease's record. Either may be lost, or arrive before the store has answered the release.
 
 use super::{
     Action, Transition,
@@ -21,6 +21,7 @@ use crate::{
 const SILENT_AFTER_INTERVALS: u32 = 3;
 
 impl Transition<'_> {
+    /// Handles a candidate's message, unless it is unrelated to the handoff in progress.
     pub(super) fn on_message(
         &mut self,
         mut state: State,
@@ -36,7 +37,7 @@ impl Transition<'_> {
 
         match &message.kind {
             MessageKind::Ready | MessageKind::ReadyToStart => {
-                // A successor that was chosen at the end of the search has caught up.
+                // A successor that was chosen while still warming up has become ready.
                 if let State::Quiescing { handoff: Some(handoff), .. } = &mut state
                     && !handoff.is_ready
                 {
@@ -72,6 +73,8 @@ impl Transition<'_> {
 
     /// Handles the withdrawal of the chosen successor.
     fn on_declined(&mut self, mut state: State) -> State {
+        // Before the release, forget the successor. A release that was already sent cannot be taken back, so
+        // the withdrawal is then handled after the store's answer.
         match &mut state {
             State::Quiescing { handoff: Some(handoff), .. }
             | State::Reporting { handoff: Some(handoff), .. }
@@ -95,7 +98,7 @@ impl Transition<'_> {
             State::Assuming(assuming)
                 if assuming.takeover.is_some_and(|takeover| takeover.start == Start::Unknown) =>
             {
-                self.on_takeover_deadline(assuming)
+                self.conclude_takeover(assuming)
             }
             state => state,
         }
@@ -108,6 +111,8 @@ impl Transition<'_> {
         handoff.ask.otherwise == Otherwise::LeadOn || can_search_again
     }
 
+    /// Handles the worker's resumption after a withdrawal. A stopping leader searches for another successor,
+    /// and any other leader aborts the handoff.
     pub(super) fn on_resumed(&mut self, state: State) -> State {
         let State::Resuming { handoff, .. } = state else { return state };
         if handoff.is_departure {
@@ -163,8 +168,10 @@ impl Transition<'_> {
         let end = self.deadline_of(&assuming.handoff);
         match &mut assuming.takeover {
             Some(Takeover { start: Start::Done | Start::Failed, .. }) => {
-                return self.on_takeover_deadline(assuming);
+                return self.conclude_takeover(assuming);
             }
+            // The handoff ends before the successor would count as silent, so that timeout is no sign of
+            // failure.
             Some(Takeover { start: start @ (Start::Pending | Start::Overdue), .. })
                 if end <= assuming.until =>
             {
@@ -194,6 +201,8 @@ impl Transition<'_> {
         if committing.retry_at.is_none() { State::Releasing(None) } else { self.end_term() }
     }
 
+    /// Handles the store's answer to the release: schedules a retry, ends a lost term, or awaits the
+    /// takeover.
     pub(super) fn on_commit_answer(&mut self, mut committing: Box<Committing>, answer: &Release) -> State {
         let holder = match answer {
             Release::Refused(_) | Release::Unknown(_) => {
@@ -222,6 +231,7 @@ impl Transition<'_> {
         self.report(Step::Released(Some(successor.clone())));
         let until = self.now.after(self.term.plan.window);
         let assuming = Assuming { handoff, successor, until, is_record_requested: false, takeover: None };
+        // The successor has already reported on its worker's start.
         if let Some(Takeover { fence, start }) = takeover
             && start != Start::Unknown
         {
@@ -230,6 +240,7 @@ impl Transition<'_> {
 
         let new_holder =
             holder.or_else(|| takeover.map(|takeover| (assuming.successor.clone(), takeover.fence)));
+        // Tell the successor to acquire the lease, unless it has withdrawn or the lease is already taken.
         if new_holder.is_none() && !is_declined {
             let remaining = until.since(self.now);
             self.send(
@@ -266,6 +277,7 @@ impl Transition<'_> {
             (State::Assuming(assuming), Some((replica, fence))) => {
                 self.on_new_holder(assuming, &replica, fence)
             }
+            // The reservation is over, and the last read shows no holder.
             (State::Assuming(assuming), None)
                 if assuming.is_record_requested && assuming.takeover.is_none() =>
             {
@@ -281,6 +293,7 @@ impl Transition<'_> {
         match assuming.takeover {
             None if *holder == assuming.successor => {
                 assuming.takeover = Some(Takeover { fence, start: Start::Unknown });
+                // Wait longer for a successor that has announced that its worker may be slow to start.
                 assuming.until = if assuming.handoff.reports_start {
                     self.silence_deadline().min(self.deadline_of(&assuming.handoff))
                 } else {
@@ -295,15 +308,15 @@ impl Transition<'_> {
             // The successor's term is already over. It did acquire the lease, and nothing suggests that its
             // worker failed to start, so the handoff counts as done.
             Some(takeover) if takeover.fence != fence && takeover.start == Start::Unknown => {
-                self.on_takeover_deadline(assuming)
+                self.conclude_takeover(assuming)
             }
             Some(_) => State::Assuming(assuming),
         }
     }
 
-    /// Ends the handoff with what is known about the takeover. If nothing is known, the record is read once
-    /// first. Also called before the deadline, when no further report is expected.
-    pub(super) fn on_takeover_deadline(&mut self, mut assuming: Box<Assuming>) -> State {
+    /// Ends the handoff and the term with what is known about the takeover. If nothing is known, the record
+    /// is read once first. Called when the wait times out, or when no further report is expected.
+    pub(super) fn conclude_takeover(&mut self, mut assuming: Box<Assuming>) -> State {
         if let Some(Takeover { fence, start }) = assuming.takeover {
             let ending = match start {
                 // The successor has acquired the lease, so assume success unless there is a sign of failure.

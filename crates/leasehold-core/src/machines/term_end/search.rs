@@ -2,10 +2,12 @@
 //!
 //! Candidates are asked in order of rank. Each gets a *turn*, a time in which no further candidate is asked.
 //! If it is silent or slow, the next is asked *as well*, and the first that is ready takes over. A slow
-//! warm-up looks like one that hangs, so none is cancelled before that.
+//! warm-up looks like one that hangs, so the end of a turn does not cancel it.
 //!
-//! A *departure* is the handoff of a leader that is stopping, which accepts any candidate. The *roster* is
-//! the store's list of candidates, in order of rank.
+//! If no candidate is ready, an *optional* handoff ([`Otherwise::LeadOn`]) is aborted, and any other
+//! ([`Otherwise::Leave`]) ends the term anyway. A *departure* is a handoff of the second kind in which a
+//! stopping leader accepts any candidate, and asks again if necessary. The *roster* is the store's list of
+//! candidates, in order of rank.
 
 use super::{
     Action, Transition,
@@ -19,7 +21,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 /// The pause between two reads of the roster while it has no candidate to ask.
 const ROSTER_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The longest time for which no further candidate is asked while one warms up.
+/// The longest turn, unless the timeout for a candidate's answer is longer.
 const MAX_TURN: Duration = Duration::from_secs(30);
 /// Limits a departing leader's retries, so that a fault that affects all candidates cannot hold up shutdown:
 ///
@@ -38,7 +40,7 @@ pub struct SearchLimits {
     pub within: Duration,
     /// How long a candidate may take to answer, if that is longer than the plan's `answer`.
     pub answer: Duration,
-    /// How long to keep polling the roster while it has no candidate.
+    /// How long to keep polling the roster while it has no candidate. The plan's `enlist` also limits this.
     pub enlist: Duration,
 }
 
@@ -62,11 +64,12 @@ impl Transition<'_> {
         }
 
         let is_leaving = ask.otherwise == Otherwise::Leave;
-        if let Some(why) = refusal_of(&ask, &state) {
+        if let Some(why) = reason_to_refuse(&ask, &state) {
             self.actions.push(Action::Refuse { id, why });
         }
 
         match state {
+            // Keep searching, but stop early enough for the worker to finish before the process exits.
             State::Searching(mut search) if is_leaving => {
                 search.handoff.must_end_by(self.now.after(ask.within));
                 let quiesce_at = search.handoff.until.before(self.term.plan.reserve(ask.within));
@@ -83,12 +86,12 @@ impl Transition<'_> {
         let limits = SearchLimits { within: limits.within.min(LONGEST / 2), ..limits };
         let mut state = match state {
             State::Leading => self.begin_search(id, Ask { otherwise: Otherwise::Leave, ..ask }, limits),
-            State::Searching(search) => self.redirect_search(search, ask.within, limits),
+            State::Searching(search) => self.convert_to_departure(search, ask.within, limits),
             mut state => {
                 if let Some(handoff) = state.handoff_mut() {
                     self.limit_search(handoff, limits);
                 }
-                self.limit_work(state, ask.within)
+                self.finish_within(state, ask.within)
             }
         };
 
@@ -107,6 +110,8 @@ impl Transition<'_> {
         }
     }
 
+    /// Begins a handoff by reading the roster. Gives up at once if the target is this replica, or there is no
+    /// time to search.
     fn begin_search(&mut self, id: HandoffId, ask: Ask, limits: SearchLimits) -> State {
         self.report(Step::Asked(ask.to.clone()));
         let to_itself = ask.to == To::Replica(self.term.me.clone());
@@ -161,7 +166,12 @@ impl Transition<'_> {
     }
 
     /// Turns the search in progress into a departure's search. Running warm-ups continue.
-    fn redirect_search(&mut self, mut search: Box<Search>, within: Duration, limits: SearchLimits) -> State {
+    fn convert_to_departure(
+        &mut self,
+        mut search: Box<Search>,
+        within: Duration,
+        limits: SearchLimits,
+    ) -> State {
         self.limit_search(&mut search.handoff, limits);
         if search.handoff.ask.otherwise == Otherwise::LeadOn {
             search.handoff.until = self.now.after(within.min(LONGEST));
@@ -253,6 +263,9 @@ impl Transition<'_> {
     }
 
     /// Asks a further candidate, unless one still has its turn.
+    ///
+    /// If the queue is empty, a departure schedules another read of the roster. Any other search gives up
+    /// once no proposal is open.
     fn continue_search(&mut self, mut search: Box<Search>) -> State {
         if search.turn_end().is_some() {
             return State::Searching(search);
@@ -299,6 +312,7 @@ impl Transition<'_> {
         );
     }
 
+    /// Handles what is due: the end of the search, else a read of the roster, else the open proposals.
     pub(super) fn on_search_deadline(&mut self, mut search: Box<Search>) -> State {
         if self.now >= search.handoff.search_until {
             return self.give_up_search(*search, Kept::NobodyReady);
@@ -329,6 +343,7 @@ impl Transition<'_> {
                     // Repeat the proposal in case a message was lost. A live candidate answers each time.
                     self.send_proposal(&search.handoff, proposal);
                 } else if proposal.response != Response::Silent {
+                    // Report the silence once. The next candidate in the queue is asked instead.
                     self.report(Step::Silent(proposal.to.clone()));
                 }
                 proposal.response = if has_answered { Response::AskedAgain } else { Response::Silent };
@@ -360,6 +375,8 @@ impl Transition<'_> {
         State::Searching(search)
     }
 
+    /// Treats a candidate that is gone as if it had declined, if it has an open proposal or is the only
+    /// acceptable successor.
     pub(super) fn on_candidate_gone(&mut self, state: State, candidate: &ReplicaId, why: Arc<str>) -> State {
         let State::Searching(search) = state else { return state };
         if let Some(index) = search.proposal_to(candidate) {
@@ -380,6 +397,7 @@ impl Transition<'_> {
         self.report(Step::Declined(candidate.clone(), why));
         search.proposals.retain(|proposal| proposal.to != *candidate);
         if self.now >= search.handoff.search_until {
+            // The search has timed out, and `on_search_deadline` ends it next.
             State::Searching(search)
         } else {
             self.continue_search(search)
@@ -407,7 +425,7 @@ impl Transition<'_> {
         self.quiesce_for_handoff(handoff)
     }
 
-    /// Withdraws the proposals that are still open.
+    /// Withdraws the proposals that are still open, and returns the handoff.
     pub(super) fn end_search(&mut self, search: Search) -> Box<Handoff> {
         for proposal in &search.proposals {
             self.withdraw(&search.handoff, proposal);
@@ -427,7 +445,7 @@ impl Transition<'_> {
 
 /// Returns why a request is refused when the term is already ending, or `None` if it joins the handoff in
 /// progress.
-fn refusal_of(ask: &Ask, state: &State) -> Option<Refusal> {
+fn reason_to_refuse(ask: &Ask, state: &State) -> Option<Refusal> {
     let Some(current) = state.handoff() else { return Some(Refusal::Over) };
     // A process that is about to exit accepts any successor.
     if ask.otherwise == Otherwise::Leave {
@@ -492,8 +510,8 @@ impl Search {
         Some(turn_start.after(length))
     }
 
-    /// Returns the time of the next repetition, read of the roster or end of a turn, or else the end of the
-    /// search.
+    /// Returns the earliest of these: the next repetition of a proposal, the next read of the roster, the end
+    /// of the turn, and the end of the search.
     pub(super) fn next_deadline(&self) -> Moment {
         let read_at = if let RosterRead::Due(at) = self.roster_read { Some(at) } else { None };
         let repetitions = self.proposals.iter().map(|proposal| proposal.repeat_at);
