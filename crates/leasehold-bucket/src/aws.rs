@@ -23,7 +23,9 @@ const DEFAULT_REGION: &str = "us-east-1";
 
 /// The endpoint, the TLS settings and the source of credentials for a bucket.
 pub(crate) struct Aws {
+    /// The builder of the S3 client, with the resolved settings.
     pub(crate) builder: AmazonS3Builder,
+    /// The URL of the service; `None` for Amazon's regular endpoint.
     pub(crate) endpoint: Option<String>,
     pub(crate) tls: TlsClient,
     /// The source of credentials; `None` if `object_store` finds them by itself.
@@ -144,6 +146,7 @@ fn resolve_endpoint(
     profile_endpoint(profile, config, profile_has_credentials)
 }
 
+/// Returns the configured region, or else [`DEFAULT_REGION`].
 fn resolve_region(
     config: &Config,
     env_settings: &AmazonS3Builder,
@@ -200,15 +203,15 @@ fn resolve_tls(
 /// role.
 fn fallback_source(profile: &Profile) -> Result<Option<Source>, StoreErrorKind> {
     match Source::of_container()? {
-        None if is_enabled(profile, "ec2_metadata_disabled") => Ok(Some(Source::Nothing)),
+        None if is_enabled(profile, "ec2_metadata_disabled") => Ok(Some(Source::Unavailable)),
         container => Ok(container),
     }
 }
 
 /// Reads the `AWS_*` variables, skipping those that `object_store` does not know.
 ///
-/// `AmazonS3Builder::from_env` is not used, because it keeps empty values and line endings. The client would
-/// then panic on a value that is not valid in an HTTP header.
+/// `AmazonS3Builder::from_env` is not used, because it keeps empty values and line endings, and the client
+/// panics on a value that is not valid in an HTTP header.
 fn builder_from_env() -> Result<AmazonS3Builder, StoreErrorKind> {
     let mut builder = AmazonS3Builder::new();
     for name in
@@ -252,6 +255,8 @@ fn profile_endpoint(
 
 /// Whether writes carry a checksum. Amazon demands one for a bucket with a default retention. Some other
 /// services refuse the header.
+///
+/// `calculation` is the setting `request_checksum_calculation`, which can turn checksums on for any service.
 fn sends_checksum(endpoint: Option<&Uri>, calculation: Option<&str>) -> bool {
     let is_requested = calculation.is_some_and(|when| when.eq_ignore_ascii_case("when_supported"));
     let is_amazon = endpoint
@@ -260,6 +265,7 @@ fn sends_checksum(endpoint: Option<&Uri>, calculation: Option<&str>) -> bool {
     is_requested || is_amazon
 }
 
+/// Parses an HTTP or HTTPS URL. The error names `setting`, and does not quote `text`.
 fn parse_url(setting: &str, text: &str) -> Result<Uri, StoreErrorKind> {
     match text.parse::<Uri>() {
         Ok(uri) if matches!(uri.scheme_str(), Some("http" | "https")) => Ok(uri),

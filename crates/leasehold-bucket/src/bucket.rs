@@ -1,7 +1,9 @@
-//! Requests for single objects: reads, conditional writes, and removals that cannot lose another process's
-//! change.
+//! The basic requests to a bucket: reads, conditional writes, deletes and listings.
 //!
 //! An object holds a *document* (the JSON of one store entry) or a *tombstone*, which marks a removed entry.
+//!
+//! An error says whether the outcome of its request is unknown. A read changes nothing, so its errors clear
+//! that flag with `with_unknown(false)`.
 
 mod file_names;
 
@@ -38,6 +40,7 @@ pub(crate) struct Bucket {
     /// about the first attempt.
     store_without_retries: Arc<dyn ObjectStore>,
     pub(crate) paths: Paths,
+    /// `s3://BUCKET/PREFIX`, as errors and spans show it.
     pub(crate) address: String,
     /// The HTTP transport, which learns the service's time from its answers. `None` if the user supplied the
     /// client.
@@ -89,7 +92,7 @@ impl Bucket {
         }
     }
 
-    /// Returns the service's clock, in milliseconds since 1970.
+    /// Returns the service's time in milliseconds since 1970, or `None` if it is not known.
     pub(crate) fn time(&self) -> Option<u64> {
         self.wire.as_ref()?.time()
     }
@@ -169,7 +172,8 @@ impl Bucket {
     pub(crate) async fn write_tombstone(&self, key: &Key, document: &Document) -> Result<bool, DriverError> {
         let tombstone = format!("{TOMBSTONE_PREFIX}{}", AttemptId::random().to_hex());
         let mode = PutMode::Update(condition(&document.revision));
-        if self.put(&self.paths.of(key), tombstone.clone().into_bytes(), mode).await?.is_some() {
+        let new_revision = self.put(&self.paths.of(key), tombstone.clone().into_bytes(), mode).await?;
+        if new_revision.is_some() {
             return Ok(true);
         }
         // A user-supplied client may have retried the request, and the retry would conflict with the first
@@ -178,7 +182,7 @@ impl Bucket {
         Ok(matches!(lookup, Lookup::Tombstone(_, text) if *text == *tombstone))
     }
 
-    /// Removes an object, whatever it contains.
+    /// Deletes an object unconditionally. A missing object is not an error.
     pub(crate) async fn delete(&self, path: &Path) -> Result<(), DriverError> {
         match self.store.delete(&self.to_service_path(path).await?).await {
             Err(error) if !is_missing(&error) => Err(failure(&error)),
@@ -196,7 +200,8 @@ impl Bucket {
         objects.map_err(|error| failure(&error).with_unknown(false))
     }
 
-    /// Returns the ETag of an object, without reading its content.
+    /// Returns the ETag of an object without reading its content, or `None` if the object or its ETag is
+    /// missing.
     pub(crate) async fn etag(&self, path: &Path) -> Result<Option<String>, DriverError> {
         match self.store.head(&self.to_service_path(path).await?).await {
             Ok(object) => Ok(object.e_tag),
@@ -205,7 +210,8 @@ impl Bucket {
         }
     }
 
-    /// Whether the bucket keeps old versions of objects.
+    /// Whether the bucket keeps old versions of objects, judging by the object that tests conditional writes.
+    /// Returns `false` if that object is missing.
     pub(crate) async fn is_versioned(&self) -> Result<bool, DriverError> {
         match self.store.head(&self.paths.probe()).await {
             // S3 reports the version "null" for an object that was written without versioning.

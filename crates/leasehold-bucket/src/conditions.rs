@@ -14,7 +14,7 @@ use object_store::{PutMode, UpdateVersion, path::Path};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-// The contents of the probe object: before the races, and with their result.
+// The contents of the probe object: an arbitrary placeholder before the races, and then their verdict.
 const UNTESTED: &str = "whether writes are compared";
 const ATOMIC: &str = "conditional writes are atomic";
 const NOT_ATOMIC: &str = "conditional writes are not atomic";
@@ -36,25 +36,26 @@ const QUICK_FAILURE_LIMIT: Duration = Duration::from_secs(1);
 /// How many times a write of the probe object is retried after a quick failure.
 const PROBE_RETRIES: usize = 2;
 
-/// The message for a service on which a race had several winners.
+/// Completes a sentence that begins with "the service", if a race had several winners. The store's diagnosis
+/// uses it too.
 pub(crate) const TWO_WINNERS: &str = "accepted several concurrent writes on the same condition, so two holders could get \
                                       one lease at once: use a newer version of the service, or another store";
 
 /// Refuses a service that would grant one lease to two holders.
 ///
-/// The verdict is stored in the bucket and reused. That saves requests, and prevents a faulty service from
-/// passing a later test by chance.
+/// The test of false conditions runs on every call. The verdict of the races is stored in the bucket and
+/// reused. That saves requests, and prevents a faulty service from passing a later race by chance.
 pub(crate) async fn verify(bucket: &Bucket) -> Result<(), DriverError> {
     let path = bucket.paths.probe();
     check_false_conditions(bucket, &path).await?;
 
-    let is_safe = match bucket.read_text(&path).await? {
+    let are_writes_atomic = match bucket.read_text(&path).await? {
         Some((_, verdict)) if verdict == ATOMIC => true,
         Some((_, verdict)) if verdict == NOT_ATOMIC => false,
         untested => race_and_record(bucket, &path, untested.map(|(revision, _)| revision)).await?,
     };
 
-    if is_safe {
+    if are_writes_atomic {
         return Ok(());
     }
     let why = format!("this service {TWO_WINNERS}. To have it tested again, delete the object {path}");
@@ -118,8 +119,8 @@ async fn run_round(bucket: &Bucket, path: &Path) -> Result<bool, DriverError> {
     }
 }
 
-/// Runs one race, and returns the revisions of the writes that succeeded. Fails only if all writes fail,
-/// because some services return errors to the losers.
+/// Runs one race, and returns the revisions of the writes that succeeded. Some services answer the losers
+/// with errors instead of conflicts, so this returns an error only if every write does.
 async fn race_writes(bucket: &Bucket, path: &Path, mode: PutMode) -> Result<Vec<Revision>, DriverError> {
     // The contents are random, because equal contents would have equal ETags.
     let write = |_| bucket.put(path, AttemptId::random().to_hex(), mode.clone());
@@ -159,7 +160,8 @@ async fn put_probe(
     bucket.put_with_retries(path, text, mode).await
 }
 
-/// Makes two writes whose conditions cannot hold. A service that ignores conditions carries them out.
+/// Checks that the service rejects a create of the existing probe object, and an update with a wrong
+/// revision. Creates the probe object if it is missing.
 async fn check_false_conditions(bucket: &Bucket, path: &Path) -> Result<(), DriverError> {
     let write = |mode| put_probe(bucket, path, UNTESTED, mode);
     // Services compare either the ETag or the version, so both get a value that the object does not have.

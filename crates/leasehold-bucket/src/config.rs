@@ -106,8 +106,11 @@ impl Config {
         }
     }
 
-    /// Sets how often to poll for changes, from [`MIN_POLL`] to [`MAX_POLL`]. Default 5 s. Each poll costs
-    /// one request for each watched lease, and one for messages.
+    /// Sets how often to poll for changes, from [`MIN_POLL`] to [`MAX_POLL`]. The default is 5 s. The
+    /// interval is also a lower bound for the TTL of leases.
+    ///
+    /// A poll that finds no change costs one request for each watched lease, or one listing if there are
+    /// many, and one request for each recipient of messages.
     ///
     /// # Errors
     /// [`StoreErrorKind::Config`] if `poll` is out of that range.

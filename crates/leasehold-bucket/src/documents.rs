@@ -1,6 +1,8 @@
 //! Implements [`Documents`] on a bucket, with one object for each entry.
 //!
 //! This module only reads and writes. `ObservedDriver` builds on it, and decides when an entry has expired.
+//!
+//! A removed entry is overwritten with a *tombstone*, because not every service has conditional deletes.
 
 use crate::{
     aws::Aws,
@@ -58,9 +60,11 @@ pub struct BucketDocuments {
 
 impl BucketDocuments {
     /// Opens a store on an existing `object_store` client, such as one for Google Cloud Storage, Azure or
-    /// memory. Only the prefix and the poll interval of `config` are used.
+    /// memory. `config` supplies the prefix, the poll interval and the address that errors show. It does not
+    /// reconfigure the client.
     ///
-    /// This call writes test objects, to check that the service enforces conditional writes.
+    /// This call writes test objects, to check that the service enforces conditional writes. If the client
+    /// may only read, the check is deferred to the first write.
     ///
     /// Such a client does not expose the service's clock, so fencing tokens come from a counter. The counter
     /// restarts if the lease's object is deleted.
@@ -75,6 +79,8 @@ impl BucketDocuments {
         Self::open(store.clone(), store, config, None).await
     }
 
+    /// Creates the store, and tests the service's conditional writes. `wire` is the HTTP transport of both
+    /// clients, or `None` if the user supplied the client.
     async fn open(
         store: Arc<dyn ObjectStore>,
         store_without_retries: Arc<dyn ObjectStore>,
@@ -266,6 +272,8 @@ impl Connect for BucketDocuments {
 }
 
 impl BucketDocuments {
+    /// Builds the S3 clients for the configured region, and opens the store. Fails if the bucket is in
+    /// another region.
     async fn connect_in_region(config: &Config) -> Result<Self, DriverError> {
         let mut aws = Aws::read(config)?;
         let config = &Config { endpoint: aws.endpoint.clone(), ..config.clone() };

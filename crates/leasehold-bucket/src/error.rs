@@ -15,8 +15,8 @@ use std::error::Error as _;
 /// The length of an HTTP status code.
 const STATUS_DIGITS: usize = 3;
 
-const PERMISSION_ADVICE: &str = "the store's user needs permission to read, write and delete the objects below the prefix, and \
-                        to list the bucket";
+const PERMISSION_ADVICE: &str = "the store's user needs permission to read, write and delete the objects \
+                                 below the prefix, and to list the bucket";
 
 /// Carries a failure to get credentials through `object_store`. No request was sent.
 #[derive(Debug, thiserror::Error)]
@@ -55,7 +55,7 @@ impl WrongRegion {
     }
 }
 
-/// The codes for keys that are wrong, revoked or expired. Some come with the status 400.
+/// S3's error codes for access keys that are wrong, revoked or expired. Some come with the status 400.
 const BAD_KEY_CODES: [&str; 6] = [
     "ExpiredToken",
     "InvalidAccessKeyId",
@@ -65,7 +65,7 @@ const BAD_KEY_CODES: [&str; 6] = [
     "TokenRefreshRequired",
 ];
 
-/// Whether the response rejects the access keys themselves, as opposed to a missing permission.
+/// Whether the response refuses the access keys themselves, as opposed to a missing permission.
 pub(crate) fn refuses_keys(response: &Response<impl AsRef<[u8]>>) -> bool {
     let code = || xml_element(str::from_utf8(response.body().as_ref()).ok()?, "Code");
     response.status().is_client_error() && code().is_some_and(|code| BAD_KEY_CODES.contains(&code))
@@ -131,10 +131,10 @@ pub(crate) fn failure(error: &Error) -> DriverError {
 
         // For list requests, `object_store` reports a denial only in the text of the error.
         _ if status.starts_with("403") || status.starts_with("401") || BAD_KEY_CODES.contains(&code) => {
-            let is_about_keys = !matches!(code, "" | "AccessDenied");
+            let has_specific_cause = !matches!(code, "" | "AccessDenied");
             refused(
                 StoreErrorKind::Denied,
-                if is_about_keys { description } else { format!("{description}; {PERMISSION_ADVICE}") },
+                if has_specific_cause { description } else { format!("{description}; {PERMISSION_ADVICE}") },
             )
         }
         Error::NotImplemented { .. } | Error::NotSupported { .. } => refused(
@@ -143,6 +143,7 @@ pub(crate) fn failure(error: &Error) -> DriverError {
         ),
         // Throttling is transient, so it is reported as `Unreachable`, which callers retry.
         _ if status.starts_with("429") => refused(StoreErrorKind::Unreachable, description),
+        // Any other status that proves that the request was not carried out.
         _ if status.get(..STATUS_DIGITS).and_then(|digits| digits.parse().ok()).is_some_and(is_refusal) => {
             refused(StoreErrorKind::Other, description)
         }

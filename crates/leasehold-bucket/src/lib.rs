@@ -1,5 +1,8 @@
 //! Stores leases in a bucket: in S3, or a service with the same API.
 //!
+//! Open a [`BucketStore`] from an address, or from a [`Config`]. To bring your own `object_store` client,
+//! start with [`BucketDocuments::on`].
+//!
 //! ```no_run
 //! # async fn open() -> Result<(), leasehold_core::StoreError> {
 //! let store = leasehold_bucket::BucketStore::open("s3://jobs/app/leases?region=eu-central-1").await?;
@@ -11,19 +14,19 @@
 //! [`docs/semantics/bucket.md`](https://docs.rs/crate/leasehold-bucket/latest/source/docs/semantics/bucket.md)
 //! describes the parameters, what the store guarantees, and what it costs.
 //!
-//! # Modules
-//! ```text
-//! documents           BucketDocuments: one object for each entry; ObservedDriver decides when it has expired
-//! bucket, listing     conditional requests for one object, and for several
-//! paths, revision     the key and the version of an object
-//! cache               a cache of unchanged documents
-//! changes, watch_set  polling for changes
-//! conditions          checks that the service respects conditional writes
-//! wire                the HTTP connections, and the service's clock
-//! aws, refresh        the variables, profiles and credentials of AWS
-//! diagnose            settings that endanger leases
-//! config, error       the address; failures, and whether a request may have taken effect
-//! ```
+
+// The private modules:
+//
+// documents           one object for each entry of the store
+// bucket, listing     requests for one object, and for several
+// paths, revision     the key and the version of an object
+// cache               a cache of unchanged documents
+// changes, watch_set  polling for changes
+// conditions          checks that the service enforces conditional writes
+// wire                the HTTP connections, and the service's clock
+// aws, refresh        the variables, profiles and credentials of AWS
+// diagnose            settings that endanger leases
+// config, error       the address; failures, and whether a request may have taken effect
 
 mod aws;
 mod bucket;
@@ -47,7 +50,8 @@ pub use documents::BucketDocuments;
 
 use leasehold_core::{DriverStore, driver::ObservedDriver};
 
-/// A store in a bucket.
+/// A lease store that keeps each entry as one object in a bucket, and updates it with conditional writes. See
+/// [the crate](crate#addresses) for its addresses.
 pub type BucketStore = DriverStore<ObservedDriver<BucketDocuments>>;
 
 /// Opens a store for `leasehold::connect`. This non-generic wrapper instantiates the driver here, so that

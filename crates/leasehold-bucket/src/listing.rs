@@ -20,7 +20,7 @@ use leasehold_core::{
 use object_store::ObjectMeta;
 use std::{collections::HashSet, time::Duration};
 
-/// The maximum number of concurrent reads or deletes.
+/// The maximum number of concurrent requests in [`Bucket::read_all`] and [`Bucket::delete_tombstones`].
 const MAX_CONCURRENT_REQUESTS: usize = 64;
 
 impl Bucket {
@@ -65,7 +65,7 @@ impl Bucket {
         Ok(keys.filter(|key| key.group.starts_with(prefix)).collect())
     }
 
-    /// Deletes each tombstone that meets all of these conditions:
+    /// Deletes each tombstone of a lease, fence mark, gate or schedule that meets all of these conditions:
     ///
     /// * Its name starts with `prefix`.
     /// * No lease with that name exists.
@@ -99,7 +99,7 @@ impl Bucket {
         Paths::is_notification(&meta.location) && age.is_some_and(|age| age > MAX_MESSAGE_AGE * 2)
     }
 
-    /// Returns the key of a listed object, unless the object is a tombstone.
+    /// Returns the key of a listed object, or `None` if it is a tombstone or not an entry of `collection`.
     pub(crate) fn key_of(&self, collection: Collection, meta: &ObjectMeta) -> Option<Key> {
         if Self::is_tombstone(meta) { None } else { self.paths.key(collection, &meta.location) }
     }
@@ -133,8 +133,8 @@ impl Bucket {
 
 /// Whether the names in a collection are not used again, so that its tombstones can be deleted at once.
 ///
-/// The exception is a candidate that was wrongly removed as dead. If the delete hits its new entry, it only
-/// loses its place in the queue, and joins again with its next announcement.
+/// A name does recur if a candidate for a lease was wrongly removed as dead. If the delete hits its new
+/// entry, the candidate only loses its place in the queue, and joins again with its next announcement.
 pub(crate) const fn has_single_use_names(collection: Collection) -> bool {
     matches!(collection, Collection::Candidate | Collection::Message)
 }

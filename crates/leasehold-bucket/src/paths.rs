@@ -1,4 +1,4 @@
-//! Maps entries to the keys of objects, and back.
+//! Maps the keys of store entries to the paths of objects, and back.
 //!
 //! An entry is stored at `PREFIX/COLLECTION/GROUP`, followed by `/ITEM` if its key has an item.
 
@@ -11,7 +11,7 @@ use object_store::path::{Path, PathPart};
 use percent_encoding::percent_decode_str;
 
 /// The maximum length of a percent-encoded name. A longer name is written as Base64, so that two names fit
-/// into a key.
+/// into S3's limit of 1,024 bytes for a path.
 const MAX_ENCODED_NAME_BYTES: usize = 300;
 /// Marks a path segment that is Base64 or reserved. A percent-encoded name never starts with this character,
 /// because the encoding escapes it.
@@ -58,7 +58,7 @@ impl Paths {
         path.filename() == Some(NOTIFICATION)
     }
 
-    /// Returns the object that is used to check whether a service respects conditions.
+    /// Returns the path of the object that is used to check whether a service enforces conditional writes.
     pub(crate) fn probe(&self) -> Path {
         self.prefix.clone().join("conditions")
     }
@@ -93,11 +93,12 @@ fn join(path: Path, name: &str) -> Path {
     join_raw(path, &format!("{ESCAPE_PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(name)))
 }
 
-/// Adds text that is already encoded.
+/// Appends a segment that is already encoded. Panics if it is not a valid segment.
 fn join_raw(path: Path, part: &str) -> Path {
-    path.join(PathPart::parse(part).expect("it has no slash and no control character"))
+    path.join(PathPart::parse(part).expect("an encoded segment has no slash and no control character"))
 }
 
+/// Decodes a segment that [`join`] has written. Returns `None` if it is malformed.
 fn decode_name(part: &str) -> Option<String> {
     match part.strip_prefix(ESCAPE_PREFIX) {
         Some(encoded) => String::from_utf8(BASE64_URL_SAFE_NO_PAD.decode(encoded).ok()?).ok(),

@@ -1,6 +1,6 @@
-//! Refreshes credentials in the background, so that requests do not wait for their source.
+//! Refreshes credentials in the background, so that a request waits for them only if none are valid.
 //!
-//! The HTTP transport ([`Wire`]) counts the responses that reject the access keys. Keys and their provider
+//! The HTTP transport ([`Wire`]) counts the responses that refuse the access keys. Keys and their provider
 //! each record that count, and are replaced once it has grown.
 
 use crate::wire::Wire;
@@ -18,13 +18,13 @@ use std::{
 
 /// How long fetched keys are used. Providers do not expose the expiry, but they replace keys that have less
 /// than five minutes left, so any shorter lifetime is safe.
-const LIFETIME: Duration = Duration::from_mins(2);
+const KEY_LIFETIME: Duration = Duration::from_mins(2);
 
-/// A credential provider that refreshes its keys in the background, and also when the service rejects them.
+/// A credential provider that refreshes its keys in the background, and also when the service refuses them.
 pub(crate) struct RefreshingProvider {
     wire: Wire,
     new_provider: Box<dyn Fn() -> Result<AwsCredentialProvider> + Send + Sync>,
-    source: Mutex<CurrentProvider>,
+    current: Mutex<CurrentProvider>,
     keys: Credentials<FetchedKeys, Arc<Error>>,
 }
 
@@ -40,12 +40,13 @@ struct FetchedKeys {
 }
 
 impl RefreshingProvider {
+    /// `wire` is the bucket's transport. `new_provider` is called now, and again after keys were refused.
     pub(crate) fn new(
         wire: Wire,
         new_provider: impl Fn() -> Result<AwsCredentialProvider> + Send + Sync + 'static,
     ) -> Result<Self> {
         Ok(Self {
-            source: Mutex::new(CurrentProvider { provider: new_provider()?, refusals_at_creation: 0 }),
+            current: Mutex::new(CurrentProvider { provider: new_provider()?, refusals_at_creation: 0 }),
             wire,
             new_provider: Box::new(new_provider),
             keys: Credentials::default(),
@@ -62,7 +63,7 @@ impl RefreshingProvider {
             let wire = self.wire.clone();
             async move {
                 let credential = provider.get_credential().await?;
-                Ok((FetchedKeys { credential, refusals_at_fetch: wire.refusals() }, LIFETIME))
+                Ok((FetchedKeys { credential, refusals_at_fetch: wire.refusals() }, KEY_LIFETIME))
             }
         };
         match self.keys.get(load).await {
@@ -74,13 +75,13 @@ impl RefreshingProvider {
     /// Returns the provider, after replacing it if keys were refused since its creation. If no new provider
     /// can be created, the old one stays in use.
     fn provider(&self, refusals: u64) -> AwsCredentialProvider {
-        let mut source = lock(&self.source);
-        if source.refusals_at_creation < refusals
+        let mut current = lock(&self.current);
+        if current.refusals_at_creation < refusals
             && let Ok(provider) = (self.new_provider)()
         {
-            *source = CurrentProvider { provider, refusals_at_creation: refusals };
+            *current = CurrentProvider { provider, refusals_at_creation: refusals };
         }
-        source.provider.clone()
+        current.provider.clone()
     }
 }
 

@@ -15,6 +15,7 @@ const MIN_LEASES_TO_LIST: usize = 13;
 /// How many objects are read at once.
 const MAX_CONCURRENT_REQUESTS: usize = 64;
 
+/// The topics of one subscription, and what earlier polls have seen of them.
 #[derive(Debug, Default)]
 pub(crate) struct WatchSet {
     watches_all_leases: bool,
@@ -37,7 +38,7 @@ impl WatchSet {
             }
             Topic::Lease(name) => _ = self.leases.entry(Key::lease(name)).or_default(),
             Topic::Messages(replica) => _ = self.notifications.entry(replica.as_str().into()).or_default(),
-            // Sessions are not supported.
+            // All leases are already watched, or the topic is a session, which buckets do not support.
             Topic::Leases | Topic::Session(_) => {}
         }
         Ok(())
@@ -52,7 +53,8 @@ impl WatchSet {
         }
     }
 
-    /// Returns the changes since the last poll.
+    /// Returns the changes since the last poll, and records the new state. If a notification has changed, all
+    /// readable messages of its recipient are reported, including those that were reported before.
     pub(crate) async fn poll(&mut self, bucket: &Bucket) -> Result<Vec<Change>, DriverError> {
         let mut changes = if self.watches_all_leases || self.leases.len() >= MIN_LEASES_TO_LIST {
             self.poll_by_listing(bucket).await?

@@ -38,12 +38,13 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
+/// A hyper client, which has its own set of connections.
 type Connections = Client<Connector, HttpRequestBody>;
 
 /// The shortest wait before a read is hedged, that is, sent again on a new connection. A healthy service may
 /// take this long, however short a lease is.
 const MIN_HEDGE_DELAY: Duration = Duration::from_millis(250);
-/// How long an idle connection stays in the pool. It is short, because services close idle connections too,
+/// How long an idle connection is kept open. It is short, because services close idle connections too,
 /// and a request that races with such a close has an unknown outcome.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -56,12 +57,13 @@ pub(crate) struct Wire {
 #[derive(Debug)]
 struct Shared {
     tls: TlsClient,
+    /// Holds the current hyper client, and replaces it if it stops responding.
     pool: Pool<Connections>,
     clock: ServerClock,
     limits: Limits,
     /// Whether the service announced that it will delete one of our objects.
     has_expiration_rule: AtomicBool,
-    /// How often the service has rejected the access keys.
+    /// How often the service has refused the access keys.
     refusals: AtomicU64,
 }
 
@@ -102,7 +104,7 @@ impl Wire {
     }
 }
 
-/// Creates a connection pool with the current certificates.
+/// Creates a hyper client with the current certificates.
 fn build_client(tls: &TlsClient) -> Result<Connections, HttpError> {
     let connector = leasehold_net::connector(Tcp::new(), Some(tls))
         .map_err(|kind| HttpError::new(HttpErrorKind::Connect, kind))?;
@@ -180,7 +182,7 @@ impl Shared {
     }
 }
 
-/// Returns the service's time since 1970.
+/// Returns the `Date` header as the time since 1970, or `None` if it is missing or malformed.
 fn server_time<T>(response: &Response<T>) -> Option<Duration> {
     let date = response.headers().get(DATE)?.to_str().ok()?;
     httpdate::parse_http_date(date).ok()?.duration_since(UNIX_EPOCH).ok()

@@ -1,8 +1,8 @@
 //! Detects nested invocations: tracks the leases and fencing gates that outer `leasehold` processes hold.
 //!
-//! A script under a lease may call another one that asks for the same lease. The inner wrapper would wait for
-//! its ancestor, and the ancestor for it. The nearest leases are in `LEASEHOLD_NAME` and `LEASEHOLD_FENCES`,
-//! and each wrapper passes the others on in `LEASEHOLD_OUTER`.
+//! A script under a lease may call another one that asks for the same lease. The inner `leasehold` would wait
+//! for the outer one, its *ancestor*, which in turn waits for it. The leases of the nearest ancestor are in
+//! `LEASEHOLD_NAME` and `LEASEHOLD_FENCES`, and each invocation passes the others on in `LEASEHOLD_OUTER`.
 //!
 //! A *gate* is the lock on a resource that `fence check` holds while its command runs. Nested gates would
 //! deadlock in the same way, so they are tracked too.
@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 use std::{collections::BTreeMap, env};
 
 const OUTER_ENV_VAR: &str = "LEASEHOLD_OUTER";
-/// The maximum number of leases and gates passed on. The nearest are kept, because a script may restart
+/// The maximum number of leases and gates inherited. The nearest are kept, because a script may restart
 /// itself forever under new leases. The limit is above the 64 leases that one invocation may hold.
 const MAX_LOCKS: usize = 96;
 
@@ -45,13 +45,13 @@ fn store_id(url: &str) -> String {
     hash[..STORE_ID_BYTES].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Returns the leases and gates of all ancestors, the nearest first.
+/// Returns up to [`MAX_LOCKS`] leases and gates of the ancestors, the nearest first.
 fn ancestor_locks() -> Vec<AncestorLock> {
-    let mut entries = nearest_leases().unwrap_or_default();
+    let mut locks = nearest_leases().unwrap_or_default();
     let outer: Vec<AncestorLock> = json_env_var(OUTER_ENV_VAR).unwrap_or_default();
-    entries.extend(outer);
-    entries.truncate(MAX_LOCKS);
-    entries
+    locks.extend(outer);
+    locks.truncate(MAX_LOCKS);
+    locks
 }
 
 /// Returns the leases of the nearest ancestor, or `None` if this process was not started under a lease.
@@ -63,14 +63,14 @@ fn nearest_leases() -> Option<Vec<AncestorLock>> {
     let mut fences: BTreeMap<String, u64> = json_env_var("LEASEHOLD_FENCES").unwrap_or_default();
     fences.insert(env::var("LEASEHOLD_NAME").ok()?, first_fence);
 
-    let entries = fences.into_iter().map(|(lease, fence)| AncestorLock {
+    let locks = fences.into_iter().map(|(lease, fence)| AncestorLock {
         store: store.clone(),
         lease,
         fence,
         replica: replica.clone(),
         gate: None,
     });
-    Some(entries.collect())
+    Some(locks.collect())
 }
 
 /// Parses an environment variable as JSON. Returns `None` if it is unset or malformed.
@@ -78,10 +78,10 @@ fn json_env_var<T: DeserializeOwned>(name: &str) -> Option<T> {
     serde_json::from_str(&env::var(name).ok()?).ok()
 }
 
-/// Sets `LEASEHOLD_OUTER` for a command, unless there are no entries.
-fn with_outer_env(command: Order, entries: &[AncestorLock]) -> Order {
-    match serde_json::to_string(entries) {
-        Ok(text) if !entries.is_empty() => command.with(OUTER_ENV_VAR, text),
+/// Sets `LEASEHOLD_OUTER` for a command, unless there are no locks.
+fn with_outer_env(command: Order, locks: &[AncestorLock]) -> Order {
+    match serde_json::to_string(locks) {
+        Ok(text) if !locks.is_empty() => command.with(OUTER_ENV_VAR, text),
         _ => command,
     }
 }
@@ -101,65 +101,63 @@ pub(crate) fn with_outer_gate(
 ) -> Order {
     let store = store_id(&session.url);
     let gate = Some(resource.as_str().to_owned());
-    let mut entries = ancestor_locks();
+    let mut locks = ancestor_locks();
     let replica = session.replica.as_str().to_owned();
-    entries.insert(
+    locks.insert(
         0,
         AncestorLock { store, lease: lease.as_str().to_owned(), fence: fence.get(), replica, gate },
     );
-    with_outer_env(command, &entries)
+    with_outer_env(command, &locks)
 }
 
-/// Returns the ancestors' entries for this lease and its gates, in this store.
-fn entries_for(session: &Session, name: &LeaseName) -> Vec<AncestorLock> {
+/// Returns the ancestors' locks for this lease and its gates, in this store.
+fn ancestor_locks_for(session: &Session, name: &LeaseName) -> Vec<AncestorLock> {
     let store = store_id(&session.url);
-    ancestor_locks()
-        .into_iter()
-        .filter(|entry| entry.store == store && entry.lease == name.as_str())
-        .collect()
+    ancestor_locks().into_iter().filter(|lock| lock.store == store && lock.lease == name.as_str()).collect()
 }
 
 /// Returns whether an ancestor held this gate when it started its command.
 pub(crate) fn entered_gate(session: &Session, resource: &ResourceName, lease: &LeaseName) -> bool {
-    entries_for(session, lease).iter().any(|entry| entry.gate.as_deref() == Some(resource.as_str()))
+    ancestor_locks_for(session, lease).iter().any(|lock| lock.gate.as_deref() == Some(resource.as_str()))
 }
 
 /// Returns the store's record of the lease if an ancestor still holds it. Returns `None` if none does, or if
 /// the store cannot be asked.
 async fn ancestor_claim(session: &Session, name: &LeaseName) -> Option<Claim> {
-    let mut entries = entries_for(session, name);
-    if entries.is_empty() {
+    let mut locks = ancestor_locks_for(session, name);
+    if locks.is_empty() {
         return None;
     }
 
     let claim = session.handle.inspect(name).await.ok()?.claim()?.clone();
-    entries.retain(|entry| entry.gate.is_none() && entry.fence == claim.fence.get());
+    locks.retain(|lock| lock.gate.is_none() && lock.fence == claim.fence.get());
     if claim.replica.is_shared() {
         // A shared lease keeps its fencing token when one holder leaves, so check that the ancestor is still
         // among the holders.
         let sharers = session.handle.ask(Verb::Inspect, || session.store.sharers(name)).await.ok()??;
-        entries.retain(|entry| {
+        locks.retain(|lock| {
             // `seats` lists the replicas that share the lease. If the list is truncated, assume that the
             // ancestor is among them.
-            sharers.has_more || sharers.seats.iter().any(|seat| seat.as_str() == entry.replica)
+            sharers.has_more || sharers.seats.iter().any(|seat| seat.as_str() == lock.replica)
         });
     }
-    (!entries.is_empty()).then_some(claim)
+    (!locks.is_empty()).then_some(claim)
 }
 
 /// Warns of a lock-order inversion: an ancestor holds a lease whose name sorts after `awaited`. A process
 /// that asks for both at once acquires them in sorted order, and can deadlock with this one.
 pub(crate) async fn warn_of_lock_order(session: &Session, awaited: &LeaseName) {
     let store = store_id(&session.url);
-    for entry in ancestor_locks() {
-        if entry.store == store
-            && entry.lease.as_str() > awaited.as_str()
-            && let Ok(outer) = LeaseName::new(entry.lease)
+    for lock in ancestor_locks() {
+        if lock.store == store
+            && lock.lease.as_str() > awaited.as_str()
+            && let Ok(outer) = LeaseName::new(lock.lease)
             && ancestor_claim(session, &outer).await.is_some()
         {
             return say::note(format_args!(
-                "still waiting for lease {awaited}, whose name sorts before {outer}, which the command that started this one holds; \
-                 that can deadlock with a hold of both names: let the outer name sort first, or take both with --and"
+                "still waiting for lease {awaited}, whose name sorts before {outer}, \
+                 which the command that started this one holds; that can deadlock with a hold of both names: \
+                 let the outer name sort first, or take both with --and"
             ));
         }
     }

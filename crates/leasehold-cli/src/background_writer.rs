@@ -50,7 +50,7 @@ enum Job {
 impl BackgroundWriter {
     /// Returns the shared writer for standard error, which starts on first use.
     pub fn stderr() -> &'static Self {
-        STDERR.get_or_init(|| Self::start(Target { path: None, file: None, is_torn: false }))
+        STDERR.get_or_init(|| Self::start(Target { path: None, file: None, ends_mid_line: false }))
     }
 
     /// Flushes standard error, if it was used, for at most `timeout`.
@@ -61,12 +61,12 @@ impl BackgroundWriter {
     }
 
     /// Starts a writer that appends to the file or FIFO at `path`. A missing file is created. A FIFO does not
-    /// need to have a reader yet.
+    /// need to have a reader yet. The file is reopened if it is rotated.
     ///
     /// # Errors
     /// If `path` cannot be opened for appending. Later failures only drop lines.
     pub fn append(path: &Path) -> Result<Self, Errno> {
-        let mut target = Target { path: Some(path.to_owned()), file: None, is_torn: false };
+        let mut target = Target { path: Some(path.to_owned()), file: None, ends_mid_line: false };
         match target.open() {
             // ENXIO means that the FIFO has no reader yet. Each write tries to open it again.
             Ok(()) | Err(Errno::NXIO) => Ok(Self::start(target)),
@@ -91,7 +91,7 @@ impl BackgroundWriter {
         }
     }
 
-    /// Returns how many lines were dropped so far.
+    /// Returns how many lines were dropped so far, because the queue was full or a write failed.
     #[must_use]
     pub fn dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
@@ -127,7 +127,7 @@ struct Target {
     /// The open file, or `None` for standard error and for a FIFO without a reader.
     file: Option<File>,
     /// Whether only the beginning of the last line could be written.
-    is_torn: bool,
+    ends_mid_line: bool,
 }
 
 impl Target {
@@ -136,6 +136,7 @@ impl Target {
         let path = self.path.as_ref().ok_or(Errno::PIPE)?;
         // Without NONBLOCK, opening a FIFO that has no reader would block the program's start.
         let flags = OFlags::WRONLY | OFlags::APPEND | OFlags::CREATE | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        // Close the old file first, so that it is not kept if the open fails.
         self.file = None;
         self.file = Some(File::from(rustix::fs::open(path, flags, Mode::from_raw_mode(0o666))?));
         Ok(())
@@ -160,7 +161,7 @@ impl Target {
     /// Writes a line, and returns whether all of it was written.
     fn write(&mut self, mut line: Vec<u8>) -> bool {
         self.reopen_if_rotated();
-        if self.is_torn {
+        if self.ends_mid_line {
             // End the partial line, so that this one can be parsed.
             line.insert(0, b'\n');
         }
@@ -172,7 +173,7 @@ impl Target {
         let written = result.unwrap_or(0);
         // After a partial write, the output ends in the middle of a line. If nothing was written, the flag
         // keeps its value.
-        self.is_torn = written < line.len() && (self.is_torn || written > 0);
+        self.ends_mid_line = written < line.len() && (self.ends_mid_line || written > 0);
         written == line.len()
     }
 

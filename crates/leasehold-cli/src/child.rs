@@ -2,6 +2,7 @@
 //!
 //! * [`Order`] says what to run. [`Reaper`] starts and reaps processes. [`Keeper`] runs blocking
 //!   calls. [`Terminal`] decides which group is in the foreground.
+//! * *Stopped* has its job-control meaning: suspended by a signal such as TSTP, until CONT.
 //! * [`Child::event`] reports that the command has exited or stopped. The caller decides what follows,
 //!   because it knows whether the lease is still held.
 //! * [`Child::end`] returns when *nothing* of the group is left. Only then may the lease be released.
@@ -73,7 +74,9 @@ const SIGNAL_DELIVERY_TIMEOUT: Duration = Duration::from_millis(100);
 /// A running command and its group.
 #[derive(Debug)]
 pub struct Child {
+    /// The process group, which the command leads.
     group: Arc<Group>,
+    /// The command's stops and its exit, as the reaper publishes them.
     state: watch::Receiver<ProcessState>,
     keeper: Keeper,
     terminal: Option<Terminal>,
@@ -157,7 +160,8 @@ impl Child {
 
         let mut pending_spawn = PendingSpawn { guard: guard.clone() };
         // The guard gets its deadline before the command starts, because we may be paused at any point.
-        if pending_spawn.send_deadline(until()).is_zero() {
+        let remaining = pending_spawn.send_deadline(until());
+        if remaining.is_zero() {
             if let Some(guard) = guard {
                 guard.dismiss();
             }
@@ -227,6 +231,9 @@ impl Child {
     }
 
     /// Waits for the next event. Cancel safe. [`ChildEvent::Exited`] is returned again by each later call.
+    ///
+    /// Some stops are undone instead of reported: a command that needs the terminal is given it if possible,
+    /// and a TSTP at a terminal without job control is answered with CONT.
     pub async fn event(&mut self) -> ChildEvent {
         loop {
             let state = *self.state.borrow_and_update();
@@ -237,7 +244,8 @@ impl Child {
                 && state.stops != self.stops_seen
             {
                 self.stops_seen = state.stops;
-                if !self.try_continue(signal) {
+                let was_continued = self.try_continue(signal);
+                if !was_continued {
                     return ChildEvent::Stopped(signal);
                 }
             }
@@ -288,6 +296,7 @@ impl Child {
     ///
     /// A termination signal also continues a stopped group, which could not handle it otherwise. CONT is
     /// not passed on, because only the caller knows whether the command may go on: see [`Self::resume`].
+    /// TSTP is discarded if the command has its own session, or if the terminal has no job control.
     pub fn pass(&mut self, signal: Signal) {
         match signal {
             Signal::CONT => {}
@@ -308,7 +317,8 @@ impl Child {
         }
     }
 
-    /// Stops this process too, if a shell with job control can continue it.
+    /// Takes the terminal back, and stops this process and its group too, if a shell with job control can
+    /// continue them.
     ///
     /// That shell shows its prompt only when *we* stop. Meanwhile the lease is not renewed, so the caller
     /// must check it before the command is continued.
@@ -418,8 +428,11 @@ impl Child {
 
                 let deadline = until();
                 let remaining = deadline.since(BootClock.now());
-                if last_deadline != Some(deadline) && guard.set_deadline(deadline) {
-                    last_deadline = Some(deadline);
+                if last_deadline != Some(deadline) {
+                    let was_sent = guard.set_deadline(deadline);
+                    if was_sent {
+                        last_deadline = Some(deadline);
+                    }
                 }
                 sleep(check_interval(remaining)).await;
             }
@@ -441,6 +454,8 @@ impl Child {
     /// Each process receives TERM, and CONT in case it is stopped. Processes that still run after `grace`
     /// receive KILL. If `grace` is zero, KILL is sent immediately. If the group is already empty, no signal
     /// is sent. Signals that arrive during the grace period are forwarded to the group.
+    /// Afterwards the terminal is taken back, and its modes are restored if a signal ended the command or
+    /// KILL was needed.
     ///
     /// This returns late, or never, if a process cannot be killed because it waits for a dead disk or runs as
     /// another user. It may still be working, so the lease must not be released.
@@ -499,7 +514,7 @@ impl Child {
 }
 
 impl Drop for Child {
-    /// Kills the group, because the worker must not outlive its lease.
+    /// Kills the group, because the command must not outlive its lease.
     ///
     /// The keeper thread waits until the group is gone, and the release of the lease waits for that thread.
     fn drop(&mut self) {
@@ -550,7 +565,11 @@ impl Drop for PendingSpawn {
 }
 
 fn warn_unguarded(error: &io::Error) {
-    tracing::warn!(%error, "no guard could be started: until one is, what the command starts will not be ended if this process is killed");
+    tracing::warn!(
+        %error,
+        "no guard could be started: until one is, what the command starts will not be ended if this process \
+         is killed"
+    );
 }
 
 /// Returns how long to wait before the deadline is read again: an eighth of the time left, such as 500 ms for

@@ -25,12 +25,15 @@ use tokio::sync::RwLock;
 /// How long before their expiry credentials are refreshed. Matches the providers of `object_store`.
 const REFRESH_MARGIN: Duration = Duration::from_mins(5);
 
+/// Wraps `error`, so that it can be recovered unchanged from the error of the request.
 fn to_client_error(error: DriverError) -> Error {
     Error::Generic { store: "S3", source: Box::new(NoCredentials(error)) }
 }
 
-/// Caches the credentials of a [`Source`]. A profile's keys are reread on every use. Other keys without an
-/// expiry are kept until the service rejects them.
+/// Caches the credentials of a [`Source`] until [`REFRESH_MARGIN`] before they expire.
+///
+/// A profile's keys are reread on every call. Other keys without an expiry are kept for the life of this
+/// provider, which `RefreshingProvider` replaces when the service refuses them.
 pub(super) struct CachingProvider {
     source: Source,
     wire: Wire,
@@ -86,7 +89,7 @@ impl CredentialProvider for CachingProvider {
                 self.source.fetch(&self.wire).await.map_err(to_client_error)?;
             let max_age = match self.source {
                 // A profile's keys are not cached, because other programs write new ones into the file.
-                Source::Keys(_) => Duration::ZERO,
+                Source::ProfileKeys(_) => Duration::ZERO,
                 // For example, keys that are valid for 60 minutes are cached for 55.
                 _ => lifetime.unwrap_or(Duration::MAX).saturating_sub(REFRESH_MARGIN),
             };
@@ -113,7 +116,7 @@ impl ExplainingProvider {
     /// Classifies a failure of the provider as transient, as a denial, or as a lack of any credentials.
     fn explain(&self, error: &Error) -> DriverError {
         let cause = root_cause(error);
-        // Only the status is kept, and the body of the answer is left out.
+        // Only the status is kept, and the body of the response is left out.
         let status = cause.split_once("status code: ").and_then(|(_, status)| status.split(':').next());
         let message =
             format!("the service that issues the credentials of the role: {}", status.unwrap_or(&cause));

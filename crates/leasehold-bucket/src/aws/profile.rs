@@ -13,7 +13,7 @@ type Section = BTreeMap<String, String>;
 #[derive(Default)]
 pub(super) struct Profile {
     pub(super) name: String,
-    /// Whether the address or a variable has chosen the profile.
+    /// Whether the profile was chosen explicitly, by the store's address or an environment variable.
     pub(super) is_named: bool,
     settings: Section,
 }
@@ -37,8 +37,8 @@ impl Profile {
         ];
         if name != "default" && sections.iter().all(Option::is_none) {
             return refuse(format!(
-                "the AWS profile {name:?} (of profile= or AWS_PROFILE) is not defined in ~/.aws/config or ~/.aws/credentials, or in \
-                 the files of AWS_CONFIG_FILE and AWS_SHARED_CREDENTIALS_FILE"
+                "the AWS profile {name:?} (of profile= or AWS_PROFILE) is not defined in ~/.aws/config or \
+                 ~/.aws/credentials, or in the files of AWS_CONFIG_FILE and AWS_SHARED_CREDENTIALS_FILE"
             ));
         }
 
@@ -58,7 +58,8 @@ impl Profile {
         Ok(Self { name, is_named, settings })
     }
 
-    /// Returns a setting without the quotes around it, or `None` if it is missing or empty.
+    /// Returns a setting, or `None` if it is missing or empty. Surrounding quotes are removed, except from
+    /// `credential_process`.
     pub(super) fn get(&self, name: &str) -> Option<String> {
         let value = self.settings.get(name)?;
         // Quotes are significant in a command.
@@ -104,6 +105,7 @@ fn parse_section(text: &str, heading: &str) -> Option<Section> {
             is_inside = name.replace(['"', '\''], "").split_whitespace().eq(heading.split_whitespace());
             parent = None;
             if is_inside {
+                // A section exists even if it has no settings.
                 section.get_or_insert_default();
             }
         } else if is_inside

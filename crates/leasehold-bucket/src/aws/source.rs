@@ -36,13 +36,13 @@ pub(super) struct FetchedCredential {
 #[derive(Clone)]
 pub(super) enum Source {
     /// The keys in the profile of this name.
-    Keys(String),
+    ProfileKeys(String),
     /// A program that prints credentials. Errors show `description`, because `argv` may contain secrets.
     Program { argv: Vec<String>, description: String },
     /// The URL of a container's credential endpoint, and its authorization token.
     Container(Uri, Option<Secret>),
     /// No credentials are configured, and the host's role is disabled.
-    Nothing,
+    Unavailable,
 }
 
 /// The credentials that a program prints, or that an agent returns.
@@ -71,7 +71,7 @@ impl Source {
         }
 
         if profile.get("aws_access_key_id").is_some() || profile.get("aws_secret_access_key").is_some() {
-            return Ok(Some(Self::Keys(name.clone())));
+            return Ok(Some(Self::ProfileKeys(name.clone())));
         }
 
         let Some(command) = profile.get("credential_process") else { return Ok(None) };
@@ -83,6 +83,9 @@ impl Source {
     }
 
     /// Returns the container credential endpoint that the environment names, if any.
+    ///
+    /// Without a token file, plain HTTP is accepted only for a loopback address or one of
+    /// [`AGENT_ADDRESSES`]. With a token file, the host is not checked.
     pub(super) fn of_container() -> Result<Option<Self>, StoreErrorKind> {
         const URI_VARIABLE: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
         const TOKEN_FILE_VARIABLE: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
@@ -107,8 +110,8 @@ impl Source {
     /// Fetches and validates fresh credentials. `wire` is the HTTP transport for a container's endpoint.
     pub(super) async fn fetch(&self, wire: &Wire) -> Result<FetchedCredential, DriverError> {
         let (response, description) = match self {
-            Self::Nothing => return Err(no_credentials_error()),
-            Self::Keys(name) => (Some(read_profile_keys(name)?), "the AWS profile"),
+            Self::Unavailable => return Err(no_credentials_error()),
+            Self::ProfileKeys(name) => (Some(read_profile_keys(name)?), "the AWS profile"),
             Self::Program { argv, description } => {
                 (serde_json::from_slice(&run_program(argv, description).await?).ok(), &**description)
             }
@@ -188,6 +191,7 @@ async fn run_program(argv: &[String], description: &str) -> Result<Vec<u8>, Driv
     }
 }
 
+/// Requests credentials from a container's endpoint, and returns the body of the response.
 async fn fetch_from_container(
     uri: &Uri,
     token: Option<&Secret>,
@@ -213,7 +217,8 @@ async fn fetch_from_container(
 }
 
 pub(super) fn no_credentials_error() -> DriverError {
-    let advice = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, choose a profile with AWS_PROFILE, or give this host a role";
+    let advice = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, choose a profile with AWS_PROFILE, \
+                  or give this host a role";
     denied(format!("no credentials: {advice}"))
 }
 
@@ -221,7 +226,7 @@ pub(super) fn denied(reason: String) -> DriverError {
     DriverError::refused(StoreErrorKind::Denied).because(reason)
 }
 
-/// Returns a transient error. Callers that wait for an unreachable store also retry after it.
+/// Returns an error of the kind `Unreachable`, so that callers retry as they do when the store is down.
 pub(super) fn transient_error(reason: String) -> DriverError {
     DriverError::refused(StoreErrorKind::Unreachable).because(reason)
 }

@@ -17,7 +17,8 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     // The error does not quote the address, which may contain a secret key.
     if location.contains('@') {
         return refuse(
-            "the address of a bucket must not contain keys: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment",
+            "the address of a bucket must not contain keys: \
+             set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment",
         );
     }
 
@@ -34,12 +35,13 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
 /// Applies the query of an address to `config`. Unknown parameters are an error.
 fn apply_parameters(mut config: Config, query: &str) -> Result<Config, StoreErrorKind> {
     let mut parameters = Parameters::read("a store in a bucket", query)?;
-    // Other clients need these parameters for path-style requests, which are the default here.
+    // Other clients use these parameters to choose an SDK, or path-style requests, which are the default
+    // here.
     parameters.ignore("s3ForcePathStyle forcePathStyle force_path_style use_path_style awssdk");
     parameters.alias("endpoint_url", "endpoint")?;
     config.endpoint = parameters.take("endpoint").map(parse_endpoint).transpose()?;
-    let is_plain = config.endpoint.as_ref().is_some_and(|endpoint| endpoint.starts_with("http:"));
-    config.tls = TlsClient::read(&mut parameters, !is_plain, "endpoint=https")?.unwrap_or_default();
+    let is_plain_http = config.endpoint.as_ref().is_some_and(|endpoint| endpoint.starts_with("http:"));
+    config.tls = TlsClient::read(&mut parameters, !is_plain_http, "endpoint=https")?.unwrap_or_default();
 
     config.profile = parameters.take("profile");
     config.region = parameters.take("region");
@@ -70,7 +72,8 @@ fn parse_endpoint(value: String) -> Result<String, StoreErrorKind> {
         return Ok(value.strip_suffix('/').map(ToOwned::to_owned).unwrap_or(value));
     }
     refuse(
-        "invalid endpoint: write the address of the service, such as https://minio.example.com:9000, without keys or a path",
+        "invalid endpoint: write the address of the service, such as https://minio.example.com:9000, \
+         without keys or a path",
     )
 }
 
