@@ -1,10 +1,10 @@
 //! Fenced writes: the types that all resources share, and the comparison itself.
 //!
-//! A resource remembers the highest fencing token that it has accepted from the terms of a lease: its *mark*.
-//! It accepts writes with that token or a higher one, and refuses lower ones. No clock is involved, so this
-//! works however late a write arrives.
+//! Each *term*, an unbroken hold of a lease, has a fencing token. A resource remembers the highest token of
+//! the lease that it has accepted: its *mark*. It accepts writes with that token or one up to [`MAX_JUMP`]
+//! higher, and refuses all others. No clock is involved, so this works however late a write arrives.
 //!
-//! The resource stores that token itself. The type [`Mark`] is only the key that identifies it.
+//! The mark is stored in the resource. The type [`Mark`] is only the key that identifies it.
 
 use crate::{Fence, Grant, LeaseName, Lost, NameError, Permit, ResourceName, Stale, causes};
 use std::{error::Error, fmt, sync::Arc, time::Duration};
@@ -46,8 +46,9 @@ impl Mark {
     /// Checks that `writer` may write under this mark's lease. Returns its fencing token, and the time limit
     /// for the write, if the writer has one.
     ///
-    /// # Errors [`FencedError::OtherLease`] if the writer holds a different lease, and [`FencedError::Lost`]
-    /// if its term has ended.
+    /// # Errors
+    /// [`FencedError::OtherLease`] if the writer holds a different lease, and [`FencedError::Lost`] if its
+    /// term has ended.
     pub fn present(&self, writer: &(impl Writer + ?Sized)) -> Result<(Fence, Option<Duration>), FencedError> {
         if !writer.is_of(&self.lease) {
             return Err(FencedError::OtherLease { expected: self.lease.clone() });
@@ -100,8 +101,8 @@ pub enum FencedError {
     /// The fencing token is implausibly far above the highest accepted one. Accepting it would block all
     /// later writers for good. Nothing was written.
     #[error(
-        "fence {presented} is implausibly far above {highest}, the highest accepted so far; nothing was written: check \
-         where the token is from"
+        "fence {presented} is implausibly far above {highest}, the highest accepted so far; nothing was \
+         written: check where the token is from"
     )]
     Stray {
         /// The fencing token that was presented.
@@ -114,7 +115,8 @@ pub enum FencedError {
     Lost(#[from] Lost),
     /// The mark cannot be read, so no write is accepted until it is repaired. Nothing was written.
     #[error(
-        "the fence mark of {mark} cannot be read ({problem}); nothing was written: inspect the mark, then repair it"
+        "the fence mark of {mark} cannot be read ({problem}); nothing was written: inspect the mark, then \
+         repair it"
     )]
     Unreadable {
         /// The mark.
@@ -131,8 +133,8 @@ pub enum FencedError {
     Unknown(Arc<dyn Error + Send + Sync>),
     /// The writer holds another lease than the one that protects the resource. Nothing was written.
     #[error(
-        "the resource is protected by lease {expected}, but the writer holds another lease; nothing was written: the \
-         tokens of two leases cannot be compared"
+        "the resource is protected by lease {expected}, but the writer holds another lease; nothing was \
+         written: the tokens of two leases cannot be compared"
     )]
     OtherLease {
         /// The lease that protects the resource.
@@ -141,8 +143,8 @@ pub enum FencedError {
     /// The resource needs a token that only one holder has, but the writer [shares](Writer::is_shared) its
     /// term. Nothing was written.
     #[error(
-        "the resource needs a token that only one holder has, but lease {lease} is held shared; nothing was written: hold it \
-         exclusively"
+        "the resource needs a token that only one holder has, but lease {lease} is held shared; nothing was \
+         written: hold it exclusively"
     )]
     Shared {
         /// The lease.
@@ -260,7 +262,7 @@ impl<W: Writer + ?Sized> Writer for &W {
     }
 
     fn is_shared(&self) -> bool {
-        (**self).is_shared()
+        (*self).is_shared()
     }
 }
 

@@ -5,6 +5,9 @@
 //!
 //! To find the unknown fields, a record is parsed, serialized again, and compared with the stored text. The
 //! fields that this round trip loses are merged into the record when it is written back.
+//!
+//! The module also has a stable [`checksum`], and the errors for migrating a store's *layout*: its tables or
+//! keys, whose version is separate from the format of the records.
 
 use crate::StoreErrorKind;
 use serde::{
@@ -18,7 +21,7 @@ use std::sync::Arc;
 const CURRENT_FORMAT: u64 = 1;
 /// The initial capacity of the output buffer. A typical lease record fits without a reallocation.
 const USUAL_RECORD_BYTES: usize = 512;
-/// The parse error for a record of a newer format ends with this text, followed by the format's number.
+/// The text before the format's number, in the parse error for a record of a newer format.
 const NEWER_FORMAT_PREFIX: &str = "upgrade this program: it has format ";
 /// The fields that identify a nested object, in order of preference. If the first one that is present
 /// changes, the object was replaced, for example by the next holder, and its unknown fields are dropped.
@@ -66,8 +69,8 @@ pub(crate) fn newer(key: &str, problem: &str) -> Option<StoreErrorKind> {
 #[must_use]
 pub fn not_migrated(what: impl std::fmt::Display) -> StoreErrorKind {
     let problem = format!(
-        "{what} has layout version 1, of an earlier version of leasehold, and was not changed: stop the programs of that \
-         version, then run `leasehold doctor --migrate`, which keeps tokens, marks and notes"
+        "{what} has layout version 1, of an earlier version of leasehold, and was not changed: stop the \
+         programs of that version, then run `leasehold doctor --migrate`, which keeps tokens, marks and notes"
     );
     StoreErrorKind::NotLaidOut(problem.into())
 }
@@ -76,8 +79,8 @@ pub fn not_migrated(what: impl std::fmt::Display) -> StoreErrorKind {
 #[must_use]
 pub fn still_held(what: impl std::fmt::Display) -> StoreErrorKind {
     let problem = format!(
-        "the store cannot be migrated while {what} is held: stop its holder, or wait for the ttl if that has crashed, \
-         then run `leasehold doctor --migrate` again"
+        "the store cannot be migrated while {what} is held: stop its holder, or wait for the ttl if that has \
+         crashed, then run `leasehold doctor --migrate` again"
     );
     StoreErrorKind::NotLaidOut(problem.into())
 }
@@ -150,9 +153,11 @@ fn restore_unknown_fields(next: &mut Value, understood: &Value, stored: &Value) 
         (Value::Object(next), Value::Object(understood), Value::Object(stored)) => {
             for (name, stored_part) in stored {
                 match (next.get_mut(name), understood.get(name)) {
+                    // The round trip lost this field, so it is unknown to this version.
                     (None, None) => {
                         next.insert(name.clone(), stored_part.clone());
                     }
+                    // A known part that was not replaced may have unknown fields of its own.
                     (Some(next_part), Some(understood_part))
                         if identity(next_part) == identity(understood_part) =>
                     {
@@ -164,6 +169,7 @@ fn restore_unknown_fields(next: &mut Value, understood: &Value, stored: &Value) 
             }
         }
         (Value::Array(next), Value::Array(understood), Value::Array(stored)) => {
+            // Elements may have moved, so match them by identity instead of by position.
             for (understood_part, stored_part) in understood.iter().zip(stored) {
                 if let Some(next_part) =
                     next.iter_mut().find(|part| identity(part) == identity(understood_part))
@@ -181,7 +187,7 @@ fn identity(part: &Value) -> Option<&Value> {
     IDENTITY_FIELDS.iter().find_map(|name| part.get(name))
 }
 
-/// Records are compared by what this program understands of them.
+/// All values are equal, so that unknown fields do not affect the comparison of records.
 impl PartialEq for Format {
     fn eq(&self, _: &Self) -> bool {
         true

@@ -29,7 +29,8 @@ use std::{sync::Arc, time::Duration};
 
 /// A lease as stored.
 ///
-/// The record is never removed when a term ends, because the fence counter must outlive every term.
+/// The record stays when a term ends, because the next fencing token must be higher. It is removed by
+/// pruning; see [`is_unused_since`](Self::is_unused_since).
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "text::StoredLease", into = "text::StoredLease")]
 pub struct Lease {
@@ -48,7 +49,8 @@ pub struct Lease {
     pub spent: Vec<AttemptId>,
     /// The fencing token of the term that wrote the attached note, while the note waits for the next term.
     pub note: Option<Fence>,
-    /// The sharers, if the term is shared. The holder is then only a placeholder for them.
+    /// The *sharers*, if several hold the term together. The holder in `owner` is then only their
+    /// placeholder.
     shared: Option<Arc<SharedTerm>>,
 }
 
@@ -115,7 +117,7 @@ impl Lease {
         })
     }
 
-    /// Returns whether the lease can be pruned, which requires all of the following:
+    /// Returns whether the lease can be pruned by age, which requires all of the following:
     ///
     /// - It is neither held nor reserved.
     /// - It has no note for the next holder.

@@ -1,4 +1,4 @@
-//! The types and rules of leasehold, and the interface of its stores.
+//! The types and rules of leasehold, a library of distributed leases, and the interface of its stores.
 //!
 //! This crate is for authors of stores and of tools. It contains no actors, and no network access. An
 //! application needs only the crate `leasehold`, which re-exports the types that its own API uses.

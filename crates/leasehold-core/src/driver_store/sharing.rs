@@ -106,7 +106,8 @@ impl Shared {
         };
 
         let answers = self.change_shared(name, Verb::Renew, decide).await?;
-        // Share only a slow write. On a quick store, each sharer has the time to write for itself, which also
+        // Offer the write only if it took long enough for the connection to be suspected dead
+        // (`renewal_patience`). On a quick store, each sharer has the time to write for itself, which also
         // shows that its seat is alive.
         let was_slow = renewals.iter().any(|renewal| started_at.elapsed() > renewal_patience(renewal.ttl));
         if was_slow && let Some(write) = lock(&last_write).take() {
@@ -140,7 +141,8 @@ impl Shared {
     /// Calls `decide` on the last known state, writes the result by compare-and-swap, and repeats after each
     /// conflict. The second argument of `decide` is the lease as returned by the first conflict, if any.
     ///
-    /// Unlike the change of an exclusive holder, this expects conflicts, and never extends or revokes.
+    /// Unlike the change of an exclusive holder, this expects conflicts, always rewrites the whole entry, and
+    /// does not revoke a grant that was not replicated.
     async fn change_shared<A>(
         &self,
         name: &LeaseName,
@@ -172,6 +174,7 @@ impl Shared {
             self.recover_counter(name, verb, &mut snapshot).await?;
             let (next, answer) = match decide(&snapshot, first_conflict.as_deref()) {
                 Decision::Write(next, answer) => (next, answer),
+                // No swap will validate the cached state, so read the lease, and decide again.
                 _ if !is_fresh => {
                     snapshot = self.fetch_lease(name, &key).await?;
                     is_fresh = true;
@@ -209,8 +212,13 @@ impl Shared {
 
             let longest_pause = max_backoff(verb, sent_at.elapsed(), &snapshot.lease);
             // A renewal has a deadline, and never backs off.
-            if verb != Verb::Renew && contention.on_conflict(longest_pause).await {
-                // The state is probably outdated after the pause, and a read costs less than a failed swap.
+            if verb == Verb::Renew {
+                continue;
+            }
+            // After every few conflicts, this sleeps, or asks the other writers to pause.
+            let has_backed_off = contention.on_conflict(longest_pause).await;
+            if has_backed_off {
+                // The state is probably outdated by now, and a read costs less than a failed swap.
                 snapshot = self.fetch_lease(name, &key).await?;
             }
         }

@@ -10,8 +10,11 @@
 //!                              └─ inboxes        the replicas that receive messages
 //! ```
 //!
-//! Subscribing and reading fail independently, and each is retried by itself. A lease that is unreadable or
-//! refused does not affect the watches of other leases. A refused topic is polled.
+//! Subscribing and reading fail independently, and a retry repeats only what is outstanding. A lease that is
+//! unreadable or refused does not affect the watches of other leases. A refused topic is polled.
+//!
+//! A lease or an inbox is *unread* if it may have changed, and must be read from the store. A *session* shows
+//! the store that a holder's process is alive.
 
 mod expiries;
 mod inboxes;
@@ -44,7 +47,7 @@ use watches::Watches;
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How many requests are served together: they share one update of the topics and one read.
 const MAX_BATCH: usize = 1_024;
-/// The shortest time between two reads of expired leases, however many there are.
+/// The shortest delay before an expiring lease is read. Leases that expire within it share one read.
 const MIN_EXPIRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The state of the task.
@@ -99,8 +102,8 @@ impl Subscriber {
             let is_subscribed = self.subscription.is_some();
             tokio::select! {
                 () = requests.receive(&mut batch, MAX_BATCH) => self.serve(batch.drain(..)).await,
-                () = watch_dropped.notified() => if self.should_exit(&mut requests) { return },
-                () = inbox_dropped.notified() => if self.should_exit(&mut requests) { return },
+                () = watch_dropped.notified() => if self.sweep_and_close_if_idle(&mut requests) { return },
+                () = inbox_dropped.notified() => if self.sweep_and_close_if_idle(&mut requests) { return },
                 event = next_event(&mut self.subscription) => self.on_events(event).await,
                 () = until(retry) => drop(self.sync().await),
                 () = until(expiry) => self.on_expiry().await,
@@ -115,7 +118,7 @@ impl Subscriber {
 
     /// Removes dropped watches and inboxes. If none are left and no request is waiting, closes `requests`,
     /// and returns `true`.
-    fn should_exit(&mut self, requests: &mut Requests) -> bool {
+    fn sweep_and_close_if_idle(&mut self, requests: &mut Requests) -> bool {
         self.sweep();
         self.watches.is_empty() && self.inboxes.is_empty() && requests.close_if_idle()
     }
@@ -226,7 +229,8 @@ impl Subscriber {
         result
     }
 
-    /// Opens the subscription if it is needed, and sets its topics to exactly what is watched.
+    /// Opens the subscription, or closes it if there are no watches and inboxes, and updates its topics.
+    /// Marks everything as unread if changes may have been missed.
     async fn subscribe(&mut self) -> Result<(), DriverError> {
         if self.watches.sync_live_scopes() {
             self.topics.invalidate();
@@ -256,8 +260,8 @@ impl Subscriber {
         self.inboxes.reread_all();
     }
 
-    /// Reads the leases and the messages that are marked as unread. The returned `subscribe_result` is always
-    /// `Ok`.
+    /// Reads and delivers the unread leases and messages, and then subscribes to the holders' sessions. A
+    /// failure of that last step is only logged, so the returned `subscribe_result` is always `Ok`.
     async fn read(&mut self) -> SyncResult {
         let leases_result = self.read_leases().await;
         let messages_result = self.read_messages().await;
@@ -269,7 +273,11 @@ impl Subscriber {
         if let Some(subscription) = self.subscription.as_deref_mut()
             && let Err(error) = self.topics.update_sessions(subscription, self.watches.sessions()).await
         {
-            tracing::debug!(store = %self.shared.driver.address(), error = %error.kind(), "a crash of another holder is noticed late");
+            tracing::debug!(
+                store = %self.shared.driver.address(),
+                error = %error.kind(),
+                "the holders' sessions cannot be watched, so a crash of another holder is noticed late"
+            );
         }
         SyncResult { subscribe_result: Ok(()), leases_result, messages_result }
     }
@@ -311,6 +319,7 @@ impl Subscriber {
         self.topics.refusals.retry(subscription).await.ok();
     }
 
+    /// Drops the failed subscription, tells the watches, and schedules the next attempt to subscribe.
     fn on_disconnect(&mut self, error: DriverError) {
         self.subscription = None;
         self.report_failure(error);
@@ -398,7 +407,8 @@ impl Subscriber {
         }
     }
 
-    /// Reads and publishes the unread leases. Those that fail stay unread, and the last error is returned.
+    /// Reads and publishes the unread leases, after listing all leases if a watch needs that. Returns the
+    /// last error that is worth a retry.
     async fn read_leases(&mut self) -> Result<(), DriverError> {
         let mut result = Ok(());
         let mut listed_names = BTreeSet::new();
@@ -485,7 +495,11 @@ impl Subscriber {
                 Err(error) => {
                     if error.is_unreadable() {
                         // Reading them again would fail again, and messages only speed things up.
-                        tracing::warn!(%replica, error = %error.kind(), "its messages cannot be read");
+                        tracing::warn!(
+                            %replica,
+                            error = %error.kind(),
+                            "the replica's messages cannot be read"
+                        );
                     } else {
                         self.inboxes.reread(replica.clone());
                         result = Err(error.clone());

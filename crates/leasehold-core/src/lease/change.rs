@@ -1,4 +1,4 @@
-//! Decides how acquire, renew and release change a lease that is held exclusively. Each function returns a
+//! Decides how acquire, renew and release change a lease that is held exclusively. The result is a
 //! [`Decision`], which the store carries out by compare-and-swap.
 //!
 //! A *term* is one unbroken hold of the lease. It may leave a *note* for the next term. The note's bytes are
@@ -32,16 +32,19 @@ pub enum Decision<A> {
 pub struct Next {
     /// The lease.
     pub lease: Lease,
-    /// The remaining time of the lease's owner, counted from now.
+    /// How long from now the lease stays held or reserved; `None` if it is vacant.
     pub ttl: Option<Duration>,
     /// The change of the stored note.
     pub attachment: Attachment,
 }
 
 impl Lease {
-    /// Decides an acquire request, following the rules in [`store`](crate::store). The request is granted
-    /// under a new fencing token, unless the lease is held, is reserved for another replica, or the attempt's
-    /// term has already ended. `now` is the store's clock in milliseconds.
+    /// Decides an acquire request, following the rules in [`store`](crate::store). `now` is the store's clock
+    /// in milliseconds.
+    ///
+    /// A repetition of the holder's attempt is granted again, under the same fencing token. Any other request
+    /// gets a new token, unless the lease is held or is reserved for another replica, the attempt's term has
+    /// already ended, or the tokens are exhausted.
     ///
     /// The answer to a granted request contains no note. If [`Holder::inherited`] is set, the attachment is
     /// the note.
@@ -114,8 +117,8 @@ impl Lease {
             Liveness::Live(_) if self.is_held_by(claim) => {
                 Decision::Extend(ttl, Renew::Renewed { remaining: ttl })
             }
-            // The claim is not over: the lease was not granted again, and the store may see the session again
-            // in a moment.
+            // The store cannot see the holder's session, but may see it again in a moment. The lease was not
+            // granted again, so fail the request without declaring the claim lost.
             Liveness::Orphaned if self.is_held_by(claim) => Decision::Refuse(StoreErrorKind::SessionMissing),
             _ => Decision::Answer(Renew::NotHolder(self.not_holder(liveness))),
         }
@@ -160,10 +163,10 @@ impl Lease {
         self.write_decision(next, ttl, attachment, Release::Released)
     }
 
-    /// Decides a release and the next acquire request as one change. Returns `None` unless both succeed, and
-    /// otherwise:
+    /// Decides a release and the next acquire request as one change. Returns `None` if either fails, if they
+    /// concern different leases, or if the release names a successor. Otherwise returns:
     ///
-    /// - the state after the release, which is never stored;
+    /// - the state after the release, which is needed if the grant must be revoked;
     /// - the state after the acquire;
     /// - the grant.
     pub(crate) fn release_and_acquire(

@@ -1,7 +1,10 @@
 //! The changes of a *shared* term, which has several holders, one fencing token and one ttl.
 //!
-//! Each holder, a *sharer*, has a *seat* in the lease's entry. Seats only serve to end the term before its
-//! expiry. Safety rests on two rules:
+//! Each holder, a *sharer*, gets a *seat* in the lease's entry, if there is room. The seats show when the
+//! last sharer has left, so that the term can end before its expiry. Once a sharer has joined without a seat,
+//! releases no longer end the term.
+//!
+//! Safety rests on two rules:
 //!
 //! 1. Every change rewrites the entry by compare-and-swap, instead of only extending its ttl. A change
 //!    therefore succeeds only if it was sent after the previous one was applied, so a delayed request cannot
@@ -40,8 +43,8 @@ pub(crate) struct ChangeTime {
 }
 
 impl Lease {
-    /// Decides a sharer's request. A new term gets a fencing token above `new_floor`, which is at least the
-    /// floor of the request.
+    /// Decides a request to join the shared term, or to begin one. A new term gets a fencing token above
+    /// `new_floor`. That is at least `request.floor`, the highest token that the requester has seen.
     pub(crate) fn share(
         &self,
         liveness: Liveness,
@@ -75,12 +78,12 @@ impl Lease {
 
         let mut term = term.clone();
         term.join(request.attempt, &request.replica, request.ttl, now.stamp);
-        let mut next = self.keep_shared(term.clone());
+        let mut next = self.next_with_term(term.clone());
         if !is_repeated && next.lease.is_overfull() {
             // The entry is full, so the sharer joins without a seat. The term can then end only by expiry.
             term.seats.remove(&request.attempt);
             term.has_unseated = true;
-            next = self.keep_shared(term);
+            next = self.next_with_term(term);
         }
         Decision::Write(next, grant_answer(request, fence, &self.predecessor))
     }
@@ -105,7 +108,7 @@ impl Lease {
             Decision::Write(new_term, Acquire::Granted(granted)) => {
                 let mut term = SharedTerm::default();
                 term.join(request.attempt, &request.replica, request.ttl, now.stamp);
-                let mut next = new_term.lease.keep_shared(term);
+                let mut next = new_term.lease.next_with_term(term);
                 next.attachment = new_term.attachment;
                 Decision::Write(next, grant_answer(request, granted.claim.fence, &granted.predecessor))
             }
@@ -151,7 +154,7 @@ impl Lease {
         for (attempt, ttl) in valid_renewals {
             term.renew(attempt, ttl, now.stamp);
         }
-        Decision::Write(self.keep_shared(term), answers)
+        Decision::Write(self.next_with_term(term), answers)
     }
 
     /// Returns whether this is the same shared term as in `earlier`, at least two writes later.
@@ -176,7 +179,7 @@ impl Lease {
         Some(answers)
     }
 
-    /// Decides the release of a sharer. The last one ends the term.
+    /// Decides the release of a sharer. The last one ends the term, unless any has joined without a seat.
     pub(crate) fn leave_shared(
         &self,
         liveness: Liveness,
@@ -189,11 +192,12 @@ impl Lease {
         };
         let had_seat = term.leave(claim.attempt);
         if !had_seat {
+            // The entry does not list this sharer, so there is nothing to write.
             return Decision::Answer(Release::Released);
         }
 
         if term.has_unseated || !term.seats.is_empty() {
-            return Decision::Write(self.keep_shared(term), Release::Released);
+            return Decision::Write(self.next_with_term(term), Release::Released);
         }
         // Sharers do not clean up after the previous term, so pass its outcome and its note on to the next
         // term.
@@ -241,7 +245,7 @@ impl Lease {
 
     /// Builds the next state of a shared term that continues. Every such write goes through here, and so gets
     /// the full ttl. If the entry is too large, the seats' ttls and timestamps are dropped.
-    fn keep_shared(&self, mut term: SharedTerm) -> Box<Next> {
+    fn next_with_term(&self, mut term: SharedTerm) -> Box<Next> {
         term.prepare_write();
         let ttl = Some(term.ttl());
         let mut lease = Self { shared: Some(Arc::new(term)), ..self.clone() };
@@ -260,8 +264,8 @@ impl Lease {
 
 /// Derives the attempt id of the placeholder holder from the first sharer's.
 ///
-/// The ids share a prefix, so that queues see which waiter was served. They must differ, or undoing
-/// the sharer's attempt would release all sharers.
+/// The ids differ only in the last byte, so that the queue of waiters can tell which of them got the lease.
+/// They must differ, or undoing the sharer's attempt would release all sharers.
 fn placeholder_attempt(first: AttemptId) -> AttemptId {
     let mut bytes = *first.as_bytes();
     let [.., last_byte] = &mut bytes;

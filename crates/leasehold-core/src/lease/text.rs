@@ -36,10 +36,10 @@ impl Lease {
 
 /// The serialized form of a [`Lease`].
 ///
-/// The sharers of a shared term are nested in the holder, although the public [`Holder`] has no field for
-/// them. Earlier versions of leasehold do not know this field. Because it is nested in the holder, they drop
-/// it when the term ends. At the top level they would preserve it, and a sharer could then join a later,
-/// exclusive term.
+/// The field `shared`, which lists those who hold the lease together, is nested in the holder, although the
+/// public [`Holder`] has no such field. Earlier versions of leasehold do not know `shared`, and the nesting
+/// makes them drop it with the holder. At the top level they would preserve it, and a request to share the
+/// lease could then join a later, exclusive holder.
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "Lease", expecting = "struct Lease")]
 pub(super) struct StoredLease {

@@ -3,14 +3,14 @@
 //! ```text
 //!           ┌─────────────── vacant ─────────────── Reading
 //!           ▼                                          ▲ its turn came, but no vacancy was reported
-//!  begin ─► Acquiring ◄─ its turn came, vacant ──── InTurn
+//!  begin ─► Acquiring ◄─ its turn came, vacant ──── Queued
 //!           │  ▲  │                                    ▲ a vacancy was seen, or the holder's time is over
-//!   granted │  │  └─ held ───────────────────────► Waiting ◄─ still held ─ InTurn, Reading
+//!   granted │  │  └─ held ───────────────────────► Waiting ◄─ still held ─ Queued, Reading
 //!           ▼  │ refused, unknown
 //!          Won └─► Pausing ─► the same again, or a fresh attempt
 //! ```
 //!
-//! Waiters do not poll. They sleep until the watch reports a change, or until the leader's claim expires at
+//! Waiters do not poll. They sleep until the watch reports a change, or until the holder's claim expires at
 //! the store. Then the first candidate in the roster asks at once and the others follow one `stride` apart,
 //! so N waiters make O(1) requests per vacancy.
 //!
@@ -36,6 +36,9 @@ pub use defeat::{Defeat, Obstacle};
 pub use event::{Action, Event};
 
 /// The state machine of one candidate that wants a lease.
+///
+/// It does no I/O. Create it with [`begin`](Self::begin), carry out the returned [`Action`]s, and pass each
+/// [`Event`] to [`step`](Self::step), until that returns [`Action::Won`] or [`Action::GiveUp`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct Campaign {
     me: ReplicaId,
@@ -51,9 +54,9 @@ pub struct Campaign {
     stride: Duration,
     /// The highest fencing token seen so far. The store must issue a higher one.
     floor: Option<Fence>,
-    /// If the lease was seen to be vacant since the request in flight was sent: its last fencing token.
+    /// The fencing token of a term that was reported to have ended since the request in flight was sent.
     vacated_fence: Option<Fence>,
-    /// Whether that vacancy is reserved for us.
+    /// Whether the lease was reported as reserved for this candidate since the request in flight was sent.
     is_successor: bool,
     /// Whether [`Action::Enlist`] was emitted, which adds this candidate to the roster.
     is_enlisted: bool,
@@ -79,7 +82,8 @@ enum Phase {
         until: Moment,
         last_attempt: LastAttempt,
     },
-    /// Another replica holds the lease until about `expiry`.
+    /// The campaign sleeps until `expiry`: the expected end of another replica's claim or reservation, or the
+    /// end of the back-off after a failed read.
     Waiting {
         expiry: Moment,
     },
@@ -87,7 +91,7 @@ enum Phase {
     Reading,
     /// This candidate lets those ahead of it go first, until `at`. If `vacancy_seen` is set, it then asks
     /// for the lease. If the vacancy is only expected, it reads the record first.
-    InTurn {
+    Queued {
         at: Moment,
         vacancy_seen: bool,
     },
@@ -266,7 +270,7 @@ impl Campaign {
         if self.vacated_fence >= Some(held.fence) {
             // The term in this answer ended while the request was in flight, so do not wait for its expiry.
             let delay = if self.is_successor { Duration::ZERO } else { self.rank_delay() };
-            self.phase = Phase::InTurn { at: self.next_check_at(now, delay), vacancy_seen: true };
+            self.phase = Phase::Queued { at: self.next_check_at(now, delay), vacancy_seen: true };
         }
         if !self.is_enlisted {
             self.is_enlisted = true;
@@ -274,6 +278,7 @@ impl Campaign {
         }
     }
 
+    /// Gives up after a failed request, or schedules the next one.
     fn on_store_error(
         &mut self,
         now: Moment,
@@ -334,7 +339,7 @@ impl Campaign {
             self.is_successor |= matches!(record.state, LeaseState::Reserved { .. });
         }
 
-        if !matches!(self.phase, Phase::Waiting { .. } | Phase::Reading | Phase::InTurn { .. }) {
+        if !matches!(self.phase, Phase::Waiting { .. } | Phase::Reading | Phase::Queued { .. }) {
             return;
         }
         match &record.state {
@@ -345,7 +350,7 @@ impl Campaign {
                 self.wait_for_expiry(now, record, successor, record.counter);
             }
             // Reserved for us: the store grants it to no other replica, so there is no order to keep.
-            LeaseState::Reserved { .. } => self.phase = Phase::InTurn { at: now, vacancy_seen: true },
+            LeaseState::Reserved { .. } => self.phase = Phase::Queued { at: now, vacancy_seen: true },
             LeaseState::Vacant => self.on_vacancy(now, record.counter),
         }
     }
@@ -373,15 +378,17 @@ impl Campaign {
         let vacancy_seen = counter >= self.floor;
         self.phase = match self.phase {
             // Observing the vacancy again must not delay our turn.
-            Phase::InTurn { at, vacancy_seen: was_vacancy_seen } => {
-                Phase::InTurn { at, vacancy_seen: vacancy_seen || was_vacancy_seen }
+            Phase::Queued { at, vacancy_seen: was_vacancy_seen } => {
+                Phase::Queued { at, vacancy_seen: vacancy_seen || was_vacancy_seen }
             }
             // Our turn had already come; we were only reading the record.
-            Phase::Reading => Phase::InTurn { at: now, vacancy_seen: true },
-            _ => Phase::InTurn { at: now.after(self.rank_delay()), vacancy_seen },
+            Phase::Reading => Phase::Queued { at: now, vacancy_seen: true },
+            _ => Phase::Queued { at: now.after(self.rank_delay()), vacancy_seen },
         };
     }
 
+    /// Handles the holder's report that it has released the lease to this candidate, which therefore need not
+    /// wait for its turn.
     fn on_invitation(&mut self, now: Moment) {
         match self.phase {
             // The request in flight may have been sent before the holder released the lease.
@@ -389,8 +396,8 @@ impl Campaign {
                 self.vacated_fence = self.vacated_fence.max(self.floor);
                 self.is_successor = true;
             }
-            Phase::Waiting { .. } | Phase::Reading | Phase::InTurn { .. } => {
-                self.phase = Phase::InTurn { at: now, vacancy_seen: true };
+            Phase::Waiting { .. } | Phase::Reading | Phase::Queued { .. } => {
+                self.phase = Phase::Queued { at: now, vacancy_seen: true };
             }
             Phase::Pausing { .. } | Phase::Over => {}
         }
@@ -437,17 +444,17 @@ impl Campaign {
         if let Phase::Waiting { expiry } = self.phase
             && now >= expiry
         {
-            self.phase = Phase::InTurn { at: now.after(self.rank_delay()), vacancy_seen: false };
+            self.phase = Phase::Queued { at: now.after(self.rank_delay()), vacancy_seen: false };
         }
 
         match self.phase {
             Phase::Pausing { until, last_attempt } if now >= until => {
                 self.send_acquire(last_attempt, actions);
             }
-            Phase::InTurn { at, vacancy_seen: true } if now >= at => {
+            Phase::Queued { at, vacancy_seen: true } if now >= at => {
                 self.send_acquire(LastAttempt::Settled, actions);
             }
-            Phase::InTurn { at, vacancy_seen: false } if now >= at => {
+            Phase::Queued { at, vacancy_seen: false } if now >= at => {
                 self.phase = Phase::Reading;
                 actions.push(Action::ReadRecord);
             }
@@ -467,7 +474,7 @@ impl Campaign {
 
     fn schedule_wake(&self, actions: &mut Vec<Action>) {
         let due = match self.phase {
-            Phase::Pausing { until: at, .. } | Phase::Waiting { expiry: at } | Phase::InTurn { at, .. } => {
+            Phase::Pausing { until: at, .. } | Phase::Waiting { expiry: at } | Phase::Queued { at, .. } => {
                 Some(at)
             }
             Phase::Acquiring { .. } | Phase::Reading | Phase::Over => None,

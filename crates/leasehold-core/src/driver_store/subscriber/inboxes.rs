@@ -68,7 +68,8 @@ impl Inboxes {
         self.unread.insert(replica);
     }
 
-    /// Takes the replicas whose messages must be fetched. After a failure, call [`reread`](Self::reread).
+    /// Takes the unread replicas, and returns those that still have an open inbox. If fetching their messages
+    /// fails, call [`reread`](Self::reread).
     pub(super) fn take_unread(&mut self) -> Vec<ReplicaId> {
         let unread = std::mem::take(&mut self.unread);
         unread.into_iter().filter(|replica| self.is_open(replica)).collect()

@@ -57,6 +57,7 @@ impl Refusals {
         match subscription.update(add, remove).await {
             Err(error) if is_refusal(&error) && !add.is_empty() => {
                 new_refusals = add_by_bisection(subscription, add, error).await?;
+                // The removals were refused with the rest of the update, so send them again.
                 if !remove.is_empty() {
                     subscription.update(&[], remove).await?;
                 }
@@ -70,7 +71,8 @@ impl Refusals {
         }
         // Report a refusal only the first time.
         for (topic, error) in new_refusals {
-            if self.refused.insert(topic.clone(), error.clone()).is_none() {
+            let is_new = self.refused.insert(topic.clone(), error.clone()).is_none();
+            if is_new {
                 self.unreported.push((topic, error));
             }
         }
@@ -102,7 +104,7 @@ async fn add_by_bisection(
     topics: &[Topic],
     error: DriverError,
 ) -> Result<BTreeMap<Topic, DriverError>, DriverError> {
-    // The largest parts come first, so that few accepted topics are left if bisection stops early.
+    // Split the largest parts first, so that an early stop wrongly counts only a few topics as refused.
     let mut parts = VecDeque::from([(topics, error)]);
     let mut refused = BTreeMap::new();
     let mut refusal_count = 1;

@@ -10,6 +10,7 @@ use tokio::{
 
 /// A request to the task. It is answered once the watch or inbox is in place.
 pub(super) enum Request {
+    /// Opens a watch of the leases in this scope.
     Watch(Scope, oneshot::Sender<Result<Watch, DriverError>>),
     /// Opens an inbox for the messages about these leases, or with `None`, about all.
     Inbox(ReplicaId, Option<NameSet>, oneshot::Sender<Result<Inbox, DriverError>>),
@@ -38,7 +39,8 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    /// Receives the next requests. Cancel safe.
+    /// Waits for requests, and appends up to `limit` of them to `batch`. Never returns once the channel is
+    /// closed and empty. Cancel safe.
     pub(super) async fn receive(&mut self, batch: &mut Vec<Request>, limit: usize) {
         if self.request_rx.recv_many(batch, limit).await == 0 {
             // The store was dropped, which aborts this task.
@@ -64,7 +66,8 @@ impl Subscribers {
         Self { shared, task: TaskSlot::default() }
     }
 
-    /// Opens a watch. Its first events are the present states.
+    /// Opens a watch. Its first events are the present states, although [`Scope::Live`] does not guarantee
+    /// that.
     pub(in crate::driver_store) async fn watch(&self, scope: Scope) -> Result<Watch, DriverError> {
         self.ask(|reply_tx| Request::Watch(scope, reply_tx)).await
     }

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 #[derive(Debug, Default)]
 pub(super) struct Topics {
     /// The subscribed topics of the kinds [`Topic::Leases`] and [`Topic::Messages`].
-    others: BTreeSet<Topic>,
+    general: BTreeSet<Topic>,
     /// The subscribed topics of single leases.
     leases: BTreeSet<Topic>,
     /// The subscribed topics of the holders' sessions.
@@ -58,8 +58,8 @@ impl Topics {
         self.is_up_to_date = false;
     }
 
-    /// Subscribes to exactly the topics that the open watches and inboxes need. Returns whether a watched
-    /// lease was without a topic for a while, so that changes may have been missed.
+    /// Subscribes to exactly the topics of leases and messages that the open watches and inboxes need.
+    /// Returns whether a watched lease may have been without a topic for a while, and so have missed changes.
     pub(super) async fn update(
         &mut self,
         subscription: &mut dyn DynSubscription,
@@ -103,17 +103,17 @@ impl Topics {
         if watches.watches_all() {
             required_topics.insert(Topic::Leases);
         }
-        let others = Difference::between(&self.others, &required_topics);
+        let general = Difference::between(&self.general, &required_topics);
 
         let all_leases_covered = watches.watches_all() && !self.must_poll_leases(subscription);
         let leases = self.lease_difference(watches, all_leases_covered);
 
         let combined = Difference {
-            add: others.add.iter().chain(&leases.add).cloned().collect(),
-            remove: others.remove.iter().chain(&leases.remove).cloned().collect(),
+            add: general.add.iter().chain(&leases.add).cloned().collect(),
+            remove: general.remove.iter().chain(&leases.remove).cloned().collect(),
         };
         self.refusals.update(subscription, &combined.add, &combined.remove).await?;
-        others.apply(&mut self.others);
+        general.apply(&mut self.general);
         leases.apply(&mut self.leases);
         // While every lease is covered, single leases are not tracked.
         self.changed = if all_leases_covered { None } else { Some(BTreeSet::new()) };
@@ -122,6 +122,9 @@ impl Topics {
 
     /// Returns the topics of single leases to add and remove. A process may watch a hundred thousand leases,
     /// so only those that changed are compared, if they are known.
+    ///
+    /// Takes the changed names from `watches`. If single leases are tracked, the names stay in `self.changed`
+    /// until an update succeeds.
     fn lease_difference(&mut self, watches: &mut Watches, all_leases_covered: bool) -> Difference {
         let changed = watches.take_changed();
         if all_leases_covered {
@@ -151,7 +154,8 @@ impl Topics {
             && pairs.all(|(topic, required_id)| matches!(topic, Topic::Session(id) if id == *required_id))
     }
 
-    /// Subscribes to the end of exactly these `sessions`, which should be sorted.
+    /// Subscribes to the end of exactly these `sessions`, each of which shows that a holder's process is
+    /// alive. Passing them sorted makes the call cheaper if nothing has changed.
     pub(super) async fn update_sessions(
         &mut self,
         subscription: &mut dyn DynSubscription,

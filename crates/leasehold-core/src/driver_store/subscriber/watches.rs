@@ -21,13 +21,13 @@ use tokio::sync::Notify;
 /// The watched leases, the state that was last reported of each, and those that must be read again. This is
 /// the state of a store's subscription, without the subscription itself.
 ///
-/// ```text
-/// add ─► names(), watches_all()     what to subscribe to
-///        take_unread()              what to read, and publish()
-/// event received ───► is_current() and publish(), or reread()
-/// disconnected ─────► report_failure(), then reread_all()
-/// periodically        sweep(), sync_live_scopes()
-/// ```
+/// The subscriber task uses it as follows:
+///
+/// - After `add`, it subscribes according to `names` and `watches_all`, reads the leases from `take_unread`,
+///   and passes their states to `publish`.
+/// - For an event, it calls `publish` if the state `is_current`, and `reread` otherwise.
+/// - After a disconnect, it calls `report_failure`, and `reread_all` once it has subscribed again.
+/// - It calls `sweep` when a watch is dropped, and `sync_live_scopes` periodically.
 #[derive(Debug, Default)]
 pub(super) struct Watches {
     index: WatchIndex,
@@ -77,7 +77,8 @@ impl Progress {
 }
 
 impl Watches {
-    /// Adds a watch, and marks its leases as unread.
+    /// Adds a watch, and marks its leases as unread. For a [live](Scope::Live) scope, whose names can change,
+    /// the marking is left to [`Self::sync_live_scopes`].
     pub(super) fn add(&mut self, scope: Scope) -> Watch {
         match &scope {
             Scope::All => self.needs_listing = true,
@@ -107,6 +108,7 @@ impl Watches {
             self.forget_if_unwatched(name);
         }
 
+        // The last watch of all leases is gone, so forget the leases that no other watch names.
         if watched_all && !self.index.watches_all() {
             self.needs_listing = false;
             let names = self.last_reports.keys().chain(&self.unread).chain(self.damaged.keys());
@@ -130,7 +132,7 @@ impl Watches {
 
     /// Returns the signal that a watch was dropped, after which the caller should [sweep](Self::sweep).
     pub(super) fn drop_signal(&self) -> Arc<Notify> {
-        self.index.on_drop.clone()
+        self.index.drop_signal.clone()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -151,6 +153,7 @@ impl Watches {
         self.index.needs_expiry(name)
     }
 
+    /// Returns the leases that are watched by name.
     pub(super) fn names(&self) -> impl Iterator<Item = &LeaseName> {
         self.index.names()
     }
@@ -225,7 +228,8 @@ impl Watches {
         self.last_reports.get(&record.name).is_none_or(|report| report.progress <= Progress::of(record))
     }
 
-    /// Reports the state of a lease to its watches. `session` is the holder's, if the lease ends with it.
+    /// Reports the state of a lease to its watches, remembers it as the last report, and no longer counts the
+    /// lease as damaged. `session` is the holder's, if the lease ends with it.
     pub(super) fn publish(&mut self, record: LeaseRecord, session: Option<SessionId>) {
         let name = record.name.clone();
         self.damaged.remove(&name);
@@ -263,7 +267,7 @@ impl Watches {
         }
     }
 
-    /// Reports a damaged lease to its watches, once. Other leases are not affected.
+    /// Marks a lease as damaged, and reports that to its watches, unless the same damage was reported last.
     pub(super) fn report_damage(&mut self, name: &LeaseName, error: &StoreError) {
         let reported_kind = self.damaged.insert(name.clone(), error.kind().clone());
         if reported_kind.as_ref() != Some(error.kind()) {
@@ -277,7 +281,7 @@ impl Watches {
     pub(super) fn report_refusal(&self, topic: &Topic, error: &StoreError) {
         match topic {
             Topic::Leases => {
-                for feed in self.index.feeds_of_all() {
+                for feed in self.index.wildcard_feeds() {
                     feed.trouble(error.clone());
                 }
             }
@@ -290,10 +294,10 @@ impl Watches {
         }
     }
 
-    /// Reports a failed read to the watches whose leases are still unread.
+    /// Reports a failed read to the watches that name an unread lease, and to the watches of all leases.
     pub(super) fn report_unread(&self, error: &StoreError) {
         let feeds = self.unread.iter().flat_map(|name| self.index.feeds_by_name(name));
-        for feed in feeds.chain(self.index.feeds_of_all()) {
+        for feed in feeds.chain(self.index.wildcard_feeds()) {
             feed.trouble(error.clone());
         }
     }

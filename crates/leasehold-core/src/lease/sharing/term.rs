@@ -1,7 +1,7 @@
 //! The stored part of a shared term: its seats, and the ttl that they need.
 //!
-//! In a shared term, several *sharers* hold a lease together, like the readers of a read-write lock. Each has
-//! a *seat* in the stored lease, usually with a [`SeatRecord`] of its ttl and last write. The store expires
+//! In a shared term, several *sharers* hold a lease together, like the readers of a read-write lock. While
+//! there is room, each gets a *seat* in the stored lease, usually with a [`SeatRecord`]. The store expires
 //! the term as a whole, so the term's ttl must be the longest that any sharer relies on.
 
 use crate::{AttemptId, ReplicaId};
@@ -34,6 +34,7 @@ pub(in crate::lease) struct SharedTerm {
     has_dropped_records: bool,
 }
 
+/// The ttl and the last write of one seat.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 struct SeatRecord {
     /// The longest ttl that the seat has asked for, in milliseconds.
@@ -43,6 +44,8 @@ struct SeatRecord {
 }
 
 impl SeatRecord {
+    /// Returns whether the last write is more than a ttl away from `now_ms`. A time in the future counts too,
+    /// because the writer's clock may be wrong.
     const fn is_overdue(self, now_ms: u64) -> bool {
         now_ms.abs_diff(self.at) > self.ttl
     }
@@ -85,7 +88,8 @@ impl SharedTerm {
     /// Adds a sharer's seat, or renews it if it exists. `now_ms` is the current time in milliseconds.
     pub(super) fn join(&mut self, attempt: AttemptId, replica: &ReplicaId, ttl: Duration, now_ms: u64) {
         self.membership_changes = self.membership_changes.saturating_add(1);
-        if self.seats.insert(attempt, replica.clone()).is_none() {
+        let is_new = self.seats.insert(attempt, replica.clone()).is_none();
+        if is_new {
             // Start at zero, so that `renew` records the sharer's ttl instead of the term's.
             self.records.insert(attempt, SeatRecord { ttl: 0, at: now_ms });
         }

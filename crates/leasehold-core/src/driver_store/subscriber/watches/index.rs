@@ -28,7 +28,7 @@ pub(super) struct WatchIndex {
     /// The leases that were added to or removed from `by_name` since this set was last taken.
     pub(super) changed: BTreeSet<LeaseName>,
     /// Notified when a watch is dropped.
-    pub(super) on_drop: Arc<Notify>,
+    pub(super) drop_signal: Arc<Notify>,
     /// The watches that were dropped since the last sweep.
     dropped: Arc<Mutex<Vec<WatchId>>>,
 }
@@ -68,7 +68,7 @@ impl WatchIndex {
             }
         }
         self.feeds.insert(id, (scope, feed));
-        watch.notify_on_drop(self.on_drop.clone(), self.dropped.clone(), id)
+        watch.notify_on_drop(self.drop_signal.clone(), self.dropped.clone(), id)
     }
 
     /// Returns the live scopes that have changed, and records their versions as applied.
@@ -77,7 +77,8 @@ impl WatchIndex {
         for (id, applied_version) in &mut self.live {
             if let Some((Scope::Live(names), _)) = self.feeds.get(id) {
                 let (version, changed_names) = names.changed_since(applied_version.unwrap_or(0));
-                if applied_version.replace(version) != Some(version) {
+                let previous_version = applied_version.replace(version);
+                if previous_version != Some(version) {
                     changed_scopes.push(ChangedScope { id: *id, names: names.clone(), changed_names });
                 }
             }
@@ -94,13 +95,17 @@ impl WatchIndex {
             let changed_names = changed_names.unwrap_or_else(|| [self.names_of(id), names.to_vec()].concat());
             for name in changed_names {
                 if names.contains(&name) {
+                    let is_new = self.add_name(&name, id);
                     // A name that was removed and added again counts as new, because the watch's reader has
                     // ignored the states that were reported in between.
-                    if self.add_name(&name, id) || has_history {
+                    if is_new || has_history {
                         changes.added.push(name);
                     }
-                } else if self.remove_name(&name, id) {
-                    changes.removed.push(name);
+                } else {
+                    let was_present = self.remove_name(&name, id);
+                    if was_present {
+                        changes.removed.push(name);
+                    }
                 }
             }
         }
@@ -198,7 +203,7 @@ impl WatchIndex {
 
     /// Returns the feeds of all watches that cover this lease.
     pub(super) fn feeds_of<'a>(&'a self, name: &LeaseName) -> impl Iterator<Item = &'a WatchFeed> {
-        self.feeds_by_name(name).chain(self.feeds_of_all())
+        self.feeds_by_name(name).chain(self.wildcard_feeds())
     }
 
     /// Returns the feeds of the watches that name this lease.
@@ -207,7 +212,7 @@ impl WatchIndex {
     }
 
     /// Returns the feeds of the watches that cover all leases.
-    pub(super) fn feeds_of_all(&self) -> impl Iterator<Item = &WatchFeed> {
+    pub(super) fn wildcard_feeds(&self) -> impl Iterator<Item = &WatchFeed> {
         self.all.iter().filter_map(|id| self.feeds.get(id)).map(|(_, feed)| feed)
     }
 }
