@@ -7,6 +7,8 @@ use crate::{
 use rustix::process::Signal;
 
 /// The set of signals that are forwarded to the command.
+///
+/// CONT is handled separately: with any of these, it resumes the command if the lease is still held.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Passing {
     /// All signals.
@@ -20,7 +22,7 @@ pub enum Passing {
 }
 
 impl Passing {
-    /// Returns whether `signal` is passed on to the command.
+    /// Returns whether `signal` is forwarded to the command.
     fn includes(self, signal: Signal) -> bool {
         match self {
             Self::All => true,
@@ -36,7 +38,7 @@ impl Passing {
 pub struct Supervised<W> {
     /// The output of the `must_end` future, or `None` if the command exited first.
     pub why: Option<W>,
-    /// The last signal that was passed on.
+    /// The last signal that was forwarded.
     pub passed: Option<Signal>,
 }
 
@@ -63,7 +65,8 @@ pub async fn supervise<W>(
             event = child.event() => match event {
                 ChildEvent::Exited(_) => return Supervised { why: None, passed },
                 ChildEvent::Stopped(_) => {
-                    if child.suspend(signals).await == Suspended::Woken && may_resume() {
+                    let suspension = child.suspend(signals).await;
+                    if suspension == Suspended::Woken && may_resume() {
                         child.resume();
                     }
                 }
@@ -105,7 +108,7 @@ pub async fn drain<T>(
     }
 }
 
-/// Handles a signal, and returns it if it was passed on.
+/// Handles a signal, and returns it if it was forwarded.
 fn on_signal(
     child: &mut Child,
     signal: Signal,

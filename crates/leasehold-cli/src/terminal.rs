@@ -26,7 +26,7 @@ pub struct Terminal {
     process_group: Pid,
     /// The initial terminal modes, saved in case the child is killed before it restores them.
     modes: Option<Termios>,
-    /// The process group that was given the terminal.
+    /// The process group that was last given the terminal. It stays set after the terminal is taken back.
     lent_to: Option<Pid>,
 }
 
@@ -65,7 +65,7 @@ impl Terminal {
         }
     }
 
-    /// Returns whether the terminal was given to a child's group.
+    /// Returns whether the terminal was ever given to a child's group.
     pub(crate) const fn was_lent(&self) -> bool {
         self.lent_to.is_some()
     }
@@ -79,7 +79,8 @@ impl Terminal {
         }
     }
 
-    /// Restores the modes we found: a child that was killed may have left the terminal without echo.
+    /// Restores the initial modes, if the terminal was lent and we are in the foreground again. A child that
+    /// was killed may have left it without echo.
     pub(crate) fn restore_modes(&self) {
         if let Some(modes) = &self.modes
             && self.was_lent()

@@ -1,7 +1,7 @@
 //! Dispatches the subcommands (the variants of [`Verb`]), and provides the setup that several of them share.
 //!
-//! Subcommands return `Result<Exit, Exit>`, so that `?` can end them early. An `Err` is an exit status like
-//! any other.
+//! Most subcommands return `Result<Exit, Exit>`, so that `?` can end them early. An `Err` is an exit status
+//! like any other.
 
 mod cron;
 mod crontab;

@@ -31,6 +31,8 @@ use rustix::fs::{Access, access};
 use std::{env, path::Path, time::Duration};
 use tokio::{sync::mpsc::UnboundedReceiver, time::timeout};
 
+/// Runs the schedule until a termination signal arrives or the command cannot be started, and then shuts
+/// down.
 pub(super) async fn cron(cron: Cron, common: Common, telemetry: &Observed) -> Result<Exit, Exit> {
     let timing = validate_timing_and_warn(&cron.holding)?;
     validate_options(&cron)?;
@@ -39,8 +41,8 @@ pub(super) async fn cron(cron: Cron, common: Common, telemetry: &Observed) -> Re
     require_shared_store(&session)?;
     let node = session.node(telemetry).await?;
 
-    // We handle TERM and INT ourselves, to give the slot up gracefully.
     let words = cron.command.clone();
+    // We handle TERM and INT ourselves, to give the slot up gracefully.
     let mut runner =
         command_runner(&cron.holding, &timing, words, &session, &reaper, Passing::AllButEnds, telemetry)?;
     runner.output = cron.output;
@@ -77,7 +79,8 @@ fn validate_options(cron: &Cron) -> Result<(), Exit> {
     Ok(())
 }
 
-/// Returns a warning if the program does not exist, which would otherwise show only at its first slot.
+/// Returns a warning if the program is missing or not executable, which would otherwise show only at its
+/// first slot.
 pub(super) fn missing_program(cron: &Cron) -> Option<String> {
     let program = cron.command.first().filter(|program| !is_executable(program.as_ref()))?;
     Some(format!(
@@ -97,8 +100,8 @@ fn is_executable(program: &Path) -> bool {
         .is_none_or(|path| env::split_paths(&path).any(|folder| can_run(&folder.join(program))))
 }
 
-/// Lets running commands finish, until the `--drain` timeout expires or another TERM or INT arrives. Does
-/// nothing without `--drain`.
+/// Lets running commands finish, until the `--drain` timeout expires or another TERM or INT arrives. It
+/// extends systemd's stop timeout accordingly. Does nothing without `--drain`.
 pub(super) async fn drain(
     draining: &Draining,
     schedules: impl IntoIterator<Item = &Schedule>,

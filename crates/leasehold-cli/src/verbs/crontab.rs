@@ -51,6 +51,7 @@ use tokio::{task::spawn_blocking, time::timeout};
 /// How long `--check` waits for a store.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Loads the files, and then runs one job (`--run`), lists the jobs (`--check`), or schedules all of them.
 pub(super) async fn crontab(crontab: Crontab, common: Common, telemetry: &Observed) -> Result<Exit, Exit> {
     let jobs = load(&crontab, LoadKind::Initial)?;
     match &crontab.run {
@@ -94,7 +95,7 @@ fn load(crontab: &Crontab, kind: LoadKind) -> Result<Vec<Job>, Exit> {
     Ok(jobs)
 }
 
-/// Prints the problems, and fails if one is an error.
+/// Prints the problems on stderr, and fails if one is an error. With `--json`, the errors also go to stdout.
 fn report(problems: &[Problem], crontab: &Crontab) -> Result<(), Exit> {
     let mut errors = Vec::new();
     for Problem { severity, file, line, text } in problems {
@@ -244,8 +245,8 @@ impl Scheduler<'_> {
                 biased;
                 signal = signals.next() => match signal {
                     Signal::HUP | Signal::USR2 => {
-                        // Read on another thread, because a file may be large or its disk dead. An earlier
-                        // read is abandoned.
+                        // Read on another thread, so that a large file or a hung disk cannot delay renewals.
+                        // The result of an earlier read that is still running is discarded.
                         let crontab = self.crontab.clone();
                         reload_task = Some(spawn_blocking(move || load(&crontab, LoadKind::Reload)));
                     }
@@ -297,7 +298,8 @@ impl Scheduler<'_> {
     }
 
     /// Replaces the current jobs with `jobs`. Unchanged ones are left alone, and no running command is
-    /// disturbed. It fails only if the node has ended.
+    /// disturbed. On success, it tells systemd that the service is ready, and clears the metric of a failed
+    /// reload. It fails if a schedule cannot be started.
     async fn apply(&mut self, jobs: Vec<(Job, CommandRunner)>) -> Result<(), Exit> {
         let definitions: HashMap<_, _> =
             jobs.iter().map(|(job, _)| (&job.cron.holding.name, &job.definition)).collect();

@@ -1,5 +1,8 @@
 //! `doctor`: measures and checks the store from this host, and recommends a ttl. It also checks the database
-//! of entities.
+//! of entities (virtual actors), if one is given.
+//!
+//! Instead of checking, `--migrate` creates or upgrades the tables, and `--print-sql` prints the SQL for
+//! that.
 
 mod entities;
 #[cfg(feature = "postgres")]
@@ -60,6 +63,7 @@ impl Report {
     }
 }
 
+/// Runs the subcommand. The store is skipped if only a database of entities is given.
 pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit> {
     let database = doctor.at.database.as_deref().filter(|url| !url.is_empty());
     if doctor.print_sql {
@@ -97,7 +101,8 @@ pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit>
     Ok(say::answer(&output, exit))
 }
 
-/// Checks the store's settings, and measures its latency. Fails only if the store cannot be opened.
+/// Opens or creates the store, checks its settings, and measures its latency. Once the session is open,
+/// failed requests become part of the report instead of an `Err`.
 async fn check_store(doctor: &Doctor, common: Common) -> Result<Report, Exit> {
     let session = Session::open_or_create(common).await?;
     // Both run even if one fails, because the findings may explain why writes fail.
@@ -143,6 +148,7 @@ fn has_crash_witness(session: &Session, findings: &[Finding]) -> bool {
             .any(|finding| matches!(finding.code, "no-channels" | "no-crash-witness" | "pooler"))
 }
 
+/// Runs `--migrate` for the store: brings its stored format up to this version.
 async fn migrate(common: Common) -> Result<Exit, Exit> {
     #[cfg(feature = "postgres")]
     if common.store.as_deref().is_some_and(layout::is_postgres) {
@@ -168,8 +174,8 @@ fn advised_ttl(measurements: &Measurements, min_ttl: Duration) -> Duration {
     let ttl_for_stalls =
         measurements.stalls.ttl(Duration::ZERO, LOSS_INTERVAL).min(measurements.lag.max * MAX_STALLS_PER_TTL);
     let ttl = (slowest * ROUND_TRIPS_PER_TTL).max(ttl_for_stalls).max(min_ttl).max(MIN_ADVISED_TTL);
-    let round_ttls = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000].map(Duration::from_secs);
-    std::iter::once(MIN_ADVISED_TTL).chain(round_ttls).find(|round| *round >= ttl).unwrap_or(ttl)
+    let preferred_ttls = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000].map(Duration::from_secs);
+    std::iter::once(MIN_ADVISED_TTL).chain(preferred_ttls).find(|preferred| *preferred >= ttl).unwrap_or(ttl)
 }
 
 /// Estimates the mean time between losses of a lease with [`SHORT_TTL`], given the measured lag.

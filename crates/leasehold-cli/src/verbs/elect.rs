@@ -46,6 +46,8 @@ enum StopReason {
     Defeated(Defeat),
 }
 
+/// Runs the election until there is a [`StopReason`], and then shuts down. With `--shards`, it delegates to
+/// [`shards::elect`].
 pub(super) async fn elect(elect: Elect, common: Common, telemetry: &Observed) -> Result<Exit, Exit> {
     if let Some(count) = elect.sharding.shards {
         return Box::pin(shards::elect(elect, count, common, telemetry)).await;
@@ -208,7 +210,8 @@ impl Drop for RunningFlag {
     }
 }
 
-/// Returns `None` once this replica leads, or a reason to stop if `--wait` or `--try` gives up first.
+/// Returns `None` once this replica leads or the election has ended, or a reason to stop if `--wait` or
+/// `--try` gives up first.
 async fn wait_for_first_term(
     waiting: &Waiting,
     name: &LeaseName,
@@ -237,7 +240,8 @@ async fn wait_for_first_term(
     }
 }
 
-/// Polls until the lease is held by or reserved for another replica, or the store keeps failing.
+/// Polls until the lease is held by or reserved for another replica, or the store keeps failing. In that case
+/// it prints the error.
 async fn wait_for_other_holder(name: &LeaseName, session: &Session, node: &Node) -> StopReason {
     /// How long the store may keep failing. The library's `try_once` retries for as long.
     const MAX_OUTAGE: Duration = Duration::from_secs(5);
@@ -256,7 +260,8 @@ async fn wait_for_other_holder(name: &LeaseName, session: &Session, node: &Node)
             }
             Ok(_) => failing_since = None,
             Err(error) => {
-                if failing_since.get_or_insert_with(tokio::time::Instant::now).elapsed() >= MAX_OUTAGE {
+                let outage_start = failing_since.get_or_insert_with(tokio::time::Instant::now);
+                if outage_start.elapsed() >= MAX_OUTAGE {
                     let exit = report_store_error(&error);
                     warn_may_be_held(name);
                     return StopReason::Fatal(exit);

@@ -17,7 +17,7 @@ const TYPO_LENGTHS: RangeInclusive<usize> = 7..=11;
 /// How many word boundaries of a comment are tried as the start of a commented-out job.
 const MAX_PREFIX_BOUNDARIES: usize = 12;
 
-/// The comments since the last job.
+/// Tracks the comments since the last job, to find the annotation of the next one.
 #[derive(Default)]
 pub(super) struct Annotations {
     pending: Option<PendingAnnotation>,
@@ -93,8 +93,10 @@ impl Annotations {
     /// Records an ordinary comment. `text` excludes its first `#`.
     pub(super) fn on_comment(&mut self, line: usize, text: &str, parser: &mut JobParser) {
         if let Some(miss) = detect_near_miss(line, text, parser) {
+            // A misspelled annotation.
             self.near_miss = Some(miss);
         } else if let Some(command) = line::commented_job(text.trim_start_matches(['#', ' ', '\t'])) {
+            // A commented-out job. An annotation above it, even a misspelled one, belongs to that job.
             self.near_miss = None;
             if let Some(pending) = self.pending.take() {
                 let commands = Vec::new();
@@ -113,6 +115,7 @@ impl Annotations {
         } else if let Some(pending) = &mut self.pending
             && pending.prefixed_job.is_none()
         {
+            // Prose, unless a job follows its first few words.
             pending.prefixed_job = parse_prefixed_job(line, text);
         }
     }
@@ -184,7 +187,8 @@ impl OrphanedAnnotation {
     }
 }
 
-/// Returns whether the text after a `#` is meant as a `# leasehold:` comment, however it is spelled.
+/// Returns whether the text after a `#` begins with `leasehold:`, ignoring case and spaces around the
+/// keyword.
 pub(super) fn is_annotation(text: &str) -> bool {
     text.split_once(':').is_some_and(|(keyword, _)| keyword.trim().eq_ignore_ascii_case("leasehold"))
 }
@@ -201,13 +205,13 @@ fn detect_near_miss(line: usize, comment: &str, parser: &mut JobParser) -> Optio
         return None;
     }
 
-    let has_colon = rest.trim_start().starts_with([':', ';', '=']);
+    let has_separator = rest.trim_start().starts_with([':', ';', '=']);
     let words = shlex::split(rest.trim_start_matches([':', ';', '=', ' ']))?;
     let has_name = !words.first()?.starts_with('-');
     let options = if has_name { &words[1..] } else { &words[..] };
     let has_options = options.first().is_some_and(|option| option.starts_with("--"));
 
-    let has_exact_prefix = is_exact && has_colon;
+    let has_exact_prefix = is_exact && has_separator;
     // After a misspelled keyword, the options must be valid. Otherwise the comment may be prose.
     let loses_options = has_options && (has_exact_prefix || parser.parse_defaults(options).is_ok());
     let severity = match &words[..] {

@@ -36,8 +36,8 @@ pub(super) struct ResolvedExpression {
     pub(super) warning: Option<String>,
 }
 
-/// Replaces each `~` with a value derived from `seed`, and clamps steps to the length of their field. Other
-/// mistakes are left for [`Timetable`] to reject.
+/// Replaces each `~` with a value derived from `seed`, and clamps steps to the length of their field. Fails
+/// if a random range is invalid. Other mistakes are left for [`Timetable`] to reject.
 pub(super) fn resolve(expression: &str, seed: &str) -> Result<ResolvedExpression, String> {
     let mut words: Vec<_> = expression.split(' ').map(str::to_owned).collect();
     let mut warning = None;
@@ -64,7 +64,8 @@ pub(super) fn resolve(expression: &str, seed: &str) -> Result<ResolvedExpression
                 let hash = stable_hash(seed, field_index, index);
                 let Some(value) = field.choose(from, to, step, hash) else {
                     return Err(format!(
-                        "{part:?} is no random value: write ~, or A~B with {first} <= A <= B <= {last}"
+                        "{part:?} is not a valid random range: write ~, or A~B with {first} <= A <= B <= \
+                         {last}"
                     ));
                 };
                 parts.push(value);

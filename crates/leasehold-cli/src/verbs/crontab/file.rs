@@ -72,12 +72,13 @@ impl Job {
             .with_user(user.clone())
     }
 
+    /// Returns an error that points to this job's file and line.
     pub(super) fn error(&self, text: impl ToString) -> Problem {
         Problem { file: self.file.clone(), ..Problem::new(Severity::Error, self.line, text) }
     }
 }
 
-/// Reads files one after another.
+/// Parses crontab files one after another, and collects their jobs and problems.
 pub(super) struct Reader<'a> {
     crontab: &'a Crontab,
     parser: JobParser,
@@ -166,6 +167,8 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
+    /// Validates `options`, alone and together with the earlier defaults, and applies them to the rest of the
+    /// file.
     fn add_defaults(&mut self, options: &[String]) -> Result<(), String> {
         if self.file.defaults.len() + options.len() > MAX_DEFAULT_WORDS {
             return Err(format!(
@@ -181,6 +184,8 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
+    /// Sets a variable for the rest of the file. Fails if it is not allowed, and warns if it may not have the
+    /// intended effect.
     fn set_variable(&mut self, name: &str, value: &str) -> Result<(), String> {
         let variables = &self.file.variables;
         match name {
@@ -217,7 +222,8 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Adds a job. `words` come from its `# leasehold:` comment.
+    /// Validates a job and adds it, unless it is skipped with a warning. `words` come from its `# leasehold:`
+    /// comment.
     fn add_job(&mut self, job: &JobLine, words: &[String]) -> Result<(), String> {
         let in_comment = |error| format!("in the comment above: {error}");
         // Check this first: a parse error would quote a fragment of the address, too short to be masked.
@@ -239,7 +245,7 @@ impl<'a> Reader<'a> {
             return Err(MISPLACED_ANNOTATION.to_owned());
         }
         let user = match &job.user {
-            Some(user) => Some(self.user(user)?),
+            Some(user) => Some(self.resolve_user(user)?),
             None => None,
         };
 
@@ -304,6 +310,7 @@ impl<'a> Reader<'a> {
         Ok(Some(expression))
     }
 
+    /// Looks up a user, and caches the result. Returns `None` if there is no such user.
     fn lookup_account(&mut self, name: &str) -> Result<Option<Arc<Account>>, String> {
         if !self.accounts.contains_key(name) {
             let entry =
@@ -315,7 +322,7 @@ impl<'a> Reader<'a> {
 
     /// Looks up the user of a job in a system crontab, and checks that this process can run jobs as that
     /// user.
-    fn user(&mut self, name: &str) -> Result<Arc<Account>, String> {
+    fn resolve_user(&mut self, name: &str) -> Result<Arc<Account>, String> {
         let is_first_lookup = !self.accounts.contains_key(name);
         let account = self.lookup_account(name)?.ok_or_else(|| {
             format!(
@@ -334,7 +341,8 @@ impl<'a> Reader<'a> {
     }
 
     /// Detects a system crontab that is read without `--system`, so that its user column is taken for the
-    /// command. Fails if that is nearly certain, and warns if the user's name is also a program.
+    /// command. Fails if that is nearly certain. If the user's name is also a program, it only warns, and
+    /// only if the next word looks like a command.
     fn check_for_user_column(&mut self, job: &JobLine, shell: &Shell<'_>) -> Result<(), String> {
         if job.user.is_some() {
             return Ok(());
@@ -376,12 +384,18 @@ impl<'a> Reader<'a> {
         }
         // The backslashes may be intended, so only `--check` warns of them.
         if self.crontab.check && job.command.contains(r"\\") {
-            self.warn(r"the shell gets \\ as it is, while Debian's cron makes it \: if the line comes from there, write one");
+            self.warn(
+                "the shell gets \\\\ as it is, while Debian's cron makes it \\: if the line comes from \
+                 there, write one",
+            );
         }
         let is_relative =
             command.program().is_some_and(|program| program.contains('/') && !program.starts_with('/'));
         if is_relative && job.user.is_none() && self.file.variables.contains_key("HOME") {
-            self.warn("unlike cron, leasehold starts this command in its own directory: write `cd && ` before it for HOME");
+            self.warn(
+                "unlike cron, leasehold starts this command in its own directory: write `cd && ` before \
+                 it for HOME",
+            );
         }
     }
 
@@ -394,10 +408,8 @@ impl<'a> Reader<'a> {
         if last_lane > 0 {
             LeaseName::new(format!("{name}~{last_lane}").as_str()).map_err(|error| error.to_string())?;
         }
-        let Some((file, line)) = self.names.insert(name.clone(), (self.file.path.clone(), self.file.line))
-        else {
-            return Ok(());
-        };
+        let previous = self.names.insert(name.clone(), (self.file.path.clone(), self.file.line));
+        let Some((file, line)) = previous else { return Ok(()) };
         let file = if Arc::ptr_eq(&file, &self.file.path) { String::new() } else { format!(" in {file}") };
         Err(format!(
             "the job of line {line}{file} is also named {name}: put `# leasehold: NAME` above one of them"

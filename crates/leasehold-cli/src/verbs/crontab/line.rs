@@ -19,6 +19,7 @@ pub(super) enum CrontabLine<'a> {
     Job(JobLine),
 }
 
+/// The parts of a line that defines a job.
 pub(super) struct JobLine {
     /// The time fields, joined by single spaces.
     pub(super) expression: String,
@@ -72,7 +73,7 @@ pub(super) fn parse(bytes: &[u8], has_user: bool) -> Result<CrontabLine<'_>, &'s
     }
 
     if text.strip_prefix("export ").is_some_and(|rest| rest.contains('=')) {
-        return Err("a crontab is no shell script: write NAME=value without `export`");
+        return Err("a crontab is not a shell script: write NAME=value without `export`");
     }
     match parse_variable(text) {
         Some(CrontabLine::Variable { name, .. }) if name.contains(is_invisible) => {
@@ -89,7 +90,10 @@ const INVISIBLE_CHARACTER_ERROR: &str =
 /// Returns whether `c` is the soft hyphen, or a zero-width, bidirectional or byte order mark. A word with
 /// such a character looks like another word.
 pub(super) const fn is_invisible(c: char) -> bool {
-    matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
+    matches!(
+        c,
+        '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}'
+    )
 }
 
 /// Returns the text after the time fields if a comment looks like a commented-out job.
@@ -120,7 +124,8 @@ pub(super) fn is_reboot(expression: &str) -> bool {
     expression.eq_ignore_ascii_case("@reboot")
 }
 
-/// Parses `NAME=value`. As in cron, a name may have any characters but `=`, and blanks if it is quoted.
+/// Parses `NAME=value`. As in cron, a name may contain any character except `=`, but must be quoted if it
+/// contains whitespace.
 fn parse_variable(text: &str) -> Option<CrontabLine<'_>> {
     let (name, value) = text.split_once('=').map(|(name, value)| (name.trim_ascii(), value.trim_ascii()))?;
     let is_word = !name.contains(|c: char| c.is_whitespace() || c.is_control());
@@ -139,6 +144,8 @@ fn strip_quotes(text: &str) -> Option<&str> {
     ['"', '\''].into_iter().find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote))
 }
 
+/// Splits a job into its time fields, its user if `has_user` is set, its command and its input. The values of
+/// the time fields are not validated here.
 fn parse_job(text: &str, has_user: bool) -> Result<JobLine, &'static str> {
     // Ignore a leading `-`, with which cronie keeps a job out of the system log.
     let text = text.strip_prefix('-').filter(|rest| !rest.starts_with(char::is_whitespace)).unwrap_or(text);

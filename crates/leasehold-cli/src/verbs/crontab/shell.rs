@@ -1,7 +1,7 @@
 //! Scans the shell command of a job, to warn of common mistakes and to make the shell exit with the job's own
 //! status.
 //!
-//! This is not a full parser. Where it is unsure, it neither warns nor changes the command.
+//! This is not a full parser. Where it is unsure, it neither warns nor inserts `exec`.
 
 use crate::child::{Variables, display_program};
 use rustix::fs::{Access, access};
@@ -13,11 +13,13 @@ use std::{
 };
 
 /// Reserved words and built-in commands of every POSIX shell.
-const BUILTINS: &str = ". : [ alias bg break case cd chdir command continue do done echo elif else esac eval exec exit export \
-    false fc fg fi for getopts hash if jobs kill local printf pwd read readonly return set shift test then times trap true type \
-    ulimit umask unalias unset until wait while";
+const BUILTINS: &str = "\
+    . : [ alias bg break case cd chdir command continue do done echo elif else esac eval exec exit export \
+    false fc fg fi for getopts hash if jobs kill local printf pwd read readonly return set shift test then \
+    times trap true type ulimit umask unalias unset until wait while";
 /// Reserved words and built-in commands of bash that dash lacks.
-const BASH_BUILTINS: &str = "[[ bind builtin caller compgen coproc declare dirs disown enable function help history let logout \
+const BASH_BUILTINS: &str = "\
+    [[ bind builtin caller compgen coproc declare dirs disown enable function help history let logout \
     mapfile popd pushd readarray select shopt source suspend time typeset";
 /// Commands that often precede the real program. They define no traps or functions, so the shell can still be
 /// replaced by `exec` after them.
@@ -30,7 +32,7 @@ const SETUP_COMMANDS: [&str; 6] = ["cd", "test", "[", "sleep", "export", "umask"
 ///
 /// - A plain `exit` would report success although the rest of the line never ran.
 /// - A trap that does nothing would let `a; b` hide that `a` was interrupted.
-const OUTLIVE_TERM: &str = "trap '_status=$?; [ $_status = 0 ] || exit $_status' TERM; ";
+const SIGTERM_TRAP: &str = "trap '_status=$?; [ $_status = 0 ] || exit $_status' TERM; ";
 
 /// The shell of a job, with the variables of its crontab.
 pub(super) struct Shell<'a> {
@@ -85,12 +87,12 @@ impl<'a> Shell<'a> {
     /// than the shell's.
     ///
     /// The last program is run with `exec` where that is safe. Otherwise a POSIX shell gets the
-    /// [`OUTLIVE_TERM`] trap, and any other shell gets the command unchanged.
+    /// [`SIGTERM_TRAP`] trap, and any other shell gets the command unchanged.
     pub(super) fn script(&self, command: &Command<'_>) -> String {
         let text = command.text;
         match command.exec_position() {
             Some(at) if self.is_predictable() => format!("{}exec {}", &text[..at], &text[at..]),
-            _ if self.is_posix() => format!("{OUTLIVE_TERM}{text}"),
+            _ if self.is_posix() => format!("{SIGTERM_TRAP}{text}"),
             _ => text.to_owned(),
         }
     }
@@ -108,9 +110,11 @@ impl<'a> Shell<'a> {
         } else if command.ends_in_backslash {
             r"a \ does not continue a line of a crontab: write the command on one line"
         } else if command.ends_in_ampersand && !command.text.contains("setsid") {
-            "the command is put in the background, where it is ended at once, and counts as done: remove the final &"
+            "the command is put in the background, where it is ended at once, and counts as done: remove \
+             the final &"
         } else if command.redirects_stdout_and_stderr && self.is_dash() {
-            "this shell reads &> as &, so the command is ended at once: write > FILE 2>&1, or set SHELL=/bin/bash"
+            "this shell reads &> as &, so the command is ended at once: write > FILE 2>&1, or set \
+             SHELL=/bin/bash"
         } else if command.fails_if_test_is_false() {
             "if the test before && is false, the job counts as failed: write `if TEST; then COMMAND; fi`"
         } else {
@@ -189,6 +193,7 @@ pub(super) struct Command<'a> {
 }
 
 impl<'a> Command<'a> {
+    /// Splits `text` into simple commands, and records the syntax that the checks need. It accepts any text.
     pub(super) fn scan(text: &'a str) -> Self {
         let mut command = Self { text, ..Self::default() };
         let bytes = text.as_bytes();
@@ -213,7 +218,8 @@ impl<'a> Command<'a> {
                 }
                 _ => {
                     let end = command.end_of_word(at);
-                    if std::mem::take(&mut expects_program) {
+                    if expects_program {
+                        expects_program = false;
                         command.programs.push(Program { offset: at, word: &text[at..end] });
                     }
                     command.ends_in_ampersand = false;
@@ -238,25 +244,31 @@ impl<'a> Command<'a> {
         while at < bytes.len() {
             let mut length = 1;
             match (closers.last().copied(), &bytes[at..]) {
+                // In single quotes, only the closing quote is special.
                 (Some(b'\'' | ESCAPING_QUOTE), [b'\'', ..]) => _ = closers.pop(),
                 (Some(b'\''), _) => {}
+                // A backslash escapes the next character.
                 (_, [b'\\']) => self.ends_in_backslash = true,
                 (_, [b'\\', ..]) => length = 2,
                 (Some(ESCAPING_QUOTE), _) => {}
+                // The innermost quote or bracket closes.
                 (Some(end), [next, ..]) if end == *next => _ = closers.pop(),
                 (Some(b'`'), _) => {}
+                // Substitutions open even inside double quotes.
                 (_, [b'`', ..]) => closers.push(b'`'),
                 (_, [b'$', bracket @ (b'(' | b'{'), ..]) => {
                     closers.push(if *bracket == b'(' { b')' } else { b'}' });
                     length = 2;
                 }
                 (Some(b'"' | b'}'), _) => {}
+                // Other quotes and subshells open only outside of them.
                 (_, [b'$', b'\'', ..]) => {
                     closers.push(ESCAPING_QUOTE);
                     length = 2;
                 }
                 (_, [quote @ (b'\'' | b'"'), ..]) => closers.push(*quote),
                 (_, [b'(', ..]) => closers.push(b')'),
+                // At the top level, a redirection continues the word, and a separator ends it.
                 (None, [b'&', b'>', ..]) => self.redirects_stdout_and_stderr = true,
                 (None, [b'>' | b'<', b'&' | b'|', ..]) => length = 2,
                 (None, [b' ' | b'\t' | b';' | b'&' | b'|' | b')', ..]) => break,
@@ -307,6 +319,8 @@ impl<'a> Command<'a> {
         let is_test = |&Program { offset, word }: &Program<'_>| {
             contains_word("test [ [[", word) || self.text[offset..].starts_with("command -v ")
         };
+        // A later command cannot hide the failure if it follows `&&` or a pipe, or if it is only a keyword of
+        // a compound command.
         let is_chained = |&Program { offset, word }: &Program<'_>| {
             let before = self.text[..offset].trim_end();
             (before.ends_with(['&', '|']) && !before.ends_with("||"))

@@ -74,8 +74,8 @@ impl Sources {
 
     /// Returns whether a directory entry should be read. Records a warning if skipping it may be a surprise.
     ///
-    /// As in Debian's cron, names with a dot are skipped. The extensions `.cron` and `.crontab` are
-    /// exceptions.
+    /// As in Debian's cron, a name may contain only letters, digits, `-` and `_`. In addition, the extensions
+    /// `.cron` and `.crontab` are allowed.
     fn accept_entry(&mut self, path: &Path) -> bool {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         if is_leftover(&name) || fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {

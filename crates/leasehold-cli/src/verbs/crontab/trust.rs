@@ -1,7 +1,8 @@
 //! Checks that only root can change a system crontab, because its jobs may name any user.
 //!
-//! Every component of the path is checked, including symbolic links, so no other user can swap the file
-//! between the check and the open.
+//! The components of the path are checked too, including symbolic links, so that no other user can swap the
+//! file between the check and the open. The root directory, character devices and the components from `/proc`
+//! on are exempt. A relative path is checked from the working directory down.
 
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use std::{
@@ -41,7 +42,7 @@ pub(super) fn check_directory(path: &Path) -> io::Result<()> {
     check(&path, &fs::metadata(&path)?, Role::Target)
 }
 
-/// Follows a path as the kernel does, and checks each step.
+/// Follows a path as the kernel does, checks its components, and returns the resolved path.
 fn resolve_and_check(path: &Path) -> io::Result<PathBuf> {
     let mut resolved_path = PathBuf::new();
     let mut rest = Path::new(".").join(path);

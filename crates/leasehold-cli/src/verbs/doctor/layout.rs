@@ -2,9 +2,9 @@
 //! looks for old snapshots that hold back vacuum.
 //!
 //! The *layout* is the versioned set of tables in which the store keeps its leases. The same schema has
-//! tables of *marks*, which record the highest fencing token that a resource has accepted, and which
-//! scheduled runs have committed. Entities (virtual actors) have separate tables, possibly in another
-//! database.
+//! tables of *marks*. These record two things: the highest fencing token that each resource has accepted, and
+//! the scheduled runs that have committed. Entities (virtual actors) have separate tables, possibly in
+//! another database.
 
 use crate::{cli::Common, config, exit::Exit, say, session};
 use leasehold::store::{Finding, Severity, StoreError, StoreErrorKind, Verb};

@@ -36,7 +36,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
 /// How long the candidacy written by [`measure`] stays in the store if this process cannot withdraw it.
 const CANDIDACY_TTL: Duration = Duration::from_secs(5);
 
-/// A smaller drift of the wall clock is taken for gradual adjustment, and is not reported as a step.
+/// A drift of the wall clock below this is taken for gradual adjustment, and is not reported as a step.
 const MAX_SLEW_MS: i64 = 20;
 
 /// Samples reads, writes and sleeps for `duration`, and at least once.
@@ -47,7 +47,7 @@ pub(super) async fn measure(session: &Session, duration: Duration) -> Result<Mea
     let clock = BootClock;
     // The name is random, so that it cannot collide with a real lease.
     let name = LeaseName::new(format!("leasehold doctor {}", AttemptId::random().to_hex()));
-    let Ok(name) = name else { unreachable!("hex digits are no control characters") };
+    let Ok(name) = name else { unreachable!("a short ASCII name without control characters is valid") };
     let candidacy =
         Candidacy { name, replica: session.replica.clone(), id: AttemptId::random(), priority: 0 };
 

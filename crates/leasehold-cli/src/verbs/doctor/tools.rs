@@ -1,4 +1,7 @@
 //! Recommends how to fence writes, by kind of store. The advice mirrors the table in `docs/choosing.md`.
+//!
+//! In the texts, `exclusive`, `fenced` and `Fenced` name APIs of the library, and `multi` is ZooKeeper's
+//! transaction.
 
 /// One recommendation. The lists below have the strongest protection first.
 #[derive(Clone, Copy)]

@@ -66,7 +66,8 @@ pub(super) async fn elect(
             lead(runner.clone().for_shard(shard, count), term, is_running, stop_tx.clone())
         });
 
-    // Kept until the node has shut down, because dropping it would give the commands less time.
+    // Keep the group until the node has shut down, because dropping it would give the commands less time to
+    // stop.
     let mut joined_group = None;
     let membership = async {
         let group = match join_group.await {
@@ -79,6 +80,8 @@ pub(super) async fn elect(
     let exit = tokio::select! {
         biased;
         Some(reason) = stop_rx.recv() => if let StopReason::Fatal(exit) = reason { exit } else { Exit::Done },
+        // Pass `false` for "a command is running", so that this process always handles QUIT and TSTP itself.
+        // They are not forwarded to the commands of shards.
         signal = signals.next_end_beside(|| false) => {
             crate::signals::set_shutdown_trigger(&node, signal);
             Exit::Done
