@@ -137,9 +137,9 @@ impl Link {
 
         let connections = self.connections()?;
         let _permit = connections.permits.acquire().await;
-        let hedge_delay = limits.renewal_patience();
+        let retire_after = limits.renewal_patience();
         let is_repeatable = method == Method::GET;
-        let answer = self.pool.send(limits, hedge_delay, is_repeatable, || self.new_connections(), attempt);
+        let answer = self.pool.send(limits, retire_after, is_repeatable, || self.new_connections(), attempt);
         Box::pin(answer).await.unwrap_or_else(|| Err(Failure::timeout(limits.request())))
     }
 

@@ -1,12 +1,16 @@
-//! The trait for stores: small entries with a version and a time to live, changed by compare-and-swap.
+//! [`Driver`], the part of a store that is specific to one kind of server.
+//!
+//! A driver keeps small [entries](Entry) with a version and a time to live, and changes them by
+//! compare-and-swap. The [`Key`] of an entry names its collection, its group (such as a lease's name) and an
+//! item in that group. An entry may have an *attachment*: bytes that are read only on request.
 //!
 //! ```text
-//! actors ── LeaseStore, Roster, Messages, FenceChecks     what actors use
-//!              │ implemented once, by DriverStore: read the entry, decide (`lease`, pure), compare and swap
-//!           Driver                                  entries with a version and a time to live
+//! LeaseStore, Roster, Messages, FenceChecks   the traits that actors use
+//! └─ DriverStore                              implements them: reads an entry, decides, and swaps it
+//!    └─ Driver                                stores the entries
 //! ```
 //!
-//! A driver knows nothing of leases: it never looks into a value.
+//! A driver does not implement the rules of leases: it treats values as opaque.
 //! [`docs/contributing/driver.md`](https://docs.rs/crate/leasehold-core/latest/source/docs/contributing/driver.md)
 //! shows how to write one.
 //!
@@ -25,8 +29,8 @@
 //!    subscriber.
 //! 6. **An error says what is known**: [`DriverError::unknown`] unless it is certain that nothing was
 //!    changed.
-//! 7. **An unreadable entry is reported as [`Corrupt`](crate::StoreErrorKind::Corrupt)** in its own place in
-//!    the answer, and is left as it is.
+//! 7. **An unreadable entry is reported with [`DriverError::corrupt`]**, without failing the rest of the
+//!    answer, and is left as it is.
 //! 8. **Keys are data**: passed as parameters, encoded without collisions, compared byte by byte.
 //! 9. **Correctness never depends on notifications.** One that is late, lost or refused may cause a delay,
 //!    but must never lose a change.
@@ -136,8 +140,8 @@ pub trait Driver: Send + Sync + fmt::Debug + 'static {
     /// Reads the attachment of an entry. No other request returns it.
     fn attachment(&self, key: &Key) -> impl Future<Output = Result<Option<Arc<[u8]>>, DriverError>> + Send;
 
-    /// Changes each entry whose condition holds: one answer for each swap, in the same order. No key occurs
-    /// twice.
+    /// Changes each entry whose condition holds: one answer for each swap, in the same order. The caller
+    /// passes no key twice.
     fn compare_and_swap(
         &self,
         swaps: &[Swap],

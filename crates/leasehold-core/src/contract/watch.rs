@@ -57,6 +57,8 @@ pub enum WatchEvent {
     State(LeaseRecord),
     /// The subscription failed, and the store is restoring it. Until the next state arrives, rely only on the
     /// known expiry.
+    ///
+    /// This event overtakes unread states, so a state that follows it may date from before the failure.
     Trouble(StoreError),
 }
 
@@ -65,7 +67,7 @@ pub enum WatchEvent {
 pub struct Watch {
     channel: Arc<Channel>,
     /// Notifies the store when the watch is dropped.
-    #[allow(dead_code, reason = "held for its drop, which comes after that of the watch itself")]
+    #[allow(dead_code, reason = "held for its drop, which runs after `Watch::drop`")]
     drop_notifier: Option<NotifyOnDrop>,
     registration: Option<Registration>,
 }
@@ -176,7 +178,8 @@ impl Watch {
         self
     }
 
-    /// Receives the next event, or `None` once the store is closed. Cancel safe.
+    /// Receives the next event. Returns `None` once the store has dropped all feeds, as it does when it is
+    /// closed, and no event is left. Cancel safe.
     pub async fn next(&mut self) -> Option<WatchEvent> {
         loop {
             {
@@ -203,8 +206,9 @@ impl Drop for Watch {
 }
 
 impl WatchFeed {
-    /// Delivers a lease's state. A state that shows the same term as the previous one is discarded, so a
-    /// store may pass on everything that it reads. A watch of a [live](Scope::Live) scope may see duplicates.
+    /// Delivers a lease's state. A state that [matches](LeaseRecord::same_standing) the previous one is
+    /// discarded, so a store may pass on everything that it reads. A watch of a [live](Scope::Live) scope may
+    /// see duplicates.
     pub fn state(&self, record: LeaseRecord) {
         let mut buffer = lock(&self.channel.buffer);
         let name = record.name.clone();

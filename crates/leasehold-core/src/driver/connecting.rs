@@ -58,8 +58,8 @@ const ADVICE: &[Advice] = &[
     },
 ];
 
-/// Translates a client's connection error into its likely cause and a remedy. A message that is not
-/// recognised is returned unchanged.
+/// Replaces a client's connection error by its likely cause and, in most cases, a remedy. A message that is
+/// not recognised, or that concerns a proxy, is returned unchanged.
 #[must_use]
 pub fn unreachable(message: String) -> String {
     // Keep a proxy's error as it is, because the advice would wrongly blame the server.

@@ -1,4 +1,7 @@
 //! The trait for stores that keep documents but cannot expire them, such as a bucket.
+//!
+//! A *document* holds one entry of a driver. Its *revision* comes from the store, and changes with every
+//! write. The entry's *version* is part of the content, and stays the same when the entry is only extended.
 
 use super::{Collection, DriverError, Key, Pages, Selection, Topic, Version};
 use crate::{Capabilities, Finding};
@@ -51,13 +54,14 @@ pub trait Documents: Send + Sync + fmt::Debug + 'static {
 
     /// Returns how far [`time`](Self::time) can differ between two processes. The default is 30 s.
     ///
-    /// A process that sees an entry for the first time adds this margin to the ttl. With a ttl of 10 s and
-    /// the default skew, it treats the entry as expired only if the last write is more than 40 s old.
+    /// A process that sees an entry for the first time subtracts this margin from the entry's age. With a ttl
+    /// of 10 s and the default skew, the entry counts as expired at first sight only if its last write is
+    /// more than 40 s old.
     fn clock_skew(&self) -> Duration {
         Duration::from_secs(30)
     }
 
-    /// Reads the latest version of a document, whichever client wrote it.
+    /// Reads the latest revision of a document, whichever client wrote it.
     fn read(&self, key: &Key) -> impl Future<Output = Result<Option<Document>, DriverError>> + Send;
 
     /// Writes a document conditionally. With `Some(revision)`, the stored document must have that revision.
@@ -120,11 +124,11 @@ pub struct Document {
 pub struct Content {
     /// The text of the entry.
     pub value: Arc<str>,
-    /// The version of the entry: random, and the same until its text changes.
+    /// The version of the entry: random, and new with each [`Put`](super::Write::Put).
     pub version: Version,
     /// How long the entry is live after each write. With `None`, it is never live.
     pub ttl: Option<Duration>,
-    /// How many times the document was written with this version. The count makes every content unique.
+    /// How many times the entry was extended under this version. The count makes every content unique.
     pub writes: u64,
     /// When the document was written, in milliseconds since 1970 by the store's clock, if the writer knew
     /// that.

@@ -1,4 +1,7 @@
 //! The data model of a driver: entries, their keys, and their remaining time.
+//!
+//! A [`Key`] has three parts: the *collection* is the kind of entry, the *group* names what it belongs to,
+//! such as a lease, and the *item* tells the entries of one group apart.
 
 use crate::LeaseName;
 use std::{fmt, sync::Arc, time::Duration};
@@ -22,7 +25,7 @@ pub enum Collection {
     Candidate,
     /// Messages. The group is the receiving replica.
     Message,
-    /// The ledgers of schedules. The group is the schedule's name.
+    /// The records of which runs of a schedule were made or skipped. The group is the schedule's name.
     Schedule,
 }
 
@@ -99,7 +102,8 @@ impl Key {
     }
 }
 
-/// Formats the key for errors, unless the driver has a better name for it.
+/// Formats the key as `COLLECTION/GROUP[/ITEM]`. This is the default of
+/// [`Driver::name`](super::Driver::name).
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.collection.as_str(), self.group)?;
@@ -152,13 +156,13 @@ pub enum Liveness {
 }
 
 impl Liveness {
-    /// Returns whether there is time left.
+    /// Returns whether the entry is neither expired nor orphaned.
     #[must_use]
     pub const fn is_live(self) -> bool {
         matches!(self, Self::Live(_))
     }
 
-    /// Returns the time left.
+    /// Returns the time left, or zero if the entry is expired or orphaned.
     #[must_use]
     pub const fn left(self) -> Duration {
         match self {

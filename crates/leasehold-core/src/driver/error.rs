@@ -4,7 +4,7 @@ use super::lookup::slow_lookup;
 use crate::{LeaseName, StoreError, StoreErrorKind, Verb, error::chain};
 use std::{error::Error, sync::Arc};
 
-/// A failure of a driver. The store above it adds the operation and the lease.
+/// A failure of a driver. [`into_store_error`](Self::into_store_error) adds the operation and the lease.
 #[derive(Debug, Clone)]
 pub struct DriverError {
     kind: StoreErrorKind,
@@ -46,7 +46,7 @@ impl DriverError {
         matches!(self.kind, StoreErrorKind::Corrupt { .. } | StoreErrorKind::NewerFormat { .. })
     }
 
-    /// Adds the cause: an error, or plain text. Its text must not contain a secret.
+    /// Sets the cause: an error, or plain text. Its text must not contain a secret.
     #[must_use]
     pub fn because(mut self, source: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         self.source = Some(source.into().into());
@@ -59,13 +59,13 @@ impl DriverError {
         &self.kind
     }
 
-    /// Returns whether the change may have been made.
+    /// Returns whether the request may have taken effect.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
         self.is_unknown
     }
 
-    /// Sets whether the change may have been made. Pass `false` for a read, and `true` if an earlier,
+    /// Sets whether the request may have taken effect. Pass `false` for a read, and `true` if an earlier,
     /// unanswered attempt may have succeeded.
     #[must_use]
     pub const fn with_unknown(mut self, is_unknown: bool) -> Self {
@@ -80,8 +80,8 @@ impl DriverError {
     /// replaces the cause of a timeout or connection error.
     #[must_use]
     pub fn into_store_error(mut self, verb: Verb, store: &str, lease: Option<&LeaseName>) -> StoreError {
-        // If a DNS lookup is stuck, name it as the cause. The driver sees only that connecting took too long,
-        // and would blame the server.
+        // With a stuck lookup, the driver sees only that connecting took too long, and would blame the
+        // server.
         if matches!(self.kind, StoreErrorKind::TimedOut(_) | StoreErrorKind::Unreachable)
             && let Some(lookup) = slow_lookup(store)
         {
@@ -100,6 +100,7 @@ impl DriverError {
     }
 }
 
+/// Equivalent to [`DriverError::refused`]: the request certainly changed nothing.
 impl From<StoreErrorKind> for DriverError {
     fn from(kind: StoreErrorKind) -> Self {
         Self::refused(kind)

@@ -48,8 +48,12 @@ impl NameState {
             // One sender belongs to `running`, and each of the others to a thread.
             let needs_thread = now.since(running.last_spawned_at) >= SLOW_THRESHOLD
                 && running.answer_tx.sender_count() <= MAX_THREADS_PER_NAME;
-            if needs_thread && spawn_resolver(host.to_owned(), running.answer_tx.clone(), resolve).is_ok() {
-                running.last_spawned_at = now;
+            if needs_thread {
+                // If this fails, the existing threads can still answer.
+                let spawn_result = spawn_resolver(host.to_owned(), running.answer_tx.clone(), resolve);
+                if spawn_result.is_ok() {
+                    running.last_spawned_at = now;
+                }
             }
             return Ok(running.answer_tx.subscribe());
         }
@@ -61,6 +65,7 @@ impl NameState {
     }
 }
 
+/// A lookup that has no answer yet. Several threads may work on it.
 struct RunningLookup {
     started_at: Moment,
     /// When the latest thread for this lookup was started.
@@ -86,6 +91,9 @@ pub struct SlowLookup {
 }
 
 /// Resolves a host name or an IP address to socket addresses.
+///
+/// An answer that took 500 ms or more is cached for up to a minute, for the whole process. A call that is
+/// served from the cache also refreshes it in the background.
 ///
 /// # Errors
 /// Fails if the system's resolver does, or if no thread can be started.
@@ -142,10 +150,12 @@ async fn lookup_with(
 
     let answer = answer_rx.wait_for(Option::is_some).await.map_err(io::Error::other)?.clone();
     let addresses = answer.transpose().map_err(|error| io::Error::new(error.kind(), error))?;
+    // The default is never used, because `wait_for` has seen an answer.
     Ok(addresses.unwrap_or_default())
 }
 
-/// Resolves `host` on a new thread, and publishes the answer unless another thread was faster.
+/// Resolves `host` on a new thread. Unless another thread was faster, it publishes the answer, and updates
+/// the cache: a slow success is stored, and any other answer clears the name's cached addresses.
 fn spawn_resolver(
     host: String,
     answer_tx: watch::Sender<Option<Answer>>,

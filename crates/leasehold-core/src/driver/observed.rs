@@ -113,7 +113,7 @@ enum Guess {
 }
 
 impl<D: Documents> Shared<D> {
-    /// Records that a document was seen, and derives its entry.
+    /// Records that a document was seen, and derives its entry. A live message is also cached.
     fn observe(&self, key: &Key, document: Document) -> DocumentEntry {
         let liveness = self
             .observations
@@ -127,7 +127,7 @@ impl<D: Documents> Shared<D> {
         DocumentEntry { document, entry: Entry { version, value, liveness, session: None } }
     }
 
-    /// Reads and observes a document, even an expired one.
+    /// Reads and observes a document, even an expired one. If it is absent, its observations are forgotten.
     async fn read(&self, key: &Key) -> Result<Option<DocumentEntry>, DriverError> {
         let read = self.documents.read(key).await.map_err(|error| error.with_unknown(false))?;
         if read.is_none() {
@@ -147,7 +147,8 @@ impl<D: Documents> Shared<D> {
         let mut removals = Vec::with_capacity(expired.len());
         for (key, document) in expired {
             removals.push(async move {
-                if self.documents.remove(key, document).await.is_ok_and(|is_removed| is_removed) {
+                let removal = self.documents.remove(key, document).await;
+                if removal.is_ok_and(|is_removed| is_removed) {
                     self.observations.forget(key);
                 }
             });
@@ -155,11 +156,13 @@ impl<D: Documents> Shared<D> {
         stream::iter(removals).buffer_unordered(MAX_IN_FLIGHT).collect::<()>().await;
     }
 
-    /// Returns the next position in the order of creation. Two concurrent calls may get the same one.
+    /// Returns the next position in the order of creation, for [`Content::place`]. Two concurrent calls may
+    /// get the same one.
     async fn next_position(&self, key: &Key) -> Result<u64, DriverError> {
         match (key.collection, self.documents.time()) {
             // The order of messages matters only if the same process sent them.
             (Collection::Message, Some(now)) => return Ok(self.observations.next_position(now)),
+            // These entries go behind the last one of their group, which is listed below.
             (Collection::Candidate | Collection::Message, _) => {}
             // The order does not matter in the other collections.
             _ => return Ok(0),
@@ -198,6 +201,7 @@ impl<D: Documents> Shared<D> {
                 self.observations.cache_document(key, current.document.clone());
                 return Ok(Swapped::Done(current.entry.version.clone()));
             }
+            // Stop if the current entry already decides the outcome, as when the condition does not hold.
             if let Some(result) = swap.settle(&attempts.new_version, entry, attempts.unknown_error.as_ref()) {
                 return result;
             }
@@ -220,7 +224,9 @@ impl<D: Documents> Shared<D> {
                 Ok(false) if self.is_superseded(swap, read.as_ref(), sent_at) => {
                     return Err(DriverError::unknown(StoreErrorKind::TimedOut(sent_at.elapsed())));
                 }
+                // The document has changed, so read it again.
                 Ok(false) => {}
+                // The first unknown outcome is retried: the next read may show that the write took effect.
                 Err(error) if error.is_unknown() && attempts.unknown_error.is_none() => {
                     attempts.unknown_error = Some(error);
                 }
@@ -392,6 +398,8 @@ impl<D: Documents> Driver for ObservedDriver<D> {
         stream::iter(requests).buffered(MAX_IN_FLIGHT).collect().await
     }
 
+    /// Lists the entries. Unless the collection is permanent, this also removes the expired ones from the
+    /// store.
     async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
         let documents = self.shared.documents.list(collection, selection).await;
         let documents = documents.map_err(|error| error.with_unknown(false))?;

@@ -50,7 +50,8 @@ pub fn normalize(address: &str) -> Result<String, StoreErrorKind> {
     Ok(format!("{canonical_scheme}:{rest}"))
 }
 
-/// Converts a libpq connection string to a URL. Returns `None` if `text` is not one.
+/// Converts a libpq connection string to a URL. Returns `None` if `text` is not one, or has none of `host`,
+/// `hostaddr`, `dbname` and `service`.
 ///
 /// The string consists of `NAME=VALUE` pairs, separated by white space. A value may be in single quotes, and
 /// a backslash escapes any character.

@@ -20,7 +20,8 @@ const PIPE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Reads a text file in UTF-8, or in UTF-16 with a byte order mark. Byte order marks are removed, and CRLF
 /// becomes LF. Invalid bytes become U+FFFD, so that they do no harm in a comment.
 ///
-/// A pipe is read only once per process. That call blocks for up to 10 s; later calls return the same text.
+/// Reading a pipe blocks for up to 10 s. Once that has succeeded, later calls in this process return the same
+/// text without reading again.
 ///
 /// # Errors
 /// Fails if the file cannot be read, has more than [`MAX_FILE_BYTES`], or is a pipe without data. The message
@@ -40,7 +41,7 @@ pub fn read_file(path: &Path) -> Result<String, String> {
     Ok(pipes.entry(key).or_insert(text).clone())
 }
 
-/// Reads a pipe to its end, and gives up after [`PIPE_TIMEOUT`].
+/// Reads a pipe to its end. After [`PIPE_TIMEOUT`], this gives up, and leaves the reading thread behind.
 fn read_pipe(path: &Path) -> Result<String, String> {
     let (text_tx, text_rx) = mpsc::channel();
     let path = path.to_owned();
@@ -70,8 +71,10 @@ fn pipe(path: &Path) -> Option<u64> {
 /// Reads and decodes a file as [`read_file`] describes, without a cache or a timeout.
 fn read_text(path: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
-    let bytes_read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
-    if bytes_read.map_err(describe_read_error)? as u64 > MAX_FILE_BYTES {
+    let bytes_read = File::open(path)
+        .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes))
+        .map_err(describe_read_error)?;
+    if bytes_read as u64 > MAX_FILE_BYTES {
         return Err(format!("has more than {} MiB", MAX_FILE_BYTES >> 20));
     }
 

@@ -32,7 +32,8 @@ impl Parameters {
     /// `an etcd store`.
     ///
     /// # Errors
-    /// [`StoreErrorKind::Config`] if a parameter is given twice, or is malformed.
+    /// [`StoreErrorKind::Config`] if a parameter is given twice or is malformed, or if `prefix` contains
+    /// [shell syntax](check_literal).
     pub fn read(store: &'static str, query: &str) -> Result<Self, StoreErrorKind> {
         let mut remaining = BTreeMap::new();
         let mut hidden = Vec::new();
@@ -47,7 +48,8 @@ impl Parameters {
                 check_literal(name, value)?;
             }
             let is_hidden = may_be_secret || !is_safe_to_quote(name);
-            if remaining.insert(name.to_owned(), decode(value)?).is_some() {
+            let is_duplicate = remaining.insert(name.to_owned(), decode(value)?).is_some();
+            if is_duplicate {
                 let name = if is_hidden { "…" } else { name };
                 return refuse(format!("the address has the parameter {name:?} twice"));
             }
@@ -73,7 +75,8 @@ impl Parameters {
     /// [`StoreErrorKind::Config`] if both are given.
     pub fn alias(&mut self, other: &str, name: &str) -> Result<(), StoreErrorKind> {
         let Some(value) = self.remaining.remove(other) else { return Ok(()) };
-        if self.remaining.insert(name.to_owned(), value).is_some() {
+        let is_duplicate = self.remaining.insert(name.to_owned(), value).is_some();
+        if is_duplicate {
             return refuse(format!("{other} is another name of {}: remove one", self.origin(name)));
         }
         self.origins.insert(name.to_owned(), other.to_owned());
@@ -123,7 +126,8 @@ impl Parameters {
         }
     }
 
-    /// Removes a parameter, and returns its percent-decoded value.
+    /// Removes a parameter, and returns its percent-decoded value. Even if it is absent, `name` is recorded
+    /// among the known parameters that the error of [`finish`](Self::finish) lists.
     pub fn take(&mut self, name: &str) -> Option<String> {
         self.known.push(name.to_owned());
         self.remaining.remove(name)
@@ -186,13 +190,15 @@ impl Parameters {
     /// `password_file` override the password.
     ///
     /// # Errors
-    /// [`StoreErrorKind::Config`] as for any [secret](Self::secret).
+    /// [`StoreErrorKind::Config`] if `text` begins with `https://` or cannot be percent-decoded, or as for
+    /// any [secret](Self::secret).
     pub fn login(&mut self, text: &str) -> Result<Login, StoreErrorKind> {
         // `https` would be parsed as the user, and the password would be sent without the encryption that was
         // asked for.
         if text.to_ascii_lowercase().starts_with("https://") {
             return refuse(
-                "the user and the password must stand before https://; or leave it out, and use the store's scheme for TLS",
+                "the user and the password must stand before https://; or leave it out, and use the store's \
+                 scheme for TLS",
             );
         }
         let (user, password) = text.split_once(':').unwrap_or((text, ""));
@@ -255,7 +261,8 @@ impl Parameters {
         let problem = match self.remaining.keys().find(|name| !self.hidden.contains(name)) {
             Some(name) => format!("no parameter {name:?}"),
             None => format!(
-                "no such parameter, whose name is not shown because it may be part of a password ({PASSWORD_ESCAPING_ADVICE})"
+                "no such parameter, whose name is not shown because it may be part of a password \
+                 ({PASSWORD_ESCAPING_ADVICE})"
             ),
         };
         refuse(format!("{} has {problem}; its parameters are {}", self.store, self.known.join(", ")))

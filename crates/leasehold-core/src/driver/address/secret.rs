@@ -21,6 +21,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Clone)]
 pub struct Secret(Arc<Source>);
 
+/// Where the value of a [`Secret`] comes from.
 enum Source {
     Fixed(Arc<str>),
     File { path: PathBuf, file_format: FileFormat, last: Mutex<LastRead> },
@@ -108,12 +109,13 @@ impl Secret {
         }
     }
 
-    /// Reads a secret that is the only line of a file. `parameter` names the setting in messages.
+    /// Reads a secret from a file, which should have one line. The line ending is not part of the secret.
+    /// `parameter` names the setting in messages.
     ///
     /// Logs a warning if the secret is empty or has stray white space.
     ///
     /// # Errors
-    /// [`StoreErrorKind::Config`] if the file [cannot be read](read_file) now.
+    /// [`StoreErrorKind::Config`] if the file [cannot be read](read_file) now, or is not valid text.
     pub fn in_file(parameter: &str, path: &str) -> Result<Self, StoreErrorKind> {
         Self::read(parameter, path, FileFormat::Line)
     }
@@ -148,8 +150,9 @@ impl Secret {
 
     /// Returns the secret, which must be sent only to the server.
     ///
-    /// A secret from a file is reloaded first, which blocks the calling thread. If that fails or takes over 3
-    /// s, the previous content is returned. Later calls do not wait for a read that still hangs.
+    /// A secret from a file is reloaded first, which blocks the calling thread. If that fails, finds the file
+    /// empty, or takes over 3 s, the previous content is returned. Later calls do not wait for a read that
+    /// still hangs.
     #[must_use]
     pub fn reveal(&self) -> Arc<str> {
         match &*self.0 {

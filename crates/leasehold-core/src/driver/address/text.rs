@@ -26,7 +26,7 @@ const QUOTES: [char; 2] = ['"', '\''];
 /// - a control character
 /// - a trailing comment
 /// - an unmatched opening quote
-/// - a `password=` that is not a URL parameter
+/// - a `password=` or `pwd=` that is not a URL parameter
 pub fn clean(address: &str) -> Result<&str, StoreErrorKind> {
     if address.len() > MAX_ADDRESS_BYTES {
         return refuse(format!("an address has at most {MAX_ADDRESS_BYTES} bytes"));
@@ -44,8 +44,9 @@ pub fn clean(address: &str) -> Result<&str, StoreErrorKind> {
     }
     if has_stray_password(cleaned) {
         return refuse(
-            "the address has a password= that is no parameter of a URL: write SCHEME://USER:PASSWORD@HOST, then one ?, and \
-             & between parameters; in libpq's host=… password=…, put a value with blanks in single quotes",
+            "the address has a password= that is no parameter of a URL: write SCHEME://USER:PASSWORD@HOST, \
+             then one ?, and & between parameters; in libpq's host=… password=…, put a value with blanks in \
+             single quotes",
         );
     }
 
@@ -54,7 +55,8 @@ pub fn clean(address: &str) -> Result<&str, StoreErrorKind> {
     let is_trimmed_only_at_end = !cleaned.is_empty() && cleaned != address && address.starts_with(cleaned);
     if is_trimmed_only_at_end {
         warn_changed(
-            "white space at the end of the address is ignored; earlier versions took it for part of a path or prefix. Remove it",
+            "white space at the end of the address is ignored; earlier versions took it for part of a path \
+             or prefix. Remove it",
         );
     }
     Ok(cleaned)
@@ -72,12 +74,13 @@ fn is_blank(c: char) -> bool {
     c.is_whitespace() || matches!(c, '\u{feff}' | '\u{200b}')
 }
 
-/// Returns whether the address has a `password=` that is not a URL parameter, as in the connection strings of
-/// libpq, .NET and JDBC, or after a mistyped separator.
+/// Returns whether the address has a `password=` or `pwd=` that is not a URL parameter, as in the connection
+/// strings of libpq, .NET and JDBC, or after a mistyped separator.
 fn has_stray_password(address: &str) -> bool {
     let address = address.to_ascii_lowercase();
     let (base, query) = address.split_once('?').unwrap_or((&address, ""));
     let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
+    // The value of a password parameter may contain any text, so it is not searched.
     let values = pairs.filter(|(name, _)| !name.ends_with("password")).map(|(_, value)| value);
     values.chain([base]).any(|part| part.contains("password=") || part.contains("pwd="))
 }

@@ -1,7 +1,8 @@
 //! Combines the concurrent requests of different callers into one request to the server.
 //!
-//! A batch does not wait to fill up. It collects the requests of the tasks that are ready to run, and is sent
-//! without waiting for the answers to earlier batches. With few callers, nothing is batched.
+//! A batch does not wait to fill up. It collects the requests of the tasks that are ready to run, and is then
+//! sent. Only with [`Batcher::busy_with`] does it wait, briefly, for the answers to earlier batches. With few
+//! callers, nothing is batched.
 //!
 //! Only requests that never block at the server belong in a batch. A caller does anything else, such as
 //! waiting for a locked row, afterwards, so that it delays no other caller. Renewals are batched separately,
@@ -35,7 +36,10 @@ const MAX_BATCH_DELAY: Duration = Duration::from_millis(1);
 /// A request, and the channel for its answer.
 type Request<R, A> = (R, oneshot::Sender<A>);
 
-/// Collects requests `R`, which have answers `A`.
+/// Collects requests `R`, which have answers `A`, into batches.
+///
+/// Each caller [enters](Self::enter), and then either [joins](Caller::join) a batch or sends its request
+/// directly, as [`Caller::has_company`] advises.
 #[derive(Debug)]
 pub struct Batcher<R, A> {
     /// How many [`Caller`]s exist.
@@ -63,7 +67,7 @@ impl<R, A> Batcher<R, A> {
     /// Creates a batcher for a server that can commit only `batches` batches at once.
     ///
     /// A further batch would only queue at the server. So it keeps collecting requests until an earlier batch
-    /// is answered, but for at most a timer tick.
+    /// is answered, but for at most about 1 ms.
     #[must_use]
     pub fn busy_with(batches: usize) -> Self {
         Self { capacity: Some(Arc::new(Semaphore::new(batches))), ..Self::default() }
@@ -106,6 +110,7 @@ impl<R, A> Caller<'_, R, A> {
     /// [`StoreErrorKind::Closed`], with an unknown outcome, if the batch was dropped without an answer.
     pub async fn join(&self, request: R, spawn: impl FnOnce(Batch<R, A>)) -> Result<A, DriverError> {
         let (answer_tx, answer_rx) = oneshot::channel();
+        // `add` always queues the request, and returns a receiver only if it had to start a batch.
         if let Some(requests) = self.add((request, answer_tx)) {
             spawn(Batch { requests, capacity: self.batcher.capacity.clone(), permit: None });
         }
@@ -174,7 +179,8 @@ impl<R, A> Batch<R, A> {
         }
 
         if !requests.is_empty() {
-            for (answer_tx, answer) in answer_txs.into_iter().zip(send(requests).await) {
+            let answers = send(requests).await;
+            for (answer_tx, answer) in answer_txs.into_iter().zip(answers) {
                 answer_tx.send(answer).ok();
             }
         }

@@ -14,13 +14,13 @@ use std::{
 use tokio::time::{Instant, sleep_until};
 
 /// The timeout for a login, or for a program that provides credentials. Giving up sooner only adds to the
-/// server's work.
+/// server's work. [`Credentials`] does not apply it; each load must do so itself.
 pub const LOGIN: Duration = Duration::from_secs(60);
 /// The first pause between two loads.
 const BACKOFF_BASE: Duration = Duration::from_millis(100);
 /// The longest pause between two loads.
 const BACKOFF_CAP: Duration = Duration::from_secs(5);
-/// The back-off is reset if this much time has passed since the last successful load.
+/// A successful load resets the back-off if this much time has passed since the previous successful one.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
 /// The longest back-off that a caller waits for. With a longer one it would time out, which would hide the
 /// server's refusal.
@@ -29,6 +29,7 @@ const MAX_BACKOFF_WAIT: Duration = Duration::from_secs(1);
 /// A cache of credentials. One load serves all callers, and continues even if they are cancelled.
 pub struct Credentials<T, E>(Arc<Mutex<State<T, E>>>);
 
+/// A load whose result any number of callers can await.
 type Loading<T, E> = Shared<BoxFuture<'static, Result<Arc<T>, E>>>;
 
 struct State<T, E> {
@@ -121,7 +122,7 @@ impl<T: Send + Sync + 'static, E: Clone + Send + Sync + 'static> Credentials<T, 
             if let Some(valid) = valid {
                 return Ok(valid);
             }
-            // Reuse the old credentials, so that the caller sees the server's refusal instead of a timeout.
+            // See `MAX_BACKOFF_WAIT` for why expired or refused credentials are better than waiting.
             if is_backoff_long && let Some(last) = &state.last_loaded {
                 return Ok(last.clone());
             }

@@ -40,6 +40,7 @@ pub(super) async fn run_hedged<T, E, F: Future<Output = Result<T, E>>>(
                 answer = &mut first => return Some(answer),
                 Some(answer) = hedges.next() => match answer {
                     Ok(answer) => return Some(Ok(answer)),
+                    // A failed hedge does not end the call, because the first attempt may still succeed.
                     Err(error) => failure = Some(error),
                 },
                 () = &mut next_hedge => break,
@@ -64,11 +65,11 @@ pub async fn either_ok<T, E, Ignored>(
     }
 }
 
-/// Tries servers in order, and returns the first success. The next attempt starts when one has failed, or
-/// after `head_start`.
+/// Starts `attempts` in order, one for each server, and returns the first success. The next attempt starts
+/// when one has failed, or after `head_start`.
 ///
 /// If all fail, returns the first failure for which `is_refusal` is true, because a running server gives the
-/// most useful error. Without a refusal, returns the last failure. Returns `None` if there are no servers.
+/// most useful error. Without a refusal, returns the last failure. Returns `None` if `attempts` is empty.
 pub async fn first_ok<T, E>(
     head_start: Duration,
     attempts: Vec<impl Future<Output = Result<T, E>>>,
@@ -81,8 +82,8 @@ pub async fn first_ok<T, E>(
         if let Some(attempt) = attempts.next() {
             running.push(attempt);
         }
-        let hedge_delay = if attempts.len() == 0 { Duration::MAX } else { head_start };
-        match timeout(hedge_delay, running.next()).await {
+        let until_next_attempt = if attempts.len() == 0 { Duration::MAX } else { head_start };
+        match timeout(until_next_attempt, running.next()).await {
             Ok(Some(Ok(answer))) => return Some(Ok(answer)),
             // Keep the first refusal.
             Ok(Some(Err(_))) if failure.as_ref().is_some_and(is_refusal) => {}

@@ -28,7 +28,8 @@ const MAX_ROUND_TRIP_LIMIT: Duration = Duration::from_secs(10);
 /// The timeouts for the requests to one store.
 ///
 /// The defaults are multiples of the *round-trip limit*: one sixth of the longest ttl requested so far,
-/// clamped to between 1 s and 10 s. Until a lease is requested, a ttl of 30 s is assumed.
+/// clamped to between 1 s and 10 s, unless [`at_least`](Self::at_least) raises it. Until a lease is
+/// requested, a ttl of 30 s is assumed.
 ///
 /// | Method | Default, in round-trip limits | With a ttl of 30 s | If a timeout is configured |
 /// |---|---|---|---|
@@ -40,7 +41,7 @@ const MAX_ROUND_TRIP_LIMIT: Duration = Duration::from_secs(10);
 /// A clone starts with the ttls and the latency observed so far, and tracks them separately from then on.
 #[derive(Debug, Clone, Default)]
 pub struct Limits {
-    /// The timeout for connecting, if the store's address sets one.
+    /// The timeout for connecting, if the store's address sets one with the parameter `timeout`.
     pub connect_timeout: Option<Duration>,
     /// The timeout for a response, if the store's address sets one.
     pub response_timeout: Option<Duration>,
@@ -172,9 +173,12 @@ impl Limits {
         Ok(output)
     }
 
-    /// Sends a request. If it is repeatable and its answer is late, sends it again concurrently. Returns
-    /// `None` if the [request limit](Self::request), or the [longer limit of a renewal](Self::for_caller),
-    /// elapses first.
+    /// Sends a request. If it is repeatable and its answer is late, sends it again concurrently. A success
+    /// updates the latency estimate.
+    ///
+    /// This gives up after the [request limit](Self::request), or the [longer limit of a
+    /// renewal](Self::for_caller). It then returns the latest error of a repetition, or `None` if none has
+    /// failed.
     pub async fn send<T, E, F: Future<Output = Result<T, E>>>(
         &self,
         is_repeatable: bool,

@@ -47,6 +47,9 @@ const fn may_retry(status: u16, is_repeatable: bool) -> bool {
 }
 
 /// Holds the HTTP client that new requests use.
+///
+/// A client that fails or is slow is *retired*: its requests continue, but the next request creates a new
+/// client.
 #[derive(Debug)]
 pub struct Pool<C>(Mutex<Option<CurrentClient<C>>>);
 
@@ -103,28 +106,31 @@ impl<C> Pool<C> {
             Some(CurrentClient { has_answered: true, .. }) => {}
             // `client` is retired, but it was only slow, so it is reinstated.
             current if is_slow => *current = Some(CurrentClient { client, has_answered: true }),
+            // `client` is retired, and a fast answer says nothing about its other connections.
             _ => {}
         }
     }
 
-    /// Sends one request through `client`, and retires the client if the answer takes over `hedge_delay`.
+    /// Sends one request through `client`, and retires the client if no answer has come after `retire_after`.
+    /// A late answer may [reinstate it](Self::on_answer).
     async fn send_once<T: Reply, E, F: Future<Output = Result<T, E>>>(
         &self,
         client: Arc<C>,
-        hedge_delay: Duration,
+        retire_after: Duration,
         request: &impl Fn(Arc<C>) -> F,
     ) -> Result<T, E> {
         let sent_at = Instant::now();
         let retire_client = || self.doubt(&client);
-        let reply = or_doubt(Some(hedge_delay), request(client.clone()), retire_client).await?;
+        let reply = or_doubt(Some(retire_after), request(client.clone()), retire_client).await?;
         // A 5xx does not count as an answer, because a gateway may send it for a dead server.
         if reply.status() < FIRST_SERVER_ERROR {
-            self.on_answer(client, sent_at.elapsed() >= hedge_delay);
+            self.on_answer(client, sent_at.elapsed() >= retire_after);
         }
         Ok(reply)
     }
 
-    /// Like [`Limits::send`], but retires a client that fails or has not answered after `hedge_delay`.
+    /// Like [`Limits::send`], but retires a client that fails or has not answered within `retire_after`. A
+    /// client that was merely slow is reinstated if it answers before its replacement does.
     ///
     /// A throttled request is retried with back-off. If the next retry would start after the [request
     /// limit](Limits::request), the throttling response is returned instead.
@@ -133,7 +139,7 @@ impl<C> Pool<C> {
     pub async fn send<T: Reply, E, F: Future<Output = Result<T, E>>>(
         &self,
         limits: &Limits,
-        hedge_delay: Duration,
+        retire_after: Duration,
         is_repeatable: bool,
         make: impl Fn() -> Result<C, E>,
         request: impl Fn(Arc<C>) -> F,
@@ -151,7 +157,7 @@ impl<C> Pool<C> {
                 }
                 let client = self.get(&make);
                 last_client = client.as_ref().ok().cloned();
-                async move { self.send_once(client?, hedge_delay, request).await }
+                async move { self.send_once(client?, retire_after, request).await }
             };
 
             let reply = match limits.send(is_repeatable, attempt).await {
