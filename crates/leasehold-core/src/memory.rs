@@ -29,9 +29,9 @@ const NANOS_PER_MILLI: u64 = 1_000_000;
 
 /// An in-memory store. Clones share the same store, which ends with the last clone.
 ///
-/// # Examples
 /// [`LeaseStore`](crate::LeaseStore) shows how to acquire and release a lease.
 ///
+/// # Examples
 /// ```
 /// use leasehold_core::{LeaseName, LeaseState, LeaseStore, MemoryStore};
 ///
@@ -66,7 +66,7 @@ impl MemoryDriver {
 
     /// Locks the entries, and advances their time to the present.
     fn entries(&self) -> MutexGuard<'_, Entries> {
-        // Each operation changes one entry, in its last step, so a panic leaves the entries consistent.
+        // `lock` ignores poisoning, so that one task's panic does not disable the store for the others.
         let mut entries = lock(&self.entries);
         // Read under the lock, so that the time of the entries never runs backwards.
         entries.now = self.clock.now();
@@ -160,8 +160,8 @@ impl Driver for MemoryDriver {
         Ok(vec![Finding {
             severity: Severity::Info,
             code: "process-only",
-            text: "This store is in the memory of one process. Other processes do not see its leases, which end with \
-                   the process. Use another store if several processes compete for a lease."
+            text: "This store is in the memory of one process. Other processes do not see its leases, which \
+                   end with the process. Use another store if several processes compete for a lease."
                 .to_owned(),
         }])
     }

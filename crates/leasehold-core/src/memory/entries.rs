@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 /// Keeps a nearly empty store from being swept on every write.
 const MIN_WRITES_BETWEEN_SWEEPS: u64 = 1_024;
 
+/// The state that all clients of one store share, behind the driver's mutex.
 #[derive(Debug, Default)]
 pub(super) struct Entries {
     stored: BTreeMap<Key, StoredEntry>,
@@ -28,6 +29,7 @@ pub(super) struct Entries {
     pub(super) listeners: Vec<Listener>,
 }
 
+/// A value and its metadata. Readers see it as an [`Entry`].
 #[derive(Debug)]
 struct StoredEntry {
     value: Arc<str>,
@@ -52,7 +54,7 @@ pub(super) struct Listener {
     changed: VecDeque<Key>,
     /// The keys in `changed`, for finding duplicates.
     pending: HashSet<Key>,
-    /// Wakes the subscription. The reference dangles once the subscription is dropped.
+    /// Wakes the subscription. It can no longer be upgraded once the subscription is dropped.
     pub(super) waker: Weak<Notify>,
 }
 
@@ -120,6 +122,8 @@ impl Entries {
         self.stored.get(key)?.attachment.clone()
     }
 
+    /// Applies the write if its condition holds. Only a `Put` notifies subscriptions, and may trigger a
+    /// sweep. An `Extend` keeps the entry's version.
     pub(super) fn compare_and_swap(&mut self, swap: &Swap) -> Swapped {
         let current_entry = self.get(&swap.key);
         if !swap.condition.holds(current_entry.as_ref()) {
@@ -179,8 +183,8 @@ impl Entries {
         });
     }
 
-    /// Removes expired entries. The interval grows with the store, so the amortized cost per write is
-    /// constant.
+    /// Removes the entries that are neither live nor permanent, if a sweep is due. The interval grows with
+    /// the store, so the amortized cost per write is constant.
     fn sweep_if_due(&mut self) {
         if self.writes >= self.sweep_at {
             let now = self.now;
@@ -191,8 +195,8 @@ impl Entries {
 
     /// Lists entries in the order of their creation.
     pub(super) fn list(&self, collection: Collection, selection: Selection<'_>) -> Vec<(Key, Entry)> {
-        let (Selection::Prefix(first) | Selection::Group(first)) = selection;
-        let entries = self.stored.range(Key::new(collection, first, "")..);
+        let (Selection::Prefix(first_group) | Selection::Group(first_group)) = selection;
+        let entries = self.stored.range(Key::new(collection, first_group, "")..);
         // Groups are sorted by bytes, so the selected ones are adjacent.
         let is_selected = |key: &Key| key.collection == collection && selection.covers(&key.group);
         let mut entries: Vec<_> = entries.take_while(|(key, _)| is_selected(key)).collect();
@@ -200,7 +204,8 @@ impl Entries {
         entries.into_iter().filter_map(|(key, _)| Some((key.clone(), self.get(key)?))).collect()
     }
 
-    /// Marks each live ephemeral entry as orphaned if `has_crashed(key, value)` is true. Returns their keys.
+    /// Marks each live ephemeral entry as orphaned if `has_crashed(key, value)` is true, and notifies the
+    /// subscriptions. Returns the keys of those entries.
     pub(super) fn orphan(&mut self, has_crashed: impl Fn(&Key, &str) -> bool) -> Vec<Key> {
         let mut orphaned_keys = Vec::new();
         for (key, stored) in &mut self.stored {

@@ -43,7 +43,7 @@ impl AttemptId {
         }
     }
 
-    /// Returns this id, marked as that of a sharer.
+    /// Returns this id with its last three bytes replaced by the suffix that marks shared mode.
     #[doc(hidden)]
     #[must_use]
     pub fn into_shared(mut self) -> Self {
@@ -52,8 +52,8 @@ impl AttemptId {
         self
     }
 
-    /// Returns whether this id belongs to the attempt or the roster entry of a sharer. A
-    /// [random](Self::random) id never does.
+    /// Returns whether this id is [marked](Self::into_shared) for shared mode. A [random](Self::random) id
+    /// never is.
     #[doc(hidden)]
     #[must_use]
     pub fn is_shared(&self) -> bool {
@@ -134,7 +134,8 @@ pub struct AcquireRequest {
     /// one, even if it has lost its counter.
     pub floor: Option<Fence>,
     /// Asks the store to end the claim as soon as the operating system ends this process (see
-    /// [`Capabilities::crash_witness`](crate::Capabilities)). Stores that cannot do so ignore it.
+    /// [`Capabilities::crash_witness`](crate::Capabilities::crash_witness)). Stores that cannot do so ignore
+    /// it.
     pub crash_witness: bool,
     /// The trace that the request belongs to; stored with the claim.
     pub trace: TraceContext,

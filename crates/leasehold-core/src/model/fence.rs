@@ -32,7 +32,7 @@ pub struct Fence(NonZeroU64);
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{0} is not a fence token: tokens are whole numbers from 1 to {max}", max = Fence::MAX)]
 pub struct FenceRangeError(
-    /// The number that was given.
+    /// The number that was given. A negative `i64` appears cast to `u64`.
     pub u64,
 );
 
@@ -62,8 +62,9 @@ impl Fence {
     }
 
     /// Returns the next fencing token above both `counter` (the highest that the store knows) and `floor`
-    /// (the highest that the candidate knows). `None` at [`Fence::MAX`]: the store then refuses the request.
-    /// Tokens never wrap around.
+    /// (the highest that the candidate knows).
+    ///
+    /// Returns `None` if either is [`Fence::MAX`], because tokens never wrap around.
     #[must_use]
     pub fn after(counter: Option<Self>, floor: Option<Self>) -> Option<Self> {
         match counter.max(floor) {
@@ -102,7 +103,7 @@ impl From<Fence> for i64 {
 impl TryFrom<i64> for Fence {
     type Error = FenceRangeError;
     fn try_from(number: i64) -> Result<Self, FenceRangeError> {
-        // A negative number becomes larger than [`Fence::MAX`], and is refused.
+        // A negative number becomes larger than `Fence::MAX`, and is refused.
         Self::new(number.cast_unsigned())
     }
 }

@@ -25,7 +25,8 @@ pub enum NameError {
     },
     /// The name was longer than [`MAX_NAME_BYTES`].
     #[error(
-        "a {what} name of {bytes} bytes is too long: shorten or hash it to at most {MAX_NAME_BYTES} bytes of UTF-8"
+        "a {what} name of {bytes} bytes is too long: shorten or hash it to at most {MAX_NAME_BYTES} bytes \
+         of UTF-8"
     )]
     TooLong {
         /// The kind of name.
@@ -34,7 +35,10 @@ pub enum NameError {
         bytes: usize,
     },
     /// The name contained a control character (Unicode category Cc, which includes NUL, tab and newline).
-    #[error("a {what} name must not contain control characters: found U+{:04X} at byte {at}", u32::from(*found))]
+    #[error(
+        "a {what} name must not contain control characters: found U+{:04X} at byte {at}",
+        u32::from(*found)
+    )]
     Control {
         /// The kind of name.
         what: &'static str,
@@ -104,7 +108,7 @@ macro_rules! name {
                 Ok(Self(text $(, <$context>::default())?))
             }
 
-            /// Returns the name, unchanged.
+            /// Returns the name. Unlike `Display`, this does not mask a password.
             #[must_use]
             pub fn as_str(&self) -> &str {
                 &self.0
@@ -211,6 +215,7 @@ name! {
     ResourceName, "resource"
 }
 
+/// Lets a function that takes `impl TryInto<LeaseName>` accept a `LeaseName`, whose conversion cannot fail.
 impl From<std::convert::Infallible> for NameError {
     fn from(never: std::convert::Infallible) -> Self {
         match never {}

@@ -1,4 +1,4 @@
-//! A set of names that can change while it is watched.
+//! The [`NameSet`], which selects the leases to watch.
 //!
 //! The set keeps a bounded history of its changes, so that a watcher can catch up without comparing all
 //! names.
@@ -14,6 +14,7 @@ use std::{
 #[derive(Clone, Default)]
 pub struct NameSet(Arc<Mutex<Names>>);
 
+/// The state that all clones of a [`NameSet`] share.
 #[derive(Default)]
 struct Names {
     present: HashSet<LeaseName>,
@@ -73,6 +74,8 @@ impl NameSet {
     /// Returns the current [change count](Self::changes), and the names that were added or removed since the
     /// count was `version`. The names are `None` if the history no longer reaches back that far; only then
     /// must the caller compare the whole set.
+    ///
+    /// There is one name for each change, the oldest first, so a name may occur more than once.
     #[must_use]
     pub fn changed_since(&self, version: u64) -> (u64, Option<Vec<LeaseName>>) {
         let names = lock(&self.0);

@@ -53,8 +53,8 @@ impl fmt::Display for NoteTooLarge {
         }
         write!(
             f,
-            "a note of {size} bytes is too long; this store allows at most {most}: keep the state in the resource, and write \
-             only its location in the note"
+            "a note of {size} bytes is too long; this store allows at most {most}: keep the state in the \
+             resource, and write only its location in the note"
         )
     }
 }
@@ -63,7 +63,7 @@ impl Note {
     /// Creates a note of the term with the fencing token `from`.
     ///
     /// # Errors
-    /// [`NoteTooLarge`] above [`MAX_NOTE_BYTES`].
+    /// [`NoteTooLarge`] if `bytes` is longer than [`MAX_NOTE_BYTES`].
     pub fn new(from: Fence, bytes: impl Into<Arc<[u8]>>) -> Result<Self, NoteTooLarge> {
         Self { from, bytes: bytes.into() }.within(MAX_NOTE_BYTES)
     }
@@ -71,7 +71,8 @@ impl Note {
     /// Returns the note unchanged if its size is at most `most` bytes. For a store's limit, see
     /// [`Capabilities::max_note`](crate::Capabilities::max_note).
     ///
-    /// # Errors [`NoteTooLarge`] if the note exceeds the limit.
+    /// # Errors
+    /// [`NoteTooLarge`] if the note exceeds the limit.
     pub fn within(self, most: usize) -> Result<Self, NoteTooLarge> {
         let size = self.bytes.len();
         if size > most { Err(NoteTooLarge { size, most }) } else { Ok(self) }

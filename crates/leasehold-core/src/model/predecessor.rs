@@ -81,7 +81,7 @@ pub enum Predecessor {
     /// The holder did not renew in time. It may still be running. Only the fencing token keeps its writes
     /// out.
     Expired(Ended),
-    /// The holder's process ended, and the store noticed it (see `crash_witness`).
+    /// The holder's process ended, and the store [noticed it](crate::AcquireRequest::crash_witness).
     Crashed(Ended),
     /// An operator or another process revoked the lease. The holder may still be running. Only the fencing
     /// token keeps its writes out.
@@ -162,8 +162,7 @@ impl Predecessor {
         }
     }
 
-    /// Returns how the work of the previous term ended. Unless it is `Finished`, something may be half done.
-    /// `Finished` if there was no previous term.
+    /// Returns how the work of the previous term ended, or [`WorkEnd::Finished`] if there was no such term.
     ///
     /// If the previous term never began its work, this is the value that it inherited from the term before
     /// it.
@@ -175,9 +174,11 @@ impl Predecessor {
         }
     }
 
-    /// Returns whether the previous work has certainly ended. If not, the old holder may still be running,
-    /// and only the fencing token keeps its writes out. This is false for `Crashed` too, because the holder
-    /// never confirmed that its work stopped.
+    /// Returns `true` if the previous holder confirmed that its work had ended, or if the store knows of no
+    /// previous term.
+    ///
+    /// Otherwise, even after a crash, assume that the old work may still take effect. Only the fencing token
+    /// keeps its writes out.
     #[must_use]
     pub const fn has_stopped(&self) -> bool {
         matches!(self, Self::None | Self::Released(_) | Self::HandedOff(_))

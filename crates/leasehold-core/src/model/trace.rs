@@ -13,6 +13,7 @@ pub const MAX_TRACESTATE_BYTES: usize = 512;
 const MAX_ENTRIES: usize = 32;
 /// If a `tracestate` is too long, entries above this length are dropped first.
 const LONG_ENTRY_BYTES: usize = 128;
+/// The longest key, and the longest value, of an entry in a `tracestate`.
 const MAX_KEY_OR_VALUE_BYTES: usize = 256;
 
 /// The length of a `traceparent`, which is `00-{trace id}-{span id}-{flags}`.
@@ -76,8 +77,8 @@ impl TraceContext {
 
         let mut entries = Vec::<&str>::new();
         for entry in text.split(',').map(|entry| entry.trim_matches([' ', '\t'])).take(MAX_ENTRIES) {
-            let Some(key) = key_of(entry) else { continue };
-            let is_duplicate = entries.iter().any(|earlier| key_of(earlier) == Some(key));
+            let Some(key) = key_if_valid(entry) else { continue };
+            let is_duplicate = entries.iter().any(|earlier| key_if_valid(earlier) == Some(key));
             if !is_duplicate {
                 entries.push(entry);
             }
@@ -110,8 +111,8 @@ impl TraceContext {
     }
 }
 
-/// Returns the key of a well-formed entry of a `tracestate`.
-fn key_of(entry: &str) -> Option<&str> {
+/// Returns the key of an entry of a `tracestate`, or `None` if the entry is malformed.
+fn key_if_valid(entry: &str) -> Option<&str> {
     let (key, value) = entry.split_once('=')?;
     let is_lower_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let is_valid = [key, value].iter().all(|part| (1..=MAX_KEY_OR_VALUE_BYTES).contains(&part.len()))

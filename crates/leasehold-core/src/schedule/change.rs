@@ -5,6 +5,9 @@
 //! the time since the previous run's slot. It belongs to a *lane*, and only the holder of that lane's lease
 //! may execute it.
 //!
+//! A *series* is a sequence of runs without a break, whose latest is recorded in [`Ledger::busy`]. A slot
+//! that falls due during a series overlaps it, and does not count as missed.
+//!
 //! These functions only change the ledger in memory. The caller stores it by compare-and-swap.
 
 use super::{
@@ -99,14 +102,17 @@ impl Ledger {
     }
 
     /// Begins the next attempt of the first open run in the author's lane, or closes that run if it has no
-    /// attempts left.
+    /// attempts left. An attempt that the previous holder left unfinished is recorded as crashed. That crash
+    /// and any skipped slots are added to `reports`.
     fn resume_open_run(&mut self, author: &Author, reports: &mut Vec<SlotReport>) -> LaneStatus {
         let Author { lane, fence, now, .. } = *author;
         let Some(index) = self.runs.iter().position(|run| run.lane == lane) else { return LaneStatus::Free };
         let run = &self.runs[index];
+        // The author has already begun this attempt.
         if run.fence == Some(fence) && run.retry_at.is_none() {
             return LaneStatus::Run(run.to_begun());
         }
+        // A later holder has the run, or its retry is not due yet.
         if run.fence > Some(fence) || run.retry_at.is_some_and(|at| at > now) {
             return LaneStatus::Blocked;
         }
@@ -157,9 +163,10 @@ impl Ledger {
         SlotReport { slot, attempt: attempts, outcome, is_open: false }
     }
 
-    /// Records in `busy` that an attempt begins. The attempt extends the last series of runs, unless a slot
-    /// fell due after that series ended: nothing was running then, so the slot was missed. A series with
-    /// queued slots survives such a gap for up to `MAX_QUEUE_GAP_SECS`.
+    /// Records in `busy` that an attempt begins. The attempt extends the latest series of runs, unless that
+    /// series [was only late](Self::was_only_late), or a slot fell due after it ended: nothing was running
+    /// then, so the slot was missed. A series with queued slots survives such a gap for up to
+    /// [`MAX_QUEUE_GAP_SECS`].
     fn record_attempt_start(&mut self, now: Slot) {
         self.busy = match self.busy {
             Some((from, to)) if self.series_continues(from, to, now) && !self.was_only_late((from, to)) => {
@@ -179,7 +186,7 @@ impl Ledger {
     }
 
     /// Extends the latest series of runs to at least `until`.
-    fn extend_busy_period(&mut self, until: Slot) {
+    fn extend_series(&mut self, until: Slot) {
         if let Some((_, to)) = &mut self.busy {
             *to = until.max(*to);
         }
@@ -199,7 +206,7 @@ impl Ledger {
     pub fn still_running(&mut self, author: &Author) -> Vec<SlotReport> {
         let mut reports = Vec::new();
         if self.active_run_index(author).is_some() && self.free_lane().is_none() {
-            self.extend_busy_period(author.now);
+            self.extend_series(author.now);
             self.skip_due_slots(author.now, &mut reports);
         }
         reports
@@ -231,6 +238,9 @@ impl Ledger {
     /// Records the end of a run. Reports its outcome, and the slots that fell due meanwhile and are skipped.
     /// Reports nothing if the run no longer belongs to this author: the lease was lost and the next holder
     /// took over the slot, or the end is already recorded.
+    ///
+    /// A failed or interrupted run stays open for a retry if the [`Promise`] allows one. Giving up a run may
+    /// [pause the schedule](Definition::pause_after).
     pub fn finish(&mut self, author: &Author, outcome: SlotOutcome) -> Vec<SlotReport> {
         self.finish_with(author, outcome, None)
     }
@@ -248,7 +258,7 @@ impl Ledger {
     ) -> Vec<SlotReport> {
         let Some(index) = self.active_run_index(author) else { return Vec::new() };
         let promise = self.definition.promise;
-        self.extend_busy_period(author.now);
+        self.extend_series(author.now);
 
         let run = &mut self.runs[index];
         let slot = run.slot;
@@ -275,7 +285,7 @@ impl Ledger {
             self.remember(self.runs[index].to_past(outcome, author));
             // Queued slots also wait during the delay before the retry, so they must not count as missed.
             if self.definition.overlap == Overlap::Queue {
-                self.extend_busy_period(at);
+                self.extend_series(at);
             }
         } else {
             self.close_run(index, outcome, author);
@@ -447,8 +457,9 @@ impl Ledger {
     /// Claims `slot`, and returns what the caller should do about it. The author must hold the schedule's
     /// lease, which ensures that no other run is in progress.
     ///
-    /// An older slot that is still open is abandoned if its run crashed, or if its retry is at least ten
-    /// seconds overdue.
+    /// Claiming a new slot gives up the older runs that are still open. But unless the schedule is paused, a
+    /// pending retry goes first, until it is ten seconds overdue. While the schedule is paused, a new slot is
+    /// recorded as skipped.
     pub fn claim(&mut self, slot: Slot, author: &Author) -> (Claimed, Vec<SlotReport>) {
         let mut reports = Vec::new();
         let soon = author.now.plus(1);
@@ -524,8 +535,8 @@ impl Ledger {
         self.unpause(now);
     }
 
-    /// Applies a replica's definition, like [`redefine`](Self::redefine) without the reports. Returns false
-    /// if the ledger has a newer one, which the replica must then follow.
+    /// Calls [`redefine`](Self::redefine) and discards its reports, unless the ledger's definition has a
+    /// higher revision. In that case it returns `false`, and the replica must follow the ledger's definition.
     pub fn define(&mut self, definition: &Definition, now: Slot) -> bool {
         let applies = definition.revision >= self.definition.revision;
         if applies {
@@ -666,6 +677,7 @@ impl Ledger {
 }
 
 impl OpenRun {
+    /// Returns the history entry for the end of this run's latest attempt.
     fn to_past(&self, outcome: SlotOutcome, author: &Author) -> PastRun {
         PastRun {
             slot: self.slot,
@@ -708,8 +720,9 @@ fn truncate_reason(text: &str) -> Arc<str> {
 const MAX_RETRY_DELAY_SECS: i64 = 300;
 /// The growth factor of a configured first delay, and of the default delays of a frequent job.
 const SLOW_RETRY_GROWTH: i64 = 2;
-/// By default, delays grow by this factor, up to the period divided by [`FAST_RETRY_PERIOD_DIVISOR`].
+/// The growth factor of the default delays of an infrequent job.
 const FAST_RETRY_GROWTH: i64 = 8;
+/// The fast growth stops at the schedule's period divided by this.
 const FAST_RETRY_PERIOD_DIVISOR: i64 = 30;
 
 /// Returns the delay before a failed slot is retried, in seconds. By default it grows faster if slots are a

@@ -32,8 +32,7 @@ const fn is_zero(number: &u32) -> bool {
     *number == 0
 }
 
-/// The execution guarantee for each slot. No system can guarantee "exactly once" for effects that it does not
-/// see.
+/// The execution guarantee for each slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Promise {
@@ -45,8 +44,8 @@ pub enum Promise {
         /// The maximum number of attempts.
         attempts: u32,
     },
-    /// Like at least once, but the effect happens once: the job records the slot in the same transaction as
-    /// its effect.
+    /// Like [`AtLeastOnce`](Self::AtLeastOnce), but the effect happens once: the job records the slot in the
+    /// same transaction as its effect. Effects outside that transaction may be repeated.
     ExactlyOnce {
         /// The maximum number of attempts.
         attempts: u32,
@@ -88,7 +87,8 @@ pub enum Missed {
     CatchUp {
         /// The maximum number of slots. If there are more, the oldest are skipped.
         max: u32,
-        /// The maximum age of a slot when its turn comes. Older ones are skipped.
+        /// The maximum age of a slot when its turn comes, stored in whole seconds. Older slots are skipped,
+        /// except that the latest always runs if it is at most [a minute](LATE) late.
         #[serde(with = "seconds")]
         window: Duration,
     },
@@ -111,9 +111,9 @@ pub enum Overlap {
     Allow,
 }
 
-/// How many slots can wait for a run to end.
+/// How many slots can wait for a run to end with [`Overlap::Queue`].
 pub const QUEUED: usize = 100;
-/// How many runs can be in progress at once.
+/// How many runs can be in progress at once with [`Overlap::Allow`].
 pub const LANES: u8 = 16;
 
 impl Overlap {
@@ -127,7 +127,7 @@ impl Overlap {
     }
 }
 
-/// Writes the timetable, the promise and the revision. With `{:#}`, all other settings too.
+/// Writes the timetable, the promise, and the revision unless it is zero. `{:#}` adds the other settings.
 impl fmt::Display for Definition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}, {}", self.timetable, self.promise.as_str())?;

@@ -1,9 +1,9 @@
 //! What a ledger keeps beside its finished runs: earlier attempts, their output, and whether the schedule is
 //! retired or was reported as overdue.
 //!
-//! Release 0.1.0 refuses a ledger with an unknown field. So all of this is stored in the list `past`, in
-//! forms that every release reads, after the regular entries. An earlier release may drop
-//! any of it when it records a run.
+//! The *ledger* is a schedule's stored state, and a *slot* is one time at which the schedule is due. Release
+//! 0.1.0 refuses a ledger with an unknown field, so the details are encoded in its list `past`, in forms that
+//! every release reads. An earlier release may drop any of them when it records a run.
 //!
 //! | in `past` | meaning |
 //! |---|---|
@@ -16,6 +16,7 @@ use super::{FailedAttempt, PastRun, Skipped, Slot, SlotOutcome};
 use crate::ReplicaId;
 use std::{collections::VecDeque, sync::Arc};
 
+/// Separates the reason of a stored failure from the attempt's output.
 const OUTPUT_SEPARATOR: &str = "\n--- output ---\n";
 /// The maximum number of earlier attempts kept across all slots. More would exceed the ledger's size limit.
 const MAX_EARLIER: usize = 24;
@@ -53,6 +54,7 @@ impl Details {
                 details.outputs.push((run.clone(), output.into()));
             }
 
+            // Two outcomes serve as markers; see the table in the module's documentation.
             match run.outcome {
                 SlotOutcome::Skipped(Skipped::Paused) => details.retired = Some(run),
                 SlotOutcome::Skipped(Skipped::Overlap) => details.overdue = Some(run),
@@ -101,7 +103,8 @@ impl Details {
         self.earlier.pop().is_some()
     }
 
-    /// Keeps an entry that a later attempt replaces in `past`.
+    /// Keeps an entry that a later attempt replaces in `past`, if it is a failure. Beyond [`MAX_EARLIER`],
+    /// the oldest is dropped.
     pub(super) fn add_earlier(&mut self, run: PastRun) {
         if run.has_failed() {
             self.earlier.insert(0, run);
@@ -148,6 +151,7 @@ impl Details {
         runs.into_iter().map(attempt).collect()
     }
 
+    /// Returns the time of the retirement marker, if there is one.
     pub(super) fn retired_slot(&self) -> Option<Slot> {
         self.retired.as_ref().map(|marker| marker.slot)
     }
@@ -157,6 +161,7 @@ impl Details {
         self.retired = marker.map(|(at, by)| PastRun::skipped(at, Skipped::Paused, by, at));
     }
 
+    /// Returns the slot that was reported as overdue, if any.
     pub(super) fn overdue(&self) -> Option<Slot> {
         self.overdue.as_ref().map(|marker| marker.slot)
     }

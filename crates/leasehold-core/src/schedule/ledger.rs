@@ -128,13 +128,13 @@ const MAX_EXAMINED: usize = 1_000;
 /// A ledger may be this many seconds ahead of a clock, because the clocks of hosts differ.
 const MAX_CLOCK_SKEW_SECS: i64 = 300;
 
-/// How many finished runs are remembered.
+/// The maximum number of entries in [`Ledger::past`].
 pub(super) const MAX_PAST: usize = 10;
 /// The longest text of a ledger, in bytes: the largest value that every driver can store.
 const MAX_BYTES: usize = 4_096;
 
 impl Ledger {
-    /// Creates the ledger of a new schedule. Slots before `now` never run.
+    /// Creates the ledger of a new schedule. Slots up to and including `now` never run.
     #[must_use]
     pub const fn new(definition: Definition, now: Slot) -> Self {
         Self {
@@ -155,9 +155,10 @@ impl Ledger {
     ///
     /// If the text would exceed 4 KiB, history is omitted in this order until it fits:
     ///
-    /// 1. The output of older attempts.
-    /// 2. Earlier attempts.
-    /// 3. Finished runs, oldest first. The last successful run is kept the longest.
+    /// 1. The output of failed attempts, except for the latest output.
+    /// 2. Attempts that were followed by a retry, except for the latest four.
+    /// 3. The latest output, and then those four attempts.
+    /// 4. Finished runs, oldest first. The last successful run is kept the longest.
     #[must_use]
     pub fn to_text(&self) -> Arc<str> {
         let mut stored = self.clone();
@@ -234,10 +235,9 @@ impl Ledger {
     /// for all slots of a backfill, so any slot before this one may have been backfilled too.
     fn backfilled_ahead(&self) -> Option<Slot> {
         let manual_slots = self.past.iter().filter(|run| run.is_manual()).map(|run| run.slot);
-        let is_undecided =
-            |slot: &Slot| *slot > self.through || self.runs.iter().any(|run| run.slot == *slot);
+        let is_pending = |slot: &Slot| *slot > self.through || self.runs.iter().any(|run| run.slot == *slot);
         let is_in_timetable = |slot: &Slot| self.definition.timetable.next(slot.plus(-1)) == Some(*slot);
-        manual_slots.filter(is_undecided).filter(is_in_timetable).max()
+        manual_slots.filter(is_pending).filter(is_in_timetable).max()
     }
 
     /// Returns when the schedule was [retired](Self::retire), unless a replica has served it since.
@@ -269,6 +269,7 @@ impl Ledger {
             }
         }
 
+        // A due retry takes precedence over the next new slot.
         match self.definition.timetable.next(self.through) {
             Some(next) if next > now => wake_at(next),
             Some(_) if self.keeps_backlog(now) => wake_at(now.plus(PAUSED_POLL_SECS)),
@@ -351,11 +352,11 @@ impl Ledger {
         self.busy.is_some_and(|(from, to)| from < slot && slot <= to && !self.was_only_late((from, to)))
     }
 
-    /// Returns whether the run from `from` to `to` would have ended before the next slot, had it begun on
-    /// time. Always `false` unless the schedule catches up on missed slots and skips overlapping ones.
+    /// Returns whether the series of runs from `from` to `to` would have ended by the next slot, had it begun
+    /// on time. Always `false` unless the schedule catches up on missed slots and skips overlapping ones.
     ///
-    /// Slots that fall due during such a run do not count as overlapping, because catching up would otherwise
-    /// cause new skips. Slots during a longer run do, or the backlog would never end.
+    /// Slots that fall due during such a series do not count as overlapping, because catching up would
+    /// otherwise cause new skips. Slots during a longer series do, or the backlog would never end.
     pub(super) fn was_only_late(&self, (from, to): (Slot, Slot)) -> bool {
         let Definition { timetable, missed: Missed::CatchUp { .. }, overlap: Overlap::Skip, .. } =
             &self.definition
@@ -369,7 +370,7 @@ impl Ledger {
         run_secs <= period_secs
     }
 
-    /// Returns the latest undecided slots, the oldest first.
+    /// Returns the latest [`MAX_EXAMINED`] slots that are due and undecided, the oldest first.
     pub(super) fn undecided_slots(&self, now: Slot) -> Vec<Slot> {
         let mut slots = Vec::new();
         let mut until = now;
@@ -383,7 +384,8 @@ impl Ledger {
         slots
     }
 
-    /// Returns why a slot is skipped, or `None` if it runs. `newer` is the number of due slots after it.
+    /// Returns why a slot is skipped, or `None` if it runs. `newer` is the number of due slots after it that
+    /// could run instead.
     fn skip_reason(&self, slot: Slot, newer: usize, now: Slot) -> Option<Skipped> {
         if self.paused.is_some() {
             return Some(Skipped::Paused);
@@ -400,6 +402,7 @@ impl Ledger {
         }
 
         let should_run = match self.definition.missed {
+            // The latest slot does not count as missed yet, so it runs under every policy.
             _ if newer == 0 && delay <= LATE => true,
             Missed::Skip => false,
             Missed::RunLatest => newer == 0,
@@ -423,14 +426,14 @@ impl Ledger {
         latest(SlotOutcome::MISSED).filter(|slot| Some(*slot) > latest(SlotOutcome::Done))
     }
 
-    /// Returns the oldest slot that has no outcome yet. Between two runs of a healthy schedule, it is in the
-    /// future.
+    /// Returns the oldest slot without a final outcome: that of the oldest open run, or else the first after
+    /// [`through`](Self::through). Between two runs of a healthy schedule, it is in the future.
     #[must_use]
     pub fn oldest_undecided(&self) -> Option<Slot> {
         self.runs.iter().map(|run| run.slot).min().or_else(|| self.definition.timetable.next(self.through))
     }
 
-    /// Returns the oldest undecided slot if the schedule is overdue.
+    /// Returns the [oldest slot without a final outcome](Self::oldest_undecided) if the schedule is overdue.
     ///
     /// A schedule is overdue in either of these cases, unless it is paused or retired:
     ///

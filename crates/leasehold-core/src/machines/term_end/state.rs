@@ -13,7 +13,7 @@ use std::{collections::VecDeque, time::Duration};
 /// The progress of the end of a term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Phase {
-    /// The worker runs, and was not asked to finish.
+    /// The worker runs. It was not asked to finish, or has since been asked to resume.
     Working,
     /// The worker was asked to finish.
     Quiescing,
@@ -37,7 +37,8 @@ pub(super) enum State {
     Quiescing { until: Moment, handoff: Option<Box<Handoff>> },
     /// The successor withdrew, and the worker was asked to continue.
     Resuming { until: Moment, handoff: Box<Handoff> },
-    /// The worker was joined before its parent reported how it ended. That report follows.
+    /// The worker was joined before its supervisor reported how it ended. The machine waits for that report
+    /// until `until`.
     Reporting { until: Moment, handoff: Option<Box<Handoff>> },
     /// The worker has ended or was killed, and is being joined. `until` is `None` after that has taken too
     /// long.
@@ -78,9 +79,10 @@ pub(super) struct Handoff {
     pub(super) until: Moment,
     /// Whether the successor has announced that it will report on the start of its worker.
     pub(super) reports_start: bool,
-    /// How long a candidate may take to give a sign of life.
+    /// How long a candidate may take to answer a proposal.
     pub(super) answer_timeout: Duration,
-    /// The candidate of each proposal so far.
+    /// The candidates that were asked so far, in order. One that was asked again after declining occurs
+    /// again.
     pub(super) asked: Vec<ReplicaId>,
     /// When a successor must have been found.
     pub(super) search_until: Moment,
@@ -106,7 +108,8 @@ impl Handoff {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Search {
     pub(super) handoff: Box<Handoff>,
-    /// When the first candidate was asked.
+    /// The start from which turns are measured: when the first candidate was asked, or when a stopping leader
+    /// restarted or took over the search.
     pub(super) since: Moment,
     pub(super) roster_read: RosterRead,
     /// How many more times to poll the roster while it has no candidate.
@@ -187,7 +190,7 @@ pub(super) struct Committing {
     pub(super) takeover: Option<Takeover>,
 }
 
-/// The successor holds the lease.
+/// What is known about the successor's term, once it has acquired the lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Takeover {
     pub(super) fence: Fence,

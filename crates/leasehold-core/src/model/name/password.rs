@@ -38,9 +38,9 @@ const SECRET_SUFFIXES: [&str; 4] = ["password", "pass", "secret", "token"];
 /// Returns the text with `***` in place of the password of each address in it. The result is borrowed if
 /// there is nothing to mask.
 ///
-/// A password is recognized in `SCHEME://USER:PASSWORD@HOST`, in a URL's parameter `password`, and after
-/// `password=` in a connection string. In the address of a store, the parameters `pass`, `secret` and `token`
-/// count too.
+/// A password is recognized in `SCHEME://USER:PASSWORD@HOST`, and as the value of `password`, `sslpassword`,
+/// `passwd` or `pwd` in a URL's query or a connection string. In the address of a store, so is any parameter
+/// whose name ends with `password`, `pass`, `secret` or `token`.
 #[must_use]
 pub fn masked(text: &str) -> Cow<'_, str> {
     mask(text, find_passwords(text, has_pairs(text)))
@@ -156,8 +156,8 @@ fn find_in_store_login(scheme: &str, rest: &str) -> Option<Range<usize>> {
     let before_values = &rest[..first_value.unwrap_or(rest.len())];
     let (login, _) = before_values.rsplit_once('@')?;
 
-    // For Redis, a slash ends the login. If the text before it can only be a list of hosts, it is not a
-    // mistyped password.
+    // In `redis://a:6379,b:6379/user@x`, the `@` is part of the path. Assume so if the text before the first
+    // slash cannot be `user:password`, or looks like a list of hosts or an IPv6 address.
     let starts_with_host_list = |(hosts, _): (&str, &str)| !hosts.contains(':') || hosts.contains([',', '[']);
     if scheme_matches(scheme, &REDIS_SCHEMES) && login.split_once('/').is_some_and(starts_with_host_list) {
         return None;
@@ -176,8 +176,8 @@ fn find_in_authority(scheme: &str, rest: &str) -> Option<Range<usize>> {
     let rest = rest.split("://").next()?;
     let authority = rest.split(['/', '?', '#', ' ']).next()?;
     let Some(at) = authority.rfind('@') else {
-        // A password that was not percent-encoded ends the authority early, and leaves no port after the
-        // colon.
+        // In `postgres://user:pass/word@host`, the unescaped slash ends the authority early. This shows as an
+        // invalid port, here `pass`.
         let (_, port) = authority.rsplit_once(':')?;
         let is_valid_host = authority.ends_with(']') || port.parse::<u16>().is_ok();
         if !is_store(scheme) || is_valid_host {
@@ -203,6 +203,7 @@ fn find_in_authority(scheme: &str, rest: &str) -> Option<Range<usize>> {
 /// Finds the values of the secret parameters in a URL's query.
 fn find_in_parameters(is_store_address: bool, rest: &str) -> impl Iterator<Item = Range<usize>> {
     rest.match_indices('=').filter_map(move |(equals, _)| {
+        // The name begins after the last separator since the previous `=`.
         let (_, encoded_name) = rest[..equals].rsplit('=').next()?.rsplit_once(['?', '&', ';'])?;
         let name = percent_decode_str(encoded_name).decode_utf8_lossy().to_ascii_lowercase();
         let is_store_secret = is_store_address && SECRET_SUFFIXES.iter().any(|suffix| name.ends_with(suffix));
@@ -226,6 +227,7 @@ fn find_in_connection_string(text: &str, may_have_pairs: bool) -> Option<Range<u
     None
 }
 
+/// Returns whether the last word of `text` is the key of a password, as in `host=db password`.
 fn ends_with_libpq_password_key(text: &str) -> bool {
     let last_word = text.rsplit(|c: char| c.is_whitespace() || ";=\"'".contains(c)).next();
     last_word.is_some_and(is_password_parameter)

@@ -12,7 +12,7 @@ use serde::{
 };
 
 /// The beginning of every typed note. It distinguishes typed notes from a program's own JSON. Trying to parse
-/// would not suffice, because a list of two numbers fits a struct with two fields.
+/// would not suffice, because serde also reads an array such as `[1, 2]` as a [`Versioned`].
 const TYPED_PREFIX: &[u8] = b"{\"leasehold-note\":";
 
 /// A typed note as it is stored.
@@ -108,8 +108,8 @@ impl Note {
     /// calls [`Self::version`] first.
     ///
     /// # Errors
-    /// [`UnreadableNote`] if the note is plain bytes, if it has another version, or if its value does not fit
-    /// `T`.
+    /// [`UnreadableNote`] if the note is plain bytes or damaged, if it has another version, or if its value
+    /// does not fit `T`.
     pub fn decode<T: DeserializeOwned>(&self, version: u32) -> Result<T, UnreadableNote> {
         let unreadable = |fault| UnreadableNote { note: self.clone(), fault };
         let Some(found) = self.version() else { return Err(unreadable(NoteFault::Untyped)) };
