@@ -135,6 +135,8 @@ pub fn command() -> clap::Command {
     Cli::command()
 }
 
+/// Parses a command line, and rejects misplaced passwords. Discards the values of `--replica` and `--otlp`
+/// that came from the environment and must not apply.
 fn try_parse(arguments: impl IntoIterator<Item: Into<OsString> + Clone>) -> Result<Parsed, clap::Error> {
     let mut command = command();
     let matches = match_arguments(&mut command, &Vec::from_iter(arguments))?;
@@ -143,14 +145,14 @@ fn try_parse(arguments: impl IntoIterator<Item: Into<OsString> + Clone>) -> Resu
 
     let is_nested = std::env::var_os("LEASEHOLD_FENCE").is_some();
     if cli.verb.takes_messages() && is_nested && !is_given(&matches, "replica") {
-        // The id was inherited from an outer `leasehold`. Discard it, because two nodes with one id would
+        // The id was inherited from an outer `leasehold`. Discard it, because two replicas with one id would
         // take each other's messages.
         cli.common.replica = None;
     }
 
     let given = |option| is_given(&matches, option);
     // `--otlp` overrides the separate endpoints for traces and metrics, but its environment variable must
-    // not.
+    // not. So keep the value only if it is from the command line.
     if !given("otlp") {
         cli.common.otlp = None;
     }
@@ -230,13 +232,13 @@ fn refuse_passwords(command: &clap::Command, matches: &ArgMatches) -> Result<(),
 
 /// The maximum length, in characters, of an argument echoed in an error. It also applies to the error's
 /// source, which may repeat the argument.
-const MAX_QUOTED: usize = 400;
+const MAX_QUOTED_CHARS: usize = 400;
 
-/// Redacts and escapes the user's input, and cuts it to [`MAX_QUOTED`] characters.
+/// Redacts and escapes the user's input, and cuts it to [`MAX_QUOTED_CHARS`] characters.
 fn sanitize(input: &str) -> String {
     // Redact first, because a password that is cut may not be recognized.
     let mut excerpt = escape::line(&crate::config::redacted(input));
-    if let Some((end, _)) = excerpt.char_indices().nth(MAX_QUOTED) {
+    if let Some((end, _)) = excerpt.char_indices().nth(MAX_QUOTED_CHARS) {
         excerpt.replace_range(end.., "…");
     }
     excerpt
@@ -262,7 +264,8 @@ fn render_error(mut error: clap::Error) -> String {
     }
 }
 
-/// Renders an error without secrets. It quotes the input, and a store's URL may have been written in the wrong place.
+/// Renders an error without secrets. Clap quotes invalid arguments, one of which may be a misplaced store
+/// URL.
 pub(crate) fn redact_error(error: clap::Error) -> String {
     render_error(error).split_inclusive('\n').map(crate::config::redacted).collect()
 }

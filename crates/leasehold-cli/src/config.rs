@@ -34,6 +34,9 @@ pub fn default_store() -> String {
 
 /// Makes the paths in a store's URL absolute. The child process receives the URL in `LEASEHOLD_STORE`, and
 /// may change its working directory.
+///
+/// This covers the path of a SQLite store and, for other stores, parameters that name an existing file. If
+/// the working directory cannot be determined, the URL is returned unchanged.
 #[must_use]
 pub fn anchored(url: &str) -> String {
     let Ok(cwd) = env::current_dir().map(|cwd| percent_encode(&cwd)) else { return url.to_owned() };
@@ -70,8 +73,8 @@ fn is_relative_file(path: &str) -> bool {
 
 /// Returns whether the path of a SQLite URL is relative. Returns `false` for an invalid path, because
 /// prepending a directory would hide the mistake.
-fn is_relative_sqlite_path(rest: &str) -> bool {
-    let path = rest.split_once('?').map_or(rest, |(path, _)| path);
+fn is_relative_sqlite_path(path_and_query: &str) -> bool {
+    let path = path_and_query.split_once('?').map_or(path_and_query, |(path, _)| path);
     !path.is_empty()
         && !["/", ":", "~", "file:", "sqlite:"].iter().any(|start| path.starts_with(start))
         && check_literal("path", path).is_ok()

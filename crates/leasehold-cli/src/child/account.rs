@@ -17,6 +17,7 @@ pub struct Account {
     pub home: PathBuf,
     uid: Uid,
     gid: Gid,
+    /// The groups of the user. Outside Linux, this is only the primary group.
     groups: Vec<Gid>,
 }
 
@@ -47,6 +48,7 @@ impl Account {
     }
 
     /// Returns advice for the operator if this process cannot spawn and kill commands as this user.
+    /// Running them as another user requires root on Linux, and is not supported elsewhere.
     pub(crate) fn missing_privileges(&self) -> Option<String> {
         if self.is_current() {
             return None;

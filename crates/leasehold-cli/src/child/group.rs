@@ -21,21 +21,21 @@ const DEAD: char = 'X';
 #[derive(Debug)]
 pub(super) struct Group {
     id: Pid,
-    gone: AtomicBool,
+    was_seen_empty: AtomicBool,
     /// Set after the first failure to signal the group, so that the warning is logged only once.
     has_warned: AtomicBool,
 }
 
 impl Group {
     pub(super) const fn new(id: Pid) -> Self {
-        Self { id, gone: AtomicBool::new(false), has_warned: AtomicBool::new(false) }
+        Self { id, was_seen_empty: AtomicBool::new(false), has_warned: AtomicBool::new(false) }
     }
 
     pub(super) const fn id(&self) -> Pid {
         self.id
     }
 
-    /// Sends a signal to every member. A group that is gone is not an error.
+    /// Sends a signal to every member, unless the group is gone. The first failure is logged as a warning.
     pub(super) fn signal(&self, signal: Signal) {
         if self.is_gone() {
             return;
@@ -43,11 +43,13 @@ impl Group {
         match kill_process_group(self.id, signal) {
             Ok(()) | Err(Errno::SRCH) => {}
             Err(errno) => {
-                if !self.has_warned.swap(true, Ordering::Relaxed) {
+                let had_warned = self.has_warned.swap(true, Ordering::Relaxed);
+                if !had_warned {
                     tracing::warn!(
                         group = %self.id, %errno,
-                        "the command runs as another user and cannot be ended from here: end it by hand, and next time start \
-                         leasehold itself as that user, as in `sudo leasehold run … -- COMMAND`"
+                        "the command runs as another user and cannot be ended from here: end it by hand, \
+                         and next time start leasehold itself as that user, as in \
+                         `sudo leasehold run … -- COMMAND`"
                     );
                 }
             }
@@ -57,10 +59,12 @@ impl Group {
     /// Returns whether no member is left, zombies included. Each member must have been reaped, by us or by
     /// its parent.
     pub(super) fn is_gone(&self) -> bool {
-        if !self.gone.load(Ordering::Relaxed) && test_kill_process_group(self.id) == Err(Errno::SRCH) {
-            self.gone.store(true, Ordering::Relaxed);
+        if !self.was_seen_empty.load(Ordering::Relaxed)
+            && test_kill_process_group(self.id) == Err(Errno::SRCH)
+        {
+            self.was_seen_empty.store(true, Ordering::Relaxed);
         }
-        self.gone.load(Ordering::Relaxed)
+        self.was_seen_empty.load(Ordering::Relaxed)
     }
 
     /// Returns whether the leader seems to wait for a member that was stopped between vfork and exec: the

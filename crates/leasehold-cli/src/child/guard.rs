@@ -16,9 +16,9 @@
 //! line. In the second case it also removes the directory in its arguments, if there is one. Without an
 //! `until`, there is no deadline.
 //!
-//! Before it kills, it writes a byte to its standard output, which is another pipe. We may have been paused
-//! after a renewal and before sending the new deadline. Without that byte we would resume with a valid lease,
-//! and take the kill for the command's own exit.
+//! Before the guard kills the group, it writes a byte to its standard output, which is another pipe. This
+//! matters if we were paused between renewing the lease and sending the new deadline: we then resume with a
+//! valid lease, and without the byte would mistake the kill for the command's own exit.
 //!
 //! If both processes are paused, as in a frozen container or on a suspended host, nothing is killed, and only
 //! the fencing token protects the resource.
@@ -81,11 +81,14 @@ impl Guard {
     /// Sends a deadline, and returns whether that succeeded. On failure, the guard keeps its previous
     /// deadline.
     pub(super) fn set_deadline(&self, until: Moment) -> bool {
-        ioctl_fionread(&*self.input).unwrap_or(0) < MAX_UNREAD_BYTES
-            && self.send(format_args!("until {}\n", until.as_nanos()))
+        let unread_bytes = ioctl_fionread(&*self.input).unwrap_or(0);
+        if unread_bytes >= MAX_UNREAD_BYTES {
+            return false;
+        }
+        self.send(format_args!("until {}\n", until.as_nanos()))
     }
 
-    /// Sends the id of the group. Async-signal-safe, except that a closed pipe may raise PIPE.
+    /// Sends the id of the group. Async-signal-safe, except that a closed pipe may raise SIGPIPE.
     pub(super) fn set_group(&self, group: Pid) {
         self.send(format_args!("group {}\n", group.as_raw_pid()));
     }
@@ -121,7 +124,7 @@ impl Guard {
         write(&*self.input, &buffer[..length]) == Ok(length)
     }
 
-    /// Returns whether this process was started as a guard.
+    /// Returns whether `arguments`, which begin with the program name, tell this process to run as a guard.
     #[must_use]
     pub fn is_requested(mut arguments: impl Iterator<Item = OsString>) -> bool {
         arguments.nth(1).is_some_and(|word| word == GUARD_ARG)

@@ -106,6 +106,9 @@ impl Order {
 
     /// Runs the command as this user, in the user's home directory, as cron does. If that is not the current
     /// user, only `PATH`, `LANG` and `TZ` are inherited.
+    ///
+    /// If the home directory is missing, the command starts in `/`. `None` keeps this process's user and
+    /// working directory.
     #[must_use]
     pub fn with_user(mut self, user: Option<Arc<Account>>) -> Self {
         self.user = user;
@@ -129,8 +132,9 @@ impl Order {
         self.with_input("")
     }
 
-    /// Returns a hash of what the command does. It is equal on every host, and reveals no password. `CRON_TZ`
-    /// is left out, because it belongs to the schedule.
+    /// Returns a hash of the program, arguments, shared variables, input and user name, so that hosts can
+    /// compare commands without storing their text. `CRON_TZ` is left out, because it belongs to the
+    /// schedule.
     pub(crate) fn digest(&self) -> String {
         let words = std::iter::once(&self.program).chain(&self.arguments);
         let words: Vec<_> = words.map(|word| word.as_encoded_bytes()).collect();
@@ -223,8 +227,8 @@ impl Order {
         &self.program
     }
 
-    /// Builds the command. Streams and environment are inherited, except for `LEASEHOLD_…`: the command must
-    /// not mistake an outer lease's variables for its own.
+    /// Builds the [`Command`] with its arguments, working directory, environment and simple redirections.
+    /// [`Self::connect_streams`] completes the setup of its streams.
     pub(super) fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
         command.args(&self.arguments);
@@ -250,6 +254,7 @@ impl Order {
         for name in &self.removed_env {
             command.env_remove(name);
         }
+        // The command must not mistake an outer lease's variables for its own.
         for (name, _) in env::vars_os() {
             if !self.inherits_lease_env && name.as_encoded_bytes().starts_with(b"LEASEHOLD_") {
                 command.env_remove(name);

@@ -26,6 +26,8 @@ use std::{
 };
 use tokio::sync::oneshot;
 
+/// The size of one read from a pipe, and of one batch of labelled lines for the queue.
+const CHUNK_BYTES: usize = 16 * 1024;
 /// The longest labelled line, in bytes. A longer one is split.
 const MAX_LINE: usize = 16 * 1024;
 /// The most bytes that follow the first byte of a character in UTF-8.
@@ -41,7 +43,7 @@ const QUEUE_SOFT_LIMIT: usize = 256 * 1024;
 const QUEUE_HARD_LIMIT: usize = 4 * 1024 * 1024;
 /// Linux's `PIPE_BUF`: pipe writes up to this size are not interleaved with those of other writers.
 const ATOMIC_WRITE: usize = 4096;
-/// How long a command waits at a time for a full queue.
+/// The length of one wait for a queue to shrink, and the pause after a failed `poll`.
 const WAIT_STEP: Duration = Duration::from_millis(50);
 /// After this many waits without any progress, 5 s, the reader counts as stalled.
 const STALL_STEPS: u32 = 100;
@@ -78,8 +80,8 @@ impl Tail {
         buffer.drain(..excess);
     }
 
-    /// Returns the last `lines` lines that are not blank, as plain text of at most 1 KiB. `None` if there are
-    /// none.
+    /// Returns the last `lines` lines that are not blank, as plain text of at most 1 KiB with passwords
+    /// masked. Returns `None` if there are none.
     pub(crate) fn text(&self, lines: usize) -> Option<String> {
         let raw: Vec<u8> = lock(&self.0).iter().copied().collect();
         let text = strip_control_codes(&String::from_utf8_lossy(skip_truncated_word(&raw)));
@@ -143,8 +145,8 @@ impl Relay {
         user: Option<&Account>,
         command: &mut Command,
     ) -> io::Result<Option<Self>> {
-        let needs_both = capture.label.is_some() || user.is_some();
-        if !needs_both && capture.tail.is_none() {
+        let relays_stdout = capture.label.is_some() || user.is_some();
+        if !relays_stdout && capture.tail.is_none() {
             return Ok(None);
         }
 
@@ -165,8 +167,8 @@ impl Relay {
 
         command.stderr(open(&STDERR, capture.tail.clone())?);
         match stdout {
-            Destination::Stdout if needs_both => _ = command.stdout(open(&STDOUT, None)?),
-            Destination::Stderr if needs_both => _ = command.stdout(open(&STDERR, None)?),
+            Destination::Stdout if relays_stdout => _ = command.stdout(open(&STDOUT, None)?),
+            Destination::Stderr if relays_stdout => _ = command.stdout(open(&STDERR, None)?),
             _ => {}
         }
 
@@ -208,7 +210,10 @@ fn relay(streams: &mut Vec<Stream>, wake: Option<&PipeReader>) {
         // Read from the streams that are ready, and remove those that were closed.
         streams.retain_mut(|stream| {
             let is_ready = streams_ready.next() == Some(&true);
-            !is_ready || stream.read(MAX_LINE)
+            if !is_ready {
+                return true;
+            }
+            stream.forward_once(CHUNK_BYTES)
         });
 
         if wake_ready.contains(&true) {
@@ -229,8 +234,8 @@ struct Stream {
 }
 
 impl Stream {
-    /// Reads once, at most `limit` bytes. Returns whether the pipe is still open.
-    fn read(&mut self, limit: usize) -> bool {
+    /// Reads at most `limit` bytes with one call, and forwards them. Returns whether the pipe is still open.
+    fn forward_once(&mut self, limit: usize) -> bool {
         let mut buffer = vec![0; limit];
         match self.pipe.read(&mut buffer) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => true,
@@ -245,10 +250,10 @@ impl Stream {
         }
     }
 
-    /// Reads what is in the pipe now.
+    /// Forwards what is in the pipe now, including an incomplete last line.
     fn drain(&mut self) {
         if let Ok(unread @ 1..) = ioctl_fionread(&self.pipe) {
-            self.read(usize::try_from(unread).unwrap_or(MAX_LINE));
+            self.forward_once(usize::try_from(unread).unwrap_or(CHUNK_BYTES));
         }
         self.end_line();
     }
@@ -286,7 +291,7 @@ impl Stream {
             if byte != b'\n' {
                 self.line.push(byte);
             }
-            if lines.len() >= MAX_LINE {
+            if lines.len() >= CHUNK_BYTES {
                 self.sink.push(&std::mem::take(&mut lines), &self.has_ended);
             }
         }
@@ -366,6 +371,7 @@ impl Sink {
         queue
     }
 
+    /// The loop of the writer thread, which moves the queued bytes to the descriptor.
     fn write_forever(&self) {
         loop {
             let waited = self.changed.wait_while(lock(&self.queue), |queue| queue.bytes.is_empty());
@@ -395,6 +401,7 @@ impl Sink {
         }
     }
 
+    /// Resets the count of dropped bytes, unlocks the queue, and logs a warning if there were any.
     fn report_dropped(&self, mut queue: MutexGuard<'_, Queue>) {
         let bytes = std::mem::take(&mut queue.dropped);
         drop(queue);

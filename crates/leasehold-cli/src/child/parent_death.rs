@@ -23,8 +23,9 @@ use std::{
     process::Command,
 };
 
-/// Makes the child lead a new group, die with the thread that spawns it, start with no signal blocked, and
-/// register with `guard`.
+/// Makes the child lead a new group, die with the thread that spawns it (on Linux), start with no signal
+/// blocked and the original descriptor limit, and register with `guard`. If `order` names another user, the
+/// child first switches to that user, in a new session.
 ///
 /// The child must register itself, because this process may be paused or killed after the child has called
 /// exec, but before it could tell the guard.
@@ -57,6 +58,7 @@ pub(super) fn prepare_child(command: &mut Command, guard: Option<Guard>, order: 
 }
 
 /// Drops root's descriptors, keyring and session, switches to the user, and enters its home if permitted.
+/// Also resets signal dispositions, and tightens the umask to at least 022.
 fn start_user_session(user: &Account, home: Option<&CStr>) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     {
@@ -86,7 +88,7 @@ fn start_user_session(user: &Account, home: Option<&CStr>) -> io::Result<()> {
     Ok(())
 }
 
-/// Asks the kernel for KILL when the parent dies. Fails if it has died already.
+/// On Linux, asks the kernel for KILL when the parent dies. Fails if the parent has died already.
 fn die_with(parent: Pid) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;

@@ -1,4 +1,4 @@
-//! The one place that waits for processes.
+//! Spawns commands and their guards, and reaps them and their orphans.
 //!
 //! The program is the *subreaper* of all its descendants: it adopts a process whose parent has died, and so
 //! it can see when a group is empty. This also makes it usable as PID 1 of a container. A plain `wait` would
@@ -63,7 +63,7 @@ pub struct Reaper {
 struct Shared {
     /// A plain mutex: never held over an await or a call that blocks.
     registry: Mutex<Registry>,
-    /// Notified after each sweep that reaped something.
+    /// Notified whenever processes have been reaped.
     reaped: Notify,
     /// Held for the start of a command.
     start_permit: tokio::sync::Mutex<()>,
@@ -158,6 +158,7 @@ impl Reaper {
         self.start_process(&mut command).map(|_| guard)
     }
 
+    /// Spawns a process and registers it, so that its stops and its exit are published to the receiver.
     fn start_process(&self, command: &mut Command) -> io::Result<(Pid, watch::Receiver<ProcessState>)> {
         let pid = Pid::from_child(&command.spawn()?);
         let (state, receiver) = watch::channel(ProcessState::default());
@@ -167,12 +168,13 @@ impl Reaper {
         Ok((pid, receiver))
     }
 
-    /// Waits until no member of the group is left.
+    /// Waits until the group is empty or has only zombies.
     pub(super) async fn wait_until_gone(&self, group: &Arc<Group>, keeper: &Keeper) {
         self.poll_until_gone(group, Some(keeper), || {}).await;
     }
 
-    /// Kills a group repeatedly until it is empty, because a member may fork between two checks.
+    /// Kills a group until it is empty or has only zombies. KILL is repeated, because a member may fork
+    /// between two checks. Without a `keeper`, the search for zombies blocks the calling thread.
     pub(super) async fn kill(&self, group: &Arc<Group>, keeper: Option<&Keeper>) {
         self.poll_until_gone(group, keeper, || group.signal(rustix::process::Signal::KILL)).await;
     }
@@ -193,7 +195,11 @@ impl Reaper {
     /// Blocks until a group that was sent KILL is gone, but not longer than `max_wait`.
     pub(super) fn reap_killed(&self, group: &Group, max_wait: Duration) {
         let until = BootClock.now().after(max_wait);
-        while !self.reap(group) && BootClock.now() < until {
+        loop {
+            let is_empty = self.reap(group);
+            if is_empty || BootClock.now() >= until {
+                return;
+            }
             std::thread::sleep(MIN_POLL_INTERVAL);
         }
     }
@@ -218,7 +224,8 @@ impl Reaper {
         loop {
             let reaped = self.shared.reaped.notified();
             before_check();
-            if self.reap(group) {
+            let is_empty = self.reap(group);
+            if is_empty {
                 return;
             }
             // The search for zombies reads all of `/proc`, so it is only done for a group that lingers.
@@ -282,6 +289,7 @@ impl Shared {
         let mut has_reaped = false;
         loop {
             match wait() {
+                // A wait status that is not an exit reports a stop or a continuation.
                 Ok(Some((pid, wait_status))) => match ChildStatus::from_wait_status(wait_status) {
                     Some(exit_status) => {
                         has_reaped = true;

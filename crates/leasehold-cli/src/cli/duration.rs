@@ -10,7 +10,7 @@ pub const MAX_SPAN: Duration = Duration::from_hours(24 * 366);
 /// successor.
 const MAX_DRAIN: Duration = Duration::from_hours(12);
 
-/// The longest `keep_history`. A year has 365.25 days here, as it has in `100y`.
+/// The upper bound of [`retention`]: 100 years of 365.25 days, which is how `100y` is parsed.
 const MAX_RETENTION: Duration = Duration::from_hours(36_525 * 24);
 
 /// Why a duration was refused.
@@ -36,7 +36,11 @@ pub enum DurationError {
         least: Duration,
     },
     /// The duration is below the minimum.
-    #[error("{} is too short; the minimum is {}", humantime::format_duration(*given), humantime::format_duration(*least))]
+    #[error(
+        "{} is too short; the minimum is {}",
+        humantime::format_duration(*given),
+        humantime::format_duration(*least)
+    )]
     TooShort {
         /// The duration that was given.
         given: Duration,
@@ -115,7 +119,7 @@ pub fn drain(text: &str) -> Result<Duration, DurationError> {
     parse_in_range(text, Duration::from_millis(1), MAX_DRAIN)
 }
 
-/// Parses how long histories are kept: 1 s to 100 years, as for `keep_history`.
+/// Parses the retention period of `entity keep-history`: 1 s to 100 years.
 ///
 /// # Errors
 /// If `text` is malformed or out of range. The unit `m` is refused, because minutes in place of months would

@@ -4,6 +4,9 @@
 //! type. A *checkpoint* is a value that the holder of a lease saves there. A *turn* is one run of an entity's
 //! handler, and a *term* is one uninterrupted period of holding a lease. The doc comments of the arguments
 //! are the text of `--help`.
+//!
+//! A *dead letter* is a message, timer or task that is no longer retried. In the help, a *group* is either
+//! the shards that serve a kind or, for `failures` and the repairs, the failed work that has one cause.
 
 use super::{
     duration,
@@ -93,7 +96,8 @@ pub enum EntityVerb {
         #[arg(long, value_enum, default_value_t = StuckBy::Failures)]
         by: StuckBy,
         /// Print at most N keys, up to 1,000.
-        #[arg(long, short = 'n', value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=1000))]
+        #[arg(long, short = 'n', value_name = "N", default_value_t = 20)]
+        #[arg(value_parser = clap::value_parser!(u16).range(1..=1000))]
         limit: u16,
     },
     /// Print the history of an entity, if its kind keeps one. The newest entry comes first, unless you give --after.

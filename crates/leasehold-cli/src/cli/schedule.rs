@@ -58,7 +58,8 @@ pub struct Next {
     #[arg(long, value_name = "ZONE")]
     pub tz: Option<String>,
     /// How many slots to print, up to 10000.
-    #[arg(long, short = 'n', value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    #[arg(long, short = 'n', value_name = "N", default_value_t = 5)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=10_000))]
     pub count: u16,
     /// Print the slots after this time [default: now].
     #[arg(long, value_name = "INSTANT")]

@@ -1,6 +1,9 @@
 //! The options that set when a scheduled command runs, and how it is retried.
 //!
 //! A *slot* is one time at which a schedule is due. The *promise* is the execution guarantee for each slot.
+//!
+//! [`When`] defines the slots, [`Promised`] the guarantee and retries, and [`Draining`] the graceful
+//! shutdown. The doc comments of their fields are the text of `--help`.
 
 use super::duration;
 use leasehold::schedule::{AtLeastOnce, Missed, Overlap};
@@ -53,7 +56,8 @@ pub struct Promised {
 }
 
 impl Promised {
-    /// Returns the retry policy, or `None` for at-most-once.
+    /// Returns the retry policy with the limit of `--attempts`, or `None` for at-most-once. It does not
+    /// include `--retry-pause`.
     #[must_use]
     pub fn repeated(&self) -> Option<AtLeastOnce> {
         match self.promise {
@@ -211,12 +215,14 @@ impl When {
     }
 }
 
+/// Parses `--promise`. Unlike a `ValueEnum`, this can explain why `exactly-once` is not offered.
 fn parse_promise(text: &str) -> Result<Promise, String> {
     match text {
         "at-least-once" => Ok(Promise::AtLeastOnce),
         "at-most-once" => Ok(Promise::AtMostOnce),
-        "exactly-once" => Err("leasehold cannot promise that for a command, because it does not see the effects. Use at-least-once, and \
-            let the command mark $LEASEHOLD_SLOT in the transaction of its effect (docs/guide/exactly-once.md)"
+        "exactly-once" => Err("leasehold cannot promise that for a command, because it does not see the \
+            effects. Use at-least-once, and let the command mark $LEASEHOLD_SLOT in the transaction of its \
+            effect (docs/guide/exactly-once.md)"
             .into()),
         _ => Err("use at-least-once or at-most-once".into()),
     }

@@ -35,7 +35,8 @@ pub enum Verb {
     ///
     /// leasehold cannot end processes that leave the group: a daemon, `setsid`, `docker run -d`, `systemctl start`. They
     /// keep running without the lease, so run them in the foreground.
-    #[command(after_help = exit::RUN_HELP, after_long_help = format!("{ENV_HELP}\n{RUN_ENV_HELP}\n\n{}", exit::RUN_HELP))]
+    #[command(after_help = exit::RUN_HELP)]
+    #[command(after_long_help = format!("{ENV_HELP}\n{RUN_ENV_HELP}\n\n{}", exit::RUN_HELP))]
     Run(Run),
     /// Run a command whenever this replica is the leader, until a signal ends it.
     ///
@@ -59,7 +60,7 @@ pub enum Verb {
     /// job below it, and gives it options of `cron`. HUP or USR2 reads the files again. If anything in them is refused,
     /// nothing changes, and the metric `leasehold_crontab_reload_failed` and `/healthz` say so.
     #[command(after_help = exit::DEFAULT_HELP)]
-    #[command(after_long_help = format!("{}\n\n{}", super::crontab::FILE_FORMAT, long_help_for_slots(exit::DEFAULT_HELP)))]
+    #[command(after_long_help = long_help_for_crontab())]
     Crontab(Crontab),
     /// List schedules, show the next slots or the history of one, run it by hand, or remove it.
     #[command(subcommand)]
@@ -171,7 +172,7 @@ impl Verb {
         }
     }
 
-    /// Returns whether the subcommand runs until it is stopped.
+    /// Returns whether the subcommand is a long-running service. `watch` does not count as one.
     pub(crate) const fn is_daemon(&self) -> bool {
         matches!(self, Self::Elect(_) | Self::Cron(_) | Self::Crontab(_) | Self::Ui(_))
     }
@@ -198,7 +199,8 @@ pub struct Run {
     ///
     /// Each holds one of the leases NAME/place/0, NAME/place/1, …, and finds its number in LEASEHOLD_PLACE. A run without
     /// --limit holds the lease NAME itself, and does not count.
-    #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = clap::value_parser!(u32).range(1..=i64::from(leasehold::Semaphore::MAX_LIMIT)))]
+    #[arg(long, value_name = "N", allow_negative_numbers = true)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(leasehold::Semaphore::MAX_LIMIT)))]
     pub limit: Option<u32>,
     /// Its mode, and further leases.
     #[command(flatten)]
@@ -397,10 +399,12 @@ pub struct FenceCheck {
     #[arg(value_name = "TOKEN", value_parser = parse_token)]
     pub token: leasehold::Fence,
     /// The lease that issued the token.
-    #[arg(long, value_name = "NAME", env = "LEASEHOLD_NAME", hide_env_values = true, value_parser = |name: &str| LeaseName::new(name))]
+    #[arg(long, value_name = "NAME", env = "LEASEHOLD_NAME", hide_env_values = true)]
+    #[arg(value_parser = |name: &str| LeaseName::new(name))]
     pub lease: LeaseName,
     /// How long to wait while another command holds the gate [default: no limit].
-    #[arg(long, value_name = "DUR", requires = "command", value_parser = duration::span, allow_hyphen_values = true)]
+    #[arg(long, value_name = "DUR", requires = "command")]
+    #[arg(value_parser = duration::span, allow_hyphen_values = true)]
     pub wait: Option<Duration>,
     /// Do not wait: exit with 75 if another command holds the gate.
     #[arg(long = "try", requires = "command", conflicts_with = "wait")]
@@ -417,7 +421,8 @@ pub struct FenceCheck {
 #[derive(Debug, Args)]
 pub struct Doctor {
     /// How long to measure.
-    #[arg(long = "for", value_name = "DUR", default_value = "5s", value_parser = duration::span, allow_hyphen_values = true)]
+    #[arg(long = "for", value_name = "DUR", default_value = "5s")]
+    #[arg(value_parser = duration::span, allow_hyphen_values = true)]
     pub length: Duration,
     /// Print one JSON object.
     #[arg(long)]
@@ -466,12 +471,17 @@ const SLOT_ENV_HELP: &str = "  LEASEHOLD_SLOT         the slot, as 2026-03-01T02
                          of the schedule
   LEASEHOLD_ATTEMPT      the number of this attempt to run the slot, from 1";
 
+/// Returns the end of `--help`: the command's environment, followed by the exit `statuses`.
 fn long_help(statuses: &str) -> String {
     format!("{ENV_HELP}\n\n{statuses}")
 }
 
 fn long_help_for_slots(statuses: &str) -> String {
     format!("{ENV_HELP}\n{SLOT_ENV_HELP}\n\n{statuses}")
+}
+
+fn long_help_for_crontab() -> String {
+    format!("{}\n\n{}", super::crontab::FILE_FORMAT, long_help_for_slots(exit::DEFAULT_HELP))
 }
 
 /// The longest `--reason` of `pause` and `release`.

@@ -1,7 +1,7 @@
 //! The guard process: it reads deadlines, and kills the group when the last one received has passed.
 //!
 //! Its parent holds a lease for a command, and sends the command's process group and each new deadline on
-//! standard input. The group is also killed if the parent dies. The [parent module](super) has the protocol.
+//! standard input. The group is also killed if the parent dies. The [`guard`](super) module has the protocol.
 
 use super::super::group::Group;
 use leasehold::store::{BootClock, Clock, Moment};
@@ -60,7 +60,8 @@ pub(super) fn run(scratch: Option<PathBuf>) {
     }
 }
 
-/// Sends KILL until no member runs any more, because a member may fork in the meantime.
+/// Sends KILL until no member is running, at most [`MAX_CHECKS`] times. One signal may not be enough, because
+/// a member may fork in the meantime.
 fn kill(group: &Group) {
     for _ in 0..MAX_CHECKS {
         group.signal(Signal::KILL);
@@ -76,14 +77,14 @@ impl Watchdog {
     fn watch(&mut self) -> Option<Pid> {
         loop {
             let wait = self.poll_timeout(BootClock.now());
-            let has_read = self.poll_input(wait);
+            let was_ready = self.poll_input(wait);
             match self.exit_reason {
                 Some(ExitReason::Dismissed) => return None,
                 Some(ExitReason::ParentGone) => return self.group,
                 None => {}
             }
             // Kill only if the pipe has no newer deadline, because the guard itself may have been paused.
-            if wait == Some(Duration::ZERO) && !has_read {
+            if wait == Some(Duration::ZERO) && !was_ready {
                 return self.group;
             }
         }
@@ -96,7 +97,8 @@ impl Watchdog {
         Some(self.deadline?.since(now).min(MAX_WAIT))
     }
 
-    /// Waits at most `wait` for input, and reads it. Returns whether there was any.
+    /// Waits at most `wait` for input, and applies it. Returns whether the pipe was ready. The end of the
+    /// input or a permanent read error is recorded as [`ExitReason::ParentGone`].
     fn poll_input(&mut self, wait: Option<Duration>) -> bool {
         // The conversion cannot fail, because the wait is at most a second.
         let wait = wait.and_then(|wait| Timespec::try_from(wait).ok());
@@ -172,7 +174,7 @@ mod tests {
         let watchdog = watchdog_with_input(&["until 1100000000\ngroup 7\nun", "til 12000", "00000\n"]);
         assert_eq!(watchdog.poll_timeout(NOW), Some(Duration::from_millis(200)));
         let watchdog = watchdog_with_input(&["until 1200000000\ngroup 7\n", "until 0\n"]);
-        assert_eq!(watchdog.poll_timeout(NOW), Some(Duration::ZERO), "a term can be over before its time");
+        assert_eq!(watchdog.poll_timeout(NOW), Some(Duration::ZERO), "a deadline can move backwards");
     }
 
     #[test]
@@ -206,7 +208,7 @@ mod tests {
             (Some(Duration::from_millis(100)), None)
         );
         watchdog.feed(b"\xff\xfe\n");
-        assert_eq!(watchdog.group, Pid::from_raw(71), "half a number, and then no text");
+        assert_eq!(watchdog.group, Pid::from_raw(71), "a line with invalid UTF-8 is ignored");
     }
 
     #[test]
