@@ -35,6 +35,7 @@ const EXPIRY_MARGIN: Duration = Duration::from_millis(5);
 /// The delay before retrying a failed read of a lease that is due to expire.
 const READ_RETRY_DELAY: Duration = Duration::from_secs(1);
 
+/// Prints events until a termination signal arrives, or standard output can no longer be written.
 pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
     let (_reaper, mut signals) = reaper_and_signals()?;
     let mut session = Session::open_to_read(common).await?;
@@ -126,6 +127,7 @@ async fn wait_for_closed_stdout() {
 }
 
 /// Returns when one of the names is a group or a semaphore. A name that is not in use yet may become one.
+/// Never returns if all names turn out to be plain leases.
 async fn wait_for_composite(names: &[LeaseName], session: &Session) {
     let mut undecided = names.to_vec();
     while !undecided.is_empty() {
@@ -168,7 +170,7 @@ impl WatchedLeases {
         self.expiries.iter().min_by_key(|(_, at)| **at).map(|(name, at)| (name.clone(), *at))
     }
 
-    /// Records a new state of a lease, and returns the lines to print for it.
+    /// Records a new state of a lease, reschedules the check for its expiry, and returns the lines to print.
     fn update(&mut self, record: &LeaseRecord, json: bool) -> String {
         match record.state {
             LeaseState::Vacant => self.expiries.remove(&record.name),

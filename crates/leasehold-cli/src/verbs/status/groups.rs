@@ -3,7 +3,8 @@
 //! A *group* is a set of leases, its shards, which the member replicas spread among themselves. The store has
 //! no record of a group as such, so it is reconstructed from three things: a *marker* lease `GROUP/layout/…`,
 //! whose name gives the number of shards; the leases of the shards; and the *roster*, the list of members. A
-//! member that keeps failing is in *quarantine*, and gets almost no shards.
+//! member that keeps failing is in *quarantine*, and gets almost no shards. Shards that have names instead of
+//! numbers are called *partitions*.
 
 use super::table::{self, none};
 use crate::escape;
@@ -50,6 +51,7 @@ pub(crate) struct Row {
     pub(crate) loads: Option<BTreeMap<Shard, Load>>,
 }
 
+/// A shard that is left vacant for a while, because several holders in a row have died.
 #[derive(Debug, Serialize)]
 pub(crate) struct PausedShard {
     pub(crate) shard: Shard,
@@ -59,12 +61,14 @@ pub(crate) struct PausedShard {
 }
 
 impl PausedShard {
+    /// Returns the length and the cause of the pause, worded to follow "is paused".
     pub(crate) fn explanation(&self) -> String {
         let length = humantime::format_duration(Duration::from_millis(self.pause_ms));
         format!("for {length} in all, because {} holders in a row have died", self.crashes)
     }
 }
 
+/// A replica that is in the group's roster, or holds one of its shards.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Member {
     /// The id of its entry in the roster.
@@ -83,7 +87,7 @@ pub(crate) struct Member {
     /// Whether it is in quarantine only because no other replica has reached it yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     joining: bool,
-    /// Whether this member balances by load. `None` if no member does.
+    /// Whether this member balances by load. `None` if no member does, or if this one is not in the roster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) balance_by_load: Option<bool>,
     /// The sum over those of its shards that have a load.
@@ -115,6 +119,7 @@ impl fmt::Display for Load {
     }
 }
 
+/// Identifies a shard within its group: by number, or by name if it is a partition.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(untagged)]
 pub(crate) enum Shard {
@@ -307,7 +312,8 @@ fn total_load(loads: &BTreeMap<Shard, Load>, shards: &[Shard]) -> Option<Load> {
 }
 
 impl Row {
-    /// Reads why members are in quarantine, for all of them concurrently.
+    /// Sets `cause` and `joining` of the active and the quarantined members, with concurrent reads. A failed
+    /// read leaves its member unchanged.
     async fn read_causes(&mut self, store: &StoreHandle) {
         let members =
             self.replicas.iter_mut().filter(|member| matches!(member.state, "active" | "quarantined"));
@@ -378,7 +384,8 @@ pub(super) fn text(rows: &[Row]) -> String {
     text
 }
 
-/// Returns a sentence for each paused shard, and for each problem of a member.
+/// Returns a sentence for each of the first [`MAX_LISTED_SHARDS`] paused shards, and for each problem of a
+/// member.
 fn problems(row: &Row) -> Vec<String> {
     let Row { group, replicas, paused, .. } = row;
     let mut lines = Vec::new();

@@ -23,8 +23,10 @@ const GROUP_LEASES: [&str; 3] = ["layout/named", "shard/0", "layout"];
 const PROBED_PLACES: u32 = 4;
 /// The size of the first batch in which shards are probed. Later batches grow with the number found.
 const MIN_SHARD_BATCH: usize = 16;
+/// The size at which those batches stop growing.
 const MAX_SHARD_BATCH: usize = 512;
 
+/// The results of reading several leases, each of which can fail separately.
 type Records = Vec<Result<LeaseRecord, StoreError>>;
 
 /// Adds everything that has one of these names to `report`.
@@ -85,6 +87,7 @@ async fn ledger_from_listing(name: &LeaseName, store: &SharedStore) -> Result<Op
 
 /// A name that stands for several leases. Its `Display` text tells the user what those leases are called.
 pub(crate) enum Composite {
+    /// A group of shards.
     Group(LeaseName),
     /// A semaphore, with the places that are held.
     Semaphore(LeaseName, Vec<LeaseName>),
@@ -192,6 +195,7 @@ pub(crate) async fn read_group(
         records.iter().flatten().filter_map(Group::from_marker).find(|group| group.name == name)
     };
     let mut markers = read_children(name, GROUP_LEASES, store).await;
+    // No lease was found. If there is no error either, the list is empty and the group does not exist.
     if markers.iter().all(Result::is_err) {
         return match markers.pop() {
             Some(Err(error)) => Err(error),

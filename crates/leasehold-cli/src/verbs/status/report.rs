@@ -50,6 +50,9 @@ impl Report {
 
     /// Prints a page of leases on a blocking thread, so that the next page can be read in the meantime and a
     /// slow consumer of the output does not stall the store connection.
+    ///
+    /// First waits for the previous page, and fails as [`flush`](Self::flush) does. On a terminal, it also
+    /// waits for this page.
     pub(super) async fn print(&mut self, leases: Vec<Row>) -> Result<(), Exit> {
         self.flush().await?;
         let is_json = self.is_json;

@@ -10,7 +10,7 @@ use leasehold::{
 };
 use serde::Serialize;
 
-/// One schedule as `--json` shows it. Slots are in RFC 3339.
+/// One schedule as `--json` shows it. [`Slot`] also serves as a plain timestamp, and is written in RFC 3339.
 #[derive(Debug, Serialize)]
 pub(crate) struct Row {
     schedule: String,
@@ -44,6 +44,7 @@ pub(crate) struct Row {
     retired: Option<Slot>,
 }
 
+/// A slot that is running or, if `retry_at` is set, waiting for a retry.
 #[derive(Debug, Serialize)]
 struct OpenSlot {
     slot: Slot,
@@ -52,6 +53,7 @@ struct OpenSlot {
     retry_at: Option<Slot>,
 }
 
+/// The most recent finished run.
 #[derive(Debug, Serialize)]
 struct LastRun {
     slot: Slot,
@@ -61,6 +63,7 @@ struct LastRun {
     ended: Slot,
 }
 
+/// Who paused the schedule, why and when.
 #[derive(Debug, Serialize)]
 struct PauseInfo {
     by: String,

@@ -21,6 +21,7 @@ pub(super) struct Row {
     waiters: Vec<Waiter>,
 }
 
+/// A replica that holds a place, with its fencing token.
 #[derive(Debug, Serialize)]
 struct Holder {
     place: u16,
@@ -64,7 +65,8 @@ impl Row {
     }
 }
 
-/// Renders a table with a line for each holder or waiter. Empty if there are no semaphores.
+/// Renders a table with a line for each holder or waiter, and a `vacant` line for each semaphore without
+/// holders. Empty if there are no semaphores.
 pub(super) fn text(rows: &[Row]) -> String {
     let mut lines = Vec::new();
     for Row { semaphore, holders, waiters } in rows {

@@ -73,6 +73,8 @@ fn align_columns<const N: usize>(
     text
 }
 
+/// Returns the cells of one lease, in the order of [`HEADINGS`]. The column BEFORE shows how the previous
+/// term ended (its `fate`), its fencing token and, after a forced release, who forced it and why.
 fn cells(row: &Row) -> [String; HEADINGS.len()] {
     let previous_term = match (&row.predecessor.past.fence, &row.predecessor.by, &row.predecessor.reason) {
         (Some(fence), Some(by), Some(reason)) => {

@@ -38,7 +38,10 @@ impl Commands {
     pub(super) fn hint(&self) -> Markup {
         html! {
             @if self.file.is_none() {
-                p.note { "Run these commands where " code { "LEASEHOLD_" (self.option.to_uppercase()) } " is set to an address that may write." }
+                p.note {
+                    "Run these commands where " code { "LEASEHOLD_" (self.option.to_uppercase()) }
+                    " is set to an address that may write."
+                }
             }
         }
     }

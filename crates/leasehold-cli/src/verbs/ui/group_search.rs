@@ -1,7 +1,7 @@
 //! Finds the groups of shards in a store that is too large to be listed for each request.
 //!
-//! A background task lists the whole store, at most once every few minutes. Only the names of the groups are
-//! cached. Pages read the state of each group themselves, so they never show stale holders.
+//! A background task lists the whole store, and its result is reused for a few minutes. Only the names of the
+//! groups are cached. The console's pages read the state of each group afresh.
 
 use super::Console;
 use crate::verbs::status::groups::Group;
@@ -25,7 +25,9 @@ pub(super) enum Progress {
     /// The first search has not ended.
     #[default]
     Searching,
+    /// The latest search succeeded.
     Done,
+    /// The latest search failed with this message. The names from earlier searches are kept.
     Failed(String),
 }
 
@@ -48,6 +50,8 @@ struct State {
 impl GroupSearch {
     /// Returns the known names that begin with `prefix`, and the outcome of the latest search. Starts a
     /// search in the background if one is due.
+    ///
+    /// `self` must be `console.group_search`, where the background task records its result.
     pub(super) fn find(
         &self,
         console: &Arc<Console>,
@@ -68,6 +72,7 @@ impl GroupSearch {
         (names, state.progress.clone())
     }
 
+    /// Stores the result of a search, and sets the earliest time for the next one.
     fn record_result(&self, result: Result<BTreeSet<String>, String>) {
         let mut state = lock(&self.state);
         state.is_running = false;

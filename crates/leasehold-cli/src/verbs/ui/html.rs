@@ -34,6 +34,7 @@ impl Page {
         }
     }
 
+    /// Adds the problem's message, and raises the page's HTTP status to match.
     pub(super) fn with_problem(mut self, problem: &Problem) -> Self {
         let part = self.record_problem(problem);
         self.add(part);
@@ -48,7 +49,8 @@ impl Page {
         self.parts.push(part);
     }
 
-    /// Adds the value as rendered by `show`, or the problem that prevented reading it.
+    /// Adds the value as rendered by `show`, or the problem that prevented reading it. A problem can also
+    /// raise the page's HTTP status.
     pub(super) fn add_read<T>(&mut self, read: &Result<T, Problem>, show: impl FnOnce(&T) -> Markup) {
         let part = self.render_read(read, show);
         self.add(part);
@@ -87,6 +89,7 @@ impl Page {
         part
     }
 
+    /// Renders the whole document, with the addresses of `sources` in its header.
     pub(super) fn render(&self, sources: &Sources) -> Markup {
         html! {
             (DOCTYPE)
@@ -103,7 +106,9 @@ impl Page {
                     header {
                         a.home href="/" { "leasehold" }
                         @if let Some(store) = &sources.store { span { "store " code { (store.shown()) } } }
-                        @if let Some(database) = &sources.database { span { "database " code { (database.shown()) } } }
+                        @if let Some(database) = &sources.database {
+                            span { "database " code { (database.shown()) } }
+                        }
                         span #read { "read at " (self.read_at.strftime("%H:%M:%S UTC")) }
                         button #pause type="button" hidden { "Pause" }
                     }
@@ -118,6 +123,7 @@ impl Page {
     }
 }
 
+/// Renders a section whose id is its heading in kebab case, so that links can point to it.
 pub(super) fn section(heading: &str, content: &Markup) -> Markup {
     html! { section id=(heading.to_lowercase().replace(' ', "-")) { h2 { (heading) } (content) } }
 }
@@ -135,11 +141,14 @@ pub(super) fn facts(facts: &[(&str, Markup)]) -> Markup {
 pub(super) fn damaged(errors: &[String]) -> Markup {
     html! {
         @for why in errors.iter().take(MAX_DAMAGED) { p.problem { strong { "Not readable: " } (error(why)) } }
-        @if errors.len() > MAX_DAMAGED { p.problem { (errors.len() - MAX_DAMAGED) " more records are not readable." } }
+        @if errors.len() > MAX_DAMAGED {
+            p.problem { (errors.len() - MAX_DAMAGED) " more records are not readable." }
+        }
     }
 }
 
-/// Builds a URL. Names go into the query, because a browser would rewrite a path that has the key `..`.
+/// Builds a URL, leaving out empty parameters. Names go into the query, because a browser would rewrite a
+/// path that has the key `..`.
 pub(super) fn href(path: &str, parameters: &[(&str, &str)]) -> String {
     let pairs = parameters.iter().filter(|(_, value)| !value.is_empty());
     format!("{path}?{}", url::form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish())
@@ -225,7 +234,10 @@ pub(super) fn key_filter(path: &str, parameters: &[(&str, &str)], prefix: &str) 
                 button { "Filter" }
             }
             @if !prefix.is_empty() {
-                p { "The lists and commands below leave other keys out. " a href=(href(path, parameters)) { "Show all" } }
+                p {
+                    "The lists and commands below leave other keys out. "
+                    a href=(href(path, parameters)) { "Show all" }
+                }
             }
         }
     }

@@ -53,13 +53,14 @@ pub(super) struct Grid {
     pub(super) shards: Vec<Shard>,
     /// How many shards beyond [`MAX_SHARDS`] are not shown. Held shards are left out before vacant ones.
     pub(super) left_out: usize,
+    /// Why the records of shards could not be read.
     pub(super) damaged: Vec<String>,
 }
 
 /// One cell of a grid.
 pub(super) struct Shard {
     pub(super) label: String,
-    /// The shard's lease, or `None` if it was never led or is damaged.
+    /// The shard's lease, or `None` if it was never held or is damaged.
     pub(super) lease: Option<Row>,
     pub(super) is_damaged: bool,
     pub(super) load: Option<groups::Load>,
@@ -70,7 +71,9 @@ pub(super) struct Shard {
 enum Urgency {
     /// Its last term ended abnormally, for example by a crash or expiry, and it has been vacant since.
     Abandoned,
+    /// It is held, or reserved for a successor.
     InUse,
+    /// It is vacant for any other reason.
     Released,
 }
 
@@ -87,6 +90,8 @@ impl Urgency {
 }
 
 impl Listing {
+    /// Reads the leases and groups whose names begin with `prefix`. If there are too many to read, this may
+    /// start the background search for groups.
     pub(super) async fn read(
         console: &Arc<Console>,
         store: SharedStore,
@@ -216,7 +221,8 @@ impl Grid {
         }
     }
 
-    /// Builds the grid. `results` has all leases of the group, and may have others.
+    /// Builds the grid, and reads the group's members from the store. `results` has all leases of the group,
+    /// and may have others.
     async fn from_records(
         store: &SharedStore,
         group: &Group,

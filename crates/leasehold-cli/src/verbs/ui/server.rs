@@ -18,8 +18,8 @@ use std::{net::IpAddr, sync::Arc};
 const SECURITY_HEADERS: [(&str, &str); 5] = [
     (
         "content-security-policy",
-        "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; form-action 'self'; \
-         base-uri 'none'; frame-ancestors 'none'",
+        "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
+         form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
     ),
     ("cache-control", "no-store"),
     ("cross-origin-resource-policy", "same-origin"),
@@ -28,6 +28,7 @@ const SECURITY_HEADERS: [(&str, &str); 5] = [
     ("x-content-type-options", "nosniff"),
 ];
 
+/// Returns a router that passes all requests to [`handle_request`].
 pub(super) fn router(console: Arc<Console>) -> Router {
     Router::new().fallback(handle_request).with_state(console)
 }

@@ -36,10 +36,13 @@ struct Connection {
 pub(super) enum Problem {
     /// The console was started without the store or the database. The text says how to add it.
     NotConfigured(&'static str),
+    /// A parameter of the request is missing or invalid.
     BadRequest(String),
+    /// The requested page or item does not exist.
     NotFound(String),
     /// An address or a setting that cannot work.
     Config(String),
+    /// The store or the database failed, or did not answer in time.
     Outage(String),
 }
 
@@ -113,6 +116,7 @@ fn with_response_timeout(url: &str, time_limit: Duration) -> String {
 pub(super) struct Sources {
     pub(super) store: Option<Source>,
     pub(super) database: Option<Source>,
+    /// The time limit of each read, from `--timeout`.
     pub(super) time_limit: Duration,
     cached_store: Mutex<Option<SharedStore>>,
     /// The idle connections. Each read has a connection to itself, so that a slow one holds up no other page.
@@ -134,8 +138,8 @@ impl Sources {
         }
     }
 
-    /// Fails if an address is invalid. A server that is merely down is accepted, because the pages report
-    /// that.
+    /// Connects to both sources, and fails if an address is invalid. A server that is merely down is
+    /// accepted, because the pages report that.
     pub(super) async fn check_addresses(&self) -> Result<(), String> {
         let both = async {
             tokio::join!(self.read_store(|_| async { Ok(()) }), self.read_database(|_| async { Ok(()) }))
@@ -151,13 +155,15 @@ impl Sources {
     where
         F: Future<Output = Result<T, Problem>>,
     {
-        let hint = "To see leases, groups and schedules, start the console with --store URL, or set LEASEHOLD_STORE.";
+        let hint = "To see leases, groups and schedules, start the console with --store URL, or set \
+                    LEASEHOLD_STORE.";
         let source = self.store.as_ref().ok_or(Problem::NotConfigured(hint))?;
         let request = Box::pin(async { read(open_store(source, &self.cached_store).await?).await });
         timeout(self.time_limit, request).await.unwrap_or_else(|_| Err(self.timed_out(source)))
     }
 
     /// Calls `read` with a pooled connection. The time limit includes waiting for one and opening it.
+    /// An outage also closes all idle connections.
     pub(super) async fn read_database<T, F>(&self, read: impl FnOnce(Arc<Admin>) -> F) -> Result<T, Problem>
     where
         F: Future<Output = Result<T, Problem>>,

@@ -76,7 +76,9 @@ pub(super) fn summary(kind: &str, prefix: &str, failures: &Failures) -> Markup {
     let if_empty = if failures.is_partial { "None was found." } else { "Nothing fails." };
     html! {
         (table(&["Cause", "Error", "Failing", "Dead letters", "Since (UTC)"], rows, if_empty))
-        @if failures.groups.iter().any(|cause| cause.error.contains('#')) { (html::note("A # stands for an id or a number.")) }
+        @if failures.groups.iter().any(|cause| cause.error.contains('#')) {
+            (html::note("A # stands for an id or a number."))
+        }
         @if failures.groups.len() > MAX_CAUSES {
             p.note { "These are the " (MAX_CAUSES) " largest of " (failures.groups.len()) " causes." }
         }
@@ -88,7 +90,10 @@ pub(super) fn summary(kind: &str, prefix: &str, failures: &Failures) -> Markup {
 fn partial_note(failures: &Failures) -> Markup {
     html! {
         @if failures.is_partial {
-            p.note { "Only a part of the failures was examined, so there are more than are counted here. A repair takes all of them." }
+            p.note {
+                "Only a part of the failures was examined, so there are more than are counted here. "
+                "A repair takes all of them."
+            }
         }
     }
 }
@@ -100,7 +105,8 @@ pub(super) fn of_kind(kind: &str, prefix: &str, failures: &Failures, commands: &
     html! {
         (summary(kind, prefix, failures))
         @if failures.is_partial || failures.groups.len() > MAX_CAUSES {
-            (commands.show("List more causes", "entity failures", &[kind], &format!("{selection} --limit=1000")))
+            @let list_options = format!("{selection} --limit=1000");
+            (commands.show("List more causes", "entity failures", &[kind], &list_options))
         }
         @if !failures.groups.is_empty() {
             details #repair-all {
@@ -118,7 +124,8 @@ pub(super) fn of_kind(kind: &str, prefix: &str, failures: &Failures, commands: &
 pub(super) fn revive_and_retry(kind: &str, selection: &str, commands: &Commands) -> Markup {
     html! {
         p {
-            "Revive just before your fix takes effect, and retry after that. Otherwise, later messages of a key overtake its dead letters. "
+            "Revive just before your fix takes effect, and retry after that. "
+            "Otherwise, later messages of a key overtake its dead letters. "
             "If the fix takes longer than the attempts of a message, it becomes a dead letter again. "
             "Revive work that ends its process only after the fix. "
             "With " code { "--dry-run" } ", a command only counts."
@@ -198,7 +205,10 @@ fn render_examples(kind: &str, cause: &Cause) -> Markup {
     let total = cause.count();
     html! {
         @if total > cause.examples.len() as u64 {
-            p.note { "These are the " (cause.examples.len()) " oldest of " (total) ". Filter by the beginning of a key to see others." }
+            p.note {
+                "These are the " (cause.examples.len()) " oldest of " (total)
+                ". Filter by the beginning of a key to see others."
+            }
         }
         (table(&["Key", "State", "Id", "Failures", "Since (UTC)", "Last error"], rows, "None was found."))
     }

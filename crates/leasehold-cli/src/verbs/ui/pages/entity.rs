@@ -30,6 +30,7 @@ const MAX_STATE_BYTES: usize = 32 << 10;
 /// output.
 const MAX_INDENT_DEPTH: usize = 6;
 
+/// Builds the page of the entity that the parameters `kind` and `key` name.
 pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
     let kind = query.required("kind")?;
     let key = query.required("key")?;
@@ -78,7 +79,8 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
     Ok(page)
 }
 
-/// Adds a section for each list of messages, tasks, timers or dead letters that is not empty.
+/// Adds a section for each list of messages, tasks, timers or dead letters that is not empty, or a note if
+/// all are empty.
 fn add_waiting_work(page: &mut Page, kind: &str, key: &str, entity: &Entity, commands: &Commands) {
     let [timers, tasks, waiting, dead] = &entity.rows;
     for (heading, rows) in [("Messages", waiting), ("Tasks", tasks), ("Timers", timers)] {
@@ -123,6 +125,7 @@ async fn read_history(
     Ok(HistoryPage { turns, next_before: has_more.then_some(last) })
 }
 
+/// Renders the summary of an entity. `lease` is that of its shard, or `None` if the store was not read.
 fn render_details(entity: &Entity, lease: Option<&Row>) -> Markup {
     let owner = html! {
         @match lease {
@@ -157,7 +160,9 @@ fn render_state(entity: &Entity, commands: &Commands) -> Markup {
     let indented = indent(&state.json);
     html! {
         pre tabindex="0" { (escape::lines(&html::clip(&indented, MAX_STATE_BYTES))) }
-        @if indented.len() > MAX_STATE_BYTES { (commands.show("Print all of it", "entity show", &[&entity.kind, &entity.key], "")) }
+        @if indented.len() > MAX_STATE_BYTES {
+            (commands.show("Print all of it", "entity show", &[&entity.kind, &entity.key], ""))
+        }
     }
 }
 
@@ -201,6 +206,7 @@ fn indent(json: &str) -> String {
     text
 }
 
+/// Renders the table of turns, with a link to earlier ones if `next_before` is set.
 fn render_history(
     entity: &Entity,
     history: &[HistoryRow],
@@ -229,10 +235,12 @@ fn render_history(
         ]
     });
     let headings = ["Turn", "Time (UTC)", "Trigger", "Variant", "Sender", "Values", "Trace"];
+    let if_empty = "No turns are recorded. A kind keeps a history only if its service turns that on.";
     html! {
-        (table(&headings, rows, "No turns are recorded. A kind keeps a history only if its service turns that on."))
+        (table(&headings, rows, if_empty))
         @if let Some(before) = next_before.map(|sequence| sequence.to_string()) {
-            @let earlier = html::href("/entity", &[("kind", &entity.kind), ("key", &entity.key), ("before", &before)]);
+            @let earlier =
+                html::href("/entity", &[("kind", &entity.kind), ("key", &entity.key), ("before", &before)]);
             p { a href={ (earlier) "#history" } { "Earlier turns" } }
         }
         @if trace_url.is_none() && history.iter().any(|turn| turn.trace_id.is_some()) {

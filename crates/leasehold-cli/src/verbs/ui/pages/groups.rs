@@ -55,16 +55,29 @@ pub(super) fn summary(listing: &Listing, palette: &Palette, if_empty: &str) -> M
         }
         @if !listing.other_groups.is_empty() {
             p { "These further groups have no grid here. Those with vacant shards come first." }
-            ul.keys { @for name in listing.other_groups.iter().take(MAX_LEASES) { li { (html::link("/group", &masked(name))) } } }
+            ul.keys {
+                @for name in listing.other_groups.iter().take(MAX_LEASES) {
+                    li { (html::link("/group", &masked(name))) }
+                }
+            }
             @if listing.other_groups.len() > MAX_LEASES {
-                p.note { "These are " (MAX_LEASES) " of " (listing.other_groups.len()) ". Filter by the beginning of a name to see others." }
+                p.note {
+                    "These are " (MAX_LEASES) " of " (listing.other_groups.len())
+                    ". Filter by the beginning of a name to see others."
+                }
             }
         }
         @match &listing.search {
             None => @if listing.grids.is_empty() { (html::note(if_empty)) },
-            Some(Progress::Searching) => (html::note("The store is large, and the search for its groups is still running.")),
-            Some(Progress::Done) => (html::note("The store is large, so it is searched for new groups only every five minutes.")),
-            Some(Progress::Failed(why)) => p.problem { "Groups may be missing, because the search for them failed: " (html::error(why)) },
+            Some(Progress::Searching) => {
+                (html::note("The store is large, and the search for its groups is still running."))
+            }
+            Some(Progress::Done) => {
+                (html::note("The store is large, so it is searched for new groups only every five minutes."))
+            }
+            Some(Progress::Failed(why)) => p.problem {
+                "Groups may be missing, because the search for them failed: " (html::error(why))
+            },
         }
     }
 }
@@ -73,12 +86,19 @@ fn assign_colours<'a>(grids: &'a [Grid], palette: &Palette) -> Colours<'a> {
     palette.assign(&grids.iter().flat_map(|grid| &grid.row.replicas).map(|member| &*member.replica).collect())
 }
 
-/// Renders the grid, its legend and the latest moves.
+/// Renders the grid, followed by its legend, its paused shards, the latest moves and any unreadable records.
 fn render_grid(grid: &Grid, colours: &Colours<'_>) -> Markup {
     let is_labelled = grid.shards.len() <= MAX_LABELLED;
     html! {
-        div.grid.dense[!is_labelled] { @for shard in &grid.shards { (render_cell(shard, colours, is_labelled)) } }
-        @if grid.left_out > 0 { p.note { (grid.left_out) " further partitions are left out. " code { "leasehold status --json" } " lists all." } }
+        div.grid.dense[!is_labelled] {
+            @for shard in &grid.shards { (render_cell(shard, colours, is_labelled)) }
+        }
+        @if grid.left_out > 0 {
+            p.note {
+                (grid.left_out) " further partitions are left out. "
+                code { "leasehold status --json" } " lists all."
+            }
+        }
         (render_legend(grid, colours))
         (render_pauses_and_moves(grid))
         (html::damaged(&grid.damaged))
@@ -102,7 +122,9 @@ fn render_legend(grid: &Grid, colours: &Colours<'_>) -> Markup {
                     @if let Some(cause) = &member.cause { " " span.error { (html::text(cause)) } }
                 }
             }
-            @if grid.row.replicas.len() > MAX_REPLICAS { li { "and " (grid.row.replicas.len() - MAX_REPLICAS) " more" } }
+            @if grid.row.replicas.len() > MAX_REPLICAS {
+                li { "and " (grid.row.replicas.len() - MAX_REPLICAS) " more" }
+            }
             @if !grid.row.vacant.is_empty() { li { span.swatch.vacant {} (grid.row.vacant.len()) " vacant" } }
         }
     }
@@ -129,18 +151,26 @@ fn render_pauses_and_moves(grid: &Grid) -> Markup {
     html! {
         ul.moves {
             @for pause in grid.row.paused.iter().take(MAX_PAUSES) {
-                li { "Shard " (html::text(&pause.shard.to_string())) " is " (badge("paused")) " " (pause.explanation()) }
+                li {
+                    "Shard " (html::text(&pause.shard.to_string())) " is " (badge("paused")) " "
+                    (pause.explanation())
+                }
             }
-            @if grid.row.paused.len() > MAX_PAUSES { li.note { (grid.row.paused.len() - MAX_PAUSES) " more are paused" } }
+            @if grid.row.paused.len() > MAX_PAUSES {
+                li.note { (grid.row.paused.len() - MAX_PAUSES) " more are paused" }
+            }
             @for recent in moves.iter().take(MAX_MOVES) {
                 @let lease = recent.lease;
                 li {
-                    "Shard " (html::text(&recent.shard.label)) ": " (html::or_none(lease.predecessor.replica.as_ref())) " "
+                    "Shard " (html::text(&recent.shard.label)) ": "
+                    (html::or_none(lease.predecessor.replica.as_ref())) " "
                     (badge(lease.predecessor.past.fate)) " → " (html::or_none(lease.replica.as_ref())) " "
                     span.note { (duration(recent.age_ms)) " ago" }
                 }
             }
-            @if moves.len() > MAX_MOVES { li.note { "and " (moves.len() - MAX_MOVES) " more in the last " (RECENT_MS / 1000) " s" } }
+            @if moves.len() > MAX_MOVES {
+                li.note { "and " (moves.len() - MAX_MOVES) " more in the last " (RECENT_MS / 1000) " s" }
+            }
         }
     }
 }
@@ -192,6 +222,7 @@ fn render_cell(shard: &Shard, colours: &Colours<'_>, is_labelled: bool) -> Marku
     }
 }
 
+/// Builds the page of one group: its grid, and a table of its shards.
 pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
     let name = &query.lease_name()?;
     let from = query.number("from")?.and_then(|from| usize::try_from(from).ok());
@@ -237,7 +268,11 @@ fn render_shard_table(grid: &Grid, from: usize) -> Markup {
     html! {
         (table(&headings, rows, "There are no further shards."))
         @if next < grid.shards.len() {
-            p { a href=(html::href("/group", &[("name", &grid.row.group), ("from", &next.to_string())])) { "Next shards" } }
+            p {
+                a href=(html::href("/group", &[("name", &grid.row.group), ("from", &next.to_string())])) {
+                    "Next shards"
+                }
+            }
         }
     }
 }

@@ -83,11 +83,16 @@ pub(super) fn summary(kinds: &Kinds, if_empty: &str) -> Markup {
         ["Kind", "Group", "Messages", "Due timers", "Tasks", "Failing", "Dead letters", "Oldest due (UTC)"];
     html! {
         (table(&headings, rows, if_empty))
-        @if kinds.backlogs.iter().any(|(_, backlog)| backlog.is_partial) { (html::note("* The counting stopped early, so there may be more.")) }
+        @if kinds.backlogs.iter().any(|(_, backlog)| backlog.is_partial) {
+            (html::note("* The counting stopped early, so there may be more."))
+        }
         @if kinds.total > kinds.backlogs.len() {
             p.note {
-                "These are " (kinds.backlogs.len()) " of " (kinds.total) " kinds, with the failing ones first. "
-                @if kinds.total > kinds.counted { "There was no time to examine the last " (kinds.total - kinds.counted) ". " }
+                "These are " (kinds.backlogs.len()) " of " (kinds.total) " kinds, "
+                "with the failing ones first. "
+                @if kinds.total > kinds.counted {
+                    "There was no time to examine the last " (kinds.total - kinds.counted) ". "
+                }
                 "Filter by the beginning of a name to see others."
             }
         }
@@ -148,6 +153,7 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
     Ok(page)
 }
 
+/// Renders the first dead letters, and the command that lists all of them if there are more.
 fn dead_letters(kind: &str, prefix: &str, dead: &[Message], commands: &Commands) -> Markup {
     html! {
         (messages::dead_letters(kind, dead, commands))
@@ -178,14 +184,20 @@ fn stuck_keys(kind: &str, prefix: &str, order: &str, stuck: &StuckKeys) -> Marku
     html! {
         nav aria-label="Order of the stuck keys" {
             @for (name, label) in ORDERS {
-                a href=(html::href("/kind", &[("name", kind), ("prefix", prefix), ("order", name)])) aria-current=[(name == order).then_some("true")] { (label) }
+                @let target = html::href("/kind", &[("name", kind), ("prefix", prefix), ("order", name)]);
+                a href=(target) aria-current=[(name == order).then_some("true")] { (label) }
             }
         }
         (table(&["Key", "Waiting", "Failures", "Since (UTC)", "Last error"], rows, if_empty))
         @if stuck.has_more {
-            p.note { "These are only the first " (MAX_STUCK) " keys in this order. Filter by the beginning of a key to see others." }
+            p.note {
+                "These are only the first " (MAX_STUCK)
+                " keys in this order. Filter by the beginning of a key to see others."
+            }
         }
-        @if stuck.is_partial { (html::note("Only a part of the backlog was examined, so other keys may be worse off.")) }
+        @if stuck.is_partial {
+            (html::note("Only a part of the backlog was examined, so other keys may be worse off."))
+        }
     }
 }
 
@@ -200,7 +212,9 @@ fn key_list(kind: &str, prefix: &str, keys: &[String]) -> Markup {
         ul.keys { @for key in keys.iter().take(MAX_KEYS) { li { (html::entity_link(kind, key)) } } }
         @if keys.is_empty() { (html::note("No such key has a state.")) }
         @if keys.len() > MAX_KEYS {
-            p { a href={ (html::href("/kind", &[("name", kind), ("prefix", prefix), ("after", &keys[MAX_KEYS - 1])])) "#keys" } { "Next keys" } }
+            @let next_page =
+                html::href("/kind", &[("name", kind), ("prefix", prefix), ("after", &keys[MAX_KEYS - 1])]);
+            p { a href={ (next_page) "#keys" } { "Next keys" } }
         }
     }
 }

@@ -37,7 +37,10 @@ pub(super) fn summary(listing: &Listing, if_empty: &str) -> Markup {
         @if is_truncated || !listing.is_complete {
             p.note {
                 @if !listing.is_complete { "The console has read only the first leases of the store. " }
-                @if is_truncated { "These are " (listing.leases.len()) " of " (listing.count) " leases, with the abandoned and the held ones first. " }
+                @if is_truncated {
+                    "These are " (listing.leases.len()) " of " (listing.count)
+                    " leases, with the abandoned and the held ones first. "
+                }
                 "Filter by the beginning of a name to see others."
             }
         }
@@ -63,10 +66,13 @@ fn last_term(row: &Row) -> Markup {
         (badge(predecessor.past.fate))
         @if let Some(replica) = &predecessor.replica { " " (html::text(replica)) }
         @if let Some(fence) = predecessor.past.fence { " " span.note { "token " (fence) } }
-        @if let (Some(by), Some(reason)) = (&predecessor.by, &predecessor.reason) { ", by " (html::text(by)) ": " (html::error(reason)) }
+        @if let (Some(by), Some(reason)) = (&predecessor.by, &predecessor.reason) {
+            ", by " (html::text(by)) ": " (html::error(reason))
+        }
     }
 }
 
+/// Names the first `limit` replicas that wait for the lease, and counts the rest.
 fn candidates(row: &Row, limit: usize) -> String {
     let mut names =
         Vec::from_iter(row.candidates.iter().take(limit).map(|waiter| html::text(&waiter.text())));
@@ -83,6 +89,7 @@ struct LeaseDetails {
     refuses_handoff: bool,
 }
 
+/// Builds the page of one lease. If it is held, the page also offers commands that end the term.
 pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
     let name = &query.lease_name()?;
     let mut page = Page::new("Lease", &masked(name.as_str()));
@@ -119,12 +126,16 @@ async fn belongs_to_schedule(lease: &LeaseName, store: &SharedStore) -> bool {
 /// Renders the commands that end the term. A handoff is offered unless it is known to be refused. It comes
 /// with a caveat, because the store cannot distinguish an election from `leasehold run`.
 fn render_commands(row: &Row, refuses_handoff: bool, commands: &Commands) -> Markup {
+    let release_options = "--force --reason 'the holder is stuck'";
     html! {
         @if !refuses_handoff && row.shared.is_none() {
             (commands.show("Hand over, if it is an election", "handoff", &[&row.lease], ""))
-            p.note { "Elections and shards hand over. Work that runs once, as under " code { "leasehold run" } ", refuses." }
+            p.note {
+                "Elections and shards hand over. "
+                "Work that runs once, as under " code { "leasehold run" } ", refuses."
+            }
         }
-        (commands.show("End the term by force", "release", &[&row.lease], "--force --reason 'the holder is stuck'"))
+        (commands.show("End the term by force", "release", &[&row.lease], release_options))
         (commands.hint())
     }
 }

@@ -51,8 +51,8 @@ pub(super) fn dead_letters(kind: &str, messages: &[Message], commands: &Commands
     message_table("Key", rows, messages.len(), "There are no dead letters.")
 }
 
-/// Renders either kind of table. They differ only in the second column. `count` is the number of rows before
-/// truncation.
+/// Renders the table for [`waiting`] or [`dead_letters`], whose headings differ only in the second column.
+/// `count` is the number of rows before truncation.
 fn message_table(
     second_heading: &str,
     rows: impl Iterator<Item = TableRow>,
@@ -75,7 +75,9 @@ fn message_row(
     let id = message.id.to_string();
     let sent = html! {
         (html::time(message.sent_at_ms))
-        @if let (Some(kind), Some(key)) = (&message.sender_kind, &message.sender_key) { div { "from " (sender(kind, key)) } }
+        @if let (Some(sender_kind), Some(sender_key)) = (&message.sender_kind, &message.sender_key) {
+            div { "from " (sender(sender_kind, sender_key)) }
+        }
     };
     let is_dead_letter = message.due_at_ms.is_none();
     // A revived dead letter still has its old error. Hide that error unless it has failed again.

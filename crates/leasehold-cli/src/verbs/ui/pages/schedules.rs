@@ -51,7 +51,10 @@ pub(super) fn summary(ledgers: &[(LeaseName, Result<Ledger, StoreError>)], if_em
         (html::damaged(&damaged))
         (table(&headings, rows, if_empty))
         @if readable.len() > MAX_SCHEDULES {
-            p.note { "These are " (MAX_SCHEDULES) " of " (readable.len()) " schedules, with those that need attention first. Filter by the beginning of a name to see others." }
+            p.note {
+                "These are " (MAX_SCHEDULES) " of " (readable.len()) " schedules, "
+                "with those that need attention first. Filter by the beginning of a name to see others."
+            }
         }
     }
 }
@@ -61,7 +64,9 @@ fn last_runs(ledger: &Ledger) -> Markup {
     html! {
         span.short { @for run in ledger.finished().take(RETAINED_RUNS) {
             @let outcome = run.outcome.as_str();
-            span class={ "badge run " (html::tone(outcome)) } role="img" aria-label=(outcome) title={ (run.slot) ": " (outcome) } {
+            span class={ "badge run " (html::tone(outcome)) } role="img" aria-label=(outcome)
+                title={ (run.slot) ": " (outcome) }
+            {
                 @match run.outcome {
                     SlotOutcome::Done => "✓",
                     SlotOutcome::Failed(_) | SlotOutcome::Crashed => "✗",
@@ -72,6 +77,7 @@ fn last_runs(ledger: &Ledger) -> Markup {
     }
 }
 
+/// Builds the page of one schedule: its state, its runs, and the command that pauses or resumes it.
 pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
     let name = &query.lease_name()?;
     let mut page = Page::new("Schedule", &masked(name.as_str()));
@@ -106,7 +112,8 @@ fn details(name: &LeaseName, ledger: &Ledger) -> Markup {
     let state = html! {
         (badge(&state))
         @if let Some(paused) = &ledger.paused {
-            " paused by " (html::text(&masked(paused.by.as_str()))) " since " (paused.since) ": " (html::error(&paused.reason))
+            " paused by " (html::text(&masked(paused.by.as_str()))) " since " (paused.since) ": "
+            (html::error(&paused.reason))
         }
     };
     html::facts(&[
@@ -131,6 +138,8 @@ fn run_table(runs: &[history::Row]) -> Markup {
     });
     html! {
         (table(&["Slot", "Outcome", "Attempts", "Replica", "Ended", "Why"], rows, "It has not run yet."))
-        @if runs.len() >= RETAINED_RUNS { p.note { "The store keeps only the latest " (RETAINED_RUNS) " runs." } }
+        @if runs.len() >= RETAINED_RUNS {
+            p.note { "The store keeps only the latest " (RETAINED_RUNS) " runs." }
+        }
     }
 }
