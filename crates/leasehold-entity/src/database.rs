@@ -1,9 +1,10 @@
 //! The trait [`Database`], which the SQLite and PostgreSQL drivers implement, and the types of its requests.
-//! Each method is one transaction, and is tried once.
+//! Each write is one transaction. A driver does not repeat a request whose outcome is unknown.
 //!
 //! Each shard and each checkpoint has an *owner row*. It holds the fencing token and the process id of the
 //! term that has claimed it, and the sequence number of that term's last commit. A term's writes, a [`Part`],
-//! are applied only if the owner row is unchanged since that term's previous commit.
+//! are applied only if the owner row is unchanged since that term's previous commit. The exception is its
+//! first part, the *claim*, which takes the row over.
 //!
 //! A *term* is an unbroken period of holding a lease. A *kind* is all entities of one type, and is served by
 //! one *group* of shards.
@@ -132,7 +133,7 @@ fn no_driver(scheme: &str) -> StorageError {
     ))
 }
 
-/// The shard of a key in a group of [`SLOTS`] shards.
+/// The slot of a key, which is the shard that it would have in a group of [`SLOTS`] shards.
 pub(crate) fn slot_of(key: &str) -> u32 {
     static LAYOUT: LazyLock<Layout> =
         LazyLock::new(|| Layout::new("slots", SLOTS).expect("the name and the count are valid constants"));
@@ -153,6 +154,7 @@ pub(crate) fn retry_pauses() -> Backoff {
 /// When the tables are created or upgraded.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Install {
+    /// Install regardless of the address.
     Always,
     /// Always install on SQLite, and on PostgreSQL if the address has `migrate=true`.
     ByAddress,
@@ -224,7 +226,7 @@ pub(crate) trait Database: Send + Sync {
     /// that were not written.
     fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<UnwrittenPart>>;
 
-    /// Returns one value for each read.
+    /// Returns one result for each read, in order. It is `None` if the read has found no row.
     fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Record>>>;
 
     /// Makes the next read use a new connection.
@@ -427,6 +429,7 @@ pub(crate) enum Table {
 pub(crate) enum Record {
     State(State),
     Reply(Bytes),
+    /// A due alarm, with how long it has been due and how often it has failed.
     Alarm {
         late: Duration,
         failures: i64,
@@ -495,6 +498,7 @@ fn duration_of(millis: i64) -> Duration {
 /// The error of [`Install::Never`] for a database without tables.
 fn no_tables(address: &str) -> StorageError {
     StorageError::Database(format!(
-        "{address} has no tables for entities: check the address, or create them with `leasehold doctor --migrate --database URL`"
+        "{address} has no tables for entities: check the address, \
+         or create them with `leasehold doctor --migrate --database URL`"
     ))
 }

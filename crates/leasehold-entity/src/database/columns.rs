@@ -33,7 +33,8 @@ impl Columns {
         Ok(values)
     }
 
-    /// Takes a column that may be NULL or empty.
+    /// Takes a column that may be NULL or empty, in which case it returns `None`. An unreadable column also
+    /// yields `None`, and makes [`read_all`](Self::read_all) fail.
     pub(crate) fn optional<T: FromStr>(&mut self) -> Option<T> {
         let text = self.take()?;
         if text.is_empty() {
@@ -68,6 +69,8 @@ impl Columns {
         value
     }
 
+    /// Records a problem with the current column, unless the row already has one. `what` continues the
+    /// sentence "column 2 …".
     fn record_problem(&mut self, what: &str) {
         let column = self.taken;
         self.problem.get_or_insert_with(|| {

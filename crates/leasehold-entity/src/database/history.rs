@@ -35,8 +35,8 @@ pub(crate) struct Head {
     /// entry, so that no number is reused.
     pub(crate) sequence: i64,
     /// The expiry of that entry, in Unix milliseconds. No later entry may expire before this, or the history
-    /// would have a hole. Only PostgreSQL's functions of release 0.1.6 take it from here. All others look it
-    /// up, because an operator may have corrected it since.
+    /// would have a hole. Only PostgreSQL's functions of release 0.1.6 use this field. Later ones, and
+    /// SQLite, look the expiry up, because an operator may have corrected it since.
     #[cfg_attr(not(feature = "postgres"), allow(dead_code, reason = "SQLite always looks it up"))]
     pub(crate) expires_at_ms: i64,
 }
@@ -47,6 +47,7 @@ pub(crate) struct NewEntry {
     pub(crate) head: Head,
     /// What has caused the turn, such as a call or a timer.
     pub(crate) trigger: &'static str,
+    /// The name of the handled message's enum variant, if known.
     pub(crate) variant: Option<&'static str>,
     /// The kind and the key of the sender.
     pub(crate) sender: Option<(Arc<str>, Arc<str>)>,
@@ -58,6 +59,7 @@ pub(crate) struct NewEntry {
 }
 
 impl NewEntry {
+    /// The size of the recorded values.
     pub(crate) fn bytes(&self) -> usize {
         self.recorded.as_ref().map_or(0, Bytes::len)
     }
@@ -102,14 +104,17 @@ pub(crate) async fn read(
     macro_rules! page {
         ($order:literal) => {
             concat!(
-                "SELECT sequence, CAST(@millis(committed_at) AS bigint), trigger, variant, sender_kind, sender_key, trace_id,
+                "SELECT sequence, CAST(@millis(committed_at) AS bigint), trigger, variant, \
+                 sender_kind, sender_key, trace_id,
                     CAST(recorded AS text)
                 FROM (SELECT *, sum(bytes) OVER (ORDER BY sequence ", $order, ") - bytes AS earlier FROM (
                     SELECT * FROM @history WHERE kind = $1 AND key = $2 AND sequence < CAST($6 AS bigint)
-                        AND sequence > (SELECT max(sequence) FROM (SELECT CAST($3 AS bigint) AS sequence UNION ALL
+                        AND sequence > (SELECT max(sequence) \
+                        FROM (SELECT CAST($3 AS bigint) AS sequence UNION ALL
                             SELECT sequence FROM @history @indexed_by(history_expires_at)
                             WHERE expires_at = @epoch AND kind || '' = $1 AND key || '' = $2) bounds)
-                        AND (expires_at > @now) IS TRUE ORDER BY sequence ", $order, " LIMIT (SELECT CAST($4 AS bigint))) entries) page
+                        AND (expires_at > @now) IS TRUE ORDER BY sequence ", $order,
+                        " LIMIT (SELECT CAST($4 AS bigint))) entries) page
                 WHERE earlier < CAST($5 AS bigint) ORDER BY sequence ", $order
             )
         };

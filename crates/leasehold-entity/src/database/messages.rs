@@ -5,6 +5,9 @@
 //!
 //! A *dead letter* is a row that is kept but no longer delivered. A *page* is the due rows of one key that
 //! one read returns. A key's *slot* is a hash of it, from which its shard is derived.
+//!
+//! Two related things have their own tables: an entity's *alarm*, which is its unnamed timer, and *receipts*,
+//! which are the stored replies to calls.
 
 use bytes::Bytes;
 use leasehold::store::TraceContext;
@@ -36,7 +39,8 @@ pub(crate) const FAILING_SINCE: &str = "\x7ffailing-since";
 #[derive(Default)]
 pub(crate) struct Mail {
     pub(crate) update: Option<Update>,
-    /// The id of the row that the turn has handled. If that row is gone or set aside, the change is rejected.
+    /// The id of the row that the turn has handled, and that is deleted. If that row is gone or has become a
+    /// dead letter, the change is rejected.
     pub(crate) handled: Option<i64>,
     pub(crate) erasure: Option<Erasure>,
     /// Whether all timers and tasks of the key are deleted.
@@ -77,6 +81,7 @@ pub(crate) enum Update {
 }
 
 impl Update {
+    /// Creates an [`Update::Failure`]. Truncates `error`, and replaces its NUL characters.
     pub(crate) fn failure(id: i64, failures: i64, error: &str, pause: Option<Duration>) -> Self {
         // PostgreSQL cannot store a NUL.
         Self::Failure {
@@ -140,6 +145,7 @@ impl Due {
         }
     }
 
+    /// The time from `now` until delivery, if the row were committed now. [`Duration::MAX`] for `Never`.
     pub(crate) fn delay(self, now: SystemTime) -> Duration {
         match self {
             Self::After(delay) => delay,
@@ -160,6 +166,7 @@ pub(crate) struct Rows {
 }
 
 impl Rows {
+    /// Records that a row of this size was left out, because it exceeded the allowance.
     pub(super) fn withhold(&mut self, bytes: usize, is_task: bool) {
         self.withheld = self.withheld.max(Some(bytes));
         self.withholds_task |= is_task;
@@ -192,6 +199,7 @@ pub(crate) enum RowType {
 }
 
 impl RowType {
+    /// Derives the type from the columns of the same names. A result keeps its `task_id`, but has no `task`.
     pub(crate) fn of(name: Option<Arc<str>>, task: Option<String>, task_id: Option<String>) -> Self {
         let Some(name) = name else { return Self::Message };
         if name.is_empty() {
@@ -217,6 +225,7 @@ pub(crate) struct Message {
     pub(crate) version: Option<i64>,
     pub(crate) body: Bytes,
     pub(crate) trace: Option<String>,
+    /// The length of the chain of messages that has led to this row.
     pub(crate) hops: i64,
     pub(crate) failures: i64,
     /// How long the row had been due when it was read.
@@ -252,7 +261,7 @@ impl Message {
         }
     }
 
-    /// The name by which a turn cancels the row.
+    /// The name by which a turn cancels the row. It is empty for an alarm, and `None` for a message.
     pub(crate) fn name(&self) -> Option<&str> {
         match &self.row_type {
             RowType::Message => None,

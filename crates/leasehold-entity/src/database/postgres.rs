@@ -57,7 +57,7 @@ use tokio_postgres::{
     types::{FromSql, ToSql},
 };
 
-/// What `commit_batch` raises if the row of a key is locked.
+/// The custom SQLSTATE that the commit functions raise if another transaction has locked a row of a key.
 const ROW_LOCKED: &str = "LH001";
 
 /// The SQLSTATE classes that blame the content of a request: data exceptions, constraint violations, exceeded
@@ -155,6 +155,7 @@ fn config_error(error: impl ToString) -> StorageError {
 }
 
 impl Postgres {
+    /// Connects, creates or migrates the tables if `install` asks for it, and checks that they are usable.
     pub(crate) async fn connect(url: &str, install: Install) -> Result<Self, StorageError> {
         let config = Config::parse(url).map_err(config_error)?;
         let schema = schema_of(config.schema());
@@ -196,7 +197,8 @@ impl Postgres {
             Ok(_) => Ok(()),
             Err(CallFailure { fault: Fault { kind: FaultKind::Unknown, why }, .. }) => {
                 Err(StorageError::Database(format!(
-                    "it is unknown whether the tables were installed, and the installation may still be running; it is safe to retry: {why}"
+                    "it is unknown whether the tables were installed, and the installation may \
+                     still be running; it is safe to retry: {why}"
                 )))
             }
             Err(failure) => Err(failure.into()),
@@ -236,8 +238,9 @@ impl Postgres {
                     return Err(no_tables(&self.address));
                 }
                 Err(StorageError::Config(format!(
-                    "{} has no tables for entities in the schema {schema}: call `Storage::install`, add `migrate=true` to the \
-                     address, run `leasehold doctor --migrate --database URL`, or have the text of `Storage::postgres_sql` run",
+                    "{} has no tables for entities in the schema {schema}: call `Storage::install`, \
+                     add `migrate=true` to the address, run `leasehold doctor --migrate --database URL`, \
+                     or have the text of `Storage::postgres_sql` run",
                     self.address
                 )))
             }
@@ -251,7 +254,11 @@ impl Postgres {
     /// Logs a warning if the tables are outdated, or lack the index of receipts by key.
     async fn warn_of_slow_tables(&self, revision: Revision) -> Result<(), Fault> {
         if !revision.is_current() {
-            tracing::warn!(target: TARGET, remedy = MIGRATE, "the tables of the entities are those of an earlier release, so newer features are refused, and outdated statistics can slow reads down");
+            tracing::warn!(
+                target: TARGET, remedy = MIGRATE,
+                "the tables of the entities are those of an earlier release, so newer features are refused, \
+                 and outdated statistics can slow reads down"
+            );
         }
         if !has_receipt_index(self).await? {
             let remedy = format!("CREATE INDEX CONCURRENTLY receipt_key ON {} (key)", self.table("receipt"));
@@ -297,8 +304,10 @@ impl Postgres {
         Ok(self.try_call(session, function, values).await?)
     }
 
-    /// Like [`call`](Self::call), but keeps the SQLSTATE of a failure. After a lock timeout, it fails at once
-    /// for as long as the table stays locked.
+    /// Implements [`call`](Self::call), and keeps the SQLSTATE of a failure.
+    ///
+    /// After a lock timeout, a function with a [lock check](Function::locks) fails at once for as long as one
+    /// of the checked tables stays locked.
     async fn try_call(
         &self,
         session: &Session,
@@ -320,7 +329,8 @@ impl Postgres {
     }
 
     /// Calls a function behind the cheap check, and again behind the thorough one if necessary. The first row
-    /// of the answer also carries the result of the check and the server's time.
+    /// of the answer also carries the result of the check, and the server's time, which updates `clock`. A
+    /// failed cheap check is skipped for the next [`THOROUGH_CHECK_PERIOD`].
     async fn call_behind_check(
         &self,
         session: &Session,
@@ -359,6 +369,7 @@ impl Postgres {
         Ok(rows)
     }
 
+    /// The fault for an unusable table. `why` is the rest of a sentence whose subject is the table.
     fn table_fault(&self, table: &str, why: &str) -> Fault {
         Fault { kind: FaultKind::Unavailable, why: format!("in {}, {table} {why}", self.address) }
     }

@@ -2,7 +2,9 @@
 //! or the most often failing work.
 //!
 //! A *kind* is all entities of one type. A *dead letter* is a row that is no longer delivered, and has no
-//! `due_at`. A task is *put off* if it pauses without having failed.
+//! `due_at`. A task is *paused* if its next run is not due yet, and *put off* if it is paused with a failure
+//! count of 0. That happens if no program can deserialize it, or after a crash.
+//!
 //! [`Database::query`](crate::database::Database::query) explains the `@` placeholders and the idioms that
 //! steer the planner.
 
@@ -25,17 +27,42 @@ const MAX_SEARCHED: u64 = 1_000_000;
 /// the last rule, which takes the columns, the table, the condition and the order of an index.
 #[rustfmt::skip]
 macro_rules! bounded {
-    (messages) => { bounded!("slot, key, id", "@message", "name IS NULL AND due_at IS NOT NULL", "slot, key, id") };
+    (messages) => {
+        bounded!("slot, key, id", "@message", "name IS NULL AND due_at IS NOT NULL", "slot, key, id")
+    };
     (dead_letters) => { bounded!("key", "@message", "due_at IS NULL", "key") };
-    (due_timers) => { bounded!("key, due_at", "@message", "(task IS NULL) = (SELECT 1 = 1) AND name IS NOT NULL AND due_at <= (SELECT @now)", "due_at") };
-    (tasks) => { bounded!("key", "@message", "(task IS NULL) = (SELECT 1 = 0) AND name IS NOT NULL AND due_at IS NOT NULL", "due_at") };
-    (due_tasks) => { bounded!("key, due_at", "@message", "(task IS NULL) = (SELECT 1 = 0) AND name IS NOT NULL AND due_at <= (SELECT @now)", "due_at") };
-    (paused_tasks) => { bounded!("key, id, failures", "@message", "(task IS NULL) = (SELECT 1 = 0) AND name IS NOT NULL AND due_at > (SELECT @now)", "due_at") };
-    // A task is postponed without counting a failure if no program can deserialize it, or after a crash.
+    (due_timers) => {
+        bounded!(
+            "key, due_at", "@message",
+            "(task IS NULL) = (SELECT 1 = 1) AND name IS NOT NULL AND due_at <= (SELECT @now)", "due_at"
+        )
+    };
+    (tasks) => {
+        bounded!(
+            "key", "@message",
+            "(task IS NULL) = (SELECT 1 = 0) AND name IS NOT NULL AND due_at IS NOT NULL", "due_at"
+        )
+    };
+    (due_tasks) => {
+        bounded!(
+            "key, due_at", "@message",
+            "(task IS NULL) = (SELECT 1 = 0) AND name IS NOT NULL AND due_at <= (SELECT @now)", "due_at"
+        )
+    };
+    (paused_tasks) => {
+        bounded!(
+            "key, id, failures", "@message",
+            "(task IS NULL) = (SELECT 1 = 0) AND name IS NOT NULL AND due_at > (SELECT @now)", "due_at"
+        )
+    };
     (put_off_tasks) => { concat!(bounded!(paused_tasks), " WHERE failures = 0") };
-    (failing, $columns:expr) => { bounded!($columns, "@message", "failures > 0 AND due_at IS NOT NULL", "key") };
+    (failing, $columns:expr) => {
+        bounded!($columns, "@message", "failures > 0 AND due_at IS NOT NULL", "key")
+    };
     (due_alarms) => { bounded!("key, due_at", "@alarm", "due_at <= (SELECT @now)", "due_at") };
-    (failing_alarms, $columns:expr) => { bounded!($columns, "@alarm alarm @indexed_by(alarm_failing)", "failures > 0", "key") };
+    (failing_alarms, $columns:expr) => {
+        bounded!($columns, "@alarm alarm @indexed_by(alarm_failing)", "failures > 0", "key")
+    };
     ($columns:expr, $table:literal, $condition:literal, $order:literal) => {
         concat!(
             "(SELECT ", $columns, " FROM ", $table, " WHERE kind = $1 AND ", $condition, " ORDER BY ", $order,
@@ -62,6 +89,7 @@ macro_rules! worst_keys {
 }
 
 /// Builds a statement that returns the number of failing rows, and the time of their earliest failure.
+/// Here and below, `by_revision!` supplies `$failing_since`: that column, or NULL if the tables lack it.
 macro_rules! count_failing {
     ($failing_since:literal) => {
         concat!(
@@ -92,11 +120,13 @@ macro_rules! key_summary {
         concat!(
             "SELECT (SELECT count(*) FROM @message WHERE kind = $1 AND slot = CAST($3 AS bigint) AND key = $2
                     AND name IS NULL AND due_at IS NOT NULL) + count(name) OVER (),
-                failures, CAST(@millis(min(since) OVER ()) AS bigint), CASE WHEN failures > 0 OR is_put_off THEN error END
+                failures, CAST(@millis(min(since) OVER ()) AS bigint), \
+                CASE WHEN failures > 0 OR is_put_off THEN error END
             FROM (
                 SELECT * FROM (
                     SELECT name, failures, sent_at AS since, error, 1 = 0 AS is_put_off FROM @message
-                    WHERE kind = $1 AND slot = CAST($3 AS bigint) AND key BETWEEN $2 AND $2 AND name IS NULL AND due_at IS NOT NULL
+                    WHERE kind = $1 AND slot = CAST($3 AS bigint) AND key BETWEEN $2 AND $2 \
+                    AND name IS NULL AND due_at IS NOT NULL
                     ORDER BY key, id LIMIT 100) mailbox
                 UNION ALL
                 SELECT name, failures, CASE WHEN task IS NOT NULL THEN sent_at ELSE coalesce(",
@@ -104,7 +134,8 @@ macro_rules! key_summary {
             ", CASE WHEN due_at <= @now THEN due_at END) END, error, due_at > @now
                 FROM (
                     SELECT * FROM @message WHERE kind = $1 AND key BETWEEN $2 AND $2 AND name IS NOT NULL
-                        AND (due_at <= @now OR (failures > 0 OR task IS NOT NULL) AND due_at IS NOT NULL) IS TRUE
+                        AND (due_at <= @now \
+                            OR (failures > 0 OR task IS NOT NULL) AND due_at IS NOT NULL) IS TRUE
                     ORDER BY key, name) named
             ) work ORDER BY failures DESC, is_put_off DESC LIMIT 1"
         )
@@ -133,7 +164,8 @@ pub struct Backlog {
 /// The sort order for a list of [`Stuck`] keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Order {
-    /// The keys whose work has failed most often in a row. Other keys are left out.
+    /// The keys whose work has failed most often in a row. Keys without failing or postponed work are left
+    /// out.
     Failures,
     /// The keys whose work has waited for longest.
     Oldest,

@@ -32,6 +32,7 @@ pub struct Alarm {
     pub error: Option<String>,
     /// When the first of these failures occurred.
     pub failing_since_at_ms: Option<i64>,
+    /// Whether the alarm was due when it was read, by the database's clock.
     #[serde(skip)]
     pub is_due: bool,
 }
@@ -53,7 +54,8 @@ pub(super) use alarm_error;
 macro_rules! alarm_failing_since {
     () => {
         concat!(
-            "(SELECT CAST(nullif(reply, '') AS bigint) FROM @receipt @indexed_by(receipt_pkey) WHERE call_id = '",
+            "(SELECT CAST(nullif(reply, '') AS bigint) FROM @receipt @indexed_by(receipt_pkey) \
+             WHERE call_id = '",
             "\x7ffailing-since",
             "' AND kind = $1 AND key = alarm.key)"
         )
@@ -74,7 +76,7 @@ impl Tables<'_> {
         self.query(KINDS, &[], |row| Kind { kind: row.get(), group: row.get(), shards: row.get() }).await
     }
 
-    /// Lists the first keys after `after` that have a state and begin with `prefix`.
+    /// Lists, in order, up to `limit` keys after `after` that have a state and begin with `prefix`.
     pub(crate) async fn keys(
         &self,
         kind: &str,
@@ -82,7 +84,8 @@ impl Tables<'_> {
         after: &str,
         limit: usize,
     ) -> Result<Vec<String>, Fault> {
-        const KEYS: &str = "SELECT key FROM @state WHERE kind = $1 AND key >= $2 ORDER BY key LIMIT (SELECT CAST($3 AS bigint))";
+        const KEYS: &str = "SELECT key FROM @state WHERE kind = $1 AND key >= $2 \
+            ORDER BY key LIMIT (SELECT CAST($3 AS bigint))";
         // Merge the two lower bounds here. Given both, SQLite might start each page at the lower one.
         let next = next_text(after);
         let first = prefix.max(&next);
@@ -151,7 +154,8 @@ impl Tables<'_> {
         const DELETE_OLDEST: &str = "DELETE FROM @history @indexed_by(history_pkey)
             WHERE kind = $1 AND key = $2 AND sequence <= (SELECT max(sequence) FROM (
                 SELECT sequence FROM @history WHERE kind = $1 AND key = $2 AND sequence < (
-                    SELECT sequence FROM @history WHERE kind = $1 AND key = $2 ORDER BY sequence DESC LIMIT 1 OFFSET (SELECT CAST($3 AS bigint)))
+                    SELECT sequence FROM @history WHERE kind = $1 AND key = $2 \
+                    ORDER BY sequence DESC LIMIT 1 OFFSET (SELECT CAST($3 AS bigint)))
                 ORDER BY sequence LIMIT (SELECT CAST($4 AS bigint))) oldest)
             RETURNING sequence";
         // Skip the deletion if there is no history, so that the role then needs no right to delete entries.

@@ -81,8 +81,8 @@ pub struct Message {
     pub trigger: String,
     /// Whether the task is running.
     ///
-    /// This field and `run` are set only when listing the tasks of one entity. They can be out of date by 2
-    /// s, or by 10 s if the replica has crashed.
+    /// This field and `run` are set only when listing the tasks of one entity. They can be out of date by two
+    /// seconds, or by ten if the replica has crashed.
     pub is_running: bool,
     pub run: Option<TaskRun>,
 }
@@ -118,12 +118,13 @@ impl Message {
 /// What one statement does with rows that are named by their ids.
 #[derive(Clone, Copy)]
 pub(crate) enum Operation {
+    /// Returns those that are dead letters, and changes nothing.
     ReadDeadLetters,
     /// Makes dead letters and failing rows due now, and resets their failure counts.
     Revive,
     DeleteDeadLetters,
     DeleteAny,
-    /// Makes failing rows due now, and keeps their failure counts.
+    /// Makes waiting rows that have failures or an error due now, and keeps their failure counts.
     Retry,
     /// Turns waiting rows into dead letters.
     SetAside,
@@ -159,8 +160,8 @@ impl Operation {
 }
 
 impl Tables<'_> {
-    /// Applies `operation` to the rows with these `ids`. Returns the affected rows with their new values,
-    /// sorted by key and id.
+    /// Applies `operation` to the rows with these `ids`. Returns the rows that it has read, deleted or
+    /// updated, sorted by key and id. Updated rows have their new values.
     pub(crate) async fn apply(
         &self,
         operation: Operation,
@@ -191,7 +192,8 @@ impl Tables<'_> {
         const MAILBOX: &str = concat!(
             "SELECT",
             columns!(),
-            " FROM @message WHERE kind = $1 AND slot = CAST($3 AS bigint) AND key BETWEEN $2 AND $2 AND name IS NULL
+            " FROM @message WHERE kind = $1 AND slot = CAST($3 AS bigint) AND key BETWEEN $2 AND $2 \
+             AND name IS NULL
             AND due_at IS NOT NULL ORDER BY key, id LIMIT CAST($4 AS bigint)"
         );
         let slot = slot_of(key).to_string();
@@ -223,7 +225,8 @@ impl Tables<'_> {
         const NAMED: &str = concat!(
             "SELECT",
             columns!(),
-            " FROM @message WHERE kind = $1 AND (task IS NULL) = (SELECT $3 = 'timer') AND key BETWEEN $2 AND $2
+            " FROM @message WHERE kind = $1 AND (task IS NULL) = (SELECT $3 = 'timer') \
+             AND key BETWEEN $2 AND $2
             AND name IS NOT NULL AND due_at IS NOT NULL ORDER BY key, due_at LIMIT CAST($4 AS bigint)"
         );
         self.query(NAMED, &[kind, key, row_type, &limit.to_string()], Message::from_row).await

@@ -1,9 +1,9 @@
 //! Searches that go through the stored work of a kind (a type of entity), page by page.
 //! [`Database::query`](crate::database::Database::query) explains the SQL dialect.
 //!
-//! Each page takes two statements: one finds ids in an index, and one reads those rows. A replica or another
+//! A page of the table `message` takes two steps: finding ids, and reading those rows. A replica or another
 //! operator can delete rows in between, so a short page does not mean the end. Only the number of ids that
-//! were found decides whether the search goes on.
+//! were found decides whether the search goes on. Alarms have their own table, and are read in one step.
 
 use super::{
     Tables,
@@ -28,6 +28,7 @@ pub struct Work {
     pub trigger: String,
     /// The name of the message's enum variant, or the type of the task.
     pub variant: Option<String>,
+    /// The name of a timer or task.
     pub name: Option<String>,
     pub failures: i64,
     pub error: Option<String>,
@@ -133,7 +134,7 @@ pub(crate) enum Source {
     AllRows,
 }
 
-/// The keys from `first` to `last`.
+/// The keys from `first` to `last`, inclusive.
 #[derive(Clone)]
 pub(crate) struct KeyRange {
     first: String,
@@ -180,9 +181,11 @@ macro_rules! page_by_key {
         concat!(
             "SELECT key, id FROM @message WHERE kind = $1 AND ",
             $condition,
-            " AND (key, id) > ($2, CAST($3 AS bigint)) AND key <= coalesce((SELECT key FROM @message WHERE kind = $1 AND ",
+            " AND (key, id) > ($2, CAST($3 AS bigint)) AND key <= coalesce((SELECT key FROM @message \
+             WHERE kind = $1 AND ",
             $condition,
-            " AND key > $2 AND key <= $4 ORDER BY key LIMIT 1 OFFSET CAST($5 AS bigint)), $4) ORDER BY key, id LIMIT CAST($5 AS bigint)"
+            " AND key > $2 AND key <= $4 ORDER BY key LIMIT 1 OFFSET CAST($5 AS bigint)), $4) \
+             ORDER BY key, id LIMIT CAST($5 AS bigint)"
         )
     };
 }
@@ -202,7 +205,8 @@ macro_rules! work_by_ids {
             CASE WHEN due_at IS NULL THEN 'true' ELSE 'false' END, CAST(@millis(@now) AS bigint),
             CASE WHEN name IS NULL AND due_at IS NOT NULL AND failures > 0 THEN (
                 SELECT 'true' FROM @message @indexed_by(message_dead)
-                WHERE kind = $1 AND key BETWEEN work.key AND work.key AND due_at IS NULL AND (name IS NULL AND id < work.id) IS TRUE
+                WHERE kind = $1 AND key BETWEEN work.key AND work.key AND due_at IS NULL \
+                AND (name IS NULL AND id < work.id) IS TRUE
                 ORDER BY key LIMIT 1) END
             FROM @message work",
             by_ids!("1 = 1")
@@ -221,7 +225,8 @@ pub(crate) struct Search<'a> {
     revision: Option<Revision>,
     /// The last row that was found.
     after: Option<Position>,
-    /// The highest id when the search began. Senders may never stop, so later rows are left out.
+    /// The highest id when the search began. [`Source::Mailbox`] and [`Source::AllRows`] leave later rows
+    /// out, so that the search ends even if senders never stop.
     max_id: Option<i64>,
     /// The tasks that were put off when the search began, in the order of their ids.
     put_off_ids: Option<Vec<i64>>,
@@ -297,7 +302,8 @@ impl<'a> Search<'a> {
             ", ",
             alarm_failing_since!(),
             ", CAST(@millis(@now) AS bigint) FROM (SELECT key, failures FROM @alarm @indexed_by(alarm_failing)
-            WHERE kind = $1 AND failures > 0 AND key >= $3 AND key <= $4 ORDER BY key LIMIT CAST($5 AS bigint)) alarm ORDER BY key"
+            WHERE kind = $1 AND failures > 0 AND key >= $3 AND key <= $4 \
+            ORDER BY key LIMIT CAST($5 AS bigint)) alarm ORDER BY key"
         );
         let first = match &self.after {
             Some(after) => next_text(&after.text),
@@ -320,7 +326,7 @@ impl<'a> Search<'a> {
             Source::PutOffTasks => self.find_put_off_tasks(limit).await,
             Source::Mailbox => self.find_in_mailbox(limit).await,
             Source::Named => self.find_named(limit).await,
-            Source::AllRows => self.find_by_id(limit).await,
+            Source::AllRows => self.find_in_whole_table(limit).await,
         }
     }
 
@@ -345,8 +351,10 @@ impl<'a> Search<'a> {
     }
 
     async fn find_in_mailbox(&mut self, limit: usize) -> Result<Vec<Position>, Fault> {
-        const MAILBOX: &str = "SELECT key, id FROM @message WHERE kind = $1 AND slot = CAST($3 AS bigint) AND key BETWEEN $2 AND $2
-            AND name IS NULL AND due_at IS NOT NULL AND id > CAST($4 AS bigint) ORDER BY key, id LIMIT CAST($5 AS bigint)";
+        const MAILBOX: &str = "SELECT key, id FROM @message WHERE kind = $1 AND slot = CAST($3 AS bigint) \
+            AND key BETWEEN $2 AND $2
+            AND name IS NULL AND due_at IS NOT NULL AND id > CAST($4 AS bigint) \
+            ORDER BY key, id LIMIT CAST($5 AS bigint)";
         let max_id = self.max_id().await?;
         let key = &self.keys.first;
         let slot = slot_of(key).to_string();
@@ -358,8 +366,9 @@ impl<'a> Search<'a> {
 
     /// Finds the next ids of the whole table. Rows of other kinds are filtered out later, because filtering
     /// here could make one statement scan an unbounded number of rows.
-    async fn find_by_id(&mut self, limit: usize) -> Result<Vec<Position>, Fault> {
-        const IDS: &str = "SELECT id FROM @message WHERE id > CAST($1 AS bigint) ORDER BY id LIMIT (SELECT CAST($2 AS bigint))";
+    async fn find_in_whole_table(&mut self, limit: usize) -> Result<Vec<Position>, Fault> {
+        const IDS: &str = "SELECT id FROM @message WHERE id > CAST($1 AS bigint) \
+            ORDER BY id LIMIT (SELECT CAST($2 AS bigint))";
         let max_id = self.max_id().await?;
         let values = [&*self.after_id().to_string(), &limit.to_string()];
         let ids: Vec<i64> = self.tables.query(IDS, &values, Columns::get).await?;
@@ -376,8 +385,9 @@ impl<'a> Search<'a> {
     }
 
     /// Finds the next tasks that are put off. No index has them in a stable order, so the first call reads
-    /// all their ids.
+    /// their ids from up to [`MOST_COUNTED`] paused tasks, and sets `is_partial` if it reaches that limit.
     async fn find_put_off_tasks(&mut self, limit: usize) -> Result<Vec<Position>, Fault> {
+        // Other paused tasks yield NULL, so that the number of rows shows whether the limit was reached.
         const PAUSED: &str = concat!(
             "SELECT CASE WHEN failures = 0 AND key >= $3 AND key <= $4 THEN id END FROM ",
             bounded!(paused_tasks)

@@ -17,8 +17,8 @@ const MAX_FAST_PATH_STATE_BYTES: usize = 1500;
 /// keep these arguments for the replicas of release 0.1.6.
 const NO_PACKS: &[&str] = &[];
 
-/// The arrays that `commit_batch` takes. A row names its part by its position, counted from 1. NULL values
-/// delete a state or an alarm.
+/// The parallel arrays that `commit_batch` takes. Each `_parts` array gives the position of a row's part in
+/// the batch, counted from 1. NULL values delete a state or an alarm.
 #[derive(Default)]
 struct Batch<'a> {
     kinds: Vec<&'a str>,
@@ -82,6 +82,7 @@ impl<'a> Batch<'a> {
         }
     }
 
+    /// The arguments, in the order of `BATCH` in `functions.rs`.
     #[rustfmt::skip]
     fn values(&self) -> Vec<&(dyn ToSql + Sync)> {
         vec![
@@ -121,8 +122,9 @@ impl Postgres {
         Ok(rows.iter().map(|row| parse_unwritten_part(row, parts.len())).collect::<Result<_, Fault>>()?)
     }
 
-    /// The fast path for a part with exactly one small state and the receipt of the same key. Returns whether
-    /// the part was written, which is false if it has any other shape or the SQL function declines it.
+    /// The fast path for what a typical call to an entity writes: one small state, and the *receipt* (stored
+    /// reply) of the same key. History entries are appended too. Returns whether the part was written, which
+    /// is false if it has any other shape or the SQL function declines it.
     async fn commit_call(&self, part: &Part) -> Result<bool, CallFailure> {
         let [(key, Some(state))] = &*part.states else { return Ok(false) };
         let [(receipt_key, receipt)] = &*part.receipts else { return Ok(false) };

@@ -17,15 +17,17 @@ use leasehold_postgres::{
 use tokio_postgres::types::Type;
 
 /// The settings of each function that searches a table. `idioms.sql` says why.
-const FUNCTION_SETTINGS: &str = "SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off \
+const FUNCTION_SETTINGS: &str = "SET search_path = pg_catalog, pg_temp \
+    SET plan_cache_mode = force_generic_plan SET jit = off \
     SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_sort = off \
     SET enable_incremental_sort = off";
 /// The settings of writes. They enable warnings, because only a warning shows that a commit has stopped
 /// waiting for a standby.
 const WRITE_SETTINGS: &str = "set_config('client_min_messages', 'warning', true)";
-/// The settings of reads. Turning `row_security` off makes a read fail, rather than miss rows, if a policy is
-/// added while the read waits for the table. Writes cannot turn it off, because the user's triggers may rely
-/// on policies. The lock timeout is the same as for commits; `commits.sql` explains it.
+/// The settings of reads. They turn `row_security` off unless the check has found it active. A read then
+/// fails, rather than missing rows, if a policy is added while it waits for the table. Writes cannot turn it
+/// off, because the user's triggers may rely on policies. The lock timeout is the same as for commits;
+/// `commits.sql` explains it.
 const READ_SETTINGS: &str =
     "set_config('row_security', @has_policies@::text, true), set_config('lock_timeout', '500ms', true)";
 /// The settings of sweeps. They share their session with the searches, so they must not wait long for a lock.
@@ -68,6 +70,8 @@ const MESSAGES: &[&str] = &["message"];
 const HISTORIES: &[&str] = &["history", "history_floor"];
 
 // Parameter lists shared by several functions, as declared in SQL. A call passes its values in this order.
+// Arrays with the same prefix are parallel: in `BATCH`, `s_` is for states, `a_` for alarms and `r_` for
+// receipts.
 const BATCH: &str =
     "sender text, kinds text[], leases text[], fences bigint[], previous_numbers bigint[], numbers bigint[],
     s_part bigint[], s_key text[], s_version bigint[], s_state text[],
@@ -94,7 +98,8 @@ const KNOWN_TASKS: &str = "running bigint[], except_tasks text[], e_task text[],
 const EXPIRIES: &str =
     "of_kind text, keep_millis bigint, shortens boolean, from_key text, from_sequence bigint";
 
-// These select the positions of the unwritten parts from the result of a commit function.
+// A *part* is the writes of one shard or checkpoint in a batch. These queries select the positions of the
+// unwritten parts from the result of a commit function.
 const UNWRITTEN_IN_BATCH: &str = "SELECT at_position FROM committed";
 const UNWRITTEN_IN_CALL: &str = "SELECT 1::bigint FROM committed WHERE commit_call IS NULL";
 
@@ -202,7 +207,8 @@ impl Functions {
 }
 
 /// A function with and without the check of the history tables. Only a request that concerns a history checks
-/// those tables, so a problem with them does not fail other requests.
+/// those tables, so a problem with them does not fail other requests. For a commit, `with_history` also
+/// appends the new entries.
 pub(super) struct Variants {
     pub(super) plain: Function,
     pub(super) with_history: Function,
@@ -285,7 +291,8 @@ impl<'a> Statement<'a> {
         self.tables.push("history");
         self.call = format!(
             "WITH committed AS MATERIALIZED ({}) \
-             SELECT committed.* FROM \"{}\".append_history(unwritten => ARRAY({unwritten}), {entries}) LEFT JOIN committed ON true",
+             SELECT committed.* FROM \"{}\".append_history(unwritten => ARRAY({unwritten}), \
+             {entries}) LEFT JOIN committed ON true",
             self.call, self.schema
         );
         Variants { plain, with_history: self.prepared(indexes.with_history) }
@@ -313,7 +320,8 @@ impl<'a> Statement<'a> {
         let setting = self.setting.replace("@has_policies@", has_policies);
         // `OFFSET 0` keeps the planner from calling the function before the check.
         format!(
-            "SELECT /* {name}() */ f.*, g.unfinished, g.hidden, now() AS began FROM (SELECT {setting}, {check}) g LEFT JOIN LATERAL \
+            "SELECT /* {name}() */ f.*, g.unfinished, g.hidden, now() AS began \
+             FROM (SELECT {setting}, {check}) g LEFT JOIN LATERAL \
              ({call} WHERE g.unfinished IS NULL AND g.hidden IS NULL OFFSET 0) f ON true"
         )
     }

@@ -1,4 +1,7 @@
 //! Builds the arguments of the SQL functions for messages, timers and tasks, and reads their results.
+//!
+//! A batch has one *part* for each shard that it writes. An *erasure* removes a key's waiting messages, dead
+//! letters and history.
 
 use super::{get, json_text};
 use crate::database::{
@@ -14,8 +17,10 @@ use tokio_postgres::{Row, types::ToSql};
 /// The parameters that `commit_messages` has beyond those of `commit_batch`. The `h_` arrays describe the
 /// handled rows, which it deletes, and the `m_` arrays the rows that it inserts.
 pub(super) const COMMIT: &str = "h_part bigint[], h_key text[], h_id bigint[],
-    m_part bigint[], m_sender text[], m_trace text[], m_hops bigint[], m_kind text[], m_key text[], m_slot bigint[], m_name text[],
-    m_task text[], m_task_id text[], m_version bigint[], m_body text[], m_is_time boolean[], m_millis bigint[],
+    m_part bigint[], m_sender text[], m_trace text[], m_hops bigint[], m_kind text[], m_key text[], \
+    m_slot bigint[], m_name text[],
+    m_task text[], m_task_id text[], m_version bigint[], m_body text[], m_is_time boolean[], \
+    m_millis bigint[],
     updates text, erasures text, cancellations text";
 
 /// The column of `read_due_messages` with the type of a task. It is NULL for all other rows.
@@ -24,7 +29,7 @@ pub(super) const TASK_COLUMN: usize = 5;
 /// The value of one parameter of a function.
 pub(super) type Argument<'a> = Box<dyn ToSql + Send + Sync + 'a>;
 
-/// One key's writes to the `message` table.
+/// The writes of one handler run to the `message` table. A key can have several in a part.
 #[derive(Clone, Copy)]
 struct Change<'a> {
     /// The position of its part in the batch, counted from 1.
@@ -81,22 +86,27 @@ impl Change<'_> {
     fn update(&self) -> Option<Value> {
         let Self { part, key, mail } = self;
         let record = match mail.update.as_ref()? {
-            Update::Failure { id, failures, error, pause } => {
-                json!({ "part": part, "key": key, "id": id, "millis": pause.map(millis), "failures": failures, "error": error })
-            }
+            Update::Failure { id, failures, error, pause } => json!({
+                "part": part, "key": key, "id": id, "millis": pause.map(millis), "failures": failures,
+                "error": error
+            }),
+            // A task's result is due at once, and starts with no failures.
             Update::Result { id, version, body } => json!({
-                "part": part, "key": key, "id": id, "millis": 0, "failures": 0, "body": json_text(body), "version": version, "trace": mail.trace,
+                "part": part, "key": key, "id": id, "millis": 0, "failures": 0,
+                "body": json_text(body), "version": version, "trace": mail.trace,
             }),
         };
         Some(record)
     }
 
-    /// The record of the change's erasure. The commit deletes at most `entries` history entries of the key.
+    /// The record of the change's erasure, if it has one. The commit deletes at most `entries` history
+    /// entries besides the key's latest one.
     fn erasure(&self, entries: u32) -> Option<Value> {
         let Self { part, key, mail } = self;
         let erasure = mail.erasure.as_ref()?;
         Some(json!({
-            "part": part, "key": key, "slot": erasure.slot, "id": erasure.call_id, "millis": millis(erasure.keep), "entries": entries,
+            "part": part, "key": key, "slot": erasure.slot, "id": erasure.call_id,
+            "millis": millis(erasure.keep), "entries": entries,
         }))
     }
 
@@ -160,7 +170,8 @@ fn json_array(records: impl Iterator<Item = Value>) -> Argument<'static> {
     Box::new(array)
 }
 
-/// Reads a row of `read_due_messages`. The caller has read its first four columns, and passes their values.
+/// Reads a row of `read_due_messages`. The caller has already read `id`, `body` and `late_ms` from columns 1
+/// to 3.
 pub(super) fn parse_message(row: &Row, id: i64, body: Bytes, late_ms: i64) -> Result<Message, Fault> {
     let shared_text = |index| Ok::<_, Fault>(get::<Option<&str>>(row, index)?.map(Arc::from));
     let name = shared_text(4)?;

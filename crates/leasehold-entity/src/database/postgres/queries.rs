@@ -42,6 +42,7 @@ impl Postgres {
         let sql = self.translate(sql);
         if self.has_current_tables() {
             match self.run_with_settings(&sql, values).await {
+                // Fall back to running the statement directly.
                 Err(CallFailure { code: Some(code), .. }) if may_be_uncallable(&code) => {}
                 answer => return Ok(answer?),
             }
@@ -51,7 +52,7 @@ impl Postgres {
     }
 
     /// Runs a statement through `run_statement`, which applies the planner settings of the installed
-    /// functions, and returns each row as an array of strings.
+    /// functions, and returns each row as an array of strings. Panics with more than [`MAX_VALUES`] values.
     async fn run_with_settings(&self, sql: &str, values: &[String]) -> Result<Vec<Vec<String>>, CallFailure> {
         assert!(values.len() <= MAX_VALUES, "too many values for {sql}");
         let parameters: String = (1..=values.len()).map(|number| format!(", ${number}")).collect();

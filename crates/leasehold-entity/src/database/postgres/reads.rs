@@ -20,7 +20,7 @@ struct KeyArguments<'a> {
     tables: Vec<&'static str>,
     kinds: Vec<&'a str>,
     keys: Vec<&'a str>,
-    /// The call id for a receipt, and otherwise empty.
+    /// The call id for a *receipt*, the stored reply to a call. Empty for other reads.
     call_ids: Vec<&'a str>,
     /// The maximum number of bytes to return.
     allowances: Vec<i64>,
@@ -143,9 +143,11 @@ fn parse_record(row: &Row, table: &Table, partial_page: Option<Record>) -> Resul
         (Table::Page(_), json) => {
             let mut page = if let Some(Record::Page(page)) = partial_page { page } else { Rows::default() };
             match json {
+                // The numbers are the row's id, and for how many milliseconds it has been due.
                 Some(body) => {
                     page.rows.push(messages::parse_message(row, first_number, body, second_number)?);
                 }
+                // The body exceeds the allowance, so the page records only that it was left out.
                 None => {
                     let is_task = get::<Option<&str>>(row, messages::TASK_COLUMN)?.is_some();
                     page.withhold(size, is_task);
