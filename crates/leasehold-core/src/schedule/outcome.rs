@@ -52,7 +52,7 @@ impl SlotOutcome {
     }
 }
 
-/// The outcome of a slot or an attempt. Each is reported once.
+/// A [`SlotOutcome`] with the slot and attempt that it belongs to. Each outcome is reported once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SlotReport {
     /// The slot.
@@ -72,9 +72,9 @@ pub struct PastRun {
     pub slot: Slot,
     /// The outcome.
     pub outcome: SlotOutcome,
-    /// The number of attempts.
+    /// The number of attempts; 0 if the slot was skipped.
     pub attempts: u32,
-    /// The replica that ran the slot last.
+    /// The replica that ran the slot last, or that recorded it as skipped.
     pub replica: ReplicaId,
     /// The fencing token of the last attempt, if there was one. A [manual run](Self::is_manual) has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -102,6 +102,7 @@ impl PastRun {
         }
     }
 
+    /// Returns whether the run failed or crashed. An interruption is not a failure.
     pub(super) const fn has_failed(&self) -> bool {
         matches!(self.outcome, SlotOutcome::Failed(_) | SlotOutcome::Crashed)
     }

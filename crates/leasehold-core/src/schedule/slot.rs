@@ -61,7 +61,7 @@ impl Slot {
         self.0.as_second()
     }
 
-    /// Returns the slot this many seconds later, or earlier if negative.
+    /// Returns the slot this many seconds later, or earlier if negative, clamped to the valid range.
     #[must_use]
     pub fn plus(self, seconds: i64) -> Self {
         Self::from_unix(self.unix().saturating_add(seconds))
@@ -123,6 +123,7 @@ impl FromStr for Slot {
     }
 }
 
+/// Parses any of the formats listed at [`Slot`]. Fractions of a second are left for the caller to refuse.
 fn parse_timestamp(text: &str) -> Option<Timestamp> {
     if let Some(seconds) = parse_unix_seconds(text) {
         return Timestamp::from_second(seconds).ok();

@@ -25,7 +25,7 @@ pub enum WriteLedger {
     /// Another replica has changed the ledger; this is its current state, or `None` if it does not exist.
     /// Nothing was written.
     Conflict(Option<StoredLedger>),
-    /// Nothing was written.
+    /// The write failed, and it is certain that nothing was written.
     Refused(StoreError),
     /// The ledger may have been written, or the write may still take effect.
     Unknown(StoreError),
@@ -70,8 +70,9 @@ pub trait Ledgers: Send + Sync + 'static {
 const BACKOFF_BASE: Duration = Duration::from_millis(20);
 /// The longest pause between two attempts.
 const BACKOFF_CAP: Duration = Duration::from_secs(1);
-/// The retry limit for a write with an unknown outcome, such as one that too few of the store's nodes
-/// confirm. It does not apply to [`Retry::Soon`] errors. The retries take a few seconds in all.
+/// After this many writes with an unknown outcome, which take a few seconds in all, [`change`] gives up at
+/// the next one, unless its error is [`Retry::Soon`]. The outcome is unknown if, for example, too few of the
+/// store's nodes confirm the write.
 const MAX_UNKNOWN_WRITES: u32 = 8;
 
 /// Changes the ledger of a schedule by compare-and-swap.
@@ -86,7 +87,12 @@ const MAX_UNKNOWN_WRITES: u32 = 8;
 /// Returns the decision (the return value of `decide`) that took effect, and the resulting ledger.
 ///
 /// # Errors
-/// If the store refuses, or fails in a way that a retry cannot help.
+/// * A read fails. Reads are not retried.
+/// * A write is refused with an error other than [`Retry::Soon`].
+/// * A write has an unknown outcome with such an error, after at least eight earlier unknown outcomes.
+///
+/// If any write had an unknown outcome, the change may have taken effect, and the error is marked
+/// accordingly.
 pub async fn change<A>(
     store: &(impl Ledgers + ?Sized),
     schedule: &LeaseName,
@@ -95,6 +101,7 @@ pub async fn change<A>(
     mut decide: impl FnMut(&mut Ledger) -> A + Send,
 ) -> Result<(A, StoredLedger), StoreError> {
     let mut backoff = link::backoff(BACKOFF_BASE, BACKOFF_CAP);
+    // Whether `current` came from the store during this call, rather than from the caller's cache.
     let mut is_fresh = cached_ledger.is_none();
     let mut current = match cached_ledger {
         Some(cached_ledger) => Some(cached_ledger),

@@ -24,7 +24,7 @@ use zoned_cron::ZonedCron;
 /// let nightly = Timetable::cron("30 2 * * *", "Europe/Berlin")?;
 /// let (friday, monday) = ("2026-03-27T12:00:00Z".parse()?, "2026-03-30T12:00:00Z".parse()?);
 /// let slots: Vec<_> = nightly.between(friday, monday).map(|slot: Slot| slot.to_string()).collect();
-/// // On the Sunday there is no 02:30 in Berlin: after 01:59:59 comes 03:00, and that is when it runs.
+/// // On Sunday, Berlin's clocks jump from 02:00 to 03:00, so the slot is at 03:00 local time.
 /// assert_eq!(slots, ["2026-03-28T01:30:00Z", "2026-03-29T01:00:00Z", "2026-03-30T00:30:00Z"]);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
@@ -36,9 +36,11 @@ pub struct Timetable {
     /// The stored form, by which timetables are compared.
     text: Arc<str>,
     rule: Rule,
+    /// The hint that [`Self::ambiguity`] returns.
     ambiguity: Option<&'static str>,
 }
 
+/// How the slots are computed.
 #[derive(Clone)]
 enum Rule {
     Cron(Arc<ZonedCron>),
@@ -91,7 +93,7 @@ impl Timetable {
     ///
     /// # Daylight saving time
     /// An expression without `*` and `/` in its second, minute and hour names **fixed times**. Each is due
-    /// exactly once on its day. A time that the clocks skip is due at the first instant after the gap. A time
+    /// once on its day. Times that the clocks skip share one slot, at the first instant after the gap. A time
     /// that they repeat is due at its first occurrence.
     ///
     /// Any other expression is due **whenever the clocks show** a matching time: never in a skipped hour, and

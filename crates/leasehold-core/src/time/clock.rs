@@ -129,7 +129,7 @@ impl ManualClock {
         Self { nanos: Arc::new(AtomicU64::new(start.0)) }
     }
 
-    /// Moves the clock forward.
+    /// Moves the clock forward by `duration`. This is not atomic, so concurrent calls may not add up.
     pub fn advance(&self, duration: Duration) {
         self.set(self.now().after(duration));
     }

@@ -30,7 +30,7 @@ const MIN_EXPONENT: f64 = 1.0;
 const MAX_EXPONENT: f64 = 10.0;
 /// The interval, in seconds, beyond which an event counts as never occurring.
 const MAX_INTERVAL_SECS: f64 = 100.0 * 365.0 * 86_400.0;
-/// Timers have a resolution of a millisecond, so shorter delays are not stalls.
+/// The resolution of timers. Shorter delays are rounded up to it.
 const TIMER_RESOLUTION: Duration = Duration::from_millis(1);
 /// [`Stalls::ttl`] allows for stalls of up to this multiple of the longest one observed. Beyond that, the
 /// estimate is a guess.
@@ -42,7 +42,8 @@ const RECOMMENDED_TTLS_MS: [u64; 14] = [
 ];
 
 impl Stalls {
-    /// Adds a sample: a timer that was set `elapsed` ago has fired `delay` after its deadline.
+    /// Adds a sample: a timer that was set `elapsed` ago has fired `delay` after its deadline. A delay below
+    /// one millisecond counts as one millisecond.
     pub fn add(&mut self, elapsed: Duration, delay: Duration) {
         self.sampled_time += elapsed;
         self.samples += 1;
@@ -66,6 +67,8 @@ impl Stalls {
     }
 
     /// Estimates the average time between stalls that last at least `length`.
+    ///
+    /// Only the longest stalls are considered. A `length` below the shortest of them is raised to it.
     ///
     /// Returns `None` if there are fewer than 100 samples, or if the estimate is 100 years or more.
     #[must_use]

@@ -71,8 +71,8 @@ pub enum TimingError {
     },
     /// The ttl was above the maximum.
     #[error(
-        "a ttl of {ttl:?} is too long: the maximum is {max:?}, because a crash blocks the lease for that long; a long \
-         job needs no long ttl, since its lease is renewed"
+        "a ttl of {ttl:?} is too long: the maximum is {max:?}, because a crash blocks the lease for that \
+         long; a long job needs no long ttl, since its lease is renewed"
     )]
     TtlTooLong {
         /// The requested value.
@@ -88,7 +88,8 @@ pub enum TimingError {
     },
     /// The renewal interval was below [`MIN_RENEW_EVERY`] (zero included).
     #[error(
-        "renewing every {renew_every:?} is too often for the store: the minimum is {MIN_RENEW_EVERY:?}; ttl/3 is usual"
+        "renewing every {renew_every:?} is too often for the store: the minimum is {MIN_RENEW_EVERY:?}; \
+         ttl/3 is usual"
     )]
     RenewEveryTooShort {
         /// The requested value.
@@ -96,8 +97,9 @@ pub enum TimingError {
     },
     /// `renew_every + grace + margin` is not less than the ttl.
     #[error(
-        "renew_every {renew_every:?} + grace {grace:?} + margin {margin:?} must be less than the ttl {ttl:?}, or a \
-         healthy holder loses its lease before its first renewal: use a longer ttl, or shorten the others"
+        "renew_every {renew_every:?} + grace {grace:?} + margin {margin:?} must be less than the ttl \
+         {ttl:?}, or a healthy holder loses its lease before its first renewal: use a longer ttl, or \
+         shorten the others"
     )]
     Triangle {
         /// The ttl.
@@ -224,10 +226,11 @@ impl Timing {
         self.ttl.saturating_sub(self.margin)
     }
 
-    /// Returns the longest process pause that the lease is sure to survive.
+    /// Returns the longest process pause after which the claim is still trusted, assuming that the store
+    /// responds immediately.
     ///
-    /// In the worst case, the pause begins just as a renewal is due, so the result is `ttl - margin -
-    /// renew_every`. With the defaults for a ttl of 30 s, that is 30 − 3 − 10 = 17 s.
+    /// In the worst case, the pause begins just as a renewal is due, so the result is
+    /// `ttl - margin - renew_every`. With the defaults for a ttl of 30 s, that is 30 − 3 − 10 = 17 s.
     #[must_use]
     pub fn longest_stall(&self) -> Duration {
         self.trust().saturating_sub(self.renew_every)

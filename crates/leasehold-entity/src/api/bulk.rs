@@ -1,9 +1,9 @@
 //! Bulk sends, which deliver one message to each of many entities exactly once.
 //!
-//! A bulk send runs during a *term*, the time for which this replica holds a lease. It reads its source in
-//! pages, and commits the messages of each page together with a [`Checkpoint`] of its position. A later term
-//! therefore resumes right after the last committed message. Before each page, the send waits for the
-//! receivers to catch up, so that it does not starve their other messages.
+//! A bulk send, or *job*, runs during a *term*, the time for which this replica holds a lease. It reads its
+//! source in *pages*, and commits their messages in *batches*, each together with a [`Checkpoint`] of its
+//! position. A later term therefore resumes right after the last committed message. Before each batch, the
+//! send waits for the receivers to catch up, so that it does not starve their other messages.
 
 use super::{
     checkpoint::{SEPARATOR, while_held},
@@ -40,9 +40,9 @@ const TO_ALL: &str = "leasehold.send_to_all";
 /// The version of [`SendProgress`].
 const PROGRESS_VERSION: u32 = 1;
 /// The maximum number of messages in one commit, and the size of the backlog at which [`reason_to_pause`]
-/// holds the next commit back. With one number for both, the receivers have a full page of work while the
-/// next is being committed, and an unrelated message waits behind at most two pages.
-const PAGE_SIZE: usize = 512;
+/// holds the next commit back. With one number for both, the receivers have a full batch of work while the
+/// next is being committed, and an unrelated message waits behind at most two batches.
+const BATCH_SIZE: usize = 512;
 /// How often the log shows the progress. A send of an hour then takes a few hundred lines.
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
@@ -81,7 +81,7 @@ impl Storage {
     /// `leasehold.send_to_many` of that lease, so a later term resumes where this one left off, and returns
     /// at once if the job is done. The log shows the progress every 10 s.
     ///
-    /// The send pauses while any of these is true:
+    /// The send backoff while any of these is true:
     ///
     /// * At least 512 messages from this job are queued for the receivers of the next 512 rows.
     /// * At least 512 keys of the receiving kind have queued messages.
@@ -175,12 +175,12 @@ impl Storage {
     /// Reads the next page of the keys that have a state. While the database fails, this waits.
     async fn keys_after(&self, kind: &str, after: String) -> Result<Vec<String>, StorageError> {
         let database = &**self.database();
-        let mut pauses = None;
+        let mut backoff = None;
         loop {
             // A renaming marks the kind before it moves any state. The mark is therefore read after the page:
             // if it is absent, no key can have been moved out of the page.
             let read = async {
-                let states = states::versions(database, kind, &after, PAGE_SIZE).await?;
+                let states = states::versions(database, kind, &after, BATCH_SIZE).await?;
                 Ok::<_, Fault>((states, group_of(database, kind).await?))
             };
             let fault = match read.await {
@@ -190,11 +190,11 @@ impl Storage {
                 }
                 Err(fault) => fault,
             };
-            let is_first_failure = pauses.is_none();
+            let is_first_failure = backoff.is_none();
             if is_first_failure {
                 tracing::warn!(target: TARGET, kind, error = fault.why, "a bulk send waits for its database");
             }
-            let pause = pauses.get_or_insert_with(retry_pauses).next_delay();
+            let pause = backoff.get_or_insert_with(retry_pauses).next_delay();
             sleep(pause).await;
         }
     }
@@ -214,7 +214,7 @@ fn require_kind(kind: &str, group: Option<AssignedGroup>) -> Result<(), StorageE
     Ok(())
 }
 
-/// Whether [`Storage::send_to_all`] has sent a row.
+/// Returns whether a stored message was sent by [`Storage::send_to_all`].
 pub(super) fn is_sent_to_all(row: &Message) -> bool {
     let Some((kind, key)) = &row.sender else { return false };
     &**kind == CHECKPOINT && key.split_once(SEPARATOR).is_some_and(|(_lease, name)| name == TO_ALL)
@@ -227,13 +227,14 @@ struct Job<'a, P> {
     checkpoint: Checkpoint,
     /// Whether errors may show positions. The positions of `send_to_all` are keys, which may be secret.
     may_show_positions: bool,
-    /// The checkpoint's value. It is ahead of the database while a page is being sent.
+    /// The checkpoint's value. It is ahead of the database while a batch is being sent.
     progress: SendProgress<P>,
     logged_at: Instant,
 }
 
 impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
-    /// Claims the checkpoint `name` of the term's lease, and loads the progress of earlier terms.
+    /// Claims the checkpoint `name` of the term's lease, and loads the progress of earlier terms. If the
+    /// receiving kind was renamed since, this saves the new name.
     async fn claim<To: Entity>(
         storage: &'a Storage,
         term: &'a Term,
@@ -267,8 +268,8 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         if former_group.is_some() {
             require_kind(former, former_group)?;
             return Err(StorageError::Config(format!(
-                "the lease {} has a bulk send to the kind `{former}`: give the one to `{kind}` a lease of its own, unless you are \
-                 changing `KIND`, which needs `leasehold entity rename`",
+                "the lease {} has a bulk send to the kind `{former}`: give the one to `{kind}` a lease of \
+                 its own, unless you are changing `KIND`, which needs `leasehold entity rename`",
                 self.term.name()
             )));
         }
@@ -277,7 +278,7 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         self.checkpoint.save(PROGRESS_VERSION, &self.progress).await
     }
 
-    /// Sends pages until the source is exhausted, or the term is asked to stop.
+    /// Sends batches until the source is exhausted, or the term is asked to stop.
     async fn run<To: Entity, F>(
         mut self,
         mut source: impl FnMut(Option<P>) -> F,
@@ -289,7 +290,13 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         if self.progress.is_done {
             self.mark_finished()?;
             let SendProgress { kind, sent, .. } = &self.progress;
-            tracing::info!(target: TARGET, lease = %term.name(), kind, sent, "a bulk send was done before, and sends nothing; a new job needs a new lease");
+            tracing::info!(
+                target: TARGET,
+                lease = %term.name(),
+                kind,
+                sent,
+                "a bulk send was done before, and sends nothing; a new job needs a new lease"
+            );
         }
         let mut rows = Vec::new().into_iter();
         while !self.progress.is_done {
@@ -307,11 +314,12 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
                 self.finish().await?;
                 break;
             }
-            let receivers = rows.as_slice().iter().take(PAGE_SIZE).map(|(_, key, _)| key.clone()).collect();
-            if unless_stopped(term, self.wait_for_receivers(&receivers)).await?.is_none() {
+            let receivers = rows.as_slice().iter().take(BATCH_SIZE).map(|(_, key, _)| key.clone()).collect();
+            let ready = unless_stopped(term, self.wait_for_receivers(&receivers)).await?;
+            if ready.is_none() {
                 break;
             }
-            self.send_page::<To>(&mut rows).await?;
+            self.send_batch::<To>(&mut rows).await?;
         }
         Ok(BulkSend { sent: self.progress.sent, is_done: self.progress.is_done })
     }
@@ -323,8 +331,8 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         let mut previous = None;
         for position in positions {
             if last_sent == Some(position) || previous == Some(position) {
-                let why = "its source has repeated a position, but must return only rows behind the given \
-                           one, each with its own";
+                let why = "its source has repeated a position, but must return only rows after the given \
+                           one, each with its own position";
                 return Err(self.invalid_row_error(self.progress.sent, position, why));
             }
             previous = Some(position);
@@ -342,9 +350,9 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         }
     }
 
-    /// Polls until the next page may be sent to `receivers`, and warns every [`LOG_EVERY`] meanwhile.
+    /// Polls until the next batch may be sent to `receivers`, and warns every [`LOG_EVERY`] meanwhile.
     async fn wait_for_receivers(&mut self, receivers: &HashSet<String>) {
-        let mut pauses = retry_pauses();
+        let mut backoff = retry_pauses();
         let mut warn_at = Instant::now() + LOG_EVERY;
         loop {
             let check = reason_to_pause(self.storage, &self.progress.kind, self.checkpoint.key(), receivers);
@@ -357,17 +365,17 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
                 warn_at = Instant::now() + LOG_EVERY;
                 warn_of_pause(self.term, &self.progress.kind, self.progress.sent, &reason);
             }
-            sleep(pauses.next_delay()).await;
+            sleep(backoff.next_delay()).await;
         }
     }
 
-    /// Commits as many of the rows as fit into one page.
-    async fn send_page<To: Entity>(
+    /// Commits as many of the rows as fit into one batch, together with the new progress.
+    async fn send_batch<To: Entity>(
         &mut self,
         rows: &mut impl Iterator<Item = (P, String, To::Protocol)>,
     ) -> Result<(), StorageError> {
         let sent_before = self.progress.sent;
-        for (position, key, message) in rows.take(PAGE_SIZE) {
+        for (position, key, message) in rows.take(BATCH_SIZE) {
             self.checkpoint.send::<To>(key, message);
             self.checkpoint
                 .check_messages()
@@ -388,6 +396,7 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         Ok(())
     }
 
+    /// Saves and logs that the job is done, and marks it as finished for this term.
     async fn finish(&mut self) -> Result<(), StorageError> {
         self.progress.after = None;
         self.progress.is_done = true;
@@ -406,7 +415,8 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
         let mut marks = lock(&self.storage.finished_sends);
         if marks.iter().filter_map(Weak::upgrade).any(|earlier| earlier == mark) {
             return Err(StorageError::Config(format!(
-                "the bulk send of the lease {} is done, and a second one would send nothing: give it a lease of its own",
+                "the bulk send of the lease {} is done, and a second one would send nothing: give it a lease \
+                 of its own",
                 self.term.name()
             )));
         }
@@ -430,7 +440,7 @@ impl<'a, P: Serialize + DeserializeOwned + Clone + PartialEq> Job<'a, P> {
     }
 }
 
-/// Returns why the checkpoint `sender` must not yet send a page to `receivers`, or `None` if it may.
+/// Returns why the checkpoint `sender` must not yet send a batch to `receivers`, or `None` if it may.
 async fn reason_to_pause(
     storage: &Storage,
     kind: &str,
@@ -449,20 +459,21 @@ async fn reason_to_pause(
         shards: vec![0],
         after: Position::default(),
         except: Vec::new(),
-        limit: PAGE_SIZE as u32,
+        limit: BATCH_SIZE as u32,
     };
     let mailboxes = database.search(search).await?.mailboxes;
-    if mailboxes.len() >= PAGE_SIZE {
+    if mailboxes.len() >= BATCH_SIZE {
         return Ok(Some(format!(
-            "at least {PAGE_SIZE} keys have waiting messages; see `leasehold entity failures {kind}`"
+            "at least {BATCH_SIZE} keys have waiting messages; see `leasehold entity failures {kind}`"
         )));
     }
     // Only the next receivers count, so a stuck key stops nothing once the send has passed it.
     let keys = mailboxes.iter().map(|mailbox| mailbox.position.key.as_str());
     let slots: BTreeSet<_> = keys.filter(|key| receivers.contains(*key)).map(slot_of).collect();
-    if !slots.is_empty() && has_waiting(database, kind, sender, &slots, PAGE_SIZE).await? {
+    if !slots.is_empty() && has_waiting(database, kind, sender, &slots, BATCH_SIZE).await? {
         return Ok(Some(format!(
-            "at least {PAGE_SIZE} of its messages wait for its next receivers; see `leasehold entity stuck {kind} --by count`"
+            "at least {BATCH_SIZE} of its messages wait for its next receivers; see \
+             `leasehold entity stuck {kind} --by count`"
         )));
     }
     Ok(None)

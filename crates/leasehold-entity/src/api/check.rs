@@ -1,5 +1,8 @@
 //! Checks that the user's types can read what is stored, without losing data. A replica checks a sample of
 //! the rows when it starts, and [`Check`] reads all of them on request.
+//!
+//! A *turn* is one run of an entity's handler. In *strict* mode, a replica refuses to drop stored data,
+//! instead of only warning about it.
 
 use super::{
     mismatch::{Confidence, Finding, MAX_MISMATCHES, Mismatches},
@@ -79,7 +82,7 @@ const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The keys of maps are shown as `*`. But if you replace a map by a struct, a former key that looks like a
 /// name is shown as a field.
 ///
-/// # The sample at a start
+/// # The sample at startup
 ///
 /// A replica that starts lists only the first and the last 500 keys, and up to 2,000 messages, timers and
 /// tasks. Of these, it reads 64 states and 64 other rows, spread over their versions and variants.
@@ -234,6 +237,7 @@ impl Comparer {
         self.tasks.iter().map(|(kind, _)| *kind).collect()
     }
 
+    /// Compares a row with its task's type, or with the protocol if it is not a task.
     fn compare_row(&self, row: &WaitingRow) -> Vec<Finding> {
         let Some(kind) = &row.task else { return (self.compare_message)(row) };
         let compare = || match self.tasks.iter().find(|(known, _)| known == kind) {
@@ -244,7 +248,10 @@ impl Comparer {
     }
 }
 
-/// Compares a sample of the rows, and logs what it finds. Fails if the replica must not start.
+/// Compares a sample of the rows, and logs what it finds.
+///
+/// In strict mode, this fails if the database fails or a finding blocks startup. Otherwise it always
+/// succeeds, and gives up after [`SAMPLE_TIMEOUT`].
 pub(super) async fn check_sample(
     database: &dyn Database,
     comparer: &Comparer,
@@ -257,13 +264,19 @@ pub(super) async fn check_sample(
             Ok(Err(fault)) => fault.why,
             Err(_) => "the database is slow".to_owned(),
         };
-        tracing::info!(target: TARGET, kind = comparer.kind, error, "the program was not compared with what is stored");
+        tracing::info!(
+            target: TARGET,
+            kind = comparer.kind,
+            error,
+            "the program was not compared with what is stored"
+        );
         return Ok(());
     }
     let Some(first) = comparison.await?.into_iter().next() else { return Ok(()) };
     Err(StorageError::Unreadable(format!(
-        "the entities of the kind `{}` are not served, because they are strict, and {}. Nothing was changed. Deploy a program that reads \
-         these rows, or declare a removed field; `Storage::check` finds all such rows",
+        "the entities of the kind `{}` are not served, because they are strict, and {}. Nothing was changed. \
+         Deploy a program that reads these rows, or declare a removed field; `Storage::check` finds all such \
+         rows",
         comparer.kind, first.description
     )))
 }
@@ -318,6 +331,7 @@ async fn sample_states(database: &dyn Database, kind: &str) -> Result<Vec<Stored
 async fn sample_rows(database: &dyn Database, comparer: &Comparer) -> Result<Vec<WaitingRow>, Fault> {
     let mut rows = samples::list_first_rows(database, comparer.kind, LIST_PAGE_SIZE).await?;
     rows.retain(|row| row.needs_check);
+    // The listing combines several queries, whose results can overlap.
     rows.sort_by_key(|row| row.id);
     rows.dedup_by_key(|row| row.id);
     let is_plain_enum = (comparer.is_plain_enum)();
@@ -348,6 +362,8 @@ fn stratified_sample<T, S: Ord>(listed: Vec<T>, class_of: impl Fn(&T) -> S) -> V
     classes.into_values().flat_map(spread).take(READ_BATCH_SIZE).collect()
 }
 
+/// Reports a state that `E` cannot read, or the data that it would drop. If the state cannot be serialized
+/// again, there is nothing to compare, and so no finding.
 fn compare_state<E: Entity>(state: &State) -> Vec<Finding> {
     let version = state.version;
     let compare = || {
@@ -365,6 +381,7 @@ fn compare_state<E: Entity>(state: &State) -> Vec<Finding> {
     findings_of("state", &|| format!("version {version}"), &compare)
 }
 
+/// Reports a message that `E` cannot read, or the data that it would drop.
 fn compare_message<E: Entity>(row: &WaitingRow) -> Vec<Finding> {
     let body = row.body.as_bytes();
     let name = || match (shown_variant::<E>(row.version, body), row.version) {

@@ -56,7 +56,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 ///     let mut checkpoint = storage.checkpoint(&term).await?;
 ///     let mut offset: u64 = checkpoint.load(VERSION)?.unwrap_or(0);
 ///     while !term.is_quiescing() {
-///         // Handle the record at `offset`. After a crash, that is done again.
+///         // Handle the record at `offset` here. After a crash before the save, it is handled again.
 ///         offset += 1;
 ///         checkpoint.save(VERSION, &offset).await?;
 ///     }
@@ -65,6 +65,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// ```
 pub struct Checkpoint {
     storage: Storage,
+    /// This handle's claim of the owner row, through which it reads and commits.
     owner: Arc<Owner>,
     /// The value that was committed last, by this term or an earlier one.
     saved: Option<State>,
@@ -73,7 +74,9 @@ pub struct Checkpoint {
     can_skip_comparison: bool,
     /// Whether a save waits while a receiver is full. A bulk send paces itself instead.
     pub(super) waits_for_full_receivers: bool,
+    /// Logs stored fields that a save would drop, or refuses the save in strict mode.
     mismatches: Mismatches,
+    /// The messages to commit with the next save.
     outbox: Outbox,
     /// Chains all saves from the first message on, so that the rejection of one also rejects the later ones.
     /// Otherwise the value could advance past messages that were never sent.
@@ -98,9 +101,10 @@ impl Storage {
     /// * [`StorageError::Lost`] if the term is over.
     /// * [`StorageError::Stale`] if a term with a higher fencing token has claimed the checkpoint. This also
     ///   [ends](Term::outranked) `term`.
+    /// * [`StorageError::Config`] if the storage is [read-only](Self::connect_read_only).
     /// * [`StorageError::Config`] if the checkpoint belongs to a lease of the same name in another store.
     /// * [`StorageError::Config`] if the term is [shared](Term::is_shared), or is a semaphore permit, which
-    ///   passes between unrelated callers.
+    ///   passes between unrelated callers. A semaphore that already has a checkpoint only causes a warning.
     /// * [`StorageError::Database`] if the worker was asked to stop and the claim did not finish in time.
     pub async fn checkpoint(&self, term: &Term) -> Result<Checkpoint, StorageError> {
         self.claim_checkpoint(term, term.name().as_str().into()).await
@@ -119,11 +123,13 @@ impl Storage {
         self.claim_checkpoint(term, key_of(term.name().as_str(), Some(name.as_ref()))?).await
     }
 
+    /// Claims and reads the checkpoint with this [key](key_of), and spawns a task that watches for a reset.
     async fn claim_checkpoint(&self, term: &Term, key: Arc<str>) -> Result<Checkpoint, StorageError> {
         self.require_writable()?;
         if term.is_shared() {
             return Err(StorageError::Config(format!(
-                "a checkpoint has one holder, but lease {} is held shared: use the term of an exclusive lease",
+                "a checkpoint has one holder, but lease {} is held shared: use the term of an exclusive \
+                 lease",
                 term.name()
             )));
         }
@@ -150,7 +156,11 @@ impl Storage {
             biased;
             result = while_held(term, Box::pin(claim)) => result?,
             () = out_of_time => {
-                let why = format!("the checkpoint of {} was not claimed: its database or store has not answered, and the term must stop", term.name());
+                let why = format!(
+                    "the checkpoint of {} was not claimed: its database or store has not answered, and the \
+                     term must stop",
+                    term.name()
+                );
                 return Err(StorageError::Database(why));
             }
         };
@@ -168,16 +178,16 @@ impl Storage {
         })
     }
 
-    /// Refuses the term of a semaphore. Release 0.1.4 allowed a checkpoint for each place, so a semaphore
-    /// that already has one only causes a warning.
+    /// Refuses the term of a semaphore. Release 0.1.4 allowed a checkpoint for each *place* (permit), so a
+    /// semaphore that already has one is accepted, with one warning per process.
     async fn refuse_semaphore(&self, term: &Term) -> Result<(), StorageError> {
         static WARNING: Once = Once::new();
         let Some(semaphore) = extension::semaphore_of(term) else { return Ok(()) };
         let owner_row =
             |place| Read::whole(CHECKPOINT.into(), format!("{semaphore}/place/{place}").into(), Table::Owner);
         let why = format!(
-            "a place of the semaphore {semaphore} goes to any caller, which would load another's checkpoint: hold a lease with \
-             the name of the work, and use its term"
+            "a place of the semaphore {semaphore} goes to any caller, which would load another's checkpoint: \
+             hold a lease with the name of the work, and use its term"
         );
         let rows = (0..Semaphore::MAX_LIMIT).map(owner_row).collect();
         let results = self.backend.read(&Lineage::new(semaphore.into(), WorkClass::Call), rows).await;
@@ -200,17 +210,22 @@ async fn read_saved(owner: &Arc<Owner>) -> Result<Option<State>, StorageError> {
 
 /// Binds the checkpoints of a lease to its store. While the database or the store fails, this waits.
 async fn bind_to_store(lease_store: &LeaseStore, term: &Term) -> Result<(), StorageError> {
-    let mut pauses = None;
+    let mut backoff = None;
     loop {
         let error = match lease_store.bind(Scope::Checkpoint(term.name())).await {
             Err(StorageError::Database(error)) => error,
             bound => return bound,
         };
-        let is_first_failure = pauses.is_none();
+        let is_first_failure = backoff.is_none();
         if is_first_failure {
-            tracing::warn!(target: TARGET, lease = %term.name(), error, "a checkpoint waits for its database or store");
+            tracing::warn!(
+                target: TARGET,
+                lease = %term.name(),
+                error,
+                "a checkpoint waits for its database or store"
+            );
         }
-        let pause = pauses.get_or_insert_with(retry_pauses).next_delay();
+        let pause = backoff.get_or_insert_with(retry_pauses).next_delay();
         sleep(pause).await;
     }
 }
@@ -365,8 +380,8 @@ impl Checkpoint {
             .map_err(StorageError::Invalid)
     }
 
-    /// Finds the fields of the saved value that `T` would drop. `load` cannot do this, because its type need
-    /// not implement `Serialize`.
+    /// Finds and logs the fields of the saved value that `T` would drop. In strict mode, they are an error.
+    /// `load` cannot do this, because its type need not implement `Serialize`.
     fn compare_saved<T: Serialize + DeserializeOwned>(
         &self,
         version: u32,
@@ -423,7 +438,7 @@ impl Checkpoint {
             }
         };
         let reservation = while_held(term, Box::pin(admission)).await?;
-        // From here to the batcher, nothing is awaited, so a dropped future loses no message.
+        // Nothing is awaited until the commit is queued, so a dropped future loses no message.
         let outbox = std::mem::take(&mut self.outbox);
         let mail = outbox.finish().map_err(StorageError::Invalid)?.map(Arc::from);
         let lineage = self.lineage.clone().unwrap_or_else(|| self.owner.lineage());

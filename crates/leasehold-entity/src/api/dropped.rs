@@ -55,6 +55,7 @@ pub(super) struct Dropped {
     pub(super) fields: BTreeSet<String>,
     /// The paths of the texts that the program seems to read as the variant of `#[serde(other)]`.
     pub(super) variants: BTreeSet<String>,
+    /// The blank fields that the program lacks.
     pub(super) blanks: Vec<Blank>,
     /// Whether there is a field that the program drops on purpose.
     pub(super) has_removed: bool,
@@ -123,7 +124,7 @@ struct Difference<'a> {
     stored: &'a str,
     /// What is written at the same path.
     written: Option<&'a str>,
-    /// The stored object that has this as a field. `None` within a list.
+    /// The stored object that has this as a field. `None` for the root and for the elements of a list.
     parent: Option<Parent<'a>>,
 }
 
@@ -149,15 +150,17 @@ enum Verdict {
     /// The field affects what the program writes, so it is not lost.
     Read,
     /// The program reads the parent object, but ignores this field.
-    Unknown,
+    Ignored,
     /// The field is within another that serde writes but does not read, so nothing was meant to be kept.
-    Skipped,
+    ParentIgnored,
 }
 
 /// What the last step of a path is, which decides whether it may be logged.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LastStep {
+    /// A field that is not written again. It is shown if it looks like a name.
     MissingField,
+    /// Possibly a user's value. It is shown only if it is among [`Program::names`].
     MaybeMapKey,
 }
 
@@ -203,6 +206,7 @@ impl<'a> Search<'a> {
         }
     }
 
+    /// Probes a missing field that is not blank, and records it if the program ignores it.
     fn visit_field(&mut self, difference: &Difference<'a>, parent: Parent<'a>, path: String) {
         if self.dropped.fields.contains(&path) {
             return;
@@ -215,13 +219,14 @@ impl<'a> Search<'a> {
             // The field is renamed as a whole, so its parts need no probes.
             Verdict::Read if parent.has_copy => {}
             Verdict::Read => self.descend(difference),
-            Verdict::Unknown => {
+            Verdict::Ignored => {
                 self.dropped.fields.insert(path);
             }
-            Verdict::Skipped => {}
+            Verdict::ParentIgnored => {}
         }
     }
 
+    /// Records a missing blank field for preservation, if the program ignores it or no probes are left.
     fn visit_blank(&mut self, difference: &Difference<'a>, parent: Parent<'a>, mut path: String) {
         let cache_key = (path.clone(), parent.shape);
         let verdict = if let Some(&cached) = self.blank_verdicts.get(&cache_key) {
@@ -231,28 +236,30 @@ impl<'a> Search<'a> {
             self.blank_verdicts.insert(cache_key, probed);
             probed
         } else {
-            // No probes are left. Treat the field as unknown, so that it is preserved, and hide its name,
+            // No probes are left. Treat the field as ignored, so that it is preserved, and hide its name,
             // which may be the key of a map.
             path = self.shown_path(&difference.path, LastStep::MaybeMapKey);
-            Verdict::Unknown
+            Verdict::Ignored
         };
         match verdict {
             Verdict::Read => self.descend(difference),
-            Verdict::Unknown => self.dropped.blanks.push(Blank {
+            Verdict::Ignored => self.dropped.blanks.push(Blank {
                 path,
                 parent: offset(self.prober.stored, parent.json),
                 name: difference.path.last().cloned().unwrap_or_default(),
                 json: difference.stored.to_owned(),
             }),
-            Verdict::Skipped => {}
+            Verdict::ParentIgnored => {}
         }
     }
 
+    /// Probes a changed string, and records it if it seems to be read as the variant of `#[serde(other)]`.
     fn visit_string(&mut self, difference: &Difference<'a>, path: String) {
-        if !self.dropped.variants.contains(&path)
-            && self.try_reserve_probe(&path)
-            && self.prober.is_unknown_variant(difference)
-        {
+        if self.dropped.variants.contains(&path) {
+            return;
+        }
+        let may_probe = self.try_reserve_probe(&path);
+        if may_probe && self.prober.is_unknown_variant(difference) {
             self.dropped.variants.insert(path);
         }
     }
@@ -372,6 +379,7 @@ struct Baseline {
 }
 
 impl Prober<'_> {
+    /// Probes whether the program reads `field`, and if not, whether it reads the object `parent`.
     fn verdict(&self, field: &str, parent: &str) -> Verdict {
         // A value of the same form comes first, because it rarely makes the program fail.
         let is_noticed =
@@ -379,9 +387,9 @@ impl Prober<'_> {
         if is_noticed || self.is_read(field) {
             Verdict::Read
         } else if self.is_read(parent) {
-            Verdict::Unknown
+            Verdict::Ignored
         } else {
-            Verdict::Skipped
+            Verdict::ParentIgnored
         }
     }
 
@@ -428,7 +436,8 @@ impl Prober<'_> {
     }
 }
 
-/// The first text, number or boolean, if the JSON begins with one.
+/// Follows the first field or element of each level down to a string, number or boolean. Returns `None` at
+/// `null`, at an empty object or list, or after [`MAX_DEPTH`] levels.
 fn first_scalar(mut json: &str) -> Option<&str> {
     for _ in 0..MAX_DEPTH {
         json = match json.bytes().next()? {

@@ -1,5 +1,5 @@
-//! Rewrites the syntax of other cron implementations into the standard one. Only the result is stored, so
-//! that older versions can read the ledger.
+//! Rewrites the syntax of other cron implementations into the *standard* one, which [`expression::parse`]
+//! accepts. Only the result is stored, so that older releases can read the schedule too.
 
 use super::{TimetableError, expression, interval};
 use std::time::Duration;
@@ -38,7 +38,7 @@ pub(super) fn split_zone<'a>(text: &'a str, zone: &'a str) -> Result<(&'a str, &
     if [inline_zone, "UTC", ""].iter().any(|allowed_zone| allowed_zone.eq_ignore_ascii_case(zone)) {
         return Ok((rest, inline_zone));
     }
-    Err(TimetableError::expression(text, "it names a time zone, and another one is given beside it"))
+    Err(TimetableError::expression(text, "it names a time zone, and a different one is given separately"))
 }
 
 /// Parses `@every 5m`. Returns `None` for any other kind of expression.
@@ -59,14 +59,18 @@ pub(super) fn parse_interval(text: &str) -> Result<Option<Duration>, TimetableEr
 }
 
 /// Rewrites an expression in the standard syntax. Unrecognized parts are left for the parser to refuse.
+///
+/// Fails for the syntax of AWS, whose six fields have other meanings.
 pub(super) fn to_standard(text: &str) -> Result<String, TimetableError> {
     if text.len() > expression::MAX_BYTES {
+        // The parser reports the length.
         return Ok(text.to_owned());
     }
 
     let mut fields: Vec<_> = text.split_ascii_whitespace().collect();
     if is_aws_syntax(text, &fields) {
-        let problem = "it looks like one of AWS, but there is no field for years: write the first five fields only, and weekdays by name";
+        let problem = "it looks like the syntax of AWS, but there is no field for years: write the first \
+                       five fields only, and weekdays by name";
         return Err(TimetableError::expression(text, problem));
     }
 
@@ -107,6 +111,7 @@ fn is_aws_syntax(text: &str, fields: &[&str]) -> bool {
     has_aws_fields || text.trim_ascii().starts_with("cron(")
 }
 
+/// Returns whether a day field is anything other than a plain wildcard.
 fn is_restricted(field: &str) -> bool {
     !["*", "?"].contains(&field)
 }
@@ -137,6 +142,7 @@ impl FieldValues {
 
     /// Rewrites `5/15`, or a range that wraps around, as plain ranges. Returns `None` for anything else.
     fn to_plain_ranges(&self, part: &str) -> Option<String> {
+        // Keep the `+` of a weekday, which requires both day fields to match.
         if let Some(rest) = part.strip_prefix('+') {
             return Some(format!("+{}", self.to_plain_ranges(rest)?));
         }
@@ -150,6 +156,7 @@ impl FieldValues {
         if step == 0 {
             return None;
         }
+        // A single value with a step, such as `5/15`, runs to the field's last value.
         let Some((from, to)) = range.split_once('-') else {
             if suffix.is_empty() {
                 return None;
@@ -182,8 +189,8 @@ pub(super) fn ambiguity(standard: &[&str], original_text: &str) -> Option<&'stat
     let matches_either_day = is_restricted(day) && is_restricted(weekday) && !weekday.starts_with('+');
     if matches_either_day && (day.starts_with('*') || weekday.starts_with('*')) {
         return Some(
-            "a day is due if either field of days matches, while Vixie cron needs both if one begins with *; for that, put + before the \
-             day of the week",
+            "a day is due if either field of days matches, while Vixie cron needs both if one begins \
+             with *; to require both, put + before the day of the week",
         );
     }
 
@@ -198,7 +205,8 @@ pub(super) fn ambiguity(standard: &[&str], original_text: &str) -> Option<&'stat
         fields.len() == FIELDS.len() && hour == "*" && weekday == "*" && !minute.starts_with('*');
     if may_have_year_field && expression::parse(&standard[..CLASSIC_FIELD_COUNT].join(" ")).is_ok() {
         return Some(
-            "the first of six fields is the second, while in supercronic the last is the year; for that, leave the last one out",
+            "the first of six fields is for seconds, while in supercronic the last is the year; if you \
+             meant a year, leave the last one out",
         );
     }
     None

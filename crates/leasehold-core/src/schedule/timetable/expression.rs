@@ -10,6 +10,7 @@ use jiff::civil::date;
 /// The longest expression, in bytes. One that lists all sixty minutes has 177.
 pub(super) const MAX_BYTES: usize = 250;
 
+/// The `@` names, each with the fields that it stands for.
 const NICKNAMES: [(&str, &str); 7] = [
     ("@hourly", "0 * * * *"),
     ("@daily", "0 0 * * *"),
@@ -54,8 +55,8 @@ pub(super) fn parse(expression: &str) -> Result<Cron, TimetableError> {
         7 => return Err(invalid("its seventh field is the year, which can only be *".into())),
         count => {
             return Err(invalid(format!(
-                "it has {count} fields, but needs five: minute, hour, day of the month, month and day of the week; an \
-                 optional sixth at the front is for seconds"
+                "it has {count} fields, but needs five: minute, hour, day of the month, month and day of the \
+                 week; an optional sixth at the front is for seconds"
             )));
         }
     };
@@ -69,8 +70,8 @@ pub(super) fn parse(expression: &str) -> Result<Cron, TimetableError> {
         if !spec.allows(text) || parser.parse(&probe_fields.join(" ")).is_err() {
             let FieldSpec { name, values, count } = spec;
             return Err(invalid(format!(
-                "its {name} is {text:?}, but must be {values}; a range (1-5), a step (*/2, 1-5/2) of at most {count}, \
-                 a list with commas, or * for all"
+                "its {name} is {text:?}, but must be {values}; a range (1-5), a step (*/2, 1-5/2) of at most \
+                 {count}, a list with commas, or * for all"
             )));
         }
     }
@@ -90,7 +91,7 @@ fn has_occurrence(cron: &Cron) -> bool {
     cron.find_next_occurrence(&start, inclusive).is_ok()
 }
 
-/// Replaces an `@` name by its fields.
+/// Replaces an `@` name by its fields, and fails if it is unknown. Other expressions are returned unchanged.
 fn expand_nickname(expression: &str) -> Result<&str, String> {
     if !expression.starts_with('@') {
         return Ok(expression);
@@ -99,7 +100,8 @@ fn expand_nickname(expression: &str) -> Result<&str, String> {
         return Ok(fields);
     }
     if expression.eq_ignore_ascii_case("@reboot") {
-        let problem = "@reboot is not supported, because replicas start at different times; run such work when your program starts";
+        let problem = "@reboot is not supported, because replicas start at different times; run such work \
+                       when your program starts";
         return Err(problem.to_owned());
     }
     let names = NICKNAMES.map(|(name, _)| name).join(", ");
@@ -118,6 +120,7 @@ impl FieldSpec {
             Some((_, digits)) => digits.parse::<u8>().is_ok_and(|step| step <= self.count),
             None => true,
         };
+        // Exactly one character must follow the `#` of `FRI#2`.
         let is_nth_valid = part.split_once('#').is_none_or(|(_, nth)| nth.len() == 1);
         // Nothing may follow a nearest working day, such as `15W`.
         let is_working_day = |pair: &[u8]| matches!(pair, [b'0'..=b'9', b'W' | b'w']);

@@ -29,7 +29,8 @@ pub(super) struct ZonedCron {
 }
 
 impl ZonedCron {
-    /// Looks up the time zone `name`. Also returns the canonical spelling of the zone's name.
+    /// Pairs `cron` with the time zone `name`, taken from the system's database or else from the bundled one.
+    /// Also returns the canonical spelling of the zone's name.
     pub(super) fn new(cron: Cron, name: &str) -> Result<(Self, String), TimetableError> {
         let zone = TimeZone::get(name).or_else(|_| TimeZoneDatabase::bundled().get(name));
         let zone = zone.map_err(|_| TimetableError::zone(name))?;
@@ -87,6 +88,7 @@ impl ZonedCron {
         let candidates = self.zone.to_ambiguous_timestamp(time);
         let is_skipped = matches!(candidates.offset(), AmbiguousOffset::Gap { .. });
         let first = candidates.earlier().ok()?;
+        // For a skipped time, `first` lies before the gap, so the next transition is the gap itself.
         if is_skipped { self.next_transition(first) } else { Some(first) }
     }
 
@@ -130,6 +132,7 @@ impl ZonedCron {
 
     /// Returns the last change of offset that is not later than this whole second.
     fn last_transition(&self, until: Timestamp) -> Option<Timestamp> {
+        // `preceding` excludes its argument, but a transition exactly at `until` must count.
         let after = until + SignedDuration::from_nanos(1);
         self.zone.preceding(after).next().map(|transition| transition.timestamp())
     }

@@ -17,14 +17,15 @@ const BACKOFF_CAP: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub struct Retry {
     backoff: Backoff,
-    /// Whether the last connection stayed up long enough to count as stable.
+    /// Whether a loss may be retried at once. Set initially and by [`Self::lasted`], and cleared by a loss or
+    /// a failed attempt.
     is_stable: bool,
     /// When the next attempt is due, if one is scheduled.
     due: Option<Instant>,
 }
 
 impl Retry {
-    /// Creates the state with no retry pending.
+    /// Creates the state with no retry pending. The first connection counts as stable.
     #[must_use]
     pub fn new() -> Self {
         Self { backoff: backoff(BACKOFF_BASE, BACKOFF_CAP), is_stable: true, due: None }
