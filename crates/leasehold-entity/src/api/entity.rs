@@ -221,10 +221,12 @@ pub struct Turn<E: Entity> {
     pub(super) owner: Option<Arc<Owner>>,
     /// The key, and its chain of changes that build on each other.
     pub(super) lineage: Arc<Lineage>,
+    /// `None` unless the turn handles a call.
     pub(super) call_id: Option<CallId>,
     /// The kind and the key of the sender.
     pub(super) sender: Option<(Arc<str>, Arc<str>)>,
     pub(super) sent_at: Option<SystemTime>,
+    /// What the handler has requested so far, to be committed with the state.
     pub(super) effects: Effects,
 }
 
@@ -272,9 +274,11 @@ impl<E: Entity> Turn<E> {
         self.sender.as_ref().map(|(kind, key)| (&**kind, &**key))
     }
 
-    /// When this message was sent, by the database's clock. For a timer, that is when it was set, and for a
-    /// result, when its task was started. `None` for a call and an alarm, and on PostgreSQL while the tables
-    /// are those of an earlier release.
+    /// Returns when this message was sent, by the database's clock. For a timer, that is when it was set, and
+    /// for a result, when its task was started.
+    ///
+    /// Returns `None` for a call or an alarm. On PostgreSQL, it also returns `None` while the tables are
+    /// those of an earlier release.
     #[must_use]
     pub const fn sent_at(&self) -> Option<SystemTime> {
         self.sent_at
@@ -393,8 +397,8 @@ impl<E: Entity> Turn<E> {
     }
 
     /// Like [`delete`](Self::delete), and also removes the waiting messages, the dead letters and the history
-    /// of this key, and the replies in its receipts. This turn is not recorded in the history. The messages
-    /// that it has sent still arrive.
+    /// of this key, and the replies in its receipts. This turn is not recorded in the history. Messages that
+    /// this entity has sent to others still arrive.
     ///
     /// One commit deletes at most 5,000 history entries, across all keys that it erases. Remaining entries
     /// are deleted in the background, and until then are visible only through SQL.

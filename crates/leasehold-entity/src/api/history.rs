@@ -1,5 +1,4 @@
-//! The public API for reading the history of an entity, which has an entry for each committed *turn* (one run
-//! of a handler) that had an effect.
+//! Reads the [`History`] of an entity: a log of its committed *turns* (runs of its handlers).
 
 use super::json::parse;
 use crate::{
@@ -16,8 +15,8 @@ use std::{
 /// [`Storage::history`].
 ///
 /// It has an entry for each committed turn of a message, timer, result or alarm, and for each call that has
-/// had an effect. The entry is a part of that turn's commit. Reading needs only the database, so it works
-/// even if no replica is serving the key.
+/// had an effect, except for a turn that [erases](crate::Turn::erase) the key. The entry is a part of its
+/// turn's commit. Reading needs only the database, so it works even if no replica is serving the key.
 ///
 /// # Example
 /// ```

@@ -127,9 +127,9 @@ impl<E: Entity> Host<E> {
         self
     }
 
-    /// How long a turn may take before it is dropped and fails. This also ends a cycle of entities that call
-    /// each other. A handler that blocks its thread cannot be dropped. Waits for the database or for memory
-    /// do not count. Default: 10 s. It must not be zero.
+    /// How long a *turn* (one run of a handler) may take before it is dropped and fails. This also ends a
+    /// cycle of entities that call each other. A handler that blocks its thread cannot be dropped. Waits for
+    /// the database or for memory do not count. Default: 10 s. It must not be zero.
     pub const fn turn_timeout(mut self, timeout: Duration) -> Self {
         self.settings.turn_timeout = timeout;
         self
@@ -190,7 +190,7 @@ impl<E: Entity> Host<E> {
     }
 
     /// How many tasks of these entities run in this process at once. Default: 256. It must not be zero.
-    /// Further tasks wait in the database, and their keys take turns.
+    /// Further tasks wait in the database, and their keys are served in rotation.
     ///
     /// With one task type, a single key may use half of the limit (128 by default). With several task types,
     /// each type may use half of the limit (128), and a single key half of that share (64).
@@ -229,12 +229,14 @@ impl<E: Entity> Host<E> {
     /// of its own. A group that another has [replaced](Self::replacing) still starts, and redirects its
     /// callers.
     ///
-    /// The group's warm-up is replaced by a check of the database.
+    /// This overrides three options of `shards`: the warm-up becomes a check of the database, and `keep_warm`
+    /// and `pause_after_crashes` are turned off.
     ///
     /// # Errors
     /// Returns a [`ServeError`] if:
     ///
-    /// * A setting is invalid, or the network is not listening.
+    /// * A setting is invalid, the storage is read-only, or the network is not listening.
+    /// * A check of [strict](Self::strict) mode fails.
     /// * The kind already belongs to another group, which this one does not replace.
     /// * The kind belongs to another lease store, or is being renamed.
     /// * The group already serves another kind, or uses another database.
@@ -287,6 +289,8 @@ impl ErasedHost {
         Box::pin(self.start(network, shards))
     }
 
+    /// Runs the startup checks, joins the group, and assigns the kind to it. If the assignment fails, this
+    /// replica leaves the group again.
     async fn start(self, network: &Network, shards: ShardsBuilder) -> Result<Shards, ServeError> {
         let Self { storage, settings, is_strict, comparer, make_runner, join_group } = self;
         // Entities isolate a message that crashes the process, so the shard need not pause, and its other
@@ -305,6 +309,7 @@ impl ErasedHost {
             check_history(time)?;
         }
 
+        // Check that this lease store and this group may serve the kind.
         let lease_store = storage.lease_store(shards.node().store());
         lease_store.check(Scope::Kind(kind)).await?;
         let store = &shards.node().store_handle().clone();
@@ -312,11 +317,13 @@ impl ErasedHost {
             Applicant::check(storage.backend.clone(), store, &settings, layout.clone(), has_run).await?;
         applicant.check_related_groups(store, is_strict).await?;
 
+        // Check that the program can read what is stored.
         let mut mismatches = Mismatches::new(kind);
         mismatches.is_strict = is_strict;
         mismatches.metric = Some((Instruments::of(shards.node()), layout.name().clone()));
         check_sample(&**storage.database(), &comparer, &mismatches).await?;
 
+        // Compare the configuration with the other replicas, and build the state that all shards share.
         let announced = announce(&storage, &settings, shards.node(), &layout).await?;
         let network_health = extension::successor::health(network, shards.node())?;
         let runner = make_runner(mismatches);
@@ -398,6 +405,7 @@ fn check_settings(settings: &Settings, shards: &ShardsBuilder) -> Result<Layout,
     Ok(layout)
 }
 
+/// Validates the retention period of [`Host::keep_history`].
 fn check_history(time: Duration) -> Result<(), StorageError> {
     if (Duration::from_secs(1)..=LONGEST_DELAY).contains(&time) {
         return Ok(());
@@ -405,6 +413,7 @@ fn check_history(time: Duration) -> Result<(), StorageError> {
     Err(StorageError::Config(format!("`keep_history` is {time:?}, but must be from 1 s to 100 years")))
 }
 
+/// Checks that the kinds of the registered tasks are valid names, and distinct.
 fn check_tasks(kinds: &[&str]) -> Result<(), String> {
     for (at, kind) in kinds.iter().enumerate() {
         check_name("kind of a task", kind)?;
@@ -417,6 +426,8 @@ fn check_tasks(kinds: &[&str]) -> Result<(), String> {
 
 /// Announces this replica's database and kind in rosters of the group, and fails if other replicas disagree.
 /// A replica with another database or kind would serve its keys from the default state.
+///
+/// Also announces this group to those that it replaces. Returns all the roster entries.
 async fn announce(
     storage: &Storage,
     settings: &Settings,
@@ -431,9 +442,10 @@ async fn announce(
         Agreement::Reached(entry) => entry,
         Agreement::Conflict(_) => {
             let why = format!(
-                "the other replicas of the group {group} keep their entities in another database than {}: give all the same one. To \
-                 begin with a new database, stop them all, and wait for {ROSTER_TTL:?}. They compare their databases \
-                 under the name {group}/database, which no lock may have",
+                "the other replicas of the group {group} keep their entities in another database than {}: \
+                 give all the same one. To begin with a new database, stop them all, and wait for \
+                 {ROSTER_TTL:?}. They compare their databases under the name {group}/database, which no lock \
+                 may have",
                 database.address()
             );
             return Err(StorageError::Config(why).into());
@@ -444,7 +456,8 @@ async fn announce(
         Agreement::Reached(entry) => entry,
         Agreement::Conflict(other) => {
             let why = format!(
-                "the other replicas of the group {group} serve the kind `{other}`, not `{kind}`: give each kind a group of its own"
+                "the other replicas of the group {group} serve the kind `{other}`, not `{kind}`: give each \
+                 kind a group of its own"
             );
             return Err(StorageError::Config(why).into());
         }
@@ -466,6 +479,7 @@ enum Agreement {
 }
 
 /// Enters `value` into a roster, in the place of a replica id, and compares it with the first entry.
+/// On a conflict, the new entry is withdrawn.
 async fn announce_and_compare(node: &Node, roster: String, value: &str) -> Result<Agreement, NetworkError> {
     let name = LeaseName::new(roster)?;
     let value = ReplicaId::from_stored(value)?;

@@ -18,6 +18,7 @@ pub(super) fn null_options(value: &impl Serialize) -> usize {
 
 /// Collects the names of the fields and variants in `value`, which JSON cannot tell from the keys of maps.
 /// Serde writes a struct that has `flatten` as a map, so the names of its fields are missing.
+/// Unit variants are left out too, because they are written as strings.
 pub(super) fn names(value: &impl Serialize) -> BTreeSet<Name> {
     let mut names = BTreeSet::new();
     inspect(value, |name| {
@@ -37,6 +38,7 @@ fn inspect(value: &impl Serialize, on_name: impl FnMut(Name)) -> usize {
 
 /// A serializer that writes nothing. Each method returns whether its value is `null` in JSON.
 struct Inspector<F> {
+    /// How many `Some` values so far are written as `null`.
     null_options: usize,
     on_name: F,
 }
@@ -134,6 +136,7 @@ impl<F: FnMut(Name)> Serializer for &mut Inspector<F> {
 }
 
 /// Implements serde's traits for compound values, by visiting each element or field.
+/// A method listed with `(name)` also takes the field's name, and passes it to `on_name`.
 macro_rules! impl_compound_traits {
     ($($trait:ident: $($method:ident($($name:ident)?)),+);*) => {$(
         impl<F: FnMut(Name)> ser::$trait for &mut Inspector<F> {

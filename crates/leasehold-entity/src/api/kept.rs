@@ -14,9 +14,10 @@ use super::{
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-/// The character before the name of each kept field, so that a newer program can [discard](super::refused)
-/// the field if it makes the row unreadable. JSON parsers skip the mark as whitespace, and serde never emits
-/// it. The mark is part of the stored format, and must not change.
+/// The character before the name of each preserved field, so that a newer program can
+/// [discard](super::refused) the field if it makes the row unreadable. JSON parsers skip the mark as
+/// whitespace, and compact JSON never contains it. The mark is part of the stored format, and must not
+/// change.
 pub(super) const MARK: char = '\t';
 /// The maximum nesting depth at which to look for a list element's key. Each level parses the list again.
 const MAX_KEY_DEPTH: usize = 4;
@@ -27,6 +28,7 @@ type Pairs<'a> = Vec<(&'a str, &'a str)>;
 /// The three forms of a value that is rewritten.
 #[derive(Clone, Copy)]
 pub(super) struct Rewrite<'a> {
+    /// The JSON in the database, including the blanks.
     pub(super) stored: &'a [u8],
     /// What the program writes for `stored`.
     pub(super) before: &'a [u8],
@@ -61,6 +63,8 @@ pub(super) fn carry_over<'b>(
     let stored_to_before = track_objects(stored, before, |old, new| round_trip.pairs(old, new));
     let before_to_after = track_objects(before, after, pair_across_change);
 
+    // Find each blank's parent in the new JSON. The blank is lost if the parent is gone, or now has a field
+    // of the same name.
     let mut placed = Vec::new();
     let mut lost = Vec::new();
     let mut fields_of_parents: HashMap<usize, BTreeMap<String, &str>> = HashMap::new();
@@ -120,6 +124,7 @@ pub(super) fn marked_field(name: &str, json: &str) -> String {
 }
 
 /// Maps the offset of each object in `earlier` to the object in `later` that it has become.
+/// `pairs_within` pairs the direct children of two values that correspond to each other.
 fn track_objects<'a>(
     earlier: &'a str,
     later: &'a str,
@@ -166,6 +171,8 @@ fn pair_across_change<'a>(old: &'a str, new: &'a str) -> Pairs<'a> {
 /// This therefore returns `None` unless all keys give the same pairing, and that pairing preserves the order.
 fn pair_by_key<'a>(old: &[&'a str], new: &[&'a str]) -> Option<Pairs<'a>> {
     let mut pairings = BTreeSet::new();
+    // Each entry of `level` is a candidate key: its values in all old elements, followed by its values in all
+    // new ones. Each round descends one level into the elements.
     let mut level = vec![[old, new].concat()];
     for _ in 0..MAX_KEY_DEPTH {
         level = level.iter().flat_map(|values| common_parts(values)).collect();
@@ -209,7 +216,7 @@ fn pair_positions(old: &[&str], new: &[&str]) -> Option<Vec<(usize, usize)>> {
 /// The step from the stored JSON to what the program writes for it.
 struct RoundTrip<'a> {
     stored: &'a str,
-    /// The parent and the name of each blank.
+    /// The offset of each blank's parent in `stored`, and the blank's name.
     blanks: HashSet<(usize, &'a str)>,
 }
 
@@ -264,7 +271,8 @@ fn hash_written(json: &str) -> u64 {
     content_hash(json, &|_, _| false, MAX_NESTING)
 }
 
-/// Whether two values are equal in all fields that both have.
+/// Whether two values are equal in all fields and list positions that both have. Values nested deeper than
+/// `depth` count as different.
 fn common_fields_match(old: &str, new: &str, depth: usize) -> bool {
     let pairs = match (old.as_bytes().first(), new.as_bytes().first()) {
         (Some(b'{'), Some(b'{')) => take_same_names(&mut fields(old), &mut fields(new)),
@@ -274,8 +282,8 @@ fn common_fields_match(old: &str, new: &str, depth: usize) -> bool {
     depth > 0 && pairs.into_iter().all(|(old, new)| common_fields_match(old, new, depth - 1))
 }
 
-/// Hashes JSON regardless of the order of its fields and elements. `is_left_out` gets each object with the
-/// name of each of its fields.
+/// Hashes JSON regardless of the order of its fields and elements, down to `depth` levels. Fields for which
+/// `is_left_out(object, name)` returns `true` are skipped.
 fn content_hash(json: &str, is_left_out: &dyn Fn(&str, &str) -> bool, depth: usize) -> u64 {
     let hash_part = |part| content_hash(part, is_left_out, depth - 1);
     match json.as_bytes().first() {

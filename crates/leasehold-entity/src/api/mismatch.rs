@@ -30,6 +30,7 @@ pub(super) struct Finding {
 /// Whether a value that seems to be dropped is really lost.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Confidence {
+    /// The program drops the value, or cannot read it.
     Certain,
     /// The finding may be a false positive, because the user's code can use a value in ways that the
     /// comparison cannot detect. Such a finding never keeps a replica from starting.
@@ -82,7 +83,9 @@ pub(crate) struct Mismatches {
     kind: &'static str,
     /// Whether a finding is an error, and not only a warning.
     pub(super) is_strict: bool,
+    /// The causes that [`Self::log`] has reported.
     logged: LoggedCauses,
+    /// The fields that [`Self::log_lost`] has reported.
     logged_blanks: LoggedCauses,
     /// Where mismatches are counted, and for which group. `None` for a checkpoint, which has no metrics.
     pub(super) metric: Option<(Instruments, LeaseName)>,
@@ -99,24 +102,43 @@ impl Mismatches {
         }
     }
 
-    /// Logs and counts a finding, unless one with the same cause was logged before.
+    /// Logs and counts a finding, unless its cause, or [`MAX_MISMATCHES`] others, were logged before.
     pub(super) fn log(&self, finding: &Finding) {
         let Finding { stored, name, description, .. } = finding;
-        if self.logged.insert(stored, name) {
-            tracing::warn!(target: TARGET, kind = self.kind, stored, name, error = description, "the program does not match what is stored");
+        let is_new = self.logged.insert(stored, name);
+        if is_new {
+            tracing::warn!(
+                target: TARGET,
+                kind = self.kind,
+                stored,
+                name,
+                error = description,
+                "the program does not match what is stored"
+            );
             if let Some((instruments, group)) = &self.metric {
                 instruments.entity_mismatch(group, stored);
             }
         }
     }
 
-    /// Warns once about each blank field that could not be preserved. Such a field is usually a default that
-    /// a newer program has written during a deploy, so it is not counted in the mismatch metric.
+    /// Warns once per path about blank fields that could not be preserved, except for `null`s, and for at
+    /// most [`MAX_MISMATCHES`] paths. Such a field is usually a default that a newer program has written
+    /// during a deploy, so it is not counted in the mismatch metric.
     pub(super) fn log_lost<'a>(&self, stored: &'static str, blanks: impl IntoIterator<Item = &'a Blank>) {
         for Blank { path, json, .. } in blanks {
             // Dropping a `null` loses nothing, because serde reads a missing option as `None` too.
-            if json != "null" && self.logged_blanks.insert(stored, path) {
-                tracing::warn!(target: TARGET, kind = self.kind, stored, name = path, "an unknown field that is empty, zero or false is not kept");
+            if json == "null" {
+                continue;
+            }
+            let is_new = self.logged_blanks.insert(stored, path);
+            if is_new {
+                tracing::warn!(
+                    target: TARGET,
+                    kind = self.kind,
+                    stored,
+                    name = path,
+                    "an unknown field that is empty, zero or false is not kept"
+                );
             }
         }
     }

@@ -32,6 +32,7 @@ const MAX_NAMES: usize = 2 * MAX_ROWS;
 /// `Turn::send` need not return a `Result`.
 #[derive(Default)]
 pub(crate) struct Outbox {
+    /// The new rows, and the cancellations of stored ones.
     mail: Mail,
     /// How many of the new rows came before the latest [`cancel_all`](Self::cancel_all).
     rows_before_cancel_all: usize,
@@ -49,6 +50,7 @@ pub(crate) struct NamedRow<'a> {
     pub(crate) task: Option<(&'static str, String)>,
 }
 
+/// Serializes a message or timer for an entity of type `To`. See [`encode_body`].
 pub(super) fn message_body<To: Entity>(
     message: &To::Protocol,
     mismatches: &Mismatches,
@@ -56,10 +58,12 @@ pub(super) fn message_body<To: Entity>(
     encode_body("message", message, mismatches, dropped_of_message::<To>)
 }
 
+/// Serializes the result of a task. See [`encode_body`].
 pub(super) fn result_body<E: Entity>(result: &E::Protocol, mismatches: &Mismatches) -> Result<Bytes, String> {
     encode_body("result", result, mismatches, dropped_of_message::<E>)
 }
 
+/// Serializes a task. See [`encode_body`].
 pub(super) fn task_body<T: Task>(task: &T, mismatches: &Mismatches) -> Result<Bytes, String> {
     encode_body("task", task, mismatches, dropped_of_task)
 }
@@ -134,6 +138,7 @@ impl Outbox {
     }
 
     /// Cancels the timer or task of this name, whether it is stored or still in this outbox.
+    /// An invalid name or an exceeded limit is recorded for [`finish`](Self::finish).
     pub(crate) fn cancel(&mut self, name: &str) {
         if let Err(why) = check_name("name of a timer or task", name) {
             self.fail(why);
@@ -143,6 +148,7 @@ impl Outbox {
         } else if self.mail.cancelled.len() >= MAX_NAMES {
             self.fail(format!("one turn may set or cancel {MAX_NAMES} names"));
         } else {
+            // No new row has this name, because `push` cancels each name before it adds the row.
             self.mail.cancelled.push(name.into());
         }
     }
@@ -178,7 +184,7 @@ impl Outbox {
         }
     }
 
-    /// Returns what is to be committed, or `None` if that is nothing.
+    /// Returns what is to be committed, or `None` if that is nothing. Fails with the first recorded error.
     pub(crate) fn finish(self) -> Result<Option<Box<Mail>>, String> {
         self.check()?;
         let mut mail = self.mail;

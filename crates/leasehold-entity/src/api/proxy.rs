@@ -1,4 +1,5 @@
-//! The proxies through which callers reach entities.
+//! The proxies through which callers reach entities: [`Entities`] for a group of shards, and [`EntityRef`]
+//! for one key. The *owner* of a key is the replica that leads its shard.
 
 use super::watch::Start;
 use crate::{Watch, check_name, database::SLOTS, key::CallId};
@@ -136,8 +137,8 @@ impl<P: Protocol> EntityRef<P> {
         Self { id: Some(CallId::of_user(id.as_ref())), ..self.clone() }
     }
 
-    /// Returns a clone with a different timeout per call, which includes the wait for a leader. The timeout
-    /// defaults to 30 s, and is capped at 2 minutes.
+    /// Returns a clone with a different timeout per call, which includes the wait for the key to have an
+    /// owner. The timeout defaults to 30 s, and is capped at 2 minutes.
     #[must_use]
     pub fn timeout(&self, timeout: Duration) -> Self {
         Self { proxy: self.proxy.timeout(timeout.min(MAX_TIMEOUT)), ..self.clone() }
@@ -181,8 +182,7 @@ impl<P: Protocol> EntityRef<P> {
     /// this key was lost.
     ///
     /// # Errors
-    /// If the key is invalid, if no leader is reached within the timeout, or if the leader refuses this
-    /// caller.
+    /// If the key is invalid, or if its owner is not reached within the timeout or refuses this caller.
     pub async fn subscribe(&self) -> Result<Subscription<P::Event>, Reason> {
         check_name("key", &self.key).map_err(Reason::Malformed)?;
         extension::subscribe(&self.proxy, &self.key).await
@@ -219,6 +219,7 @@ impl<P: Protocol> EntityRef<P> {
         let proxy = extension::beside(&self.proxy, &events);
         match extension::call_with_position(&proxy, request, &header).await {
             Ok((reply, position)) => Ok(Some(Start { events, reply, position })),
+            // The error redirects the caller to the group that has replaced this one.
             Err(error) if successor::named_by(error.reason()).is_some() => Ok(None),
             Err(error) => Err(error),
         }

@@ -17,6 +17,8 @@ use serde::{
     de::{DeserializeOwned, value},
 };
 
+/// Reads a state, and upgrades it if necessary. Preserved fields that make it unreadable are left out: see
+/// [`read_row`].
 pub(super) fn read_state<E: Entity>(State { version, json }: &State) -> Result<ParsedRow<E>, String> {
     read_row(json, |json| read_version(*version, json))
         .map_err(|why| format!("the stored state, of version {version}, cannot be read: {why}"))
@@ -35,6 +37,7 @@ fn read_version<E: Entity>(version: i64, json: &[u8]) -> Result<E, String> {
     }
 }
 
+/// Returns whether the state is older than [`Entity::VERSION`].
 pub(super) fn needs_upgrade<E: Entity>(stored: &State) -> bool {
     stored.version < E::VERSION.into()
 }
@@ -63,8 +66,9 @@ pub(super) fn unregistered_task(kind: &str) -> String {
     format!("this program has not registered the task `{kind}` with `Host::task`")
 }
 
-/// Returns the name of a message's variant for the log, even if this program lacks it. Returns `None` for a
-/// message from SQL, which could have a user's value in that position.
+/// Returns the name of a message's variant for the log, even if this program lacks it. Returns `None` if the
+/// text could be a user's value: the message is from SQL, the protocol is not an externally tagged enum, or
+/// the text does not look like a name.
 pub(super) fn shown_variant<E: Entity>(version: Option<i64>, body: &[u8]) -> Option<&str> {
     let variant = first_string(body).filter(|text| is_like_name(text))?;
     let is_from_program = version.is_some();
@@ -73,6 +77,7 @@ pub(super) fn shown_variant<E: Entity>(version: Option<i64>, body: &[u8]) -> Opt
 
 /// Returns the first string in `json`. For an externally tagged enum, that is the name of the variant.
 pub(super) fn first_string(json: &[u8]) -> Option<&str> {
+    /// Escapes are not interpreted, so the result ends at the next quote of any kind.
     str::from_utf8(json.split(|byte| *byte == b'"').nth(1)?).ok()
 }
 
@@ -107,10 +112,12 @@ pub(super) fn dropped_of_state<E: Entity>(
     to_comparison("state", dropped::find(stored, written, &program), confidence)
 }
 
+/// Finds what was dropped when `message` was read from `body`.
 pub(super) fn dropped_of_message<E: Entity>(body: &[u8], message: &E::Protocol) -> Comparison {
     dropped_of("message", body, message, E::REMOVED_MESSAGE_FIELDS)
 }
 
+/// Finds what was dropped when `task` was read from `body`.
 pub(super) fn dropped_of_task<T: Task>(body: &[u8], task: &T) -> Comparison {
     let mut comparison = dropped_of("task", body, task, T::REMOVED_FIELDS);
     // Qualify each name with the task's kind, because different tasks may have fields of the same name.
@@ -124,6 +131,7 @@ pub(super) fn dropped_of_task<T: Task>(body: &[u8], task: &T) -> Comparison {
     comparison
 }
 
+/// Finds what was dropped when `value` was read from `saved`.
 pub(super) fn dropped_of_checkpoint<T: Serialize + DeserializeOwned>(saved: &[u8], value: &T) -> Comparison {
     dropped_of("checkpoint", saved, value, &[])
 }
@@ -147,6 +155,7 @@ fn dropped_of<T: Serialize + DeserializeOwned>(
     to_comparison(row_label, dropped::find(json, &written, &program), Confidence::Certain)
 }
 
+/// Turns each dropped field and variant into a [`Finding`].
 fn to_comparison(row_label: &'static str, dropped: Dropped, field_confidence: Confidence) -> Comparison {
     let Dropped { fields, variants, blanks, has_removed } = dropped;
 

@@ -26,6 +26,7 @@ pub(super) struct ParsedRow<T> {
     pub(super) refused: Vec<Blank>,
 }
 
+/// A blank field that has the [`MARK`], and its location.
 struct KeptField {
     blank: Blank,
     /// The bytes of the field in the row, from the mark to the end of the value.
@@ -46,6 +47,7 @@ pub(super) fn read_row<T>(
 
 /// Reads `row` without its refused fields. Returns `None` if kept fields are not what makes it unreadable.
 fn read_without_refused<T>(row: &str, read: impl Fn(&[u8]) -> Result<T, String>) -> Option<ParsedRow<T>> {
+    // Remember the last accepted value. It belongs to the JSON that `find_refused` returns.
     let mut value = None;
     let mut accepts = |json: &[u8]| {
         let Ok(parsed) = read(json) else { return false };
@@ -122,6 +124,7 @@ fn find_kept_fields(row: &str) -> Vec<KeptField> {
 }
 
 /// Returns the row without the fields that are left out. One adjacent comma is removed with each field.
+/// `kept_fields` must be in row order, and `is_left_out` has one flag for each of them.
 fn without_fields(row: &str, kept_fields: &[KeptField], is_left_out: &[bool]) -> String {
     let mut result = String::new();
     let mut copied_up_to = 0;

@@ -23,8 +23,9 @@ impl Replica {
     /// `service`, such as `shop.db`.
     ///
     /// # Errors
-    /// For the same reasons as a service's replica, if the database cannot be used, or if only one of
-    /// `LEASEHOLD_STORE` and `LEASEHOLD_DATABASE` is set.
+    /// * Any error of [`service::Replica::from_env`].
+    /// * The database cannot be used.
+    /// * Only one of `LEASEHOLD_STORE` and `LEASEHOLD_DATABASE` is set.
     pub async fn from_env(service: &str) -> Result<Self, BoxError> {
         let database = database_address(service)?;
         let open = async { Ok(Storage::connect(&database).await?) };
@@ -101,6 +102,7 @@ impl Replica {
 }
 
 /// Reads the database's address from the environment, or defaults to a SQLite file named after `service`.
+/// Fails if only one of the store and the database is configured.
 fn database_address(service: &str) -> Result<String, BoxError> {
     match (variable("LEASEHOLD_STORE")?, variable("LEASEHOLD_DATABASE")?) {
         (None, None) => Ok(format!("sqlite:{service}.db")),

@@ -62,12 +62,14 @@ pub(crate) struct Effects {
     /// The values for the history, as a JSON array without its closing bracket.
     recorded: Vec<u8>,
     events: Vec<Bytes>,
+    /// The size of the events so far, including [`EVENT_OVERHEAD`] for each.
     event_bytes: usize,
     /// The latest error of `record` or `publish`. It fails the turn once the handler has returned.
     failure: Option<String>,
 }
 
 impl Effects {
+    /// Adds a value to the turn's history entry. An error or an exceeded limit fails the turn later.
     pub(crate) fn record(&mut self, json: Result<Bytes, String>) {
         if let Err(why) = json.and_then(|json| self.try_record(&json)) {
             self.failure = Some(why);
@@ -83,6 +85,7 @@ impl Effects {
         Ok(())
     }
 
+    /// Queues an event until the commit. An error or an exceeded limit fails the turn later.
     pub(crate) fn publish(&mut self, json: serde_json::Result<Vec<u8>>) {
         self.event_bytes += EVENT_OVERHEAD + json.as_ref().map_or(0, Vec::len);
         match json {
@@ -120,11 +123,13 @@ pub(crate) struct TaskEntry<E: Entity> {
     pub(crate) kind: &'static str,
     pub(crate) type_id: TypeId,
     timeout: Duration,
+    /// Builds the future for one run of a stored task.
     code: fn(Bytes, Run<E>) -> TaskCode,
     /// Parses a stored task without running it, and returns the fields that this program would drop.
     pub(super) compare: CompareTask,
 }
 
+/// The type of [`TaskEntry::compare`].
 pub(super) type CompareTask = fn(&[u8]) -> Result<Vec<Finding>, String>;
 
 impl<E: Entity> TaskEntry<E> {
@@ -229,6 +234,7 @@ impl<E: Entity> LoadedState<E> {
 
     /// Returns the JSON of the loaded value, which later shows whether the handler has changed it. The stored
     /// JSON cannot always serve for that: it may be of an older version, or list a hash map in another order.
+    /// Returns `None` if the value cannot be serialized.
     fn json(&self, stored: Option<&State>) -> Option<Bytes> {
         if self.is_exact {
             return stored.map(|stored| stored.json.clone());
@@ -250,6 +256,9 @@ struct Baseline {
 impl Baseline {
     /// Compares `stored` with the `entity` that was read from it, and remembers its blank fields. Returns
     /// whether the row is outdated: of an older version, or with a field that is declared as removed.
+    ///
+    /// Fields that would be dropped are logged, and are an error in strict mode. Without a baseline JSON,
+    /// nothing is compared, and the result is `false`.
     fn compare<E: Entity>(
         &mut self,
         stored: &State,
@@ -305,6 +314,7 @@ struct ParsedTrigger<'a, P> {
     row: Option<&'a Message>,
 }
 
+/// Deserializes the request of a call or of a stored row. An alarm has none.
 fn parse_trigger<'a, E: Entity>(
     trigger: Trigger<'a>,
     mismatches: &Mismatches,
@@ -362,6 +372,8 @@ async fn run_turn<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<
         None => entity.alarm(&mut turn).await,
     };
     result.map_err(|error| turn_error(with_causes(&*error)))?;
+
+    // The handler has succeeded. Validate its effects, and collect them in the outcome.
     let Effects { alarm, deletes, erases, outbox, recorded, events, failure, .. } = turn.effects;
     if let Some(why) = failure {
         return Err(turn_error(why).into());
@@ -386,6 +398,7 @@ async fn run_turn<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<
         let version = stored.map_or(0, |stored| stored.version).max(E::VERSION.into());
         baseline.store_if_changed(&entity, version, &setup.mismatches, &mut outcome).map_err(turn_error)?;
     }
+    // Consuming a stored row is an effect too, even if the handler has changed nothing.
     let has_effect = outcome.has_effect() || !recorded.is_empty() || matches!(trigger, Trigger::Row(_));
     if has_effect
         && !erases

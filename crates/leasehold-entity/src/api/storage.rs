@@ -138,7 +138,7 @@ impl Storage {
         Ok(Self::new(database::open(url, install).await?))
     }
 
-    /// Starts the tasks of a storage on the current runtime.
+    /// Creates a storage, and spawns its background work on the current runtime.
     pub(crate) fn new(database: Arc<dyn Database>) -> Self {
         let storage = Self::without_upkeep(database);
         storage.backend.start_upkeep();
@@ -157,6 +157,7 @@ impl Storage {
         }
     }
 
+    /// Fails if the storage was opened with [`connect_read_only`](Self::connect_read_only).
     pub(super) fn require_writable(&self) -> Result<(), StorageError> {
         if !self.is_read_only {
             return Ok(());
@@ -171,13 +172,14 @@ impl Storage {
         &self.backend.database
     }
 
+    /// Returns the handle that binds this database's kinds and checkpoints to the lease store `store`.
     pub(super) fn lease_store(&self, store: &SharedStore) -> Arc<LeaseStore> {
         self.lease_stores.get(&self.backend, store)
     }
 }
 
-/// Adds `allow_read_only=true` to a PostgreSQL address. Without it, the driver takes a read-only session for
-/// a sign of the wrong server.
+/// Adds `allow_read_only=true` to a PostgreSQL address that does not set this parameter. Without it, the
+/// driver assumes that a read-only session means that it has reached the wrong server.
 fn with_allow_read_only(url: &str) -> String {
     match normalize(url) {
         Ok(url) if url.starts_with("postgres") && !url.contains("allow_read_only=") => {

@@ -95,7 +95,7 @@ impl StoredCheckpoint {
         self.name.as_deref()
     }
 
-    /// Reads the value that was saved last. A running worker is not disturbed.
+    /// Reads the value that was saved last, or `None` if there is none. A running worker is not disturbed.
     ///
     /// # Errors
     /// [`StorageError::Unreadable`] if it was saved with another `version`, or does not fit `T`.
@@ -114,8 +114,9 @@ impl StoredCheckpoint {
     /// Messages that the worker has already sent still arrive.
     ///
     /// # Errors
-    /// [`StorageError::Invalid`] for a value that could not be saved, and [`StorageError::Config`] for an
-    /// invalid lease or name. After [`StorageError::Database`], the reset may or may not have taken effect.
+    /// * [`StorageError::Invalid`] if the value is too large, or cannot be read back from its JSON.
+    /// * [`StorageError::Config`] for an invalid lease or name, or a read-only storage.
+    /// * [`StorageError::Database`] if the database fails. The reset may or may not have taken effect.
     pub async fn reset<T: Serialize + DeserializeOwned>(
         &self,
         version: u32,
@@ -125,7 +126,7 @@ impl StoredCheckpoint {
         self.replace(Some(State { version: version.into(), json })).await.map(drop)
     }
 
-    /// Removes the checkpoint, if it exists. The next save of a running worker fails.
+    /// Removes the checkpoint, if it exists. Like [`reset`](Self::reset), this fences off a running worker.
     ///
     /// # Errors
     /// Like [`reset`](Self::reset).
@@ -134,6 +135,7 @@ impl StoredCheckpoint {
         self.storage.forget_checkpoint(&self.key()?, fence).await
     }
 
+    /// Validates the lease and the name, and returns the key of the checkpoint's row.
     fn key(&self) -> Result<Arc<str>, StorageError> {
         let lease = LeaseName::new(&*self.lease).map_err(|error| StorageError::Config(error.to_string()))?;
         key_of(lease.as_str(), self.name())

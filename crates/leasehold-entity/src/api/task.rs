@@ -35,7 +35,7 @@ use std::{fmt, sync::Arc, time::Duration};
 ///
 ///     async fn run(self, run: &Run<User>) -> Result<Msg, BoxError> {
 ///         if run.failures() >= 5 {
-///             return Ok(Msg::Greeted(false)); // gives up
+///             return Ok(Msg::Greeted(false)); // Returning `Ok` ends the retries.
 ///         }
 ///         send_mail(&self.address, run.id()).await?; // The id is the idempotency key.
 ///         Ok(Msg::Greeted(true))
@@ -140,7 +140,11 @@ impl<E: Entity> Run<E> {
                 self.context.events.publish(&json.into());
             }
             _ => {
-                tracing::warn!(target: TARGET, kind = E::KIND, "the event of a task is too large, or cannot be written as JSON");
+                tracing::warn!(
+                    target: TARGET,
+                    kind = E::KIND,
+                    "the event of a task is too large, or cannot be written as JSON"
+                );
                 self.context.events.publish_gap();
             }
         }
