@@ -1,5 +1,7 @@
 //! Graceful shutdown on a termination signal.
 //!
+//! [`on_signal`] waits for a signal and shuts a node down. [`signalled`] and [`Signals`] only wait.
+//!
 //! On Windows, the signals are Ctrl-C, Ctrl-Break, the closing of the console and, for a service, the
 //! shutdown of the system. After the last two, Windows ends the process within about 5 s, whatever time the
 //! shutdown was given.
@@ -17,6 +19,7 @@ use std::{io, time::Duration};
 /// [`Signals::install`] at the start of the program.
 ///
 /// The shutdown runs only while the future is polled. Spawn the future if you await something else first.
+/// The future also resolves, without a signal, if other code has shut the node down.
 ///
 /// A node that is shutting down refuses new locks. If your application's request handlers take locks, wait on
 /// [`Signals`] instead, drain the requests in flight, and then call [`Node::shutdown`].
@@ -56,8 +59,9 @@ pub fn on_signal(node: &Node, within: Duration) -> impl Future<Output = io::Resu
     }
 }
 
-/// Waits for SIGTERM or SIGINT. The call itself installs the handlers. If you
-/// wait in a loop, [install](Signals::install) them once, before the loop.
+/// Waits for SIGTERM or SIGINT.
+///
+/// The call itself installs the handlers. To wait in a loop, [install](Signals::install) them once before it.
 ///
 /// On Windows, a second signal after this has returned ends the process. Keep a [`Signals`] to prevent that.
 ///
@@ -84,7 +88,7 @@ pub fn signalled() -> impl Future<Output = io::Result<()>> + Send + use<> {
 /// - On Unix, the signals no longer end the process.
 /// - On Windows, a signal ends the process unless another `Signals` exists.
 #[derive(Debug)]
-#[must_use = "once it is dropped, the signals are ignored"]
+#[must_use = "signals are received only while this value exists"]
 pub struct Signals {
     handlers: Handlers,
 }

@@ -1,5 +1,5 @@
-//! The deadlines of a graceful stop. They are computed once, where the stop is requested, and passed down
-//! unchanged.
+//! The deadlines of a graceful stop. They are computed where the stop is requested, and passed down. They can
+//! be brought forward, for example by a second request, but are not extended.
 //!
 //! A replica that stops first announces that in the *roster*, the store's list of a shard group's members. It
 //! then looks for successors, and finally stops its workers. Each phase ends at a fixed fraction of the total

@@ -11,7 +11,7 @@
 //!
 //! A *hold* is a single use of a lease, whereas an election campaigns again after each term. A lease is
 //! *trusted* until its ttl, less a safety margin, has passed since the last successful renewal was sent.
-//! Labels such as I6 refer to `docs/invariants.md`.
+//! Labels such as I6 name the invariants in `docs/invariants.md`.
 
 mod child_end;
 mod children;
@@ -74,7 +74,10 @@ const MAX_LOAD: f64 = 1e30;
 /// ```
 ///
 /// # Guarantees
-/// * The fencing token is higher than that of every previous term (invariant I2).
+/// Labels such as I2 refer to `docs/invariants.md` in the repository.
+///
+/// * The fencing token is higher than that of every previous term (I2). The holders of a
+///   [shared](Term::is_shared) lease have one term, and so one token.
 /// * [`Term::check`] fails as soon as the lease can no longer be trusted, even if nothing else has noticed
 ///   that yet (I4).
 /// * When the term is over, the worker is dropped at its next `.await`. So is everything that it started with
@@ -94,13 +97,13 @@ const MAX_LOAD: f64 = 1e30;
 pub struct Term {
     pub(crate) claim: Arc<ClaimState>,
     pub(crate) work: Arc<WorkState>,
-    /// Set if the work has several claims.
+    /// Set if the work has several claims, or if the term is [limited by](Self::limited_by) another.
     combined: Option<Arc<CombinedClaims>>,
 }
 
 /// The state of a term that depends on more than one lease.
 struct CombinedClaims {
-    /// All claims of the work, including the term's own.
+    /// All claims of the work, beginning with the term's own.
     claims: Vec<Arc<ClaimState>>,
     /// The term's combined grant, which ends as soon as any of the leases is lost.
     grant: Grant,
@@ -511,6 +514,7 @@ impl Term {
     ///
     /// ```
     /// # async fn example(term: &leasehold::Term) -> Result<(), leasehold::Lost> {
+    /// // `write_the_old_way` stands for a call of a synchronous database client.
     /// let rows = term.spawn_blocking(|permit| write_the_old_way(permit.fence().get())).await?;
     /// # Ok(())
     /// # }
@@ -561,8 +565,8 @@ impl Term {
     /// called once when the actor has ended: if it stopped, was killed, failed, panicked or did not start. It
     /// is not called once the term is over.
     ///
-    /// `on_end` must not block. Send the worker a message from it: cast to an actor, or send on a channel to
-    /// a future. If it panics, the term ends as if the worker had panicked.
+    /// `on_end` must not block. Use it to notify the worker, with a cast or through a channel. If `on_end`
+    /// panics, the term ends as if the worker had panicked.
     ///
     /// # Errors
     /// [`SpawnErr`](ractor::SpawnErr) if the term is over.

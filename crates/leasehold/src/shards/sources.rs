@@ -40,6 +40,7 @@ const MEMBERS_PER_INTERVAL: usize = 8;
 const READS_PER_TTL: u32 = 3;
 /// A transient failure is reported once it has lasted this long.
 const REPORT_AFTER: Duration = Duration::from_secs(3);
+/// The shortest time between two warnings about one outage.
 const WARN_EVERY: Duration = Duration::from_mins(1);
 /// How long a leaving member waits for its entry to be withdrawn.
 const WITHDRAW_TIMEOUT: Duration = Duration::from_millis(200);
@@ -56,8 +57,8 @@ pub(super) struct Presence {
 }
 
 impl Presence {
-    /// Adds this replica to the roster, and returns all entries. Also withdraws the entries of other
-    /// processes with this replica id.
+    /// Adds this replica to the roster, and withdraws the entries of other processes with its replica id.
+    /// Also returns the roster as it was before those withdrawals.
     ///
     /// If `start_period` is set, a second entry with that ttl marks the group as just started.
     pub(super) async fn enter(
@@ -102,8 +103,8 @@ impl Presence {
         entry.replica == self.candidacy.replica && entry.id != self.candidacy.id && Share::of(entry).is_some()
     }
 
-    /// Announces `share` and reads the roster, until the sender is dropped. Then leaves the roster, and ends
-    /// the group.
+    /// Announces `share`, reads the roster and handles messages from other members, until the sender of
+    /// `share` is dropped. Then leaves the roster, and stops the group's actor.
     pub(super) async fn run(self, share: watch::Receiver<Share>, group: ActorRef<GroupMsg>) {
         let messenger = self.node.context().messenger.clone();
         let name = self.candidacy.name.clone();
@@ -132,8 +133,8 @@ impl Presence {
         group.stop(None);
     }
 
-    /// Reads the roster three times in each ttl and whenever `roster_changed` is notified, and sends it to
-    /// the group.
+    /// Reads the roster [`READS_PER_TTL`] times per ttl and whenever `roster_changed` is notified, and sends
+    /// it to the group. Notifies the other members once the roster shows a new share of this replica.
     async fn poll_roster(
         &self,
         share: &watch::Receiver<Share>,
@@ -162,7 +163,12 @@ impl Presence {
                     notified_share = stored_share;
                     let has_duplicate = roster.iter().any(|entry| self.is_duplicate(entry));
                     if has_duplicate && !had_duplicate {
-                        warn!(roster = %name, replica = %self.candidacy.replica, "another process has this replica id, or this node has joined the group twice; both count as one member, and moves may fail");
+                        warn!(
+                            roster = %name,
+                            replica = %self.candidacy.replica,
+                            "another process has this replica id, or this node has joined the group twice; \
+                             both count as one member, and moves may fail"
+                        );
                     }
                     had_duplicate = has_duplicate;
                     let _ = group.cast(GroupMsg::Roster(roster));
@@ -215,9 +221,9 @@ fn min_read_interval(roster: &[Candidacy]) -> Duration {
     MIN_READ_INTERVAL * members.div_ceil(MEMBERS_PER_INTERVAL).max(1) as u32
 }
 
-/// Reports that the roster cannot be read, until it is dropped.
+/// A period in which the roster cannot be read. Dropping this value clears the obstacle that it has reported.
 ///
-/// Elections report their own obstacles, but a replica that is unfit or has no share runs no election.
+/// Elections report store failures too, but a replica that takes no shards runs no election.
 struct Outage<'a> {
     presence: &'a Presence,
     since: Instant,
@@ -236,7 +242,11 @@ impl<'a> Outage<'a> {
         }
         if self.warned_at.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
             self.warned_at = Some(Instant::now());
-            warn!(group = %self.presence.group, %error, "the members of the group cannot be read; this replica keeps trying");
+            warn!(
+                group = %self.presence.group,
+                %error,
+                "the members of the group cannot be read; this replica keeps trying"
+            );
         }
         self.report(Some(&Obstacle::Store(error)));
     }
@@ -272,7 +282,7 @@ pub(super) async fn follow_leases(
 }
 
 /// Returns the leases of these partitions. An invalid name is logged and skipped, so that one tenant cannot
-/// stop the work of all others.
+/// stop the work of all others. Fails if there are more than [`MAX_SHARDS`] partitions.
 pub(super) fn leases_of(
     names: &Names,
     partitions: &BTreeSet<String>,
@@ -292,7 +302,7 @@ pub(super) fn leases_of(
     Ok(leases)
 }
 
-/// Forwards each new set of partitions to the group.
+/// Forwards new sets of partitions to the group. A set that is too large is logged and ignored.
 pub(super) async fn follow_partitions(
     mut partitions: watch::Receiver<BTreeSet<String>>,
     names: Names,

@@ -9,12 +9,8 @@
 //! Strikes and pauses are kept in a *roster*, a list in the store whose entries expire. In each *round*, a
 //! background task reads the roster and updates this replica's entries.
 //!
-//! | file | its job |
-//! |---|---|
-//! | this one | the task that reads and writes |
-//! | `stored` | the stored form |
-//! | `trials` | what a holder stores and withdraws |
-//! | `../view/pauses` | when a member may campaign |
+//! This module runs that task. `stored` encodes the entries, `trials` decides which of them a holder stores
+//! and withdraws, and `view::pauses` decides when a member may campaign.
 
 mod stored;
 mod trials;
@@ -67,10 +63,12 @@ pub(super) struct SuspectExchange {
     state: Mutex<State>,
 }
 
+/// The state that the task shares with the workers that are starting.
 struct State {
     trials: Trials,
     /// The terms that run on this replica, by the hash of their shard.
     terms: BTreeMap<u64, Term>,
+    /// The result of the last successful read of the roster.
     last_read: Arc<Suspects>,
     /// The workers that wait for their strikes to be stored. Each starts when its sender is dropped.
     waiting: Vec<oneshot::Sender<()>>,
@@ -116,7 +114,8 @@ impl SuspectExchange {
         })
     }
 
-    /// Registers a new term. For a suspect, returns a receiver that resolves when the worker may start.
+    /// Registers a new term. For a suspect, also requests a round, and returns a receiver that resolves when
+    /// the worker may start.
     fn begin_term(&self, term: &Term) -> Option<oneshot::Receiver<()>> {
         let shard = hash(term.name().as_str());
         let mut state = lock(&self.state);
@@ -136,6 +135,7 @@ impl SuspectExchange {
         self.wake.notify_one();
     }
 
+    /// Sets the number of shards in the group, which is needed to tell whether most of them have strikes.
     pub(super) fn set_shard_count(&self, count: usize) {
         lock(&self.state).trials.shard_count = count;
     }

@@ -73,7 +73,7 @@ pub(super) struct View {
     is_by_load: bool,
     /// Whether standbys warm up in advance (the setting `keep_warm`).
     keeps_warm: bool,
-    /// When a shard last changed, if one has since the plan was made.
+    /// When a shard last changed, if one has since the last plan by load.
     changed_at: Option<Instant>,
     /// Whether the targets are up to date. Clearing this makes the next call of `plan` recompute them.
     are_targets_current: bool,
@@ -114,6 +114,7 @@ pub(super) struct Shard {
     is_abandoned: bool,
     /// Whether a strike is stored for the shard.
     is_suspect: bool,
+    /// The pause that keeps the shard vacant after repeated strikes, if one is in effect.
     pause: Option<Pause>,
     /// When the lease was last seen to change.
     changed_at: Instant,
@@ -129,7 +130,7 @@ pub(super) struct Shard {
     /// How many moves of the shard from this replica have failed in the current term.
     failed_moves: u32,
     /// The time spent on attempts to move the shard that `failed_moves` does not count yet.
-    tried_for: Duration,
+    move_attempt_time: Duration,
     /// Whether this replica has chosen to move this shard in place of another, in the current term.
     is_substitute: bool,
     is_watched: bool,
@@ -139,7 +140,7 @@ pub(super) struct Shard {
     outdated_since: Option<Instant>,
     /// Whether the watch has reported the lease since its last read began. The result of that read may then
     /// be older than the view.
-    has_event: bool,
+    has_event_since_read: bool,
     /// Whether any member has held the shard since this replica joined.
     was_led: bool,
 }
@@ -177,16 +178,17 @@ impl Shard {
             standby: None,
             standby_losses: StandbyLosses::default(),
             failed_moves: 0,
-            tried_for: Duration::ZERO,
+            move_attempt_time: Duration::ZERO,
             is_substitute: false,
             is_watched: false,
             known_at: now,
             outdated_since: None,
-            has_event: false,
+            has_event_since_read: false,
             was_led: false,
         }
     }
 
+    /// Returns the owner while the lease is held or reserved. That replica may have died.
     fn holder(&self) -> Option<&ReplicaId> {
         if self.is_taken { self.owner.as_ref() } else { None }
     }
@@ -227,7 +229,7 @@ impl Shard {
         self.changed_at = now;
         self.vacant_since = None;
         self.failed_moves = 0;
-        self.tried_for = Duration::ZERO;
+        self.move_attempt_time = Duration::ZERO;
         self.is_substitute = false;
     }
 
@@ -260,6 +262,7 @@ impl Shard {
         self.is_on_probation && self.failed_on.len() >= FAILURES_TO_BLAME_SHARD
     }
 
+    /// Returns whether no living member holds the shard. The store may still show a dead member as holder.
     pub(super) const fn is_vacant(&self) -> bool {
         self.vacant_since.is_some()
     }
@@ -348,17 +351,19 @@ impl View {
 
     /// Applies a record from the watch. Returns the change, if the record shows one.
     pub(super) fn on_event(&mut self, record: &LeaseRecord, now: Instant) -> Option<Change> {
-        self.shards.get_mut(&record.name)?.has_event = true;
+        self.shards.get_mut(&record.name)?.has_event_since_read = true;
         self.observe(record, now)
     }
 
     /// Applies a record that was read, unless the watch has overtaken the read. Returns the change, if any.
     pub(super) fn on_read(&mut self, record: &LeaseRecord, now: Instant) -> Option<Change> {
-        if self.shards.get(&record.name)?.has_event { None } else { self.observe(record, now) }
+        if self.shards.get(&record.name)?.has_event_since_read { None } else { self.observe(record, now) }
     }
 
     /// Applies a lease record, and invalidates the plan if the record contradicts it. Returns `None` if the
     /// record shows nothing new, or belongs to no shard.
+    ///
+    /// Also reports a crash of the previous holder to `membership`, and schedules a read of its other shards.
     fn observe(&mut self, record: &LeaseRecord, now: Instant) -> Option<Change> {
         let shard = self.shards.get_mut(&record.name)?;
         shard.known_at = now;
@@ -394,8 +399,11 @@ impl View {
             }
             let is_recent = shard.holder() == Some(&ended.replica) || (!is_taken && ended.replica != self.me);
             let has_crashed = matches!(record.predecessor, Predecessor::Crashed(_));
-            if has_crashed && is_recent && self.membership.record_crash(&ended.replica, now) {
-                crashed_member = Some(&ended.replica);
+            if has_crashed && is_recent {
+                let is_new_crash = self.membership.record_crash(&ended.replica, now);
+                if is_new_crash {
+                    crashed_member = Some(&ended.replica);
+                }
             }
         }
         let was_vacant = record.predecessor == Predecessor::None || is_lost(&record.predecessor);
@@ -420,7 +428,8 @@ impl View {
         Some(change)
     }
 
-    /// Brings the members and the vacancies up to date. `share` is this replica's own share.
+    /// Brings the members, pauses, vacancies and probations up to date, and invalidates the plan if
+    /// necessary. `share` is this replica's own share.
     pub(super) fn update(&mut self, share: Share, now: Instant) {
         let holds = |replica: &_| self.shards.values().any(|shard| shard.holder() == Some(replica));
         let mut members = self.membership.living_members(&self.me, holds);
@@ -495,11 +504,11 @@ impl View {
         takers
     }
 
-    /// Replaces the members, and invalidates the plan.
+    /// Replaces the members, and invalidates the plan. A change of the takers may also delay balancing.
     fn set_members(&mut self, members: BTreeMap<ReplicaId, Share>, now: Instant) {
         let takers = self.takers_among(&members);
         if takers != self.takers {
-            self.record_changes(&members, &takers, now);
+            self.record_taker_changes(&members, &takers, now);
             if self.digest_phase == DigestPhase::FirstPlan {
                 self.digest_phase = DigestPhase::Replanned;
             }
@@ -514,7 +523,7 @@ impl View {
     }
 
     /// Tells `membership` how the takers have changed, so that balancing waits for the settle time.
-    fn record_changes(
+    fn record_taker_changes(
         &mut self,
         members: &BTreeMap<ReplicaId, Share>,
         takers: &[(ReplicaId, Member)],
@@ -603,6 +612,7 @@ impl View {
         for (shard, target) in planned_shards.iter_mut().zip(&targets) {
             shard.target = replica_at(*target);
         }
+        // A lost shard goes to its warm standby, even if the planner chose another target.
         for at in lost_indices {
             planned_shards[at].target = replica_at(inputs[at].owner);
         }
@@ -649,8 +659,8 @@ impl View {
             return Role::Claim;
         }
         match shard.vacant_since {
-            // Until a shard has moved, its target stands by. A warm standby stays, because the target is
-            // cold.
+            // During a pending move, the target already campaigns, so a cold standby is not needed. A warm
+            // standby keeps its role, because the target has not warmed up.
             None if stands_by && (self.keeps_warm || shard.owner == shard.target) => Role::Standby,
             None => Role::None,
             Some(_) if stands_by && shard.stickiness == Stickiness::Failed => Role::Standby,
@@ -679,7 +689,8 @@ impl View {
         rounds > 0 && higher_ranked_takers.count() < max_candidates
     }
 
-    /// Returns whether the takers have left this shard vacant, so that a member in quarantine should try it.
+    /// Returns whether this replica should campaign for a shard despite being in quarantine: it holds the
+    /// shard already, or the shard has failed and has then been vacant for `step_in_after`.
     pub(super) fn is_left_over(&self, shard: &Shard, now: Instant) -> bool {
         if shard.is_abandoned || self.is_barred(shard, now) {
             return false;

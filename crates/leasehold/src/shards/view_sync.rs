@@ -25,7 +25,7 @@ const MAX_SHARDS_PER_READ: usize = 1_024;
 const PAUSE_PER_SHARD: Duration = Duration::from_millis(1);
 /// How long after a change the digests should show it.
 const PUBLISHED_WITHIN: Duration = Duration::from_millis(750);
-/// The pause after a read that failed.
+/// The pause after a read of shards that returned no record at all.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The state of the reads of shards, which run one at a time with a pause between them.
@@ -71,7 +71,7 @@ impl ViewSync {
         }
     }
 
-    /// Publishes this replica's digest, if it has changed and others need it.
+    /// Publishes this replica's digest when the view first becomes partial, and each change from then on.
     pub(super) fn publish(&mut self, view: &View) {
         if self.digest_entry.is_none() && !view.is_partial() {
             return;
@@ -101,7 +101,8 @@ impl ViewSync {
         self.next_digest_read_at.get_or_insert(now + PUBLISHED_WITHIN);
     }
 
-    /// Starts a read of the digests if one is due. Returns when to call this again.
+    /// Starts a read of the digests if one is due, or skips it if another is in flight. Returns when to call
+    /// this again, or `None` if no read is scheduled.
     pub(super) fn read_digests(
         &mut self,
         view: &View,
@@ -132,7 +133,7 @@ impl ViewSync {
         self.next_digest_read_at
     }
 
-    /// Applies a read of the digests. Returns whether the group must reconcile.
+    /// Applies a read of the digests, which is `None` if it failed. Returns whether the group must reconcile.
     pub(super) fn on_digests(
         &mut self,
         view: &mut View,

@@ -90,11 +90,14 @@ mod tests {
     use std::sync::mpsc;
 
     /// Reports whether its mailbox is unlocked when it is dropped.
-    struct DropProbe(Sender<Self>, mpsc::Sender<bool>);
+    struct DropProbe {
+        sender: Sender<Self>,
+        unlocked_tx: mpsc::Sender<bool>,
+    }
 
     impl Drop for DropProbe {
         fn drop(&mut self) {
-            self.1.send(self.0.0.try_lock().is_ok()).unwrap();
+            self.unlocked_tx.send(self.sender.0.try_lock().is_ok()).unwrap();
         }
     }
 
@@ -103,10 +106,10 @@ mod tests {
         let mailbox = Mailbox::new();
         let sender = mailbox.sender();
         let (unlocked_tx, unlocked_rx) = mpsc::channel();
-        sender.send(DropProbe(sender.clone(), unlocked_tx.clone()));
+        sender.send(DropProbe { sender: sender.clone(), unlocked_tx: unlocked_tx.clone() });
         drop(mailbox);
         assert_eq!(unlocked_rx.try_recv(), Ok(true));
-        sender.send(DropProbe(sender.clone(), unlocked_tx));
+        sender.send(DropProbe { sender: sender.clone(), unlocked_tx });
         assert_eq!(unlocked_rx.try_recv(), Ok(true));
     }
 

@@ -55,14 +55,14 @@ impl ChildEnd {
         matches!(self.cause, Cause::Unexplained)
     }
 
-    /// Returns whether the child certainly stopped normally: it had no children whose failure could have
-    /// stopped it.
+    /// Returns whether the child's end counts as a normal stop: it gave no reason, and was not seen with
+    /// children whose failure could have stopped it.
     pub(super) const fn is_orderly(&self) -> bool {
         self.is_unexplained() && !self.had_children
     }
 
-    /// Decides the outcome of the parent. `stop_requested_at_exit` is whether the worker had been asked to
-    /// stop when the parent began stopping.
+    /// Decides the outcome of the parent, whose role in the term is `role`. `stop_requested_at_exit` is
+    /// whether the worker had been asked to stop when the parent began stopping.
     pub(super) fn parent_end(self, role: Role, stop_requested_at_exit: bool) -> ParentEnd {
         let child = actor_label(&self.child);
         // If the stop was requested after the child's end, it is unclear which of the two stopped the parent.

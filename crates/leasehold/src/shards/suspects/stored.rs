@@ -4,8 +4,9 @@
 //! A *roster* is a list in the store whose entries expire. A *strike* records that a shard may have crashed
 //! its holder, and a *pause* keeps the shard vacant after repeated strikes.
 //!
-//! An entry has a random id. Its `replica` is `1.SHARD.FENCE.MEMBER`: the hash of the shard's lease in 16
-//! hexadecimal digits, the fencing token of a term, and the id of its holder's entry in `GROUP/members`.
+//! An entry is a [`Candidacy`] with a random id. Its `replica` is `1.SHARD.FENCE.MEMBER`: the format version,
+//! the hash of the shard's lease in 16 hexadecimal digits, the fencing token of a term, and the id of its
+//! holder's entry in `GROUP/members`.
 //!
 //! | entry | `priority` |
 //! |---|---|
@@ -20,7 +21,7 @@ use leasehold_core::{
 use std::{collections::BTreeMap, time::Duration};
 
 /// A shard is paused once it has at least this many strikes.
-pub(super) const PAUSED_FROM: u16 = 2;
+pub(super) const STRIKES_TO_PAUSE: u16 = 2;
 
 /// A decoded strike or pause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,9 +81,9 @@ impl Entry {
         if let Kind::Strike { count } = self.kind { Some(count) } else { None }
     }
 
-    /// Returns whether this entry is a strike that comes with a pause.
+    /// Returns whether this entry is a strike whose count has reached [`STRIKES_TO_PAUSE`].
     pub(in crate::shards) const fn is_repeated_strike(&self) -> bool {
-        matches!(self.kind, Kind::Strike { count: PAUSED_FROM.. })
+        matches!(self.kind, Kind::Strike { count: STRIKES_TO_PAUSE.. })
     }
 
     /// Returns the length of a pause, or `None` for a strike.

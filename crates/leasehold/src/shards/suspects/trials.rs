@@ -9,7 +9,7 @@
 
 use super::{
     is_lost,
-    stored::{Entry, Kind, PAUSED_FROM, Suspects},
+    stored::{Entry, Kind, STRIKES_TO_PAUSE, Suspects},
 };
 use crate::support::seed;
 use leasehold_core::{AttemptId, Fence, Predecessor};
@@ -22,7 +22,7 @@ const PROVEN_AFTER: Duration = Duration::from_mins(2);
 const STRIKE_TTL: Duration = Duration::from_hours(1);
 /// The upper bound of the first pause.
 const FIRST_PAUSE_SECONDS: u16 = 30;
-/// How often a pause can double, which makes the longest 16 minutes.
+/// How many times a pause can double. The longest pause is therefore 16 minutes.
 const MAX_DOUBLINGS: u16 = 5;
 /// How many earlier strikes of a shard stay stored. One is not enough, because its writer may be alive, and
 /// withdraw it.
@@ -63,7 +63,7 @@ impl Trial {
     /// `shared_strikes` is the count that most shards have reached. Those strikes point to a fault of the
     /// whole program, so only strikes beyond them double the maximum.
     fn pause_seconds(&self, strikes: u16, shared_strikes: u16) -> u16 {
-        let doublings = strikes.saturating_sub(shared_strikes.max(PAUSED_FROM)).min(MAX_DOUBLINGS);
+        let doublings = strikes.saturating_sub(shared_strikes.max(STRIKES_TO_PAUSE)).min(MAX_DOUBLINGS);
         let max_seconds = FIRST_PAUSE_SECONDS << doublings;
         let jitter = (seed::of(self.pause_id) % u64::from(max_seconds / 2 + 1)) as u16;
         max_seconds - jitter
@@ -72,9 +72,11 @@ impl Trial {
 
 /// The trials of all shards that this replica holds.
 pub(super) struct Trials {
+    /// The id of this process's entry in the roster of members.
     member: AttemptId,
     /// How long the lease of a dead holder lasts. This is added to the ttl of a pause entry.
     ttl: Duration,
+    /// The number of shards in the whole group.
     pub(super) shard_count: usize,
     /// The running terms, by the hash of their shard.
     pub(super) running: BTreeMap<u64, Trial>,
@@ -95,6 +97,8 @@ impl Trials {
 
     /// Returns what must change in the roster. The result depends on no earlier call, so it also repairs
     /// requests that were lost or late.
+    ///
+    /// If `may_pause` is false, only strikes are stored, and this replica's pauses are withdrawn.
     pub(super) fn changes(&self, stored: &Suspects, may_pause: bool, now: Instant) -> Changes {
         let shared_strikes = stored.shared_strikes(self.shard_count);
         let is_from_ended_term =
@@ -116,7 +120,7 @@ impl Trials {
                 if !entries.contains(&strike) {
                     changes.store.push((strike, STRIKE_TTL));
                 }
-                if count >= PAUSED_FROM && may_pause {
+                if count >= STRIKES_TO_PAUSE && may_pause {
                     let seconds = trial.pause_seconds(count, shared_strikes);
                     let pause = entry(trial.pause_id, Kind::Pause { seconds });
                     valid_entries.push(pause);
@@ -135,7 +139,7 @@ impl Trials {
         changes
     }
 
-    /// Returns the strikes that dead holders have left before this trial, with the highest count first.
+    /// Returns up to [`KEPT_STRIKES`] strikes of earlier holders that are presumed dead, highest count first.
     fn earlier_strikes(&self, trial: &Trial, entries: &[Entry]) -> Vec<Entry> {
         let is_from_dead_holder =
             |entry: &Entry| entry.member != self.member && Some(entry.fence) != trial.released_fence;

@@ -58,7 +58,7 @@ fn substitute(shards: &mut [&mut Shard], me: &ReplicaId, can_replace: impl Fn(us
 
 impl View {
     /// Records that the receiver did not get ready for this shard. The move counts as failed once its
-    /// attempts have used up `retry_budget`.
+    /// attempts have used up `retry_budget`, which invalidates the plan.
     pub(in crate::shards) fn on_move_failed(
         &mut self,
         name: &LeaseName,
@@ -66,9 +66,9 @@ impl View {
         retry_budget: Duration,
     ) {
         let Some(shard) = self.shards.get_mut(name) else { return };
-        shard.tried_for += attempt_duration;
-        if shard.tried_for >= retry_budget {
-            shard.tried_for = Duration::ZERO;
+        shard.move_attempt_time += attempt_duration;
+        if shard.move_attempt_time >= retry_budget {
+            shard.move_attempt_time = Duration::ZERO;
             shard.failed_moves += 1;
             self.are_targets_current = false;
         }
@@ -93,6 +93,7 @@ impl View {
 
     /// Returns whether the other members would move shards among themselves, if this replica and all members
     /// that wait for a shard were left out.
+    /// If so, this replica holds up their balancing by being slow to receive its shards.
     pub(in crate::shards) fn blocks_others(&self) -> bool {
         let pending = self.shards.values().filter(|shard| shard.owner != shard.target);
         let excluded_members: BTreeSet<_> =

@@ -44,7 +44,7 @@ enum Holdings {
 
 /// Ranks the shards of one member as candidates for watching. Fields compare in order, and the greatest wins.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Sample {
+struct WatchRank {
     is_taken: bool,
     is_watched_anyway: bool,
     score: u64,
@@ -87,6 +87,7 @@ impl View {
     }
 
     /// Chooses the shards to watch, and updates `watched`. Those that `is_needed` selects are always watched.
+    /// If the view is not partial, this also cancels the scheduled reads, because all shards are watched.
     pub(in crate::shards) fn choose_watched(
         &mut self,
         watched: &NameSet,
@@ -117,7 +118,7 @@ impl View {
         let mut selection = Vec::with_capacity(self.shards.len());
         // Watch one shard of each member, to notice its crash. Prefer a shard that is watched anyway.
         // Otherwise, the salt makes each replica choose a different one.
-        let mut samples: HashMap<&ReplicaId, Sample> = HashMap::new();
+        let mut best_ranks: HashMap<&ReplicaId, WatchRank> = HashMap::new();
         for (index, (name, shard)) in self.shards.iter().enumerate() {
             let is_watched_anyway = !is_partial
                 || [shard.holder(), shard.target.as_ref(), shard.standby.as_ref()].contains(&me)
@@ -125,18 +126,18 @@ impl View {
                 || is_needed(name);
             selection.push(is_watched_anyway);
             if let Some(member) = shard.holder().or(shard.target.as_ref()) {
-                let sample = Sample {
+                let rank = WatchRank {
                     is_taken: shard.is_taken,
                     is_watched_anyway,
                     score: score(shard.hash, salt),
                     index,
                 };
-                let best = samples.entry(member).or_insert(sample);
-                *best = sample.max(*best);
+                let best = best_ranks.entry(member).or_insert(rank);
+                *best = rank.max(*best);
             }
         }
-        for sample in samples.into_values() {
-            selection[sample.index] = true;
+        for rank in best_ranks.into_values() {
+            selection[rank.index] = true;
         }
         selection
     }
@@ -148,6 +149,8 @@ impl View {
     }
 
     /// Compares the published digests with the view. Returns whether the group must reconcile.
+    ///
+    /// Records the planned moves that the digests confirm, and schedules reads for the remaining mismatches.
     pub(in crate::shards) fn on_digests(&mut self, entries: &[Candidacy], now: Instant) -> bool {
         // A digest is stored in the `priority` field of an entry.
         let by_process: HashMap<_, _> = entries.iter().map(|entry| (entry.id, entry.priority)).collect();
@@ -156,7 +159,9 @@ impl View {
         for (replica, process) in self.membership.processes().filter(|(replica, _)| **replica != self.me) {
             match by_process.get(&process) {
                 Some(digest) => published_digests.push((replica.clone(), *digest)),
-                None => _ = without_digest.insert(replica.clone()),
+                None => {
+                    without_digest.insert(replica.clone());
+                }
             }
         }
 
@@ -166,6 +171,7 @@ impl View {
         let changed_members = self.mismatches(&published_digests, Holdings::Current);
         if !changed_members.is_empty() {
             let off_plan_members = self.mismatches(&published_digests, Holdings::Planned);
+            // A member that differs from the view but matches the plan has completed its moves.
             self.complete_moves(&(&changed_members - &off_plan_members), now);
             let unexplained_members = self.mismatches(&published_digests, Holdings::Current);
             let has_replanned = self.digest_phase == DigestPhase::Replanned;
@@ -207,7 +213,8 @@ impl View {
         digests
     }
 
-    /// Records that these members hold all shards that the plan gives them.
+    /// Records that these members hold the unwatched shards that the plan gives them, and invalidates the
+    /// plan if that changes a holder. Watched shards are updated by their events.
     fn complete_moves(&mut self, members: &BTreeSet<ReplicaId>, now: Instant) {
         for shard in self.shards.values_mut().filter(|shard| !shard.is_watched) {
             if let Some(target) = shard.target.as_ref().filter(|target| members.contains(target))
@@ -253,7 +260,7 @@ impl View {
         let mut names = Vec::with_capacity(due.len());
         for (_, name, shard) in due {
             shard.outdated_since = None;
-            shard.has_event = false;
+            shard.has_event_since_read = false;
             names.push(name.clone());
         }
         names

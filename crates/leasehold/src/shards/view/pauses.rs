@@ -1,11 +1,11 @@
 //! Applies the strikes and pauses of `suspects` to the plan.
 //!
-//! This replica does not campaign for a shard that is paused, or would be if its holder died now. After its
-//! pause, a shard is placed apart from other suspects.
+//! This replica does not campaign for a paused shard, nor for one that its holder's death would pause, unless
+//! that holder is draining. After its pause, a shard is placed apart from other suspects.
 //!
 //! A *suspect* is a shard that may kill its holders. Its holder stores a *strike* before the worker starts,
-//! and from the second strike on also a *pause*. Both stay in the store if the holder dies. The shard is then
-//! *abandoned*, and stays vacant until the pause expires.
+//! and from the second strike on also a *pause*. Both stay in the store if the holder dies. A shard with such
+//! a repeated strike is then *abandoned*, and stays vacant until the pause expires.
 
 use super::{Role, Shard, View, score};
 use crate::{
@@ -43,7 +43,7 @@ impl KnownSuspects {
         self.latest_entries(shard).find(|entry| entry.pause().is_some_and(may_still_apply))
     }
 
-    /// Returns when to read the roster, if the shard may have a pause that no read has shown yet.
+    /// Returns when to read the suspects, if the shard may have a pause that no read has shown yet.
     fn read_due(&self, shard: &Shard) -> Option<Instant> {
         // A new holder needs time to store its entries.
         let at = if shard.is_taken { shard.changed_at + STORED_WITHIN } else { shard.changed_at };
@@ -87,7 +87,7 @@ impl View {
     }
 
     /// Updates which shards are suspects, abandoned or paused. A stored pause takes effect when the process
-    /// that wrote it is gone.
+    /// that wrote it is gone. A change invalidates the plan.
     pub(super) fn update_pauses(&mut self, now: Instant) {
         let Some(snapshot) = &self.suspects else { return };
         let is_writer_gone = |entry: &Entry| {
@@ -102,7 +102,8 @@ impl View {
                 .filter(is_writer_gone)
                 .and_then(|entry| snapshot.suspects.describe(&entry));
             if shard.pause.is_some() && pause.is_none() {
-                // Count the vacancy from the end of the pause. Otherwise all members would step in at once.
+                // Make `update` restart the vacancy timer. If the pause counted as part of the vacancy, all
+                // members would step in at once.
                 shard.vacant_since = None;
             }
 
@@ -122,7 +123,7 @@ impl View {
     }
 
     /// Gives each shard whose pause is over to the member with the fewest suspects, and then the fewest
-    /// shards. The plan would send the fatal shard and its neighbours to the same idle member again.
+    /// shards. Otherwise, shards that crashed together would all go to the same idle member again.
     pub(super) fn separate_suspects(&mut self) {
         let Some(snapshot) = &self.suspects else { return };
         let mut counts: BTreeMap<_, _> =

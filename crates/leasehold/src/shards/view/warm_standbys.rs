@@ -11,11 +11,12 @@ use leasehold_core::ReplicaId;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 
-/// A member keeps at most this many copies for each shard of its share.
+/// A member keeps at most this many [extra](View::is_extra_copy) copies for each shard of its fair share.
 const COPIES_PER_SHARD: usize = 2;
 /// A member that is lost within this time after it became a standby may have died of the warm-up.
 const EARLY_LOSS_WITHIN: Duration = Duration::from_mins(2);
 /// After this many early losses of standbys in a row, the shard is the likely cause.
+/// A replica that has crashed this many times in a row also suspends all its warm-ups.
 const MAX_EARLY_LOSSES: u32 = 2;
 /// How long warm-ups are suspended for a shard that seems to crash its standbys.
 const WARM_UP_SUSPENSION: Duration = Duration::from_mins(16);
@@ -38,6 +39,8 @@ impl View {
 
     /// Counts the standbys that have gone without leaving cleanly. A standby that restarts quickly under its
     /// id is never missing from the roster, but returns in quarantine.
+    ///
+    /// `members` are the new members, and `self.members` must still be the previous ones.
     pub(super) fn record_standby_losses(&mut self, members: &BTreeMap<ReplicaId, Share>, now: Instant) {
         let is_lost = |standby: &ReplicaId| {
             matches!(self.members.get(standby), Some(Share::Active(_)))
@@ -48,7 +51,8 @@ impl View {
             if losses.standby.as_ref().map(|(standby, _)| standby) != shard.standby.as_ref() {
                 losses.standby = shard.standby.clone().map(|standby| (standby, now));
             }
-            if let Some((_, since)) = losses.standby.take_if(|(standby, _)| is_lost(standby)) {
+            let lost_standby = losses.standby.take_if(|(standby, _)| is_lost(standby));
+            if let Some((_, since)) = lost_standby {
                 losses.early_losses =
                     if now < since + EARLY_LOSS_WITHIN { losses.early_losses + 1 } else { 0 };
                 losses.last_loss_at = Some(now);
