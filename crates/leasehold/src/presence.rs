@@ -22,8 +22,8 @@
 //! | `versions~HASH` | a replica of a schedule; the id of the entry has the hashes of its definition and its job | 0 |
 //! | `starts~HASH` | a member of a group, once for each process that has not left it cleanly | 0 |
 //!
-//! The messenger refreshes the real candidacies for leases separately. There may be thousands, and these
-//! entries must not wait for them.
+//! The entries of actual candidates for leases are refreshed elsewhere, by the node's messenger. There may be
+//! thousands of them, and the entries above must not wait behind them.
 
 use crate::{client::handle::StoreHandle, context::Context, node::Node, observe::telemetry};
 use leasehold_core::{
@@ -55,6 +55,7 @@ impl Share {
     /// started.
     pub(crate) const STARTING: i32 = i32::MIN;
 
+    /// Creates a share. A weight of zero means `Draining`, even in quarantine.
     pub(crate) const fn new(weight: u16, is_quarantined: bool) -> Self {
         match weight {
             0 => Self::Draining,
@@ -72,6 +73,7 @@ impl Share {
         Some(Self::new(weight, is_quarantined))
     }
 
+    /// Returns whether the entry signals that the group has just started.
     pub(crate) const fn is_starting(entry: &Candidacy) -> bool {
         entry.priority == Self::STARTING
     }
@@ -92,6 +94,7 @@ impl Share {
 pub struct Address {
     /// Distinguishes the processes that have used one replica id.
     pub process: AttemptId,
+    /// The URL to which callers connect.
     pub url: String,
 }
 
@@ -144,8 +147,10 @@ impl Complaint {
         LeaseName::new(format!("complaints~{}", String::from(process))).expect("a short name")
     }
 
-    /// Keeps the complaint in the store until the returned entry is dropped. `previous_entry` is the entry
-    /// from the previous call, which is updated.
+    /// Keeps the complaint about `process` in the store until the returned entry is dropped.
+    ///
+    /// If `previous_entry`, the result of an earlier call, is given, it is updated with `reaches_others` and
+    /// returned, and no entry is added.
     pub(crate) fn file(
         &self,
         ctx: &Context,
@@ -166,6 +171,7 @@ impl Complaint {
         RosterEntry::keep(ctx, entry, Duration::ZERO, Refresh::with_fixed_ttl(ttl))
     }
 
+    /// Reads the complaints about `process`.
     pub(crate) async fn read(store: &StoreHandle, process: AttemptId) -> Result<Vec<Self>, StoreError> {
         let entries = store.candidates(&Self::roster(process)).await?.into_iter();
         Ok(entries.map(|entry| Self { by: entry.replica, reaches_others: entry.priority > 0 }).collect())
@@ -200,6 +206,9 @@ impl QuarantineCause {
 
     /// Reads why a member is in quarantine, truncated to 200 bytes. Returns `None` if the member has only
     /// just started, or runs version 0.1.5, which publishes no cause.
+    ///
+    /// # Errors
+    /// If the store fails.
     pub async fn read(store: &StoreHandle, member: AttemptId) -> Result<Option<String>, StoreError> {
         Ok(store.candidates(&Self::roster(member)).await?.pop().map(|entry| entry.replica.to_string()))
     }
@@ -249,6 +258,7 @@ impl Refresh {
 #[derive(Debug)]
 #[must_use = "dropping it withdraws the entry"]
 pub struct RosterEntry {
+    /// Sending makes the task announce the entry. Dropping the sender makes the task withdraw it.
     candidacy: watch::Sender<Candidacy>,
     task: JoinHandle<()>,
 }
@@ -265,17 +275,20 @@ impl RosterEntry {
     }
 
     /// Spawns a task that announces `candidacy` after `delay`, and then refreshes it according to `refresh`.
+    ///
+    /// The task logs and retries failed announcements. It withdraws the entry when the returned value is
+    /// dropped or the node ends.
     pub(crate) fn keep(ctx: &Context, candidacy: Candidacy, mut delay: Duration, refresh: Refresh) -> Self {
         let Refresh { mut ttl, max_ttl, refreshes_per_ttl, marker } = refresh;
         let (candidacy_tx, mut candidacy_rx) = watch::channel(candidacy);
         let store = ctx.store.clone();
-        let root = ctx.root.clone();
+        let node_supervisor = ctx.root.clone();
 
         let task = spawn_on(&ctx.internal_runtime, async move {
             loop {
                 tokio::select! {
                     biased;
-                    _ = root.wait(None) => break,
+                    _ = node_supervisor.wait(None) => break,
                     changed = candidacy_rx.changed() => if changed.is_err() { break },
                     () = sleep(delay) => {}
                 }

@@ -45,7 +45,8 @@ struct Acquisition {
 const MAX_TERMS_PER_LEASE: usize = 8;
 
 impl Origins {
-    /// Records the trace in which a term was acquired, unless the trace is empty or the term is known.
+    /// Records the trace in which a term was acquired, unless the trace is empty or the term is known. To
+    /// make room, this may evict the lease's oldest term, or the terms of all leases.
     pub(crate) fn remember(&self, name: &LeaseName, fence: Fence, trace: &TraceContext) {
         if trace.traceparent().is_none() {
             return;
@@ -71,7 +72,8 @@ impl Origins {
         }
     }
 
-    /// Records a loss, so that this node's next takeover of the lease can link to it.
+    /// Records a loss, so that this node's next takeover of the lease can link to it. If the map is full, all
+    /// earlier losses are evicted.
     pub(crate) fn remember_loss(&self, name: &LeaseName, loss: Loss) {
         let mut losses = lock(&self.losses);
         if losses.len() >= MAX_REMEMBERED_LEASES {
@@ -80,10 +82,12 @@ impl Origins {
         losses.insert(name.clone(), loss);
     }
 
+    /// Returns the latest recorded loss of the lease.
     pub(crate) fn last_loss(&self, name: &LeaseName) -> Option<Loss> {
         lock(&self.losses).get(name).cloned()
     }
 
+    /// Removes and returns the latest recorded loss of the lease.
     pub(crate) fn take_loss(&self, name: &LeaseName) -> Option<Loss> {
         lock(&self.losses).remove(name)
     }

@@ -30,8 +30,9 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// The names of the two runtimes in measurements.
+/// The name of the workers' runtime in measurements.
 const WORKERS: &str = "workers";
+/// The name of the renewals' runtime in measurements, if it is a separate one.
 const RENEWALS: &str = "renewals";
 /// The interval between two samples.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
@@ -72,6 +73,7 @@ impl Lag {
     }
 }
 
+/// A dangerous stall that is over.
 struct PastStall {
     length: Duration,
     ended_at: Moment,
@@ -104,11 +106,12 @@ pub(crate) struct Probe {
     shared: Arc<Shared>,
 }
 
+/// The state that the clones of a [`Probe`] share.
 struct Shared {
     /// The workers' runtime, followed by that of the renewals if it is separate. Empty in an idle probe.
     runtimes: Vec<ProbedRuntime>,
-    /// When a task of the probe last ran on the runtime of the workers, in nanoseconds of the boot clock.
-    /// `None` if renewals have no runtime of their own.
+    /// The last *tick*: when a task of the probe last ran on the workers' runtime, in nanoseconds of the boot
+    /// clock. `None` if renewals have no runtime of their own.
     workers_seen: Option<AtomicU64>,
     meters: Meters,
     leases: Mutex<HeldLeases>,
@@ -191,7 +194,8 @@ impl Probe {
         Self { shared: Arc::new(Shared { runtimes, workers_seen: None, meters, leases: Mutex::default() }) }
     }
 
-    /// Returns when the workers' runtime was last seen running, or `now` if renewals share that runtime.
+    /// Returns when the workers' runtime was last seen running if it is stalled, and otherwise `now`. If
+    /// renewals share that runtime, the result is always `now`.
     pub(crate) fn workers_seen(&self, now: Moment) -> Moment {
         let Some(nanos) = &self.shared.workers_seen else { return now };
         let last_tick = Moment::from_nanos(nanos.load(Ordering::Relaxed));
@@ -210,6 +214,7 @@ impl Probe {
         self.stall_of(self.shared.runtimes.iter().find(|target| target.name == WORKERS)?)
     }
 
+    /// Returns the longer of the ongoing stall of `target` and its last one within a ttl, if it is dangerous.
     fn stall_of(&self, target: &ProbedRuntime) -> Option<Stall> {
         let timing = self.lock().shortest_recent_timing()?;
         let now = BootClock.now();
@@ -320,7 +325,8 @@ async fn ping_workers(probe: Probe, workers: Handle) {
     }
 }
 
-/// Samples the timer lag of one runtime, and warns if its stalls would often cost a lease.
+/// Samples the timer lag of one runtime, and reports it to the meters. If that runtime sends the renewals,
+/// warns when its stalls would often cost a lease. Stops all tasks of the probe once no lease is held.
 async fn sample_lag(probe: Probe, target: ProbedRuntime) {
     let runtime = target.name;
     let mut stalls = Stalls::default();

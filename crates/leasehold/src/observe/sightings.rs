@@ -7,11 +7,12 @@ use std::time::Duration;
 /// How far two readings of the same expiry may differ, because of the store's latency and rounding.
 const EXPIRY_TOLERANCE: Duration = Duration::from_secs(1);
 
-/// What one campaign has observed.
+/// What a candidate has observed during one *campaign*, its series of attempts to acquire the lease.
 #[derive(Debug)]
 pub(crate) struct Sightings {
     local_replica: ReplicaId,
     ttl: Duration,
+    /// The latest evidence that the lease had a live holder.
     pub(crate) last_held: Option<Sighting>,
     /// The store outage since `last_held`, if there was one.
     pub(crate) outage: Option<Outage>,
@@ -32,7 +33,7 @@ pub(crate) struct Sighting {
 pub(crate) struct Outage {
     pub(crate) last_error: StoreError,
     /// When the latest request failed.
-    at: Moment,
+    last_failed_at: Moment,
     /// The first expiry that the store reported after it recovered.
     first_expiry: Option<Moment>,
 }
@@ -56,14 +57,17 @@ impl Sightings {
             }
             Event::Answered { answer: Acquire::Refused(error) | Acquire::Unknown(error), .. }
             | Event::ReadFailed(error) => {
-                self.outage = Some(Outage { last_error: error.clone(), at: now, first_expiry: None });
+                self.outage =
+                    Some(Outage { last_error: error.clone(), last_failed_at: now, first_expiry: None });
             }
             _ => {}
         }
     }
 
-    /// Records that the lease was seen held. Some stores restart the ttl after an outage, so only a renewal
-    /// or a new term proves that a leader has survived it.
+    /// Records that another replica was seen holding the lease, and forgets an outage that it has survived.
+    ///
+    /// Some stores restart the ttl after an outage. Sightings after one are therefore ignored until a renewal
+    /// or a new term proves that the holder is alive.
     fn on_held(&mut self, now: Moment, holder: &ReplicaId, fence: Fence, remaining: Duration) {
         // Ignore this replica's own grant, which the watch may report before the acquire request returns.
         if *holder == self.local_replica {
@@ -83,7 +87,7 @@ impl Sightings {
         // A renewal sets the expiry one ttl ahead, so count back to estimate when it happened.
         let renewed_at = expiry.before(self.ttl).min(now);
         // An outage that the holder has survived cannot explain a later takeover, so forget it.
-        if self.outage.as_ref().is_some_and(|outage| outage.at <= renewed_at) {
+        if self.outage.as_ref().is_some_and(|outage| outage.last_failed_at <= renewed_at) {
             self.outage = None;
         }
         self.last_held = Some(Sighting { at: renewed_at, holder: holder.clone(), fence });

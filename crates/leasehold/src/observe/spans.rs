@@ -1,7 +1,7 @@
 //! The spans of leases. `docs/reference/telemetry.md` lists their names.
 //!
-//! No span lives as long as a term, because a killed holder could not end it. Each span covers one request,
-//! or one step of a change of leader. A span that can begin a replica's part of such a change is created with
+//! No span covers a whole term, because a killed holder could not end it. Most spans cover one request, or
+//! one step of a change of leader. A span that can begin a replica's part of such a change is created with
 //! the field `leader_change`, so that a sampler can keep its trace.
 //!
 //! A *term* is one uninterrupted holding of a lease. A *hold* takes a lease for one job, whereas an
@@ -120,6 +120,7 @@ pub(crate) struct PendingSpan {
 }
 
 impl PendingSpan {
+    /// Records the outcome, and ends the span.
     pub(crate) fn end(mut self, outcome: &str, failure: Option<&Failure>) {
         self.set_outcome(outcome, failure);
     }
@@ -230,7 +231,7 @@ impl Origin {
         if let Some(run) = pending {
             return run();
         }
-        output.expect("it has run in the propagator, or here")
+        output.expect("the closure was taken, so it has run and stored its output")
     }
 
     /// Wraps each poll of `future` in [`run`](Self::run). The caller pins the future, so that the wrapper
@@ -259,7 +260,8 @@ impl Traces {
         self.0.as_deref()
     }
 
-    /// Returns the trace context of the caller's span.
+    /// Returns the trace context of the caller's span. It is empty without a propagator, or if that span is
+    /// ractor's span for an actor.
     pub(crate) fn here(&self) -> TraceContext {
         let Some(propagator) = self.propagator() else { return TraceContext::NONE };
         let span = Span::current();
@@ -287,6 +289,7 @@ impl Traces {
         span
     }
 
+    /// Links `span` to the trace `other`, unless `other` is empty.
     pub(crate) fn link(&self, span: &Span, other: &TraceContext) {
         if let Some(propagator) = self.propagator()
             && other.traceparent().is_some()
@@ -310,6 +313,7 @@ impl Traces {
         Origin { traces: self.clone(), trace, is_parent: false }
     }
 
+    /// Tells the propagator that no exporter receives the span of an acquire request.
     pub(crate) fn on_span_missing(&self) {
         if let Some(propagator) = self.propagator() {
             catch_subscriber_panic(|| propagator.on_span_missing());
@@ -428,19 +432,21 @@ impl Traces {
     }
 
     /// Opens the leader's span that begins with `step`, if there is one. The span ends with the next step.
+    ///
+    /// The span field `heir` is an alias of `successor`.
     pub(crate) fn handoff_step(handoff: &Span, step: &Step) -> Option<Span> {
         Some(match step {
             Step::Proposed(to) => {
                 fallible_span!(parent: handoff, "handoff.propose", %to, outcome = Empty, reason = Empty,)
             }
-            // The worker has stopped. `heir` duplicates `successor`, here and below.
-            Step::Joined => {
-                fallible_span!(parent: handoff, "handoff.commit", successor = Empty, heir = Empty, outcome = Empty,)
-            }
+            // Begins when the worker has stopped.
+            Step::Joined => fallible_span!(
+                parent: handoff, "handoff.commit", successor = Empty, heir = Empty, outcome = Empty,
+            ),
             // Lasts until the leader learns that the successor leads.
-            Step::Released(Some(successor)) => {
-                fallible_span!(parent: handoff, "handoff.confirm", %successor, heir = %successor, outcome = Empty,)
-            }
+            Step::Released(Some(successor)) => fallible_span!(
+                parent: handoff, "handoff.confirm", %successor, heir = %successor, outcome = Empty,
+            ),
             _ => return None,
         })
     }
@@ -503,8 +509,8 @@ impl Traces {
         self.pending(span, parent, "the election was killed before its worker had started")
     }
 
-    /// Records a span for an elected worker that ended outside of a handoff. Returns the parent for the span
-    /// of the release.
+    /// Records a span for an elected worker that ended outside of a handoff. `by` is who asked it to stop, if
+    /// known. Returns the parent for the span of the release.
     pub(crate) fn record_term_end(
         &self,
         claim: &Claim,
@@ -525,8 +531,8 @@ impl Traces {
         self.of(&span)
     }
 
-    /// Records a span if the previous term ended without a release. The new leader reports this, because the
-    /// old one may never be able to.
+    /// Records a span if the previous holder did not release the lease itself, or if its term has vanished
+    /// from the store. The new leader reports this, because the old one may never be able to.
     pub(crate) fn record_takeover(&self, takeover: &Takeover<'_>) {
         let Granted { claim, predecessor, .. } = takeover.granted;
         let saw_outage_or_loss = takeover.store_error.is_some() || takeover.lost_in.is_some();
@@ -574,8 +580,8 @@ impl Traces {
         Failure::new(cause, message_with_outage.unwrap_or(message)).record(&span);
     }
 
-    /// Runs `job` in the span of one attempt at a slot. The span has no parent, because the schedule starts
-    /// it, and is linked to the acquisition of its lease.
+    /// Runs `job` in the span of one attempt at a *slot*, a time at which a schedule is due. The span has no
+    /// parent, because the schedule starts it, and is linked to the acquisition of its lease.
     pub(crate) async fn slot_run(
         &self,
         SlotSpanFields { id, attempt, late, replica, fence, acquired_in }: SlotSpanFields<'_>,
@@ -599,7 +605,7 @@ impl Traces {
     }
 
     /// Records a short span for a lost lease, linked to the acquisition of the term. Returns the span's
-    /// context.
+    /// context. `is_elected` says that the term belongs to an election, so that its loss changes the leader.
     pub(crate) fn record_loss(
         &self,
         claim: &Claim,
@@ -628,6 +634,7 @@ pub(crate) struct Takeover<'a> {
     pub(crate) granted: &'a Granted,
     pub(crate) ttl: Duration,
     pub(crate) acquired_in: &'a TraceContext,
+    /// The replica that was last seen holding the lease.
     pub(crate) last_holder: Option<&'a ReplicaId>,
     /// The time since this replica last saw a leader.
     pub(crate) unseen_for: Option<Duration>,
@@ -641,6 +648,7 @@ pub(crate) struct Takeover<'a> {
 pub(crate) struct SlotSpanFields<'a> {
     pub(crate) id: &'a SlotId,
     pub(crate) attempt: u32,
+    /// How long after the slot's time the attempt began.
     pub(crate) late: Duration,
     pub(crate) replica: &'a ReplicaId,
     pub(crate) fence: Fence,

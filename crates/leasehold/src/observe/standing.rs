@@ -1,9 +1,9 @@
 //! A bounded, ordered stream of *standings*: the states of a term's lease, such as held, in jeopardy, or
 //! lost.
 //!
-//! A *term* is one uninterrupted holding of a lease, and is *in jeopardy* while its renewals fail. The sender
-//! never waits for the reader. Instead, it merges consecutive updates of a running term, and drops the oldest
-//! entry when the queue is full.
+//! A *term* is one uninterrupted holding of a lease, and is *in jeopardy* while its renewals fail or are
+//! late. The sender never waits for the reader. Instead, it merges consecutive standings of a running term,
+//! and drops the oldest standing when the queue is full.
 
 use leasehold_core::{Fence, Standing, sync::lock};
 use std::{
@@ -15,24 +15,25 @@ use tokio::sync::Notify;
 /// How many unread standings are kept. Older ones are dropped, and the reader learns how many.
 const MAX_UNREAD: usize = 1_024;
 
-/// A status update for a lease, as returned by [`Standings::next`].
+/// A standing together with its term, as returned by [`Standings::next`].
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct Stood {
     /// The fencing token of the term.
     pub fence: Fence,
-    /// The status of the lease, such as held or lost.
+    /// The state of the term's lease, such as held or lost.
     pub standing: Standing,
-    /// How many entries before this one were dropped, because the reader was much too slow. Usually 0. The
-    /// `Lost` of a term is never dropped if a later standing of that term is delivered.
+    /// How many standings were dropped since the previous read, because the queue was full. Usually 0. Merged
+    /// standings do not count.
     pub skipped: u64,
 }
 
-/// An ordered stream of status updates for one lease or election.
+/// An ordered stream of the standings of one lease or election.
 ///
-/// A slow reader sees only the latest of a term's consecutive `Held` and `Jeopardy` updates. It sees every
-/// `Lost` and each step of a handoff, unless it falls more than 1,024 entries behind (see
-/// [`Stood::skipped`]). A slow reader does not delay renewals.
+/// A slow reader sees only the latest of a term's consecutive `Held` and `Jeopardy` standings. It sees every
+/// `Lost` and each step of a handoff, unless it falls more than 1,024 standings behind (see
+/// [`Stood::skipped`]). No `Held` or `Jeopardy` of a term follows its `Lost`. A slow reader does not delay
+/// renewals.
 #[derive(Debug)]
 pub struct Standings {
     shared: Arc<Shared>,
@@ -51,15 +52,16 @@ pub(crate) struct StandingFeed {
 struct Shared {
     // A std mutex: it is never held across an await.
     queue: Mutex<Queue>,
-    /// Wakes the reader when an entry is queued or the stream is closed.
+    /// Wakes the reader when a standing is queued or the stream is closed.
     changed: Notify,
 }
 
+/// The buffer between the feeds and the reader.
 #[derive(Debug, Default)]
 struct Queue {
-    /// The unread entries, oldest first.
+    /// The unread standings, oldest first.
     unread: VecDeque<Stood>,
-    /// How many entries were dropped since the last read.
+    /// How many standings were dropped since the last read.
     skipped: u64,
     closed: bool,
     /// The fencing token of the latest term that was lost.
@@ -84,6 +86,7 @@ impl Shared {
 }
 
 impl Standings {
+    /// Creates an empty stream, and returns its sending and receiving halves.
     pub(crate) fn open() -> (StandingFeed, Self) {
         let shared = Arc::new(Shared::default());
         let feed =
@@ -91,7 +94,8 @@ impl Standings {
         (feed, Self { shared })
     }
 
-    /// Waits for the next standing. Returns `None` when the lease or election is over. Cancel safe.
+    /// Waits for the next standing. Returns `None` once the lease or election is over and all standings have
+    /// been read. Cancel safe.
     pub async fn next(&mut self) -> Option<Stood> {
         loop {
             {
@@ -111,9 +115,11 @@ impl Standings {
 
 impl StandingFeed {
     /// Queues a standing of the term with the token `fence`. Never waits for the reader.
+    ///
+    /// A `Held` or `Jeopardy` is discarded if this term or a later one was lost.
     pub(crate) fn send(&self, fence: Fence, standing: Standing) {
         let mut queue = self.shared.queue();
-        // Discard a late update, which would make a lost term look held again.
+        // A late standing would make a lost term look held again.
         let is_term_over = queue.last_lost_fence.is_some_and(|lost_fence| fence <= lost_fence);
         if is_term_over && is_replaceable(&standing) {
             return;

@@ -1,5 +1,5 @@
-//! The log messages of the target `leasehold::telemetry`, one function each. [Events](crate::Event) are
-//! logged under a separate target.
+//! The log messages of the target `leasehold::telemetry`, with one function for each occasion.
+//! [Events](crate::Event) are logged under a separate target, as is one message of [`timetable_read`].
 //!
 //! `warn_or_count!` is for warnings that can hit all shards of a group at once. It logs the first, and has
 //! [`Incidents`] count the repetitions.
@@ -75,6 +75,7 @@ pub(crate) fn stalls(
     );
 }
 
+/// Warns that a release has failed, and reports the store's failure to `incidents`.
 pub(crate) fn release_failed(incidents: &Incidents, claim: &Claim, error: &StoreError) {
     let lease = &claim.name;
     let fence = claim.fence.get();
@@ -112,6 +113,7 @@ pub(crate) fn released_late(claim: &Claim, answer: &Release, repeats: u32) {
     }
 }
 
+/// Warns that a release was given up after `repeats` retries.
 pub(crate) fn release_expired(incidents: &Incidents, claim: &Claim, repeats: u32) {
     warn_or_count!(
         incidents, claim.name, cause: "",
@@ -125,6 +127,7 @@ pub(crate) fn note_dropped(claim: &Claim, error: &dyn fmt::Display) {
     warn!(lease = %claim.name, fence = claim.fence.get(), %error, "the worker's note was dropped");
 }
 
+/// Warns that the user's code panicked while it passed a notice, such as a request to stop, to a worker.
 pub(crate) fn notice_panicked(claim: &Claim) {
     warn!(
         lease = %claim.name, fence = claim.fence.get(),
@@ -132,7 +135,7 @@ pub(crate) fn notice_panicked(claim: &Claim) {
     );
 }
 
-/// Returns the name of a user's actor, or else its id.
+/// Returns the truncated name of a user's actor, or its id if it has no name.
 pub(crate) fn actor_label(actor: &ractor::ActorCell) -> String {
     const MAX_NAME_CHARS: usize = 200;
     actor.get_name().map_or_else(|| actor.get_id().to_string(), |name| format!("{name:.MAX_NAME_CHARS$}"))
@@ -156,6 +159,7 @@ pub(crate) fn descendant_interrupted(claim: &Claim, actor: &ractor::ActorCell) {
     );
 }
 
+/// Warns that an actor has not finished starting, and is still in `step`.
 pub(crate) fn start_is_slow(claim: &Claim, step: &str, waited: Duration) {
     warn!(
         lease = %claim.name, fence = claim.fence.get(), step, ?waited,
@@ -165,9 +169,13 @@ pub(crate) fn start_is_slow(claim: &Claim, step: &str, waited: Duration) {
 }
 
 pub(crate) fn actor_not_started(why: &str) {
-    warn!(why = &*truncate(why), "an actor of a term did not start; start it with `spawn_child` to be told");
+    warn!(
+        why = &*truncate(why),
+        "an actor of a term did not start; start it with `spawn_child` to receive the error"
+    );
 }
 
+/// Logs a failed watch: as a warning if it watches leases by name, and otherwise at debug level.
 pub(crate) fn watch_failed(incidents: &Incidents, scope: &Scope, error: &dyn fmt::Display) {
     match scope {
         Scope::Names(names) => {
@@ -210,6 +218,9 @@ pub(crate) fn definition_adopted(name: &LeaseName, ours: &Definition, stored: &D
 }
 
 /// Logs the next slots of a timetable, as a warning if other cron implementations would read it differently.
+///
+/// Only the warning uses [`TARGET`] and catches a subscriber's panic. The target of the ordinary message is
+/// this module's path.
 pub(crate) fn timetable_read(name: &LeaseName, timetable: &Timetable, now: Slot) {
     const SLOTS_SHOWN: usize = 3;
     let next_slots = || {

@@ -58,10 +58,12 @@ const RECENT_GIVE_UP: Duration = Duration::from_secs(5);
 /// How long an offer usually waits for a read of the roster. After that, progress matters more than fairness.
 const ROSTER_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The fixed settings of a queue.
 #[derive(Debug)]
 pub(super) struct Config {
     pub(super) id: QueueId,
     pub(super) replica: ReplicaId,
+    /// The number of places: 1 for a plain lease.
     pub(super) places: usize,
     /// The time in which a node usually learns of a release and takes the lease.
     pub(super) stride: Duration,
@@ -129,20 +131,24 @@ pub(crate) struct Progress {
 enum ServeOutcome {
     /// The waiter has an offer, or a seat.
     Served,
-    /// The waiter is held up only by a request in flight or a lull.
+    /// The waiter is a sharer that is held up only by a request in flight or a lull.
     Delayed,
-    /// The waiter may have to wait for a holder, or for the waiters ahead.
+    /// The waiter may have to wait for a holder, or for the waiters ahead. An exclusive waiter that is not
+    /// served always counts as blocked.
     Blocked,
 }
 
+/// A caller on this node that waits for a place.
 #[derive(Debug, Clone, Copy)]
 struct Waiter {
     id: AttemptId,
     access: Access,
     timing: Timing,
+    /// Whether the caller wants a *crash witness*, by which the store learns at once that its process ended.
     crash_witness: bool,
     /// The longest time for which the waiter leaves a free place to others.
     max_yield_time: Duration,
+    /// When the waiter entered the queue.
     since: Moment,
     /// Whether the first write of its roster entry has completed.
     is_enlisted: bool,
@@ -158,15 +164,18 @@ struct Waiter {
 }
 
 impl Waiter {
+    /// Returns the id from which its attempt ids are derived: that of its turn in use, or else its own.
     fn attempt_id(&self) -> AttemptId {
         self.turn.map_or(self.id, |turn| turn.id)
     }
 }
 
+/// One node's queue for a lease or semaphore: its waiters, and what it knows of the places and the roster.
 #[derive(Debug)]
 pub(super) struct Arbiter {
     pub(super) config: Config,
     places: Vec<Place>,
+    /// The local waiters, in the order in which they are served.
     waiters: BTreeMap<Key, Waiter>,
     /// Counts arrivals. It serves as a logical clock that orders waiters and reads.
     arrivals: u64,
@@ -239,7 +248,8 @@ impl Arbiter {
         }
     }
 
-    /// Adds a waiter. `id` is that of the waiter's roster entry, if it gets one of its own.
+    /// Adds a waiter, and returns its key. `id` is that of the waiter's roster entry, if it gets one of its
+    /// own. The first waiter of an empty queue discards what was known about other nodes.
     pub(super) fn join(&mut self, now: Moment, id: AttemptId, demand: Demand) -> Key {
         let Demand { access, priority, timing, crash_witness, .. } = demand;
         if access.is_shared() {
@@ -476,22 +486,23 @@ impl Arbiter {
         SeenGrant { attempt, is_shared, is_new: true, places: self.places.len(), idle, max_yield_time }
     }
 
+    /// Handles a failed [`Action::ReadRecord`]. If the place still waits for that read, it counts as free.
     pub(super) fn on_unreadable_record(&mut self, now: Moment, place: usize, error: StoreError) {
         self.obstacle = Some(Obstacle::Store(error));
         self.places[place].on_read_failed(now);
     }
 
-    /// Handles the write or refresh of a waiter's entry. The roster is read again only if no waiter without
-    /// an offer is ahead of this one.
+    /// Handles the write or refresh of a waiter's entry. Requests a read of the roster, unless the waiter's
+    /// position is known or a local waiter without an offer is ahead of it.
     pub(super) fn on_enlisted(&mut self, now: Moment, key: Key) {
         self.waiters.entry(key).and_modify(|waiter| waiter.is_enlisted = true);
         // An exclusive waiter's entry is refreshed often, so skip the read if one within the last ttl has
         // shown its position.
-        let is_rank_known = self.waiters.get(&key).is_some_and(|waiter| {
+        let is_position_known = self.waiters.get(&key).is_some_and(|waiter| {
             self.roster.lists(waiter.id)
                 && self.reads.last_at().is_some_and(|at| now.since(at) < waiter.timing.ttl())
         });
-        if !is_rank_known && self.next_waiter().is_none_or(|next| key <= next) {
+        if !is_position_known && self.next_waiter().is_none_or(|next| key <= next) {
             self.reads.is_requested = true;
         }
     }
@@ -519,7 +530,12 @@ impl Arbiter {
     pub(super) fn advance(&mut self, now: Moment) -> Vec<Action> {
         while let Some(key) = self.next_waiter() {
             let outcome = self.serve(now, key);
-            if outcome != ServeOutcome::Served && !self.dismiss_impatient(now, outcome) {
+            if outcome == ServeOutcome::Served {
+                continue;
+            }
+            // A dismissal may bring a waiter to the front that can be served.
+            let has_dismissed_any = self.dismiss_impatient(now, outcome);
+            if !has_dismissed_any {
                 break;
             }
         }
@@ -558,7 +574,7 @@ impl Arbiter {
         let place = self.places.iter().position(|place| place.is_offered_to(leaver.id))?;
         let heir = match leaver.access {
             Access::Shared => self.heir_of_join(&leaver)?,
-            Access::Exclusive => self.heir_of_turn(key, &leaver)?,
+            Access::Exclusive => self.choose_heir_of_turn(key, &leaver)?,
             Access::SharedAtOnce => return None,
         };
 
@@ -571,17 +587,18 @@ impl Arbiter {
         Some((heir, place))
     }
 
-    /// Chooses the heir of an exclusive request. An heir may overtake the waiters of other nodes, so a short
-    /// queue chooses one only if the previous request was abandoned too.
-    fn heir_of_turn(&mut self, key: Key, leaver: &Waiter) -> Option<Key> {
-        let is_repeated = std::mem::replace(&mut self.has_abandoned_request, true);
+    /// Records that an exclusive request was abandoned, and chooses its heir. An heir may overtake the
+    /// waiters of other nodes, so one is chosen only if waiters move up anyway, or if the previous request
+    /// was abandoned too.
+    fn choose_heir_of_turn(&mut self, key: Key, leaver: &Waiter) -> Option<Key> {
+        let was_previous_abandoned = std::mem::replace(&mut self.has_abandoned_request, true);
         let next = self.next_waiter()?;
         let heir = &self.waiters[&next];
         let is_compatible = heir.access == Access::Exclusive
             && next.priority() == key.priority()
             && heir.timing == leaver.timing
             && heir.crash_witness == leaver.crash_witness;
-        (is_compatible && (is_repeated || self.should_move_up())).then_some(next)
+        (is_compatible && (was_previous_abandoned || self.should_move_up())).then_some(next)
     }
 
     /// Returns whether waiters move up into the turn of one that leaves. They do in a long or congested
@@ -604,6 +621,7 @@ impl Arbiter {
     }
 
     fn has_sharers(&self) -> bool {
+        // Each exclusive waiter has one turn, and a sharer has none.
         self.waiters.len() > self.turns.count()
     }
 
@@ -612,6 +630,7 @@ impl Arbiter {
         self.waiters[&key].attempt_id()
     }
 
+    /// Returns when the store last answered, and since when a request for the first place is unanswered.
     pub(super) fn progress(&self) -> Progress {
         let offered_at = self.places[0].offered_at();
         let asked_at = offered_at.map(|at| self.contended_at.map_or(at, |contended_at| at.max(contended_at)));
@@ -632,6 +651,7 @@ impl Arbiter {
         (0..self.places.len()).filter(|index| is_free(&self.places[*index])).collect()
     }
 
+    /// Gives the waiter an offer or a seat if it is entitled to one, and otherwise arranges for it to wait.
     fn serve(&mut self, now: Moment, key: Key) -> ServeOutcome {
         if self.novelty != Novelty::Known {
             self.offer_if_new(now, key);
@@ -670,7 +690,7 @@ impl Arbiter {
             available.iter().take(ahead.waiters).all(|index| self.places[*index].is_known());
         let place = match available.get(ahead.waiters) {
             Some(place) if are_skipped_places_known => Some(*place),
-            _ => self.missed_place(now, ahead, waiter.max_yield_time),
+            _ => self.poll_missed_place(now, ahead, waiter.max_yield_time),
         };
         let Some(place) = place else {
             self.wait(now, key, ahead);
@@ -680,15 +700,17 @@ impl Arbiter {
             // Trying the places one by one would take too long on a slow node.
             self.enlist_and_watch();
         }
-        if self.awaits_places(now, available.len()) {
+        let must_await_read = self.read_places_if_needed(now, available.len());
+        if must_await_read {
             return None;
         }
-        self.may_ask(now, key).then_some(place)
+        let may_ask = self.prepare_request(now, key);
+        may_ask.then_some(place)
     }
 
     /// Reads all places if too many that seemed free turned out to be held. Returns whether offers must wait
     /// for that read, which they do for a window at most.
-    fn awaits_places(&mut self, now: Moment, available: usize) -> bool {
+    fn read_places_if_needed(&mut self, now: Moment, available: usize) -> bool {
         if self.reading_places_since.is_none()
             && !self.is_watching
             && should_read_places(self.refusals, available)
@@ -714,7 +736,7 @@ impl Arbiter {
     /// Returns a place that the nodes ahead have not taken within their windows. For example, with three
     /// nodes ahead and a window of 100 ms, the place must have been free for 300 ms. Until then, this
     /// schedules a wake-up and polls the roster.
-    fn missed_place(&mut self, now: Moment, ahead: Ahead, max_yield_time: Duration) -> Option<usize> {
+    fn poll_missed_place(&mut self, now: Moment, ahead: Ahead, max_yield_time: Duration) -> Option<usize> {
         let since = self.places.iter().filter_map(Place::available_since).min()?;
         let windows = self.config.window() * ahead.nodes + ahead.extension;
         if self.is_due_or_wake(now, since.after(windows.min(max_yield_time))) {
@@ -753,7 +775,7 @@ impl Arbiter {
 
     /// Returns whether the next waiter may send its request now. Starts a read of the roster if one is
     /// needed. If the waiter must wait, schedules a wake-up, and may add the waiter to the roster.
-    fn may_ask(&mut self, now: Moment, key: Key) -> bool {
+    fn prepare_request(&mut self, now: Moment, key: Key) -> bool {
         if !self.confirm_order(now, key) {
             return false;
         }
@@ -839,6 +861,8 @@ impl Arbiter {
         }
     }
 
+    /// Marks `place` as offered to the waiter, and assigns a turn to an exclusive one. The caller must
+    /// deliver the offer.
     fn record_offer(&mut self, now: Moment, key: Key, place: usize) {
         let Some(waiter) = self.waiters.get_mut(&key) else { return };
         waiter.has_offer = true;

@@ -13,7 +13,7 @@
 //! | extension | queue id | `extend`, the window in milliseconds (`u16`) |
 //!
 //! A claim's attempt id thus shows which waiter was served, and the others move up without reading the
-//! roster. The ids of a sharer's entry and attempts end with `shr`.
+//! roster. If a caller wants shared access, the ids of its entry and attempts end with `shr`.
 
 use super::window::SHORTEST_WINDOW;
 use leasehold_core::{AttemptId, Candidacy};
@@ -23,7 +23,9 @@ use std::time::Duration;
 const QUEUE_BYTES: usize = 4;
 /// The length of the prefix that identifies a waiter. It includes the prefix of the queue.
 const WAITER_BYTES: usize = 8;
+/// Precedes the window in the id of an extension.
 const EXTENSION_MARK: &[u8] = b"extend";
+/// Precedes the window in the id of a waiter with a long window.
 const LONG_WINDOW_MARK: &[u8] = b"trn";
 
 /// An extension sorts last, so that older versions, which mistake it for a waiter, do not wait for it.
@@ -77,6 +79,8 @@ pub(super) fn of_earlier_turn(entry: AttemptId) -> AttemptId {
     AttemptId::from_bytes(id)
 }
 
+/// Returns whether both ids have the same [`WaiterId`]. That is not so for an [earlier
+/// turn](of_earlier_turn).
 pub(crate) fn is_attempt_of(attempt: AttemptId, entry: AttemptId) -> bool {
     WaiterId::of(attempt) == WaiterId::of(entry)
 }
@@ -112,6 +116,7 @@ fn write_window(id: AttemptId, offset: usize, mark: &[u8], window: Duration) -> 
     overwrite(overwrite(id, offset, mark), offset + mark.len(), &millis.to_be_bytes())
 }
 
+/// Returns `id` with `bytes` written at `offset`.
 fn overwrite(id: AttemptId, offset: usize, bytes: &[u8]) -> AttemptId {
     let mut id = *id.as_bytes();
     id[offset..offset + bytes.len()].copy_from_slice(bytes);

@@ -34,11 +34,13 @@ enum Stage {
     Over,
 }
 
+/// Whether the queue believes that the place can be acquired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
     Free {
         since: Moment,
     },
+    /// The place is held, or reserved for another replica. Its record should be read again at `until`.
     Taken {
         until: Moment,
     },
@@ -69,10 +71,11 @@ struct OpenOffer {
     version: Version,
 }
 
+/// What a queue knows of one place from the store's answers and records, and its open offer for that place.
 #[derive(Debug, Clone)]
 pub(super) struct Place {
     state: State,
-    /// When a term was last seen to end.
+    /// When the place was last seen to change from taken to free.
     pub(super) freed_at: Option<Moment>,
     version: Version,
     offer: Option<OpenOffer>,
@@ -139,12 +142,12 @@ impl Place {
         self.offer.is_some()
     }
 
-    /// Returns for how long the place has been free.
+    /// Returns for how long the place has been free, or zero if it is not free.
     pub(super) fn idle_for(&self, now: Moment) -> Duration {
         if let State::Free { since } = self.state { now.since(since) } else { Duration::ZERO }
     }
 
-    /// Returns when the place becomes free unless it is renewed.
+    /// Returns when a taken place may have become free, so that a read is due. `None` in any other state.
     pub(super) const fn expiry(&self) -> Option<Moment> {
         if let State::Taken { until } = self.state { Some(until) } else { None }
     }
@@ -167,11 +170,13 @@ impl Place {
         self.has_local_term() && self.version == Version { term: self.local_term, stage: Stage::Held }
     }
 
+    /// Opens an offer to `waiter`, and clears `is_reserved_here`, because that waiter is about to ask.
     pub(super) const fn offer_to(&mut self, now: Moment, waiter: AttemptId) {
         self.is_reserved_here = false;
         self.offer = Some(OpenOffer { waiter, at: now, version: self.version });
     }
 
+    /// Transfers the open offer, if there is one, to `waiter`.
     pub(super) const fn move_offer_to(&mut self, waiter: AttemptId) {
         if let Some(offer) = &mut self.offer {
             offer.waiter = waiter;
@@ -212,10 +217,12 @@ impl Place {
         }
     }
 
+    /// Records that this queue was granted an exclusive term.
     pub(super) const fn on_term_begun(&mut self, fence: Fence) {
         self.local_term = Some(fence);
     }
 
+    /// Handles the end of this queue's exclusive term. Frees the place, unless a later term is known.
     pub(super) fn on_term_ended(&mut self, now: Moment, fence: Fence) {
         if self.local_term == Some(fence) {
             self.local_term = None;
@@ -225,6 +232,7 @@ impl Place {
         }
     }
 
+    /// Records that the place is being read. Meanwhile it is not available, and has no expiry.
     pub(super) const fn begin_read(&mut self) {
         self.state = State::Reading;
     }
@@ -284,6 +292,7 @@ impl Place {
         self.version = version;
     }
 
+    /// Marks the place as taken for `remaining`, but at least for the read back-off, which this updates.
     fn set_taken(&mut self, now: Moment, version: Version, remaining: Duration) {
         self.read_backoff = if self.term() == version.term && remaining <= self.read_backoff {
             (self.read_backoff * 2).clamp(MIN_READ_BACKOFF, MAX_READ_BACKOFF)

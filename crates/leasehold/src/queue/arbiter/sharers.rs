@@ -4,8 +4,10 @@
 //! request, and later ones *attach* to its seat without one. The *roster* is the store's list of waiters, a
 //! *writer* is an exclusive waiter, and its *window* is the time that it has to take a free lease.
 //!
-//! A sharer counts only the exclusive waiters before it. If there is none, it attaches to a seat of this
-//! node, or else joins the term. If there is one, it gets only a vacant lease, after that waiter's window.
+//! A sharer counts only the writers ahead of it. If there is none, it attaches to a seat of this node, or
+//! else joins the term. If there is one, it gets only a vacant lease, after that writer's window. The
+//! exception is [`Access::SharedAtOnce`]: it never attaches, and ignores writers if it can join a term or if
+//! the lease is reserved for its replica.
 //!
 //! A sharer is *impatient* if its time limit has expired or is zero. The same rules apply to it, but it is
 //! dismissed once fresh reads of the roster and the lease show that a term blocks it, or if the lease cannot
@@ -137,15 +139,14 @@ impl Arbiter {
     /// Attaches the sharer to a seat, lets it send a request, or arranges for it to wait.
     pub(super) fn serve_sharer(&mut self, now: Moment, key: Key) -> ServeOutcome {
         let waiter = self.waiters[&key];
-        let is_joinable = self.is_joinable(now);
+        let is_joinable = self.is_joinable_or_wake(now);
         let is_reserved =
             self.places[ONLY_PLACE].is_reserved_here && self.places[ONLY_PLACE].available_since().is_some();
         if (is_joinable || is_reserved) && waiter.access == Access::SharedAtOnce {
             return self.offer_shared(now, key, ShareMode::JoinOrBegin);
         }
 
-        // Sharers that joined ahead of an exclusive waiter, or without knowing of it, could keep it out for
-        // ever.
+        // Sharers that joined ahead of a writer, or without knowing of it, could keep it out for ever.
         let no_writer_ahead = !self.reads.has_last_failed
             && !self.has_local_writer_before(key)
             && !self.roster.has_exclusive_ahead(key.priority(), self.listed_before(key));
@@ -160,12 +161,13 @@ impl Arbiter {
 
         let ahead = self.roster.writers_ahead(key.priority(), self.listed_before(key));
         let has_open_term = is_joinable && no_writer_ahead;
-        if has_open_term || self.missed_place(now, ahead, waiter.max_yield_time).is_some() {
+        if has_open_term || self.poll_missed_place(now, ahead, waiter.max_yield_time).is_some() {
             let mode =
                 if no_writer_ahead { self.mode_without_writer_ahead(now, key) } else { ShareMode::BeginOnly };
             // A request that may only begin a term is bound to fail while one is open.
             let is_futile = has_open_term && mode == ShareMode::BeginOnly;
-            return if self.may_ask(now, key) && !is_futile {
+            let may_ask = self.prepare_request(now, key);
+            return if may_ask && !is_futile {
                 self.offer_shared(now, key, mode)
             } else {
                 ServeOutcome::Delayed
@@ -195,7 +197,7 @@ impl Arbiter {
     ///
     /// After a refused join, this schedules a wake-up for the retry. Polling is necessary because no watch
     /// reports the removal of a *barrier*, the roster entry that keeps new sharers out of a term.
-    fn is_joinable(&mut self, now: Moment) -> bool {
+    fn is_joinable_or_wake(&mut self, now: Moment) -> bool {
         let place = &self.places[ONLY_PLACE];
         if !place.is_shared() || place.is_offered() || self.is_outranked() {
             return false;
@@ -204,6 +206,7 @@ impl Arbiter {
         retry_at.is_none_or(|retry_at| self.is_due_or_wake(now, retry_at))
     }
 
+    /// Lets the sharer send a request in this `mode`.
     fn offer_shared(&mut self, now: Moment, key: Key, mode: ShareMode) -> ServeOutcome {
         self.record_offer(now, key, ONLY_PLACE);
         self.waiters.entry(key).and_modify(|waiter| waiter.may_join = mode != ShareMode::BeginOnly);
@@ -224,8 +227,8 @@ impl Arbiter {
         may_inherit.then_some(key)
     }
 
-    /// Delays a sharer that can probably attach to the seat being requested. Reads the roster now, because
-    /// the seat may close before a read that begins after the grant.
+    /// Delays a sharer that can probably attach to the seat being requested. If the roster is too old for the
+    /// last waiter, reads it now, because the seat may close before a read that begins after the grant.
     fn await_join(&mut self, now: Moment, key: Key) -> ServeOutcome {
         let last = self.waiters.values().next_back();
         if last.is_some_and(|last| !Freshness::of(last.since, self.reads.last_at()).is_usable()) {
@@ -285,8 +288,8 @@ impl Arbiter {
             && !self.roster.has_exclusive_ahead(key.priority(), local_before)
     }
 
-    /// Polls the roster, because no watch reports that an exclusive waiter has left. Behind a single writer,
-    /// the interval starts short and doubles.
+    /// Polls the roster, because no watch reports that a writer has left. Behind a single writer, the
+    /// interval starts short and doubles.
     fn poll_roster(&mut self, now: Moment, key: Key, writers_ahead: usize) {
         if self.reads.in_flight_since().is_some() {
             return;
@@ -300,17 +303,17 @@ impl Arbiter {
         }
     }
 
-    /// Dismisses the impatient sharers that new reads show to be blocked, after the next waiter was not
-    /// served. Returns whether any was dismissed.
+    /// Dismisses the impatient sharers that new reads show to be blocked, and starts those reads if they are
+    /// missing. `outcome` says why the next waiter was not served. Returns whether any sharer was dismissed.
     pub(super) fn dismiss_impatient(&mut self, now: Moment, outcome: ServeOutcome) -> bool {
-        let Some((&latest, _)) = self.impatient.last_key_value() else { return false };
+        let Some((&last_impatient_from, _)) = self.impatient.last_key_value() else { return false };
         // Store failures count too, because the waiter ahead may retry its request for ever.
         let has_store_error = matches!(self.obstacle, Some(Obstacle::Store(_)));
         let is_blocked = outcome == ServeOutcome::Blocked;
-        if is_blocked && self.reads.last_arrivals() < latest {
+        if is_blocked && self.reads.last_arrivals() < last_impatient_from {
             self.read_roster(now);
         }
-        if (is_blocked || has_store_error) && self.checks.last_arrivals() < latest {
+        if (is_blocked || has_store_error) && self.checks.last_arrivals() < last_impatient_from {
             self.check_lease(now);
         }
 
