@@ -10,7 +10,7 @@
 //! | `task`, `inbox` | the task of one hold, and what wakes it |
 //! | `pending`, `admission` | a hold without a task yet, and its wait for a saturated store |
 //! | `telemetry` | reports the beginning and the end of a hold |
-//! | `waiting`, `request` | the waiting phase: one request for each offer of the queue |
+//! | `waiting`, `request` | the waiting phase, and its requests to the store |
 //! | `wait_span`, `long_wait` | the span and the log messages of the waiting phase |
 //! | `holding`, `scoped` | the holding phase, and work that runs in the caller's task |
 //! | `guard` | a hold without a closure, which lasts as long as a value |
@@ -97,9 +97,10 @@ use tracing::Span;
 ///
 /// # Deadlocks
 ///
-/// A lease is not reentrant: work that asks for its own lease waits for itself, which is logged as a warning
-/// at once. With [`shared`](Self::shared) or [`and`](Self::and), it gets [`ConfigError::Nested`]. A task that
-/// the work has spawned counts as a separate caller, and waits.
+/// A lease is not reentrant: work that asks for its own lease waits for itself. Within [`hold`](Self::hold)
+/// and [`hold_scoped`](Self::hold_scoped), this is logged as a warning at once. The inner call instead fails
+/// with [`ConfigError::Nested`] if it uses [`and`](Self::and), or if either hold is [`shared`](Self::shared).
+/// Code under a guard and tasks that the work has spawned count as separate callers, and simply wait.
 ///
 /// Long waits are logged to help you find deadlocks:
 ///
@@ -281,7 +282,7 @@ impl Lease {
     }
 
     /// Also holds the lease `name`, exclusively. The work runs only while all its leases are trusted, and
-    /// gets the term of the first name. [`Term::of`] returns the terms of the other names.
+    /// gets the term of the name that was given to [`Node::lease`]. [`Term::of`] returns the other terms.
     ///
     /// A hold has at most 64 names. They are acquired in bytewise order, so such holds never
     /// deadlock among themselves. A repeated name counts once. All settings apply to each lease, but one
@@ -352,9 +353,9 @@ impl Lease {
         self
     }
 
-    /// Asks for the lease once. If another caller holds it, [`hold`](Self::hold) returns
-    /// [`HoldError::NotAcquired`] at once. The caller does not queue, so it can overtake waiters if the lease
-    /// was just released.
+    /// Asks for the lease without waiting for its release. If another caller holds it, the call fails with
+    /// [`HoldError::NotAcquired`], normally at once. An exclusive caller does not queue, so it can overtake
+    /// waiters if the lease was just released.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -405,8 +406,8 @@ impl Lease {
     /// background. If the lease was still being acquired, it is released in case the store has granted it.
     ///
     /// # Errors
-    /// [`HoldError`]: the lease was not acquired, or was lost; the node was stopped; or the work panicked or
-    /// returned an error. The error of the work is in [`HoldError::Failed`].
+    /// [`HoldError`]: a setting was refused; the lease was not acquired, or was lost; the node was stopped;
+    /// or the work panicked or returned an error. The error of the work is in [`HoldError::Failed`].
     // Declared `Send`: the compiler cannot prove it for work that fails with a `BoxError` inside a spawned
     // task.
     pub fn hold<R, F, Fut>(
@@ -459,8 +460,8 @@ impl Lease {
     /// ```
     ///
     /// # Errors
-    /// [`HoldError`]: the lease was not acquired, or was lost; the node was stopped; or a task or actor of
-    /// the term failed.
+    /// [`HoldError`]: a setting was refused; the lease was not acquired, or was lost; the node was stopped;
+    /// or a task or actor of the term failed.
     pub async fn hold_scoped<T, E, F, Fut>(self, work: F) -> Result<Finished<Result<T, E>>, HoldError>
     where
         F: FnOnce(Term) -> Fut,
@@ -470,7 +471,7 @@ impl Lease {
         let describe_error = |_: &E| "the work returned an error".into();
         let Outcome { work_result, hold_result, has_begun } = if self.others.is_empty() {
             let (term_tx, term_rx) = oneshot::channel();
-            let nesting = self.nesting()?;
+            let nesting = self.check_nesting()?;
             let start = self.begin(WorkSite::Caller(term_tx), &nesting, None, Verbosity::Quiet)?;
             let mut hold = start.await?;
             let mut has_begun = false;
@@ -480,6 +481,7 @@ impl Lease {
             };
             let work_result = match term_rx.await {
                 Ok(term) => term.run(run_work, describe_error).await,
+                // The hold ended without a term. Joining it yields the reason.
                 Err(_) => None,
             };
             Outcome { work_result, hold_result: hold.join().await, has_begun }
@@ -544,7 +546,7 @@ impl Lease {
         on_start: impl FnOnce(&StopHandle),
     ) -> Result<Finished<ErasedOutput>, HoldError> {
         let result_slot = ResultSlot::new();
-        let nesting = self.nesting()?;
+        let nesting = self.check_nesting()?;
         let enclosing = nesting.clone();
         let run_once = once(move |term| enclosing.enclose(term, |term| work.run(term)), &result_slot);
         let site = WorkSite::Worker(Arc::new(TaskFactory::new(run_once)));
@@ -562,7 +564,7 @@ impl Lease {
 
     /// Returns the terms that the calling work already holds. If this hold would wait for one of them,
     /// returns an error or logs a warning.
-    fn nesting(&self) -> Result<Nesting, ConfigError> {
+    fn check_nesting(&self) -> Result<Nesting, ConfigError> {
         let choice = self.choice.as_ref().map_err(Clone::clone)?;
         let nesting = Nesting::here(self.node.context());
         if !choice.is_semaphore() {
@@ -622,6 +624,7 @@ impl Lease {
             span: if self.is_in_span { Span::current() } else { Span::none() },
             telemetry: None,
         };
+        // A nested hold skips admission, because waiting would tie up the leases that its caller holds.
         admission::start(hold, self.needs_admission && !nesting.is_nested())
     }
 }

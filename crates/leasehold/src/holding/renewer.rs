@@ -1,8 +1,8 @@
 //! The renewer: the actor that lives for as long as a claim is renewed, and supervises the worker.
 //!
-//! When the renewer ends, the lease is lost. Whatever ends it (a refusal, the deadline, a panic, a kill) also
-//! ends the worker, because ractor kills an actor's children inside its lifecycle guard, and drops
-//! [`KillOnDrop`] (I5).
+//! Unless the holder has stopped it, the end of the renewer means that the lease is lost. Whatever ends it (a
+//! refusal, the deadline, a panic, a kill) also ends the worker, because ractor kills an actor's children
+//! inside its lifecycle guard, and drops [`KillOnDrop`] (I5).
 //!
 //! The store client sends the renewals of all claims together. While they succeed, the renewer is not
 //! involved. It is notified when they fail, and when the term is over. In addition, it checks the clock about
@@ -10,8 +10,8 @@
 //! also shows the store client that the worker is still supervised.
 //!
 //! *Trust* is the time for which this process may rely on its claim: the ttl less a safety margin, counted
-//! from when the last successful renewal was sent. The *holder* is the renewer's parent, which releases the
-//! lease. I4 and I5 are invariants in `docs/invariants.md`.
+//! from when the last successful renewal was sent. The *holder* starts the renewer, and releases the lease.
+//! I4 and I5 are invariants in `docs/invariants.md`.
 
 mod event;
 mod worker_cell;
@@ -40,6 +40,7 @@ use leasehold_core::{
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{sync::Arc, time::Duration};
 
+/// A message to the renewer.
 #[derive(Debug)]
 pub(crate) enum RenewerMsg {
     /// Check whether the trust deadline has passed.
@@ -66,6 +67,7 @@ pub(crate) enum RenewerCommand {
     Kill,
 }
 
+/// The term that a renewer supervises, and where it reports.
 pub(crate) struct RenewerArgs {
     pub(crate) ctx: Context,
     pub(crate) timing: Timing,
@@ -81,6 +83,7 @@ pub(crate) struct RenewerArgs {
     pub(crate) max_silence: Option<Duration>,
 }
 
+/// The renewer as an actor. It spawns the worker as its child, and leaves the rest to [`RenewerState`].
 pub(crate) struct Renewer {
     // Stored in the handler, not in the state. The handler is dropped with the actor's task, whatever ended
     // it, while the state may be moved into a supervision event.
@@ -88,6 +91,8 @@ pub(crate) struct Renewer {
     pub(super) factory: Arc<dyn WorkerFactory>,
 }
 
+/// The renewer's logic, driven by [`Renewer`], or by a plain task if the work is not an actor. Dropping it
+/// stops the renewals.
 pub(crate) struct RenewerState {
     /// Identifies this claim's renewals at the store client.
     id: TenureId,
@@ -153,8 +158,8 @@ impl Actor for Renewer {
 }
 
 impl Renewer {
-    /// Spawns the worker and a task that joins it. Returns the callback for its notices, or `None` if the
-    /// spawn failed.
+    /// Spawns the worker and a task that joins it, and returns the callback for its notices. If the spawn
+    /// fails, reports that to the holder and returns `None`.
     fn spawn_worker(&self, me: ActorCell, args: &RenewerArgs) -> Option<Callback<Notice>> {
         let RenewerArgs { ctx, term, holder, .. } = args;
         let holder = holder.clone();
@@ -192,7 +197,10 @@ impl Renewer {
 }
 
 impl RenewerState {
-    /// Creates the state. The caller must pass the messages that `me` receives to [`on`](Self::on), and pass
+    /// Creates the state, registers the lease with the node's runtime probe, and subscribes to reports of a
+    /// higher fencing token.
+    ///
+    /// The caller must pass the messages that `me` receives to [`on`](Self::on), and pass
     /// [`RenewerMsg::CheckTrust`] when `alarm` is due.
     pub(crate) fn new(me: Callback<RenewerMsg>, alarm: Alarm, args: RenewerArgs) -> Self {
         args.term.work.children.set_walk_budget(args.ctx.walk_budget.clone());
@@ -227,9 +235,8 @@ impl RenewerState {
             Tenure::begin(args.timing, args.sent, args.remaining, args.ctx.now(), seed);
         let tenure = tenure.with_heartbeats(args.max_silence.unwrap_or_else(|| args.timing.ttl()));
 
-        if !tenure.is_over()
-            && let Some(notify) = start_worker(args)
-        {
+        let notify = if tenure.is_over() { None } else { start_worker(args) };
+        if let Some(notify) = notify {
             self.notify = Some(notify.clone());
             args.holder.call(RenewerEvent::WorkerSpawned { notify });
         }
@@ -242,7 +249,7 @@ impl RenewerState {
         self.start_renewals(tenure, renewal_actions)
     }
 
-    /// Handles a message. On an error, the renewer must end.
+    /// Records that the renewer is alive, and handles a message. On an error, the renewer must end.
     pub(crate) fn on(&mut self, msg: RenewerMsg) -> Result<(), ActorProcessingErr> {
         self.args.term.claim.check_in(self.args.ctx.now());
         match msg {

@@ -2,6 +2,9 @@
 //!
 //! A *hold* is one use of a lease, and normally runs in a background task. Under overload, most callers give
 //! up in the backlog, so a hold has no task there. The caller's own future watches the deadline and the
+//!
+//! The *backlog* is for all leases of the node. It is distinct from the *queue*, in which admitted callers
+//! wait for one lease.
 //! shutdown. The backlog spawns the task, so a caller that is not polled does not delay other callers.
 
 use super::{
@@ -36,7 +39,8 @@ pub(super) fn start(hold: PendingHold, needs_admission: bool) -> Result<StartFut
     let ctx = hold.node.context();
     let stopped = || Abandoned::Stopped.into_error(hold.choice.name.clone()).with_begun(false);
     let makes_request = || !hold.joins_queue() || !hold.node.queues().is_in_use(&hold.choice);
-    if !needs_admission || ctx.store.admission().try_admit(makes_request) {
+    let is_admitted = !needs_admission || ctx.store.admission().try_admit(makes_request);
+    if is_admitted {
         let inbox = hold.open_inbox().ok_or_else(stopped)?;
         return Ok(Either::Left(ready(Ok(hold.spawn(inbox)))));
     }
@@ -65,6 +69,7 @@ enum WaitOutcome {
 }
 
 impl BackloggedHold {
+    /// Reports the beginning of the hold, and adds it to the backlog.
     fn enqueue(mut hold: PendingHold, shutdown: ShutdownWatch) -> Self {
         let ctx = hold.node.context().clone();
         // Enter the node's runtime, because observers may need one and the caller may run on another
@@ -117,7 +122,7 @@ impl BackloggedHold {
         drop(self.entry);
         let Some(mut hold) = lock(&self.pending).take() else {
             // The admission has won the race. The task observes the same deadline and the same shutdown.
-            return Ok(self.handle_rx.try_recv().expect("the handle is sent under that lock"));
+            return Ok(self.handle_rx.try_recv().expect("the handle is sent while `pending` is locked"));
         };
         let abandoned = if matches!(outcome, WaitOutcome::TimedOut) {
             Abandoned::Defeat(not_admitted(&hold))
@@ -135,6 +140,8 @@ impl BackloggedHold {
     ///
     /// The first stage ends at the caller's own deadline. Even a very short wait should get a free lease from
     /// a slow store, so each further stage extends the wait to a longer minimum.
+    /// The minimums are the time of a quick answer, the shortest response timeout of any store, and that of
+    /// this store. After the first extension, an overload ends the wait.
     async fn wait_for_admission(&mut self) -> WaitOutcome {
         for min_wait in [Duration::ZERO, QUICK_ANSWER, ANSWER_WITHIN, self.limits.min_response_timeout] {
             if let Some(outcome) = self.wait_until(self.limits.deadline(min_wait)).await {
@@ -158,13 +165,14 @@ impl BackloggedHold {
         WaitOutcome::TimedOut
     }
 
-    /// Returns `None` if the hold is still in the backlog at the `deadline`.
+    /// Waits for admission or a shutdown. Returns `None` if the hold is still in the backlog at `deadline`.
     async fn wait_until(&mut self, deadline: Option<Moment>) -> Option<WaitOutcome> {
         while deadline.is_none_or(|deadline| self.ctx.now() < deadline) {
             let outcome = tokio::select! {
                 biased;
                 result = &mut self.handle_rx => match result {
                     Ok(handle) => WaitOutcome::Started(handle),
+                    // The backlog dropped the sender without starting the hold: see `try_spawn`.
                     Err(_) if self.limits.have_expired(self.ctx.now()) => WaitOutcome::TimedOut,
                     Err(_) => WaitOutcome::Stopped,
                 },
@@ -238,6 +246,7 @@ fn not_admitted(hold: &PendingHold) -> Defeat {
     }
 }
 
+/// The source of the timeout error that [`not_admitted`] builds.
 #[derive(Debug, thiserror::Error)]
 #[error("the request was never sent, because the store does not keep up with those of this node")]
 struct NotAdmitted;

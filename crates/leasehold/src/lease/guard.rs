@@ -20,7 +20,7 @@ use tokio::{runtime::Handle, sync::oneshot};
 /// A lease that is held, and renewed in the background. Created by [`Lease::acquire`] and
 /// [`Semaphore::acquire`](crate::Semaphore::acquire).
 ///
-/// While the guard lives, the lease can expire, but is never released (invariant I6). **A loss does not stop
+/// While the guard lives, the lease can expire, but this node does not release it. **A loss does not stop
 /// your code.** Call [`Term::check`] before each unit of work, and send the fencing token with each write.
 /// With [`Lease::abort_on_overrun`], a guard that is kept after a loss ends the process.
 ///
@@ -46,8 +46,8 @@ use tokio::{runtime::Handle, sync::oneshot};
 ///
 /// # Drop behaviour
 /// A drop, on any thread, releases the lease in the background. So a `try_once` right after it may still find
-/// the lease busy. The next holder's [`Term::predecessor`] reports the outcome of the work as unknown. If the
-/// guard was dropped during a panic, it reports the work as failed.
+/// the lease busy. After an ordinary drop, the next holder's [`Term::predecessor`] reports the outcome of the
+/// work as unknown. After a drop during a panic, it reports the work as failed.
 ///
 /// A guard that is leaked is renewed forever, unless [`Lease::max_silence`] is set.
 ///
@@ -60,7 +60,7 @@ pub struct LeaseGuard {
     term: Term,
     /// Keeps the leases from being released. Taken by `release` or by the drop.
     scoped_term: Option<ScopedTerm>,
-    /// One hold for each name.
+    /// For each name, the handle of the background task that keeps and releases that lease.
     holds: Vec<HoldHandle>,
     node: Node,
 }
@@ -79,7 +79,7 @@ impl LeaseGuard {
         let holds;
         let scoped_term = if lease.others.is_empty() {
             let (term_tx, term_rx) = oneshot::channel();
-            let nesting = lease.nesting()?;
+            let nesting = lease.check_nesting()?;
             holds = vec![lease.begin(WorkSite::Caller(term_tx), &nesting, None, Verbosity::Quiet)?.await?];
             term_rx.await.ok()
         } else {
@@ -102,8 +102,8 @@ impl LeaseGuard {
         Ok(Self { term, scoped_term: Some(scoped_term), holds, node })
     }
 
-    /// Returns the term of the lease. With several names, this is the term of the first, and [`Term::of`]
-    /// returns the others. A clone of the term does not keep the lease.
+    /// Returns the term of the lease. With several names, this is the term of the name that was given to
+    /// [`Node::lease`], and [`Term::of`] returns the others. A clone of the term does not keep the lease.
     #[must_use]
     pub const fn term(&self) -> &Term {
         &self.term
@@ -160,8 +160,8 @@ impl Drop for LeaseGuard {
     }
 }
 
-/// Returns the outcome to report for the guarded work. Work that ends after its term has probably given up at
-/// a failed check.
+/// Returns the outcome to report for the guarded work. Work that outlasts its term counts as killed, because
+/// it has probably given up at a failed check.
 const fn outcome(is_trusted: bool) -> WorkerOutcome {
     if is_trusted { WorkerOutcome::Finished } else { WorkerOutcome::Killed }
 }

@@ -43,6 +43,7 @@ pub(super) struct EndedHold {
 }
 
 impl HoldHandle {
+    /// Spawns `task` in `span`, on the node's internal runtime.
     pub(super) fn spawn(task: HoldTask, site: WorkSite, standings: Standings, span: Span) -> Self {
         let ctx = task.inbox.ctx.clone();
         let name = task.choice.name.clone();
@@ -77,8 +78,8 @@ impl HoldHandle {
     }
 }
 
-/// Stops the work without a grace period. If the task still runs at this point, the caller has dropped its
-/// future and no longer needs the result.
+/// Stops the hold without a grace period, because nobody waits for its result any more. This has no effect if
+/// the task has ended.
 impl Drop for HoldHandle {
     fn drop(&mut self) {
         self.stop.stop(Duration::ZERO, BY_CALLER.into(), "the future that waited for the work was dropped");
@@ -111,8 +112,8 @@ impl EndedHold {
         self.lost.is_none() && !matches!(self.report.term.worker, WorkerOutcome::Failed(_))
     }
 
-    /// Merges in the report of another lease of the same work, keeping any loss, failure or unconfirmed
-    /// release.
+    /// Merges in the report of another lease of the same work. Keeps the name and the fencing token of
+    /// `self`, the first loss, and the first release that was not confirmed.
     fn merge(mut self, other: Self) -> Self {
         self.lost = self.lost.or(other.lost);
         // `Killed` names no cause, so prefer the outcome that the other lease has recorded.
@@ -140,9 +141,9 @@ impl EndedHold {
         work_result: Option<Result<T, SharedError>>,
     ) -> Result<Finished<T>, HoldError> {
         let Some(work_result) = work_result else { return Err(self.into_error()) };
-        let Self { report: HoldReport { name, term }, lost, standings } = self;
+        let Self { report: HoldReport { name, term }, lost: loss, standings } = self;
         let TermReport { fence, release, has_interrupted_actor: interrupted, .. } = *term;
-        let lost = lost.map(|lost| lost.cause);
+        let lost = loss.map(|loss| loss.cause);
         match work_result {
             Ok(output) => Ok(Finished { output, fence, lost, interrupted, release, standings }),
             Err(error) => {

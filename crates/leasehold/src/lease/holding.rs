@@ -38,11 +38,14 @@ pub(super) enum WorkSite {
 enum Renewer {
     /// The renewer has not started yet, or has ended.
     None,
+    /// An actor, for [`WorkSite::Worker`].
     Actor(JoinHandle<()>),
+    /// Driven by the hold's task, for [`WorkSite::Caller`].
     Scoped(Box<ScopedRenewer>),
 }
 
 impl Renewer {
+    /// Returns when a scoped renewer must be woken. An actor has its own timer.
     fn wake_at(&self) -> Option<Moment> {
         if let Self::Scoped(renewer) = self { renewer.state.alarm.at() } else { None }
     }
@@ -79,11 +82,12 @@ impl Holding {
     pub(super) async fn run(&mut self, inbox: &mut Inbox, site: WorkSite) -> Option<Box<TermReport>> {
         match site {
             WorkSite::Worker(factory) => {
-                self.renewer =
-                    Renewer::Actor(self.holder.start_renewer(factory, inbox.ctx.root.clone()).await.ok()?);
+                let started = self.holder.start_renewer(factory, inbox.ctx.root.clone()).await;
+                self.renewer = Renewer::Actor(started.ok()?);
             }
             WorkSite::Caller(term_tx) => match ScopedRenewer::start(inbox, &mut self.holder, term_tx) {
                 Some(renewer) => self.renewer = Renewer::Scoped(Box::new(renewer)),
+                // The term was over before the work could begin.
                 None => self.end_renewer(),
             },
         }
@@ -113,6 +117,7 @@ impl Holding {
         }
     }
 
+    /// Ends the holding phase, and returns the hold's ticket in the node's queue, if it has one.
     pub(super) fn into_ticket(mut self) -> Option<Ticket> {
         self.holder.ticket.take()
     }
@@ -177,15 +182,17 @@ impl Holding {
         self.send_to_scoped_renewer(RenewerMsg::CheckTrust);
     }
 
-    /// Passes a message to a scoped renewer. An actor receives its messages through its own mailbox.
+    /// Passes a message to a scoped renewer, and ends the renewer if it fails. Does nothing for an actor,
+    /// which has its own mailbox.
     fn send_to_scoped_renewer(&mut self, msg: RenewerMsg) {
-        if let Renewer::Scoped(renewer) = &mut self.renewer
-            && renewer.state.on(msg).is_err()
-        {
+        let Renewer::Scoped(renewer) = &mut self.renewer else { return };
+        let has_failed = renewer.state.on(msg).is_err();
+        if has_failed {
             self.end_renewer();
         }
     }
 
+    /// Drops the renewer, which ends scoped work, and tells the holder.
     fn end_renewer(&mut self) {
         self.renewer = Renewer::None;
         self.holder.on_renewer_ended();

@@ -26,15 +26,12 @@ use tokio::sync::watch;
 pub(super) enum Msg {
     /// Stop waiting for the lease, or give running work `within` to finish. `by` names who asked for the
     /// stop.
-    Stop {
-        within: Duration,
-        by: Cow<'static, str>,
-        reason: &'static str,
-    },
+    Stop { within: Duration, by: Cow<'static, str>, reason: &'static str },
     /// The deadline that was given to [`Inbox::next`] may have passed.
     Wake,
 
     // Messages of the waiting phase.
+    /// An event of the node's queue for the lease.
     Queue(QueueEvent),
     /// The records of all leases of a semaphore.
     Places(PlaceRecords),
@@ -44,9 +41,13 @@ pub(super) enum Msg {
     Roster(Option<Vec<Candidacy>>),
 
     // Messages of the holding phase.
+    /// A message for the *holder*, which reports on the term and releases the lease.
     ToHolder(HolderMsg),
+    /// The holder's report on the term.
     FromHolder(TermEvent),
+    /// A message for the *renewer*, which supervises the work, if it runs in this task.
     ToRenewer(RenewerMsg),
+    /// The holder's command to that renewer.
     RenewerCommand(RenewerCommand),
 }
 
@@ -62,6 +63,7 @@ impl StopHandle {
     }
 }
 
+/// The source of all events of a hold's task. While it exists, the node counts the hold as running.
 pub(super) struct Inbox {
     pub(super) ctx: Context,
     mailbox: Mailbox<Msg>,
@@ -98,7 +100,8 @@ impl Inbox {
     }
 
     /// Returns an acquire request that another caller has passed to this hold, and that is still unread. A
-    /// stopped hold uses this to pass the request on. Discards the messages before it.
+    /// stopped hold uses this to pass the request on. Discards the messages before it, or all messages if
+    /// there is no such request.
     pub(super) fn take_handover(&mut self) -> Option<Handover> {
         loop {
             if let Msg::Queue(QueueEvent::Inherited { request, .. }) = self.mailbox.try_recv()? {

@@ -1,8 +1,9 @@
 //! Detects nested holds that can deadlock: work that asks for a lease that it holds already, or for one whose
 //! name sorts before a lease that it holds.
 //!
-//! Nesting two exclusive holds is only logged, because the inner call may have a time limit, or its future
-//! may outlive the outer work.
+//! An exclusive hold of one name within an exclusive hold of the same name is only logged, because the inner
+//! call may have a time limit, or its future may outlive the outer work. Asking again for a held lease is an
+//! error if either hold is shared, or if the inner hold has several names.
 //!
 //! A task-local list records the *terms*, or periods of holding a lease, under which the current work runs.
 
@@ -31,6 +32,7 @@ pub(super) struct EnclosingTerm {
 /// The terms that enclose a call, that is, the leases that the calling task already holds.
 #[derive(Clone)]
 pub(super) struct Nesting {
+    /// The root actor of the node that is being called. Terms of other nodes are ignored.
     node: ActorId,
     terms: Vec<EnclosingTerm>,
 }
@@ -64,7 +66,8 @@ impl Nesting {
         if choice.places.iter().all(|place| self.claim_of(place).is_some()) {
             tracing::warn!(
                 lease = %choice.name,
-                "work waits for a lease that it holds itself; leases are not reentrant, so it cannot be granted before that work ends"
+                "work waits for a lease that it holds itself; leases are not reentrant, \
+                 so it cannot be granted before that work ends"
             );
         }
     }

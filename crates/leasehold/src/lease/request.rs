@@ -30,7 +30,9 @@ use tokio::sync::oneshot;
 
 /// The outcome of a request.
 pub(super) enum Answer {
+    /// The caller now holds the lease.
     Granted(Box<Win>),
+    /// Another caller holds the lease.
     Held(Held),
     /// The caller must send a new request: [`AcquireMode::IfNew`] found a free lease that was held before, or
     /// an inherited request gave up.
@@ -77,6 +79,7 @@ pub(super) struct Request {
     answer_rx: Option<oneshot::Receiver<Option<Acquired>>>,
     /// Whether the request was begun by another caller, which has given up.
     is_inherited: bool,
+    /// Detects whether a slow join is competing with other sharers.
     contention: ContentionProbe,
     /// Whether the attempt was resent after an unknown outcome that the campaign has not been told about.
     is_resent: bool,
@@ -142,9 +145,9 @@ impl Request {
         }
     }
 
-    /// Returns whether the caller might still succeed despite this refusal. There are two such cases:
+    /// Returns whether the caller might still succeed despite the answer `held`. There are two such cases:
     ///
-    /// * The request was inherited, so the refusal may predate this call.
+    /// * The request was inherited, so the answer may predate this call.
     /// * The request was not allowed to join the current shared term. A read of the list of waiters that
     ///   completes later may still allow that.
     pub(super) fn is_inconclusive(&self, held: &Held) -> bool {
@@ -166,7 +169,7 @@ impl Request {
                 ControlFlow::Break(result) => return result,
             };
 
-            // Decide how long to keep waiting.
+            // A known holder ends the request. A store failure is reported, and may shorten the wait.
             let now = inbox.ctx.now();
             let mut give_up_at = deadline.and_then(|deadline| self.give_up_at(now, deadline, position));
             match self.acquisition.campaign.obstacle().cloned() {
@@ -255,7 +258,8 @@ impl Request {
 
     /// Passes the store's answer to the campaign, unless the request is resent instead.
     fn on_answer(&mut self, mut acquired: Acquired) {
-        if self.resend_contended_join(&mut acquired.answer) {
+        let was_resent = self.resend_contended_join(&mut acquired.answer);
+        if was_resent {
             return;
         }
         if self.is_inherited {
@@ -298,7 +302,8 @@ impl Request {
             self.is_resent = true;
             return true;
         }
-        if std::mem::take(&mut self.is_resent)
+        let answers_resend = std::mem::take(&mut self.is_resent);
+        if answers_resend
             && let Acquire::Refused(error) = answer
             && *error.kind() != StoreErrorKind::SpentAttempt
         {
@@ -328,6 +333,7 @@ impl Request {
         if uses_request_timeout { None } else { Some(end) }
     }
 
+    /// Returns when the store was last asked and last answered, from which the deadline is computed.
     fn progress(&self, position: CallerPosition<'_>) -> Progress {
         let answered_at = match position {
             CallerPosition::InQueue(ticket) => ticket.progress().answered_at,
@@ -337,7 +343,8 @@ impl Request {
     }
 }
 
-/// Waits for the answer to the request in flight, or forever if there is none. Cancel safe.
+/// Waits for the answer to the request in flight, and clears `in_flight`. Never resolves if there is no
+/// request, or if the store client has dropped it. Cancel safe.
 async fn next_answer(in_flight: &mut Option<oneshot::Receiver<Option<Acquired>>>) -> Option<Acquired> {
     if let Some(receiver) = in_flight {
         let answer = receiver.await;

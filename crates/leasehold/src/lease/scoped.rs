@@ -52,8 +52,8 @@ impl ScopedRenewer {
     }
 }
 
-/// The caller's side of a scoped hold: the state of the work, and its claims. The leases are released only
-/// after this is dropped, and so never while the work runs (invariant I6).
+/// The caller's side of a scoped hold: the state of the work, and one *claim* for each lease that it holds.
+/// The leases are released only after this is dropped, and so never while the work runs (invariant I6).
 pub(super) struct ScopedTerm {
     ctx: Context,
     pub(super) work: Arc<WorkState>,
@@ -95,7 +95,8 @@ impl ScopedTerm {
         self.work.liveness.set_idle();
     }
 
-    /// Returns whether every lease is still valid, and the work has not been asked to stop.
+    /// Returns whether every lease is still [trusted](Self::is_trusted), and the work has not been asked to
+    /// stop.
     pub(super) fn may_begin(&self) -> bool {
         !self.work.quiesce.is_asked() && self.is_trusted()
     }
@@ -105,8 +106,8 @@ impl ScopedTerm {
         self.claims.iter().all(|claim| claim.state.grant.check().is_ok())
     }
 
-    /// Marks the work under a guard as begun. That work is not a future, so it cannot be monitored or
-    /// cancelled.
+    /// Marks the work under a guard as begun, and returns its term. That work is not a future, so it cannot
+    /// be watched for blocking, or cancelled.
     pub(super) fn begin_unwatched(&self) -> Term {
         self.work.begin();
         self.work.quiesce.set_survives_kill();
@@ -128,11 +129,13 @@ impl ScopedTerm {
         }
     }
 
+    /// Returns a term that covers all claims. Panics if there are none.
     fn term(&self) -> Term {
         Term::of_claims(self.claims.iter().map(|claim| claim.state.clone()).collect(), self.work.clone())
     }
 
     /// Runs the work, and returns its result or its panic. Returns `None` if the term ends first.
+    /// `describe_error` turns an error of the work into the message that is reported for it.
     ///
     /// The work is dropped before `self`, even if this future is dropped.
     pub(super) async fn run<T, E, Fut>(

@@ -94,7 +94,7 @@ impl Semaphore {
         self.wait(Duration::ZERO)
     }
 
-    /// Acquires a free place, runs `work` with the number of that place, and releases it. See
+    /// Acquires a free place, runs `work` with its zero-based index, and releases the place. See
     /// [`Lease::hold`].
     ///
     /// ```
@@ -129,7 +129,8 @@ impl Semaphore {
     /// Like [`Lease::hold_scoped`]: the work may borrow, and keeps its error type.
     ///
     /// # Errors
-    /// Like [`hold`](Self::hold), but an error of the work is in [`Finished::output`].
+    /// Like [`hold`](Self::hold), but an error of the work is in [`Finished::output`], and a panic of the
+    /// work resumes in the caller.
     pub async fn hold_scoped<T, E, F, Fut>(self, work: F) -> Result<Finished<Result<T, E>>, HoldError>
     where
         F: FnOnce(u32, Term) -> Fut,
@@ -152,7 +153,7 @@ impl Semaphore {
     /// ```
     ///
     /// # Errors
-    /// Like [`Lease::acquire`]; [`HoldError::Config`] for a limit of 0 or above
+    /// Returns the same errors as [`Lease::acquire`], and [`HoldError::Config`] if the limit is 0 or above
     /// [`MAX_LIMIT`](Self::MAX_LIMIT).
     pub async fn acquire(self) -> Result<LeaseGuard, HoldError> {
         self.lease.acquire().await
@@ -194,6 +195,7 @@ fn build_places(name: &str, limit: u32) -> Result<LeaseChoice, ConfigError> {
     Ok(LeaseChoice { roster: LeaseName::new(format!("{name}/waiters"))?, places, name })
 }
 
+/// Returns the index of the place that `term` holds. Panics if the term is not that of a semaphore.
 fn place_of(term: &Term) -> u32 {
     term.claim.place.as_ref().expect("the task of a semaphore's hold names its place").number
 }

@@ -6,7 +6,7 @@
 //!
 //! The leases are acquired one by one in the order of their names, so two callers cannot deadlock with each
 //! other (I30 in `docs/invariants.md`). One pass over the names is a *round*. If a lease is lost while the
-//! round waits for a later one, all are released and a new round begins.
+//! round waits for a later one, all are released, and a new round begins if the caller has time left.
 
 use super::{
     Lease, Verbosity, Wait,
@@ -29,12 +29,12 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{runtime::Handle, sync::oneshot, task::JoinSet};
 use tracing::Instrument;
 
-/// The maximum number of names in one hold.
+/// The maximum number of names in one [`MultiHold`].
 const MAX_NAMES: usize = 64;
 /// The wait for a lease once the caller's time is used up. It is not zero, because zero means `try_once`.
 const MIN_WAIT: Duration = Duration::from_millis(1);
 
-/// A hold of several leases.
+/// Coordinates the holds of all leases that one piece of work needs.
 pub(super) struct MultiHold {
     /// The caller's builder, whose settings apply to every name.
     lease: Lease,
@@ -111,14 +111,17 @@ impl MultiHold {
         let ctx = self.lease.node.context();
         let runtime = ctx.internal_runtime.clone();
         let trace_origin = ctx.traces.caller();
-        let hold = Box::pin(self.hold(work)).in_current_span();
+        let hold = Box::pin(self.acquire_and_spawn_work(work)).in_current_span();
         let task = spawn_abort_on_drop(&runtime, async move { trace_origin.poll(hold).await });
         task.await.unwrap_or(Err(HoldError::Stopped { name }))
     }
 
-    /// Drives the hold for [`Self::spawn`]. The hold handles stay outside of the work's task, so dropping
-    /// them ends the terms even if the work blocks its thread.
-    async fn hold(mut self: Box<Self>, work: ErasedWork) -> Result<Finished<ErasedOutput>, HoldError> {
+    /// The body of the task that [`Self::spawn`] starts. The work gets a second task, and the hold handles
+    /// stay in this one, so dropping them ends the terms even if the work blocks its thread.
+    async fn acquire_and_spawn_work(
+        mut self: Box<Self>,
+        work: ErasedWork,
+    ) -> Result<Finished<ErasedOutput>, HoldError> {
         let combined_term = self.acquire().await.map_err(|error| error.with_begun(false))?;
         let work_state = combined_term.work.clone();
         let primary_name = self.primary_name.clone();
@@ -169,7 +172,7 @@ impl MultiHold {
         Outcome { work_result, hold_result: self.join().await, has_begun }
     }
 
-    /// Acquires all leases. Starts over if one is lost during the wait for another.
+    /// Acquires all leases. Starts over if one is lost during the wait for another, and time is left.
     pub(super) async fn acquire(&mut self) -> Result<ScopedTerm, HoldError> {
         loop {
             let round_error = match self.try_round().await {

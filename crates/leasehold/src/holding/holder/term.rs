@@ -1,12 +1,14 @@
-//! The holder's state, which passes events to the [`TermEnd`] state machine and carries out its actions. The
-//! methods for handoffs are in the sibling module `handoff`.
+//! [`HeldTerm`], the *holder*, which manages one term of a lease from its grant to its release. It passes
+//! events to the [`TermEnd`] state machine and carries out the resulting actions. The methods for handoffs
+//! are in the sibling module `handoff`.
 //!
 //! A term ends in this order: the worker is asked to stop (*quiesce*), is killed if it does not, and is
 //! joined with all its tasks. Then the *renewer*, which keeps the lease alive, is stopped, and the lease is
 //! released.
 //!
-//! The term belongs to an election or to a *hold*, a single use of a lease. Its *standing* says whether the
-//! lease is held, at risk or lost. I4 to I6 are invariants in `docs/invariants.md`.
+//! The *owner* of the term is an election or a *hold*, a single use of a lease. The term's *standing* says
+//! whether the lease is held, in jeopardy (a renewal has failed or is late) or lost. I4 to I6 are invariants
+//! in `docs/invariants.md`.
 
 use super::{
     HolderArgs, HolderMsg, Settings, TermEvent, TermReport, observers::Observers, proposals::Proposals,
@@ -45,6 +47,7 @@ pub(crate) const BY_CALLER: &str = "its caller";
 
 /// The holder of one term, from the grant until the release.
 pub(crate) struct HeldTerm {
+    /// Queues a message for [`Self::on`].
     pub(super) me: Callback<HolderMsg>,
     pub(super) ctx: Context,
     pub(super) settings: Settings,
@@ -56,6 +59,7 @@ pub(crate) struct HeldTerm {
     granted_ttl: Duration,
     /// Decides when the lease may be released.
     pub(super) machine: TermEnd,
+    /// The timer of the state machine.
     pub(crate) alarm: Alarm,
     /// Whether [`Self::watch`] has registered the claim with the watcher, which the drop must undo.
     is_watched: bool,
@@ -80,6 +84,7 @@ pub(crate) struct HeldTerm {
 
 /// The request to end the term.
 pub(super) struct StopRequest {
+    /// Who or what has made the request.
     pub(super) by: Arc<str>,
     pub(super) reason: Arc<str>,
     /// Why the term will be over, unless something else ends it first.
@@ -93,8 +98,11 @@ struct ReleaseState {
 }
 
 impl HeldTerm {
-    /// Creates the holder. The caller must pass the messages that `me` receives to [`on`](Self::on), and pass
-    /// [`HolderMsg::Wake`] when `alarm` is due.
+    /// Creates the holder, records the latency of the acquisition, and installs the term's hooks for tracing,
+    /// for panics of its tasks and for the stop of its root actor.
+    ///
+    /// The caller must pass the messages that `me` receives to [`on`](Self::on), and pass [`HolderMsg::Wake`]
+    /// when `alarm` is due.
     pub(crate) fn new(me: Callback<HolderMsg>, alarm: Alarm, args: HolderArgs) -> Self {
         let HolderArgs { ctx, settings, term, standings, owner, sent, remaining } = args;
         let machine = settings.term_end(term.claim.grant.claim(), Duration::ZERO, EndKind::Leave);
@@ -206,6 +214,7 @@ impl HeldTerm {
         self.term.work.leadership().is_some()
     }
 
+    /// Reports `event`. It is marked as quiet if it is a cancellation, or a routine event of a quiet term.
     pub(super) fn emit(&self, event: Happening) {
         let is_routine = matches!(
             event,
@@ -227,6 +236,7 @@ impl HeldTerm {
         is_worker_cut_off && !self.is_elected() && self.cause.is_none() && is_by_caller
     }
 
+    /// Handles one message.
     pub(crate) fn on(&mut self, msg: HolderMsg) {
         self.update_fallback();
         match msg {
@@ -265,8 +275,8 @@ impl HeldTerm {
         self.perform_all(actions);
     }
 
-    /// Drops the proposals that the state machine has closed, and carries out `actions`. If an action has an
-    /// immediate result, it is fed back after all actions have run.
+    /// Drops the handoff proposals that the state machine has closed, and carries out `actions`. Afterwards,
+    /// feeds the last immediate result, if any, back into the state machine.
     pub(super) fn perform_all(&mut self, actions: Vec<Action>) {
         if let Some(proposals) = &mut self.proposals {
             proposals.retain(|candidate, id| self.machine.proposals().any(|open| open == (candidate, id)));
@@ -303,6 +313,7 @@ impl HeldTerm {
         None
     }
 
+    /// Publishes a standing that the renewer has reported. `Lost` also ends the term.
     fn on_standing_changed(&mut self, standing: Standing) {
         if self.cause.is_some() {
             // The end was already reported. Any standing that arrives after it is stale.
@@ -333,6 +344,8 @@ impl HeldTerm {
     /// Makes the renewer verify the claim immediately, so that a forced release, or a new holder after a
     /// false crash report, is noticed before the next renewal. The observed `record` alone does not end the
     /// term, because it may be stale.
+    ///
+    /// Also passes `record` to the handoff logic, and remembers who forced a release, to explain the loss.
     fn on_lease_changed(&mut self, record: Option<&LeaseRecord>) {
         if let Some(record) = record {
             if let Predecessor::Forced { ended, by, reason } = &record.predecessor
@@ -374,7 +387,8 @@ impl HeldTerm {
         self.cause = Some(cause);
     }
 
-    /// Records a span for the loss of the lease, with the last problem that may explain it.
+    /// Records a span for the loss of the lease, with the last problem that may explain it. In an election,
+    /// the node also remembers the span, and it becomes the parent of the release.
     fn trace_loss(&mut self, cause: &LostCause) {
         let message = match &self.observers.last_problem {
             Some(problem) => format!("{cause}; {problem}"),
@@ -401,21 +415,22 @@ impl HeldTerm {
     }
 
     /// Records a span that says why and how an elected worker ended, and makes it the parent of the release.
-    /// Does nothing if the span of a handoff already covers the worker's end.
+    /// Does nothing for a hold, or if the span of a handoff already covers the worker's end.
     fn trace_term_end(&mut self) {
         let is_handoff = self.observers.handoff.as_ref().is_some_and(|handoff| handoff.spans.is_some());
         if is_handoff || !self.is_elected() {
             return;
         }
 
-        let mut worker = self.worker.end(&self.term);
+        let mut worker_end = self.worker.end(&self.term);
         if self.cause.is_some() && self.worker.outcome == Some(WorkerOutcome::Killed) {
-            // A loss always kills the worker, and has an error of its own.
-            worker.failure = None;
+            // The kill follows from the loss, whose own span already has the error.
+            worker_end.failure = None;
         }
 
         let worker_stop =
             self.term.work.leadership().and_then(|leadership| leadership.worker_stop_reason.get());
+        // A loss takes precedence over the worker's stop reason, and that over a request to the holder.
         let (by, reason): (_, Arc<str>) = match (&self.cause, &self.stop_request, worker_stop) {
             (Some(_), ..) => (None, "the lease was lost".into()),
             (None, _, Some(stop)) => (Some(&*stop.by), stop.reason.clone()),
@@ -429,7 +444,7 @@ impl HeldTerm {
             self.claim(),
             by,
             &reason,
-            &worker,
+            &worker_end,
             &self.stop_trace,
             acquired_in,
         );
@@ -489,8 +504,8 @@ impl HeldTerm {
         self.worker.quiesce(&self.term, within, search_time, open_span);
     }
 
-    /// Withdraws the request to stop. [`HolderMsg::Resumed`] follows if the worker confirms that it
-    /// continues.
+    /// Withdraws the request to stop, unless the worker has finished and its descendants are stopping.
+    /// [`HolderMsg::Resumed`] follows when the worker confirms, or at once if it was not spawned.
     fn resume(&mut self) {
         if self.worker.is_winding_down() {
             return;
@@ -553,7 +568,9 @@ impl HeldTerm {
 
         // If linked descendants are still stopping, give them time. The state machine then learns of the end
         // in `on_worker_joined`.
-        if self.machine.phase() <= Phase::Quiescing && self.worker.wind_down(&self.term) {
+        let may_wind_down = self.machine.phase() <= Phase::Quiescing;
+        let is_winding_down = may_wind_down && self.worker.wind_down(&self.term);
+        if is_winding_down {
             self.notify_owner_of_ending();
             self.on_worker_stopping();
         } else {
@@ -604,6 +621,7 @@ impl HeldTerm {
         self.step(Event::WorkerJoined);
     }
 
+    /// Ends the grant, so that checks of the term fail, and stops the renewer.
     fn stop_renewer(&self) {
         self.term.claim.grant.end(self.expected_cause());
         // The worker has been joined, so the renewer has nothing left to end (I6).
@@ -640,10 +658,11 @@ impl HeldTerm {
         None
     }
 
-    /// Reports the end of the worker, and collects the note and the outcome for the release. The worker and
-    /// all tasks of the term have ended.
+    /// Reports the end of the worker, ends the grant, and builds the options of the release, which are kept
+    /// for retries. The worker and all tasks of the term have ended.
     fn prepare_release(&mut self, successor: Option<(ReplicaId, Duration)>) -> ReleaseOptions {
         let cause = self.expected_cause();
+        // Failed renewals have ended this term, so record that cause even if the release succeeds.
         if cause == LostCause::LastCall {
             self.record_end(LostCause::LastCall);
         }
@@ -697,6 +716,7 @@ impl HeldTerm {
         self.step(Event::Released(answer));
     }
 
+    /// Sends the owner the term's report, and records an unclean end for the result of the node's shutdown.
     fn send_final_report(&mut self) {
         self.record_end(LostCause::Released);
         let worker = self.worker.final_outcome();
@@ -713,8 +733,8 @@ impl HeldTerm {
         };
 
         if report.release.is_none() && !report.is_confirmed() {
-            // Only an unanswered release is recorded here. After any answer, the store client knows of the
-            // release and repeats it if necessary.
+            // An unconfirmed release that got an answer is left to the store client, which repeats it if
+            // necessary.
             self.ctx.worst_outcome.add(Stopped::Unconfirmed);
         } else if report.is_interrupted {
             self.ctx.worst_outcome.add(Stopped::Interrupted);

@@ -21,24 +21,26 @@ const MAX_TIMEOUT: Duration = Duration::from_hours(365 * 24);
 /// The holder's handle to its worker, and the worker's lifecycle state.
 #[derive(Default)]
 pub(super) struct HeldWorker {
+    /// Shared with the renewer, so that either of them can kill the worker.
     pub(super) cell: Arc<WorkerCell>,
     state: State,
     /// Receives the note of a worker that was asked to finish.
     note_rx: Option<oneshot::Receiver<Option<Vec<u8>>>>,
-    /// When the worker was asked to end, or ended.
+    /// When the worker was first asked to stop, or was killed. Cleared when it resumes.
     pub(super) stopping_since: Option<Moment>,
     /// How the worker ended, once that is known.
     pub(super) outcome: Option<WorkerOutcome>,
 }
 
+/// Whether the worker can be sent notices, and whether its descendants are being waited for.
 #[derive(Default)]
 enum State {
     #[default]
     NotSpawned,
     /// The worker can be sent notices through this callback.
     Spawned(Callback<Notice>),
-    /// The worker has finished, but linked descendants are still stopping. The state machine sees the worker
-    /// end with the last of them.
+    /// The worker has finished, but linked descendants are still stopping. The holder treats the worker as
+    /// running until the last of them has ended.
     WindingDown,
     /// The descendants that were still stopping have ended too.
     WoundDown,
@@ -55,7 +57,8 @@ impl HeldWorker {
         matches!(self.state, State::WindingDown)
     }
 
-    /// Asks the worker to stop `within` the given time.
+    /// Asks the worker to stop `within` the given time, and marks the term as quiescing. No notice is sent if
+    /// the time is zero, or the worker is not running.
     ///
     /// `search_time` is the time that the search for a successor has taken. `open_span` returns the span in
     /// which the worker handles the notice.
@@ -72,6 +75,7 @@ impl HeldWorker {
         if let State::Spawned(notify) = &self.state
             && !within.is_zero()
         {
+            // Publish the midpoint of the timeout. Waits that end there leave the worker time to finish.
             term.work.quiesce.halfway().send_replace(Some(now + timeout / 2));
             let (note_tx, note_rx) = oneshot::channel();
             self.note_rx = Some(note_rx);
@@ -86,8 +90,8 @@ impl HeldWorker {
         term.work.set_phase(WorkerPhase::Quiescing { until: now + timeout });
     }
 
-    /// Withdraws the request to stop. Returns a receiver for the worker's confirmation, or `None` if the
-    /// worker was not spawned, and so was never asked.
+    /// Withdraws the request to stop. Returns a receiver for the worker's confirmation, or `None` if there is
+    /// no running worker to notify.
     pub(super) fn resume(&mut self, term: &Term) -> Option<oneshot::Receiver<()>> {
         self.stopping_since = None;
         self.note_rx = None;
@@ -99,6 +103,7 @@ impl HeldWorker {
         Some(resumed_rx)
     }
 
+    /// Marks the work as ended, aborts its tasks and kills the worker, without waiting for them.
     pub(super) fn kill(&self, term: &Term) {
         term.work.set_phase(WorkerPhase::Ended);
         term.work.abort();
@@ -116,8 +121,9 @@ impl HeldWorker {
         has_stopping_descendants
     }
 
-    /// Determines the outcome once the worker and its children have been joined. `start_error` is set if the
-    /// worker failed to start.
+    /// Determines the outcome once the worker and its children have been joined, and logs killed descendants.
+    /// `was_killed` says whether the holder has issued a kill. `start_error` is set if the worker failed to
+    /// start.
     ///
     /// If a descendant was killed while stopping, the worker counts as killed, even if the root had finished.
     /// If the worker's start or a call was cut short, the term is marked as interrupted.
@@ -179,6 +185,7 @@ impl HeldWorker {
     }
 
     /// Takes the note with which the worker answered `Quiesce`, or else the note that it left in its term.
+    /// An answer that exceeds the size limit is logged and ignored.
     pub(super) fn take_note(&mut self, term: &Term) -> Option<Note> {
         if let Some(mut note_rx) = self.note_rx.take()
             && let Ok(Some(bytes)) = note_rx.try_recv()
