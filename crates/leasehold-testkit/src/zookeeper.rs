@@ -32,6 +32,7 @@ use std::{
 /// The server does not sync its writes to the disk. Its data still survives a restart, even after SIGKILL.
 #[derive(Debug, Clone, Default)]
 pub struct ZooKeeper {
+    /// Additional lines for `zoo.cfg`.
     settings: Vec<String>,
     password: Option<String>,
     /// The server's id, if it is a member of an ensemble.
@@ -52,8 +53,10 @@ impl ZooKeeper {
         self
     }
 
-    /// Puts the user [`ZooKeeperServer::USER`] and this password into [`ZooKeeperServer::url`]. ZooKeeper has
-    /// no user accounts: the creator of a node sets its owner.
+    /// Puts the user [`ZooKeeperServer::USER`] and this password into [`ZooKeeperServer::url`].
+    ///
+    /// The server's configuration does not change, because ZooKeeper has no user accounts. The store itself
+    /// restricts the nodes that it creates to this login.
     #[must_use]
     pub fn password(mut self, password: &str) -> Self {
         self.password = Some(password.to_owned());

@@ -1,8 +1,9 @@
 //! Applies a change of an entry as one atomic ZooKeeper `multi` transaction.
 //!
-//! An entry has up to three nodes: its value, its TTL and its attachment. The transaction checks the node
-//! versions that were read, so any write since then, including a renewal, makes it fail. As an exception,
-//! concurrent renewals of one lease do not conflict with each other.
+//! An entry has up to three nodes: its value, its TTL and its attachment. The transaction checks the versions
+//! of the value and TTL nodes, so it fails if either was written since the entry was read. The exception is
+//! an extension of a lease, which skips the check of the TTL node, so that overlapping renewals do not
+//! conflict.
 
 use crate::{
     entry::{StoredEntry, encode_ttl},
@@ -16,6 +17,7 @@ use zookeeper_client::{Client, CreateMode, CreateOptions, Error, MultiWriteResul
 /// encoded data that a put writes.
 ///
 /// Returns the `Stat` of the last node that was overwritten, if any. For a renewal, that is the TTL node.
+/// Deleting or extending an entry that has no node does nothing.
 ///
 /// # Errors
 /// [`is_race`] recognizes the errors after which the entry should be read again.
@@ -64,7 +66,7 @@ fn removes_nodes(swap: &Swap) -> bool {
     swap.write == Write::Delete && swap.key.collection != Collection::Gate
 }
 
-/// Writes, checks or deletes the value node. A deletion also removes the TTL node.
+/// Writes, checks or deletes the value node. If the swap removes that node, it removes the TTL node too.
 fn add_value_operations(
     writer: &mut MultiWriter<'_>,
     swap: &Swap,
@@ -100,7 +102,7 @@ fn add_value_operations(
     Ok(())
 }
 
-/// Writes the TTL node, which restarts the TTL.
+/// Writes the TTL node, which restarts the TTL. A missing node is created only if the swap has a TTL.
 fn add_ttl_operation(
     writer: &mut MultiWriter<'_>,
     swap: &Swap,
@@ -148,8 +150,8 @@ pub(crate) async fn create_parents(link: &Link, client: &Client, swap: &Swap) ->
     Ok(())
 }
 
-/// Whether the entry has changed since it was read, or its parent nodes do not exist yet. In both cases,
-/// nothing was changed.
+/// Whether `error` means that the entry has changed since it was read, or that its parent nodes do not exist
+/// yet. In both cases, the transaction had no effect.
 pub(crate) const fn is_race(error: &Error) -> bool {
     matches!(error, Error::BadVersion | Error::NoNode | Error::NodeExists | Error::NotEmpty)
 }

@@ -5,7 +5,8 @@
 //!
 //! The clocks of two leaders may differ, so a change of leader restarts each TTL at the start of the new
 //! leader's epoch. This extends a TTL by at most [`MAX_CLOCK_SKEW`], so that long-expired entries stay
-//! expired. An epoch starts with its first write to `/term`.
+//! expired. An *epoch* is the tenure of one leader. Its start is taken to be the time at which a client first
+//! writes [`EPOCH_PATH`] under that leader.
 
 use crate::link::Link;
 use leasehold_core::{
@@ -35,8 +36,8 @@ pub(crate) struct Clock {
     /// The latest reading. Every read of an entry needs it, so it is behind an `RwLock`: a mutex would wake
     /// one request at a time, and under load its queue would never drain.
     leader_time: RwLock<Option<LeaderTime>>,
-    /// A second estimate, from which fencing tokens are derived. It is never behind the leader's clock,
-    /// whereas `leader_time` is never ahead of it.
+    /// A second estimate, from which fencing tokens are derived. It errs towards a later time, whereas
+    /// `leader_time` errs towards an earlier one.
     token_clock: ServerClock,
 }
 
@@ -45,7 +46,7 @@ pub(crate) struct Clock {
 pub(crate) struct LeaderTime {
     /// The leader's epoch, which grows with each election in the ensemble.
     epoch: i64,
-    /// When the leader's epoch began.
+    /// When the leader's epoch began, since 1970.
     epoch_start: Duration,
     /// The leader's time at the reading, since 1970.
     time: Duration,
@@ -61,7 +62,10 @@ impl Clock {
     }
 
     /// Returns a recent reading from the leader that committed transaction `zxid`, or from a later leader.
-    /// Takes a new reading if the cached one does not qualify. [`ANY_ZXID`] accepts any leader.
+    /// [`ANY_ZXID`] accepts any leader.
+    ///
+    /// If the cached reading does not qualify, takes a new one and updates both estimates. That writes
+    /// [`CLOCK_PATH`], and also [`EPOCH_PATH`] if no client has done so in this epoch.
     pub(crate) async fn read_leader_time(
         &self,
         link: &Link,
@@ -106,8 +110,8 @@ impl Clock {
         }
     }
 
-    /// Updates the reading from the response to a write, which saves a request. The update is optional, so it
-    /// is skipped if the lock is contended.
+    /// Updates both estimates from the response to a write, which saves a request. The update is optional, so
+    /// it is skipped if the lock is contended, or if there is no reading from the same leader.
     pub(crate) fn on_write(&self, stat: &Stat, sent_at: Moment) {
         if let Ok(mut cache) = self.leader_time.try_write()
             && let Some(leader_time) = &mut *cache
@@ -126,7 +130,7 @@ impl LeaderTime {
         self.time + BootClock.now().since(self.received_at)
     }
 
-    /// Whether this reading is from the leader of the change `zxid`, or from a later one.
+    /// Whether this reading is from the leader that committed transaction `zxid`, or from a later one.
     pub(crate) const fn covers(&self, zxid: i64) -> bool {
         self.epoch >= epoch_of(zxid)
     }
@@ -162,6 +166,7 @@ async fn read_or_mark_epoch_start(
     target_epoch: i64,
 ) -> Result<Option<Duration>, Error> {
     loop {
+        // The `sync` makes the member catch up with the leader before it answers the read.
         let (sync_result, stat) =
             tokio::join!(link.send(|| client.sync(EPOCH_PATH)), link.send(|| client.check_stat(EPOCH_PATH)));
         sync_result?;
@@ -198,6 +203,7 @@ async fn touch_or_create(
         }
         let options = link.options(CreateMode::Persistent);
         match link.send(|| client.create(path, b"", &options)).await {
+            // Another client has just created the node, so touch it instead.
             Err(Error::NodeExists) => {}
             result => return result.map(|(stat, _)| stat),
         }
@@ -209,6 +215,7 @@ const fn epoch_of(zxid: i64) -> i64 {
     zxid >> 32
 }
 
+/// Returns the time of a node's last write, since 1970.
 fn modified_at(stat: &Stat) -> Duration {
     Duration::from_millis(stat.mtime.unsigned_abs())
 }

@@ -11,7 +11,7 @@ use std::io;
 /// The major and minor version of the oldest release that supports everything used here.
 const MIN_VERSION: (u32, u32) = (3, 6);
 
-/// Returns the conditions that endanger leases, the worst first.
+/// Queries each member and inspects `config`. Returns the findings, the worst first.
 pub(crate) async fn findings(config: &Config) -> Result<Vec<Finding>, DriverError> {
     let requests = config
         .members
@@ -43,36 +43,44 @@ fn check_member(member: &Host, answer: &io::Result<String>) -> Option<Finding> {
         Ok(status) => status,
         Err(error) => {
             let text = format!(
-                "{member} does not answer ({error}). Leases keep working as long as more than half of all members do. Start it."
+                "{member} does not answer ({error}). Leases keep working as long as more than half of all \
+                 members do. Start it."
             );
             return Some(Finding { severity: Severity::Warning, code: "unreachable", text });
         }
     };
 
-    let finding =
-        |severity, code, text: &str| Some(Finding { severity, code, text: format!("{member} {text}") });
+    let finding = |severity, code, text: String| Some(Finding { severity, code, text });
     if status.contains("not currently serving") {
-        let text = "accepts no requests, so no lease is granted or renewed. More than half of all members must be able \
-                    to reach each other. Start the missing members, and check the network between them.";
+        let text = format!(
+            "{member} accepts no requests, so no lease is granted or renewed. More than half of all members \
+             must be able to reach each other. Start the missing members, and check the network between them."
+        );
         return finding(Severity::Danger, "no-quorum", text);
     }
 
     let field = |name: &str| status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
     let Some(version) = field("Zookeeper version:") else {
-        let text = "does not show its state, so its version was not checked. Add `srvr` to its 4lw.commands.whitelist.";
+        let text = format!(
+            "{member} does not show its state, so its version was not checked. Add `srvr` to its \
+             4lw.commands.whitelist."
+        );
         return finding(Severity::Info, "blind", text);
     };
+    // A version in an unknown format ends the check without a finding.
     if parse_version(version)? < MIN_VERSION {
         let version = version.split(['-', ',']).next().unwrap_or_default();
-        let text = format!("runs ZooKeeper {version}, but leasehold needs 3.6 or later. Update it.");
-        return finding(Severity::Danger, "old-version", &text);
+        let text = format!("{member} runs ZooKeeper {version}, but leasehold needs 3.6 or later. Update it.");
+        return finding(Severity::Danger, "old-version", text);
     }
 
     if field("Mode:") != Some("standalone") {
         return None;
     }
-    let text = "is the only member. While it is down, no lease is granted or renewed, and if its disk fails, all \
-                leases are lost. An ensemble of three tolerates the loss of one.";
+    let text = format!(
+        "{member} is the only member. While it is down, no lease is granted or renewed, and if its disk \
+         fails, all leases are lost. An ensemble of three tolerates the loss of one."
+    );
     finding(Severity::Info, "standalone", text)
 }
 
@@ -92,8 +100,8 @@ fn check_authentication(config: &Config) -> Option<Finding> {
     Some(Finding {
         severity: Severity::Warning,
         code: "no-authentication",
-        text: "The address names no user, so the store's nodes are writable for all. Anyone who can reach the ensemble \
-               can take, end or damage every lease. Put a user and a password in the address."
+        text: "The address names no user, so the store's nodes are writable for all. Anyone who can reach \
+               the ensemble can take, end or damage every lease. Put a user and a password in the address."
             .to_owned(),
     })
 }

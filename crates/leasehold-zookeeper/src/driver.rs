@@ -1,8 +1,8 @@
-//! Implements [`Driver`] on ZooKeeper. A change reads the entry, checks the condition locally, and writes if
-//! the entry's nodes have not changed since.
+//! Implements [`Driver`] on ZooKeeper. A *swap* (compare-and-swap) reads the entry, checks the condition
+//! locally, and writes if the entry's nodes have not changed since.
 //!
 //! An entry is a versioned value with a TTL and an optional attachment, each in a node of its own. An error
-//! is *unknown* if the change may have been made regardless. Reads change nothing, so their errors are
+//! is *unknown* if the swap may have taken effect regardless. Reads change no entry, so their errors are
 //! cleared of that flag with `with_unknown(false)`.
 
 mod listing;
@@ -35,16 +35,17 @@ use zookeeper_client::{Client, Error, MultiReadResult, Stat};
 const MAX_ENTRIES_PER_READ: usize = 32;
 /// How many requests of one call are in progress at once.
 const MAX_CONCURRENT_REQUESTS: usize = 128;
-/// The maximum number of attempts at a contended swap. Each conflict means that another
-/// process made progress.
+/// The maximum number of attempts at a swap, after which the entry is reported as contended.
 const MAX_SWAP_ATTEMPTS: usize = 64;
 
 /// A [`Driver`] that stores its entries in a ZooKeeper ensemble.
 pub struct ZooKeeperDriver {
     link: Arc<Link>,
     clock: Clock,
+    /// Saves the read before a renewal of a shared lease.
     recent: RecentEntries,
     config: Config,
+    /// The store's address without credentials, for display.
     address: String,
     capabilities: Capabilities,
 }
@@ -77,6 +78,8 @@ impl ZooKeeperDriver {
     }
 
     /// Reads a chunk, and retries once if the response is lost: the next connection may reach another member.
+    ///
+    /// Reports the first error to the link, which drops the session if its password is outdated.
     async fn read_chunk_with_retry(&self, keys: &[&Key], scope: ReadScope) -> Vec<ReadResult> {
         let mut response = self.read_chunk(keys, scope).await;
         if response.as_ref().is_err_and(DriverError::is_unknown) {
@@ -150,8 +153,8 @@ impl ZooKeeperDriver {
         sync.await.and(read.await)
     }
 
-    /// Applies a swap to the entry in `read`. After a conflict or a lost response, reads the entry again and
-    /// retries.
+    /// Applies a swap to the entry in `read`. After a conflict or the first lost response, reads the entry
+    /// again and retries, up to [`MAX_SWAP_ATTEMPTS`] attempts in all.
     async fn swap(&self, swap: &Swap, read: ReadResult) -> Result<Swapped, DriverError> {
         // The encoded value also serves as the version. Only a put writes one.
         let version = match &swap.write {
@@ -159,12 +162,13 @@ impl ZooKeeperDriver {
             Write::Extend | Write::Delete => "".into(),
         };
         let mut stored = read?;
-        // The error of an attempt whose answer was lost, and which may have made the change.
+        // The error of an attempt whose response was lost, and which may have taken effect.
         let mut lost_response = None;
         for _ in 0..MAX_SWAP_ATTEMPTS {
             let entry = stored.as_ref().and_then(|stored| stored.existing_entry(&swap.key));
             // Stop if the entry already decides the result: the condition fails, or a lost attempt succeeded.
             if let Some(result) = swap.settle(&version, entry, lost_response.as_ref()) {
+                // If this is a renewal of a shared lease, the next one can start from this read.
                 if let Some(stored) = &stored {
                     self.recent.remember(swap, stored);
                 }
@@ -191,12 +195,15 @@ impl ZooKeeperDriver {
             let read = self.read(&[&swap.key], ReadScope::WithAttachment).await.pop().unwrap_or(Ok(None));
             stored = read.map_err(|error| error.with_unknown(lost_response.is_some()))?;
         }
-        // Every attempt lost a race, so report the entry as contended.
+        // The attempts are used up, so report the entry as contended.
         Err(DriverError::from(StoreErrorKind::Locked(Duration::ZERO)).with_unknown(lost_response.is_some()))
     }
 
-    /// Makes a change unless the entry has changed since it was read. Creates missing parent nodes for the
-    /// next attempt. `version` is the encoded value that a put writes.
+    /// Writes a swap unless the entry has changed since it was read. `version` is the encoded value that a
+    /// put writes.
+    ///
+    /// An overwrite also refreshes the clock estimate and the cache of recent entries. If parent nodes are
+    /// missing, creates them for the next attempt, and reports a conflict.
     async fn apply(
         &self,
         swap: &Swap,

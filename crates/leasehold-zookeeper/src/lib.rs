@@ -1,5 +1,8 @@
 //! Stores leases in ZooKeeper.
 //!
+//! Open a [`ZooKeeperStore`] from an address, or from a parsed [`Config`]. The store reaches the ensemble
+//! through [`ZooKeeperDriver`], and learns of changes through [`ZooKeeperSubscription`].
+//!
 //! ```no_run
 //! # async fn open() -> Result<(), leasehold_core::StoreError> {
 //! let store = leasehold_zookeeper::ZooKeeperStore::open("zookeeper://a,b,c/app/leases").await?;
@@ -7,21 +10,21 @@
 //! ```
 //!
 //! # Addresses
-//! `zookeeper://USER:PASSWORD@HOST:PORT,HOST:PORT/CHROOT`, with the members of the ensemble; `zookeepers://`
-//! for TLS.
+//! An address lists the members of the ensemble: `zookeeper://USER:PASSWORD@HOST:PORT,HOST:PORT/CHROOT`. The
+//! login is optional, the port defaults to 2181, and the chroot to `/leasehold`. Use `zookeepers://` for TLS.
+//!
 //! [`docs/semantics/zookeeper.md`](https://docs.rs/crate/leasehold-zookeeper/latest/source/docs/semantics/zookeeper.md)
 //! describes the parameters, and what the store guarantees.
-//!
-//! # Modules
-//! ```text
-//! driver, change        ZooKeeperDriver: each change is one `multi` transaction
-//! nodes, entry          the path and the format of an entry
-//! clock                 the leader's clock, by which entries expire
-//! subscription          notifications, by watches
-//! link, member, tunnel  the session, the state of a member, and TLS
-//! diagnose              settings that endanger leases
-//! config, error         the address; failures, and whether a request may have taken effect
-//! ```
+
+// Map of the private modules:
+//
+// driver, change        ZooKeeperDriver: each change is one `multi` transaction
+// nodes, entry          the path and the format of an entry
+// clock                 the leader's clock, by which entries expire
+// subscription          notifications, by watches
+// link, member, tunnel  the session, the state of a member, and TLS
+// diagnose              settings that endanger leases
+// config, error         the address; failures, and whether a request may have taken effect
 
 mod change;
 mod clock;

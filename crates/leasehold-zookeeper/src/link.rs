@@ -56,6 +56,7 @@ const CALLER_ROUND_TRIPS: u32 = OPEN_ROUND_TRIPS + 1;
 pub(crate) struct Link {
     weak_self: Weak<Self>,
     config: Config,
+    /// The current session, if any. Pending requests watch it, and fail when it is replaced.
     session: watch::Sender<Option<Session>>,
     /// Held while a session is opened.
     opening: Mutex<()>,
@@ -67,6 +68,7 @@ pub(crate) struct Link {
     is_idle: AtomicBool,
 }
 
+/// A client that is logged in at one member, and confined to the chroot.
 struct Session {
     client: Client,
     /// The index of the session's member in the configuration.
@@ -100,7 +102,7 @@ impl Link {
         &self.config.limits
     }
 
-    /// Returns whether no request was sent since the previous call.
+    /// Returns whether no request was sent since the previous call, and starts a new idle period.
     pub(crate) fn take_idle(&self) -> bool {
         self.is_idle.swap(true, Relaxed)
     }
@@ -155,26 +157,30 @@ impl Link {
     fn replace_session_if_silent(&self, response_count: usize) {
         let Some(link) = self.weak_self.upgrade() else { return };
         tokio::spawn(async move {
-            // If the lock is taken, another task is already opening a session. A failure to open one is
-            // ignored, because the next late response tries again.
             let is_silent = || link.response_count.load(Relaxed) == response_count;
-            if is_silent()
-                && let Ok(_opening) = link.opening.try_lock()
-                && let Ok(session) = link.open().await
-                && is_silent()
-            {
+            if !is_silent() {
+                return;
+            }
+            // If the lock is taken, another task is already opening a session.
+            let Ok(_opening) = link.opening.try_lock() else { return };
+            // A failure is ignored, because the next late response tries again.
+            let Ok(session) = link.open().await else { return };
+            if is_silent() {
                 link.session.send_replace(Some(session));
             }
         });
     }
 
     /// Opens a session. Tries the members in turn, beginning with the one after the current member.
+    ///
+    /// Also starts the tunnels and creates the chroot, if they do not exist yet.
     async fn open(&self) -> Result<Session, DriverError> {
         let limits = self.limits();
         let member_count = self.config.members.len();
         let password = self.password();
 
-        // Only TLS and SASL need the tunnels. Other connections are merely slower without them.
+        // A failure to start the tunnels is fatal only with TLS or mandatory SASL. Otherwise, the client
+        // connects directly, which is slower.
         let needs_tunnels = self.config.tls.is_some() || self.config.sasl == Sasl::Required;
         if let Err(error) = self.open_tunnels().await
             && needs_tunnels
@@ -210,14 +216,15 @@ impl Link {
         Ok(Session { client, member, password })
     }
 
+    /// Starts the tunnels, unless they are already running.
     async fn open_tunnels(&self) -> std::io::Result<&Tunnels> {
         self.tunnels.get_or_try_init(|| Tunnels::open(&self.config.members, self.config.tls.as_ref())).await
     }
 
     /// Logs in at a member, and returns the client with the member's index.
     ///
-    /// The client does not report why a login failed. So with [`Sasl::Fallback`], every failure other than a
-    /// timeout is retried with SASL.
+    /// The client does not report why a login failed. So with a user and [`Sasl::Fallback`], every failure
+    /// other than a timeout is retried with SASL.
     async fn connect(&self, member: usize) -> Result<(Client, usize), Error> {
         let method = match self.config.sasl {
             Sasl::Required => LoginMethod::Sasl,
@@ -233,6 +240,7 @@ impl Link {
         first_result
     }
 
+    /// Makes one attempt for [`Self::connect`], through the member's tunnel if there is one.
     async fn log_in(&self, member: usize, method: LoginMethod) -> Result<(Client, usize), Error> {
         let mut connector = Client::connector().with_session_timeout(SESSION_TIMEOUT).with_fail_eagerly();
         if let Some((user, password)) = &self.config.login {
@@ -270,8 +278,8 @@ impl Link {
             Err(Error::NoNode) => {
                 let (parent, _) = chroot.rsplit_once('/').unwrap_or_default();
                 let why = format!(
-                    "node {parent} does not exist in ZooKeeper, so {chroot} cannot be created; check the address, or \
-                     run `create {parent}`"
+                    "node {parent} does not exist in ZooKeeper, so {chroot} cannot be created; check the \
+                     address, or run `create {parent}`"
                 );
                 Err(StoreErrorKind::NotLaidOut(why.into()).into())
             }
@@ -291,8 +299,8 @@ impl Link {
                 }
                 Ok(_) => {
                     return unsent_error(
-                        "a member answers, but opened no session in time; it has lost its leader, requires another user or \
-                         password for SASL, is overloaded, or has reached maxClientCnxns",
+                        "a member answers, but opened no session in time; it has lost its leader, requires \
+                         another user or password for SASL, is overloaded, or has reached maxClientCnxns",
                     );
                 }
                 Err(error) => message = error.to_string(),
@@ -312,7 +320,7 @@ impl Link {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        self.retry_if_throttled(|| self.with_timeout(request())).await
+        self.retry_if_throttled(|| self.await_response(request())).await
     }
 
     /// Sends a request on a session that is being opened. The response is not counted, because it would make
@@ -323,8 +331,8 @@ impl Link {
     {
         let limits = self.limits();
         self.retry_if_throttled(|| {
-            let answer = timeout(limits.request(), limits.timed(request()));
-            async { answer.await.unwrap_or(Err(Error::Timeout)) }
+            let response = timeout(limits.request(), limits.timed(request()));
+            async { response.await.unwrap_or(Err(Error::Timeout)) }
         })
         .await
     }
@@ -344,7 +352,7 @@ impl Link {
                         pauses.get_or_insert_with(|| backoff(MIN_THROTTLE_PAUSE, MAX_THROTTLE_PAUSE));
                     sleep(pauses.next_delay()).await;
                 }
-                answer => return answer,
+                response => return response,
             }
         }
     }
@@ -367,7 +375,9 @@ impl Link {
     }
 
     /// Waits for a response on the current session. Fails after the timeout, or when the session is replaced.
-    async fn with_timeout<T>(&self, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    ///
+    /// If the response is late, starts to replace the session in the background.
+    async fn await_response<T>(&self, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         let limits = self.limits();
         let response_count = self.response_count.load(Relaxed);
         let mut session = self.session.subscribe();

@@ -3,11 +3,11 @@
 //! An entry's key consists of a collection, a group (usually the name of a lease), and an optional item.
 //!
 //! ```text
-//! /lease/LEASE                  an entry: its value
-//! /candidate/LEASE/ID           one item of a group
-//! /time/candidate:LEASE:ID      how long it is live, from the time at which this node was written
-//! /attachment/lease:LEASE       its attachment
-//! /clock, /term                 see `clock`
+//! /lease/LEASE                  the value of an entry without an item
+//! /candidate/LEASE/ID           the value of an entry with the item ID
+//! /time/candidate:LEASE:ID      the TTL of an entry, counted from the last write of this node
+//! /attachment/lease:LEASE       the attachment of an entry
+//! /clock, /term                 empty nodes, which the module `clock` writes to read the leader's time
 //! ```
 //!
 //! TTLs and values are in separate nodes, so extending a TTL does not trigger the watches on values.
@@ -50,7 +50,7 @@ pub(crate) fn parent(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(parent, _)| parent)
 }
 
-/// Returns the groups of a selection, from the names of their nodes. Nodes of other programs are skipped.
+/// Decodes node names into groups, and returns those that `selection` covers. Skips undecodable names.
 pub(crate) fn select_groups(names: Vec<String>, selection: Selection<'_>) -> Vec<String> {
     let names = names.iter().filter_map(|name| decode(name));
     names.filter(|group| selection.covers(group)).collect()

@@ -1,4 +1,4 @@
-//! Receives changes: one watch for each topic.
+//! Reports changes of entries, by means of persistent ZooKeeper watches.
 //!
 //! Watches end with their connection. `zookeeper-client` 0.11.2 does not move persistent watches to the next
 //! one, and changes in between would be lost. So the subscription restarts all watches itself, and then
@@ -22,6 +22,7 @@ pub struct ZooKeeperSubscription {
     link: Arc<Link>,
     /// The subscribed topics, each with the task that listens to its watch.
     topics: BTreeMap<Topic, AbortHandle>,
+    /// The listening tasks, and the probe requests that `check` sends.
     tasks: JoinSet<()>,
     events_tx: mpsc::UnboundedSender<WatchEvent>,
     events_rx: mpsc::UnboundedReceiver<WatchEvent>,
@@ -56,7 +57,7 @@ impl ZooKeeperSubscription {
         }
     }
 
-    /// Starts a watch for each topic, and a task that forwards its events.
+    /// Starts a watch for each topic that has a node, and a task that forwards its events.
     async fn watch(&mut self, topics: Vec<Topic>) -> Result<(), DriverError> {
         let client = self.link.client().await?;
         self.session.get_or_insert_with(|| client.session_id());
@@ -85,7 +86,8 @@ impl ZooKeeperSubscription {
         while self.tasks.try_join_next().is_some() {}
     }
 
-    /// Starts all watches again if they were lost. If the future is dropped, the next call does it.
+    /// Restarts all watches if they were lost, and makes `next` report [`Event::Missed`]. If this fails or is
+    /// cancelled, the next call tries again.
     async fn restart_if_lost(&mut self) -> Result<(), DriverError> {
         if self.is_lost {
             self.session = None;

@@ -3,6 +3,9 @@
 //! The client's TLS feature enables a second rustls crypto provider, which makes other users of rustls in the
 //! same program panic. The client cannot be given an existing stream either. So it connects to a loopback
 //! port, and this process forwards the connection to a member of the ensemble.
+//!
+//! Other processes can reach that port too. So if a client certificate is configured, a tunnel forwards only
+//! the connections that this process has made.
 
 use leasehold_core::driver::{address::Host, link::lookup};
 use leasehold_net::TlsClient;
@@ -27,7 +30,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream, rustls::pki_types::ServerNam
 /// The time limit for each step of connecting to a member. It only ends abandoned attempts, because the
 /// ZooKeeper client gives up sooner.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The pause after a failure to accept, which comes from a lack of file descriptors.
+/// The pause after a failure to accept, such as a lack of file descriptors.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The size of the buffer through which requests are forwarded.
 const BUFFER_BYTES: usize = 8 * 1024;
@@ -40,6 +43,8 @@ pub(crate) struct Tunnels {
 }
 
 impl Tunnels {
+    /// Starts a tunnel to each member. Fails if a port cannot be bound, or if a client certificate is
+    /// configured and this host cannot tell which process owns a socket.
     pub(crate) async fn open(members: &[Host], tls: Option<&TlsClient>) -> io::Result<Self> {
         // On Windows, the tunnel cannot tell which process has connected, so any could use the certificate.
         if has_client_certificate(tls) && cfg!(windows) {
@@ -100,6 +105,7 @@ fn has_client_certificate(tls: Option<&TlsClient>) -> bool {
 /// Connects to `member`, and relays an accepted connection to it. If a client certificate is configured,
 /// connections from other processes are closed instead.
 async fn forward(client: TcpStream, member: Host, tls: Option<TlsClient>) -> io::Result<()> {
+    // The local and peer addresses as the connecting socket sees them, which is the reverse of our view.
     let ends = [client.peer_addr()?, client.local_addr()?];
     // Any process of this host can reach the port, and must not get to use our certificate.
     if has_client_certificate(tls.as_ref()) && !owns_socket_async(ends).await? {
@@ -115,28 +121,30 @@ async fn forward(client: TcpStream, member: Host, tls: Option<TlsClient>) -> io:
 
 /// Copies bytes in both directions, until either side closes.
 async fn relay(mut client: TcpStream, member: impl AsyncRead + AsyncWrite) -> io::Result<()> {
-    let (mut answers, mut to_member) = tokio::io::split(member);
+    let (mut responses, mut to_member) = tokio::io::split(member);
     let (mut requests, mut to_client) = client.split();
 
     // The client sends its login without waiting for the response to its session request. A server that uses
     // Netty, as all TLS servers do, may answer the login first, and the client cannot handle that order. So
     // hold the login back until the session response starts to arrive.
     let handshake = async {
-        // Forward one length-prefixed request, and then the first byte of its answer.
+        // Forward one length-prefixed request, and then the first byte of its response.
         let length = requests.read_u32().await?;
         to_member.write_u32(length).await?;
         copy(&mut (&mut requests).take(length.into()), &mut to_member).await?;
-        to_client.write_u8(answers.read_u8().await?).await
+        to_client.write_u8(responses.read_u8().await?).await
     };
     timeout(HANDSHAKE_TIMEOUT, handshake).await??;
 
     // Stop as soon as either direction ends, because a silent member never closes its side.
     tokio::select! {
         result = forward_requests(requests, to_member) => result,
-        result = copy(&mut answers, &mut to_client) => result.map(drop),
+        result = copy(&mut responses, &mut to_client) => result.map(drop),
     }
 }
 
+/// Copies the client's bytes to the member until the client closes. Unlike [`copy`], avoids delayed ACKs on
+/// Linux.
 async fn forward_requests(
     mut requests: ReadHalf<'_>,
     mut to_member: impl AsyncWrite + Unpin,
@@ -155,8 +163,8 @@ async fn forward_requests(
 
 /// Linux's table of TCP sockets.
 const SOCKET_TABLE: &str = "/proc/self/net/tcp";
-/// This program is part of macOS, which has no `/proc`. It is not looked up in `PATH`, because its answer
-/// guards the certificate.
+/// The path of `lsof` on macOS, which has no `/proc`. It is not looked up in `PATH`, because its output
+/// decides who may use the client certificate.
 const LSOF: &str = "/usr/sbin/lsof";
 
 /// Runs [`owns_socket`] on a new thread. Tokio's blocking pool is not used, because the application may fill
@@ -176,6 +184,7 @@ fn owns_socket(ends: [SocketAddr; 2]) -> io::Result<bool> {
     }
 }
 
+/// Searches for the socket among those that `lsof` lists for this process.
 fn owns_socket_via_lsof(lsof: &Path, [local, peer]: [SocketAddr; 2]) -> io::Result<bool> {
     // The options list each TCP socket of this process, with numbers in place of names.
     let mut command = Command::new(lsof);

@@ -27,6 +27,7 @@ use leasehold_core::{
 use obstacle_log::ObstacleLog;
 use std::{sync::Arc, time::Duration};
 
+/// Which lease an [`Acquisition`] tries to acquire, and how.
 #[derive(Debug, Clone)]
 pub(crate) struct AcquireOptions {
     pub(crate) name: LeaseName,
@@ -35,6 +36,7 @@ pub(crate) struct AcquireOptions {
     pub(crate) patience: Patience,
     /// Whether the store should end the lease as soon as this process dies.
     pub(crate) crash_witness: bool,
+    /// The caller's trace.
     pub(crate) trace: TraceContext,
     /// When the wait for the lease began.
     pub(crate) begun: Moment,
@@ -52,8 +54,8 @@ pub(crate) struct Win {
 }
 
 impl Win {
-    /// Emits the `Acquired` event and builds the local state of the claim. `acquired_in` is the trace of the
-    /// granted request.
+    /// Builds the local state of the claim, and emits the `Acquired` event. `acquired_in` is the trace of the
+    /// granted request. It is recorded in `ctx.origins`, as is the end of the previous term.
     pub(crate) fn new(
         ctx: &Context,
         options: &AcquireOptions,
@@ -103,11 +105,11 @@ pub(crate) struct Acquisition {
     /// The id of the caller's entry in the store's list of waiters. Attempt ids share their prefix with it.
     pub(crate) id: AttemptId,
     pub(crate) campaign: Campaign,
-    /// The latest attempt, until it is won or undone.
+    /// The latest attempt, until it is won, undone or forgotten.
     attempt: Option<AttemptId>,
     /// The trace of the last request that was answered.
     answer_trace: TraceContext,
-    /// Set for an election.
+    /// Chooses the traces of an election's requests. `None` for a hold.
     campaign_trace: Option<Box<CampaignTrace>>,
     obstacle_log: ObstacleLog,
 }
@@ -162,7 +164,8 @@ impl Acquisition {
         self.step(Event::Answered { sent, answer })
     }
 
-    /// Builds the message that carries out [`Action::Acquire`].
+    /// Builds the message that carries out [`Action::Acquire`]. The request counts against the node's
+    /// admission limit from now on.
     ///
     /// Unless `is_fresh`, the previous attempt id is reused, so that the store recognizes the repetition. The
     /// fencing token of a grant will exceed `floor`. An election ignores `mode`.
@@ -218,8 +221,8 @@ impl Acquisition {
         self.attempt = None;
     }
 
-    /// Turns a grant into a [`Win`] and emits the `Acquired` event, for [`Action::Won`]. From now on, the
-    /// holder is responsible for releasing the lease.
+    /// Turns a grant into a [`Win`] and emits the `Acquired` event, for [`Action::Won`]. An election also
+    /// records the takeover. From now on, the holder is responsible for releasing the lease.
     pub(crate) fn win(&mut self, sent: Moment, granted: Granted) -> Win {
         self.attempt = None;
         let ctx = &self.ctx;
@@ -229,8 +232,8 @@ impl Acquisition {
         Win::new(ctx, &self.options, sent, granted, std::mem::take(&mut self.answer_trace))
     }
 
-    /// Logs store problems that block the campaign. Does nothing for [`Patience::Try`], whose caller receives
-    /// the error instead.
+    /// Logs store problems that block the campaign, and reports them to the metrics. Does nothing for
+    /// [`Patience::Try`], whose caller receives the error instead.
     pub(crate) fn log_obstacle(&mut self) {
         if self.options.patience != Patience::Try {
             self.obstacle_log.check(&self.ctx, &self.options.name, self.campaign.obstacle());
@@ -245,7 +248,8 @@ impl Acquisition {
     }
 }
 
-/// Undoes an attempt with an unknown outcome, so that no claim is left behind however the campaign ends.
+/// Clears the logged obstacle from the metrics. Also undoes an attempt with an unknown outcome, so that no
+/// claim is left behind however the campaign ends.
 impl Drop for Acquisition {
     fn drop(&mut self) {
         self.obstacle_log.end(&self.ctx, &self.options.name);

@@ -1,4 +1,6 @@
-//! Parses an address. This uses no URL library, because a list of hosts is not a valid URL by RFC 3986.
+//! Parses the address of a ZooKeeper store into a [`Config`].
+//!
+//! No URL library is used, because RFC 3986 does not allow a list of hosts.
 
 use super::{Config, Limits, Sasl};
 use leasehold_core::{
@@ -15,8 +17,7 @@ const DEFAULT_PORT: u16 = 2181;
 
 /// Parses `zookeeper[s]://[USER:PASSWORD@]HOST[:PORT],…[/CHROOT][?PARAMETERS]`.
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
-    // Errors never show anything after the scheme, because a malformed address may contain a password
-    // anywhere.
+    // The error does not quote the address, because a malformed one may contain a password anywhere.
     let address = normalize(address)?;
     let Some((scheme, rest)) =
         address.split_once("://").filter(|(scheme, _)| Config::SCHEMES.contains(scheme))
@@ -54,6 +55,7 @@ fn check_credentials(config: &Config) -> Result<(), StoreErrorKind> {
         return refuse("sasl needs a user and a password: write USER:PASSWORD@HOST");
     }
     if let Some(tls) = &config.tls {
+        // Build the TLS configuration only to validate it.
         tls.config()?;
     }
     // The client sends USER:PASSWORD, and the server splits it at the first colon.
@@ -77,7 +79,8 @@ fn parse_chroot(path: &str) -> Result<Arc<str>, StoreErrorKind> {
     if !path.split('/').all(is_valid_segment) || is_too_long || is_reserved {
         // The message omits the path, because it may be the rest of a password.
         return refuse(format!(
-            "invalid chroot after the hosts: write a path such as /app/leases, of at most {MAX_CHROOT_BYTES} bytes"
+            "invalid chroot after the hosts: write a path such as /app/leases, of at most \
+             {MAX_CHROOT_BYTES} bytes"
         ));
     }
     Ok(format!("/{path}").into())

@@ -18,8 +18,8 @@ const UNKNOWN_CZXID: i64 = 0;
 impl ZooKeeperDriver {
     /// Reads entries, and returns them in the order of their creation.
     ///
-    /// Unless the collection is permanent, expired entries are omitted. This also deletes their nodes, except
-    /// those of gates.
+    /// Permanent collections, such as that of leases, keep their expired entries. In other collections,
+    /// expired entries are omitted, and their nodes are deleted unless they are gates.
     pub(super) async fn read_entries(
         &self,
         collection: Collection,
@@ -103,8 +103,8 @@ impl ZooKeeperDriver {
             .await;
     }
 
-    /// Removes the expired gates whose leases no longer exist, and that were last written before `cutoff_ms`,
-    /// in milliseconds since 1970.
+    /// Removes the expired gates under `prefix` whose leases no longer exist, and whose values were last
+    /// written before `cutoff_ms`, in milliseconds since 1970.
     pub(super) async fn remove_gates(&self, prefix: &str, cutoff_ms: u64) -> Result<(), DriverError> {
         let gates = self.keys(Collection::Gate, Selection::Prefix(prefix)).await?;
         for chunk in gates.chunks(MAX_CONCURRENT_REQUESTS) {
@@ -137,7 +137,7 @@ impl ZooKeeperDriver {
         };
         match self.link.send(remove).await {
             Err(error) if !change::is_race(&error) => Err(driver_error(&error)),
-            // After a race, another process has reused or removed the gate, so nothing is left to do.
+            // A race counts as success, because another process has then reused or removed the gate.
             _ => Ok(()),
         }
     }

@@ -17,8 +17,11 @@ use zookeeper_client::Stat;
 /// version could match a different value. This limit keeps the cache about as fresh as a read.
 const MAX_AGE: Duration = Duration::from_millis(250);
 
+/// The last known entry of each shared lease that is being renewed, valid for at most [`MAX_AGE`].
 #[derive(Default)]
-pub(super) struct RecentEntries(Mutex<HashMap<Key, CachedEntry>>);
+pub(super) struct RecentEntries {
+    entries: Mutex<HashMap<Key, CachedEntry>>,
+}
 
 struct CachedEntry {
     stored: StoredEntry,
@@ -37,13 +40,13 @@ fn is_shared_renewal(swap: &Swap) -> bool {
 }
 
 impl RecentEntries {
-    /// Returns the cached entry if it meets the swap's condition. The write still fails if a node has changed
-    /// since.
+    /// Returns the cached entry if `swap` renews a shared lease, and the entry is fresh and meets the swap's
+    /// condition. The write still fails if a node has changed since.
     pub(super) fn get(&self, swap: &Swap) -> Option<StoredEntry> {
         if !is_shared_renewal(swap) {
             return None;
         }
-        let entries = lock(&self.0);
+        let entries = lock(&self.entries);
         let CachedEntry { stored, until } = entries.get(&swap.key)?;
         let is_fresh = BootClock.now() < *until;
         if is_fresh && swap.condition.holds(Some(&stored.entry)) { Some(stored.clone()) } else { None }
@@ -55,8 +58,8 @@ impl RecentEntries {
             return;
         }
         let now = BootClock.now();
-        let mut entries = lock(&self.0);
-        // Evict expired entries only when the map would otherwise grow.
+        let mut entries = lock(&self.entries);
+        // Evict stale copies only when the map would otherwise grow.
         if entries.len() == entries.capacity() {
             entries.retain(|_, cached| now < cached.until);
         }
@@ -66,6 +69,8 @@ impl RecentEntries {
 
     /// Caches the result of a swap that has overwritten the value and TTL nodes of `before`. `version` and
     /// `ttl_stat` describe the new contents. The TTL counts from `sent_at`, so it is never overestimated.
+    ///
+    /// Does nothing unless `swap` renews a shared lease.
     pub(super) fn on_written(
         &self,
         swap: &Swap,

@@ -3,6 +3,8 @@
 //!
 //! Requests are children of that initial trace until the lease is found held. After that they only link to
 //! it, and a request that follows a release becomes a child of the release's trace.
+//!
+//! The same observations serve to report store failures, and to describe the takeover when the campaign wins.
 
 use crate::{
     client::store_client::AcquireMode,
@@ -82,7 +84,8 @@ impl CampaignTrace {
         }
     }
 
-    /// Records the takeover, with what is known about the end of the previous term.
+    /// Records the takeover in the traces and the incident log, with what is known about the end of the
+    /// previous term. Consumes this node's record of having lost the lease, if there is one.
     pub(super) fn on_won(&self, ctx: &Context, granted: &Granted, ttl: Duration, acquired_in: &TraceContext) {
         let last_held = self.sightings.last_held.as_ref();
         let previous_fence = granted.predecessor.fence().or_else(|| last_held.map(|held| held.fence));

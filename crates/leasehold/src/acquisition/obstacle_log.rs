@@ -1,27 +1,27 @@
-//! Logs why a campaign does not get its lease, unless it is simply held. Otherwise a candidate would wait
-//! silently for a store that is full, damaged or unreachable.
+//! Logs the *obstacle* that keeps a campaign from getting its lease, if it is a store error or a late answer.
+//! Otherwise a candidate would wait silently for a store that is full, damaged or unreachable.
 
 use crate::{context::Context, log_or_count, observe::measurement::Measurement};
 use leasehold_core::{LeaseName, Moment, Retry, campaign::Obstacle};
 use std::time::Duration;
 
-/// A transient problem is logged only after it has lasted this long.
+/// A transient obstacle is logged only after it has lasted this long.
 const LOG_AFTER: Duration = Duration::from_secs(3);
-/// A lasting problem is logged again at this interval.
+/// A lasting obstacle is logged again at this interval.
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
-/// Limits how often a campaign's current problem is logged.
+/// Limits how often a campaign's current obstacle is logged.
 #[derive(Debug, Default)]
 pub(super) struct ObstacleLog {
-    /// When the current problem was first seen.
+    /// When the current obstacle was first seen.
     since: Option<Moment>,
-    /// When the problem was last logged. The metrics show it while this is set.
+    /// When the obstacle was last logged. The metrics show it while this is set.
     logged_at: Option<Moment>,
 }
 
 impl ObstacleLog {
     /// Returns whether the obstacle should be logged now, and if so, records it as logged. Resets the state
-    /// once the problem is gone.
+    /// if there is no obstacle of a kind that is logged.
     fn mark_logged_if_due(&mut self, now: Moment, obstacle: Option<&Obstacle>) -> bool {
         let is_transient = match obstacle {
             Some(Obstacle::Store(error)) => error.retry() == Retry::Soon,
@@ -45,10 +45,17 @@ impl ObstacleLog {
     /// Logs the obstacle if that is due, and keeps its metric up to date.
     pub(super) fn check(&mut self, ctx: &Context, lease: &LeaseName, obstacle: Option<&Obstacle>) {
         let was_reported = self.logged_at.is_some();
-        if self.mark_logged_if_due(ctx.now(), obstacle)
-            && let Some(cause) = obstacle
-        {
-            log_or_count!(warn, target: module_path!(), ctx.store.incidents(), lease, cause: cause, "the lease was not acquired; this replica keeps trying", %cause);
+        let is_due = self.mark_logged_if_due(ctx.now(), obstacle);
+        if is_due && let Some(cause) = obstacle {
+            log_or_count!(
+                warn,
+                target: module_path!(),
+                ctx.store.incidents(),
+                lease,
+                cause: cause,
+                "the lease was not acquired; this replica keeps trying",
+                %cause
+            );
         }
         if self.logged_at.is_some() {
             report(ctx, lease, obstacle);

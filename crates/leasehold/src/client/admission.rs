@@ -1,10 +1,12 @@
-//! Admission control: a new hold begins only while the store keeps up with this node's requests.
-//!
-//! Until then, its caller waits in the [`Backlog`], where giving up costs no request. Other requests need no
-//! admission, and so go first: a hold's later requests, releases, renewals, and the requests of elections.
+//! Admission control: delays new holds while the store does not keep up with this node's requests.
 //!
 //! A *hold* is one use of a lease. It is admitted if the requests in flight, together with those about to be
-//! sent, are below an adaptive [`ConcurrencyLimit`].
+//! sent, are below an adaptive [`ConcurrencyLimit`], or else as an occasional probe. Until then, its caller
+//! waits in the [`Backlog`], where giving up costs no request. Once admitted, it may still have to wait in
+//! the *queue* of its lease, behind other callers of this node.
+//!
+//! Other requests need no admission, and so go first: a hold's later requests, releases, renewals, and the
+//! requests of elections.
 
 mod backlog;
 mod limit;
@@ -34,18 +36,19 @@ use tokio::{
 
 /// For this long, an admitted hold counts as a request in flight, so that a burst is not admitted at once.
 /// The reservation expires because the hold may never make a request.
-const START_WITHIN: Duration = Duration::from_millis(20);
+const RESERVATION_TIMEOUT: Duration = Duration::from_millis(20);
 /// The interval at which one hold is admitted even if the limit is reached. Otherwise hung requests could
 /// block all new holds although the store is healthy.
-const PROBE_EVERY: Duration = Duration::from_millis(500);
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// A store that answers within this time is not slow, even if it is saturated.
 pub(crate) const QUICK_ANSWER: Duration = Duration::from_millis(500);
 /// An answer is *wasted* if it arrives after its caller has given up. It adds this much to
 /// `State::waste_score`, and any other answer subtracts one.
 const WASTED_ANSWER_PENALTY: u32 = 4;
-/// The score at which the latency target is lowered.
+/// The score at which the limit is asked to lower its latency target, if there is a backlog.
 const MAX_WASTE_SCORE: u32 = 32;
 
+/// Counts and times a node's requests to the store, and decides when a new hold may start.
 #[derive(Debug, Default)]
 pub(crate) struct Admission {
     state: Mutex<State>,
@@ -69,7 +72,7 @@ struct State {
     is_starting_holds: bool,
     /// When a request last succeeded within [`QUICK_ANSWER`].
     quick_answer_at: Option<Instant>,
-    /// Rises while more than a fifth of the answers come after their callers have left.
+    /// Rises while more than a fifth of the answers are wasted. See [`WASTED_ANSWER_PENALTY`].
     waste_score: u32,
 }
 
@@ -82,14 +85,15 @@ enum Step {
 
 impl State {
     /// Returns whether another hold may be admitted. Also expires the reservations of holds that have made no
-    /// request within [`START_WITHIN`].
-    fn has_capacity(&mut self, now: Instant, unsent: usize) -> bool {
+    /// request within [`RESERVATION_TIMEOUT`].
+    fn refresh_and_check_capacity(&mut self, now: Instant, unsent: usize) -> bool {
         let since_last_admission = self.last_admission.map_or(Duration::MAX, |last| now.duration_since(last));
-        if since_last_admission >= START_WITHIN {
+        if since_last_admission >= RESERVATION_TIMEOUT {
             self.starting = 0;
         }
         // A hold can be both starting and unsent, so the two are not added.
-        self.limit.allows(self.in_flight + self.starting.max(unsent)) || since_last_admission >= PROBE_EVERY
+        self.limit.allows(self.in_flight + self.starting.max(unsent))
+            || since_last_admission >= PROBE_INTERVAL
     }
 
     fn answers_quickly(&self, now: Instant) -> bool {
@@ -101,16 +105,17 @@ impl State {
         self.last_admission = Some(now);
     }
 
-    /// Takes the next callers out of the backlog, if there is room for them.
+    /// Chooses the next step of the backlog's task, and records it in the state. If there is capacity, takes
+    /// the next callers out of the backlog.
     fn next_step(&mut self, now: Instant, unsent: usize) -> Step {
         if self.backlog.is_empty() {
             self.has_task = false;
             Step::Exit
-        } else if self.has_capacity(now, unsent) {
+        } else if self.refresh_and_check_capacity(now, unsent) {
             self.is_starting_holds = true;
             Step::Start(self.backlog.take_next(now))
         } else {
-            let pause = if self.starting > 0 { START_WITHIN } else { PROBE_EVERY };
+            let pause = if self.starting > 0 { RESERVATION_TIMEOUT } else { PROBE_INTERVAL };
             Step::WaitUntil(self.last_admission.unwrap_or(now) + pause)
         }
     }
@@ -127,7 +132,7 @@ impl Admission {
         let mut state = lock(&self.state);
         let is_admitted = state.backlog.is_empty()
             && !state.is_starting_holds
-            && state.has_capacity(now, self.unsent.load(Relaxed));
+            && state.refresh_and_check_capacity(now, self.unsent.load(Relaxed));
         if !is_admitted {
             return false;
         }
@@ -140,7 +145,8 @@ impl Admission {
         true
     }
 
-    /// Adds a caller to the backlog. Callers with the same `queue` are started together and in order.
+    /// Adds a caller to the backlog, and spawns the task that serves it unless that is running. Callers with
+    /// the same `queue` are started together and in order.
     pub(crate) fn enqueue(
         self: &Arc<Self>,
         runtime: &Handle,
@@ -185,15 +191,16 @@ impl Admission {
         }
     }
 
-    /// Records an answer. If many callers leave before their answers come, the latency target is lowered.
-    pub(super) fn on_acquire_done(&self, has_caller_left: bool) {
+    /// Records the answer to an acquire request, which is wasted if `has_caller_given_up`. While there is a
+    /// backlog, a wasted answer switches it to LIFO order, and many of them may lower the latency target.
+    pub(super) fn on_acquire_done(&self, has_caller_given_up: bool) {
         let mut state = lock(&self.state);
-        if has_caller_left && !state.backlog.is_empty() {
+        if has_caller_given_up && !state.backlog.is_empty() {
             // Make the backlog serve the newest callers first. In FIFO order, each caller would be admitted
             // just too late to get its answer.
-            state.backlog.on_caller_left(Instant::now());
+            state.backlog.on_caller_gave_up(Instant::now());
         }
-        state.waste_score = if has_caller_left {
+        state.waste_score = if has_caller_given_up {
             state.waste_score + WASTED_ANSWER_PENALTY
         } else {
             state.waste_score.saturating_sub(1)
@@ -224,7 +231,8 @@ impl Admission {
         UnsentRequest(self.clone())
     }
 
-    /// Counts a request as in flight until the returned guard is dropped.
+    /// Counts a request as in flight until the returned guard is dropped. Uses up one reservation of an
+    /// admitted hold, if there is any.
     pub(super) fn count_request(&self) -> CountedRequest<'_> {
         let mut state = lock(&self.state);
         state.starting = state.starting.saturating_sub(1);
@@ -267,7 +275,7 @@ impl BacklogEntry {
         let now = Instant::now();
         let mut state = lock(&self.admission.state);
         if state.answers_quickly(now) {
-            state.backlog.on_caller_left(now);
+            state.backlog.on_caller_gave_up(now);
         }
     }
 }
@@ -309,7 +317,7 @@ pub(super) struct RequestTimer<'a> {
 }
 
 impl RequestTimer<'_> {
-    /// Adapts the limit to the latency of this request.
+    /// Adapts the limit to the latency of this request, and records a quick answer for overload detection.
     pub(super) fn finish(self, has_succeeded: bool) {
         let now = Instant::now();
         let mut state = lock(&self.admission.state);
@@ -354,7 +362,7 @@ mod tests {
             while admission.try_admit(|| true) {
                 unsent.push(admission.count_unsent());
             }
-            tokio::time::advance(START_WITHIN).await;
+            tokio::time::advance(RESERVATION_TIMEOUT).await;
         }
         assert_eq!(unsent.len(), MAX_LIMIT);
         unsent.clear();

@@ -21,6 +21,8 @@ const OLDEST_EVERY: u64 = 32;
 /// Starts a caller's hold. Returns `false` if the hold is no longer wanted.
 pub(crate) type StartHold = Box<dyn FnOnce() -> bool + Send>;
 
+/// The callers that wait for admission. After it, those that want the same lease join that lease's *queue*,
+/// so they are admitted together.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     /// The callers by id. Ids are sequential, so the oldest caller comes first.
@@ -30,7 +32,7 @@ pub(super) struct Backlog {
     /// The id of the latest caller.
     last_id: u64,
     /// Counts the calls of `take_next`, for [`OLDEST_EVERY`].
-    turns: u64,
+    take_count: u64,
     /// Until when the order is LIFO.
     newest_first_until: Option<Instant>,
     /// Since when the newest callers have gone first without a break.
@@ -55,13 +57,13 @@ impl Backlog {
     }
 
     /// Returns whether callers have kept giving up for longer than [`NEWEST_FIRST_FOR`]. Callers that all
-    /// leave at one moment are only a burst.
+    /// give up at one moment are only a burst.
     pub(super) fn has_lasting_overload(&self, now: Instant) -> bool {
-        self.are_callers_leaving(now)
+        self.is_newest_first(now)
             && self.newest_first_since.is_some_and(|since| now - since > NEWEST_FIRST_FOR)
     }
 
-    fn are_callers_leaving(&self, now: Instant) -> bool {
+    fn is_newest_first(&self, now: Instant) -> bool {
         self.newest_first_until.is_some_and(|until| now < until)
     }
 
@@ -75,17 +77,17 @@ impl Backlog {
         self.last_id
     }
 
-    /// Removes a caller that gives up. Does nothing if the caller has been started.
+    /// Removes a caller that gives up, and switches to LIFO order. Does nothing if it has been started.
     pub(super) fn give_up(&mut self, id: u64, now: Instant) {
         self.leave_queue(id);
         if self.callers.remove(&id).is_some() {
-            self.on_caller_left(now);
+            self.on_caller_gave_up(now);
         }
     }
 
-    /// Records that a caller has given up, here or during its request.
-    pub(super) fn on_caller_left(&mut self, now: Instant) {
-        if !self.are_callers_leaving(now) {
+    /// Switches to LIFO order for [`NEWEST_FIRST_FOR`], because a caller has given up or is about to.
+    pub(super) fn on_caller_gave_up(&mut self, now: Instant) {
+        if !self.is_newest_first(now) {
             self.newest_first_since = Some(now);
         }
         self.newest_first_until = Some(now + NEWEST_FIRST_FOR);
@@ -105,8 +107,8 @@ impl Backlog {
     /// Removes the next caller together with all others of its queue, oldest first, because the callers of
     /// one lease must be served in FIFO order.
     pub(super) fn take_next(&mut self, now: Instant) -> Vec<StartHold> {
-        self.turns += 1;
-        let is_newest_next = self.are_callers_leaving(now) && !self.turns.is_multiple_of(OLDEST_EVERY);
+        self.take_count += 1;
+        let is_newest_next = self.is_newest_first(now) && !self.take_count.is_multiple_of(OLDEST_EVERY);
         let next =
             if is_newest_next { self.callers.last_key_value() } else { self.callers.first_key_value() };
         let Some((&id, caller)) = next else { return Vec::new() };

@@ -7,10 +7,12 @@
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// The highest limit, which is also the initial one.
 pub(crate) const MAX_LIMIT: usize = 256;
+/// The lowest limit. Up to this many requests in flight count as *minimal concurrency*.
 const MIN_LIMIT: f64 = 4.0;
-/// An underused limit decays to this value. Otherwise a burst would flood the store before the first slow
-/// answer could lower the limit.
+/// A limit of which less than half is used decays to this value, or to what [`IDLE_RATE`] requires if that is
+/// more. Otherwise a burst would flood the store before the first slow answer could lower the limit.
 const IDLE_LIMIT: f64 = 24.0;
 /// The requests per second that an underused limit must still allow. This matters for a slow store, because
 /// the limit grows only with each round trip.
@@ -44,17 +46,19 @@ pub(super) struct Sample {
     pub(super) has_succeeded: bool,
 }
 
+/// The limit on the requests in flight, with the latency measurements from which it is derived.
 #[derive(Debug)]
 pub(super) struct ConcurrencyLimit {
     limit: f64,
+    /// The latency that the limit is adjusted to achieve.
     target: Duration,
-    /// A moving average. `None` before the first answer.
+    /// The moving average of the latency of successful requests. `None` before the first success.
     latency: Option<Duration>,
-    /// Since when requests have missed the target although few were in flight.
+    /// Since when requests have missed the target at minimal concurrency.
     slow_since: Option<Instant>,
-    /// Since when requests have missed the target at the lowest limit.
+    /// Since when requests have missed the target at the lowest limit, but above minimal concurrency.
     crowded_since: Option<Instant>,
-    /// The last latency with few requests in flight, and when it was seen.
+    /// The last latency at minimal concurrency, and when it was measured.
     unloaded: Option<(Duration, Instant)>,
 }
 
@@ -76,6 +80,7 @@ impl ConcurrencyLimit {
         self.limit
     }
 
+    /// Returns the average latency, or zero before the first success.
     pub(super) fn latency(&self) -> Duration {
         self.latency.unwrap_or_default()
     }
@@ -129,19 +134,22 @@ impl ConcurrencyLimit {
             self.slow_since = None;
             self.crowded_since = None;
             self.increase(sample, average.max(sample.latency));
-        } else if self.is_target_out_of_reach(now, sample) {
-            self.raise_target(latency);
         } else {
-            self.decrease(sample, latency);
+            let is_target_out_of_reach = self.record_miss(now, sample);
+            if is_target_out_of_reach {
+                self.raise_target(latency);
+            } else {
+                self.decrease(sample, latency);
+            }
         }
         if !is_half_used && self.limit > idle_limit {
             self.limit = idle_limit.max(self.limit * IDLE_DECAY);
         }
     }
 
-    /// Records a sample that missed the target. Returns whether the target has been missed at minimal
-    /// concurrency for so long that it must rise.
-    fn is_target_out_of_reach(&mut self, now: Instant, missed: Sample) -> bool {
+    /// Records a sample that missed the target. Returns whether the target must rise, because it has been
+    /// missed for [`SLOW_AFTER`] at minimal concurrency, or for [`CROWDED_AFTER`] at the lowest limit.
+    fn record_miss(&mut self, now: Instant, missed: Sample) -> bool {
         if missed.in_flight <= MIN_LIMIT {
             now - *self.slow_since.get_or_insert(now) >= SLOW_AFTER
         } else {
@@ -152,10 +160,10 @@ impl ConcurrencyLimit {
     /// Handles callers that keep giving up before their answers arrive. Halves the target, unless a recent
     /// sample shows that even the unloaded store would miss the halved target.
     pub(super) fn on_waste(&mut self, now: Instant) {
-        if self
+        let may_meet_lower_target = self
             .unloaded
-            .is_none_or(|(latency, at)| latency < self.target / 2 || now - at > UNLOADED_LATENCY_MAX_AGE)
-        {
+            .is_none_or(|(latency, at)| latency < self.target / 2 || now - at > UNLOADED_LATENCY_MAX_AGE);
+        if may_meet_lower_target {
             self.lower_target();
         }
     }
@@ -164,6 +172,7 @@ impl ConcurrencyLimit {
         self.target = MIN_TARGET.max(self.target / 2);
     }
 
+    /// Doubles the target until it reaches `at_least`, and forgets the misses of the old target.
     fn raise_target(&mut self, at_least: Duration) {
         self.slow_since = None;
         self.crowded_since = None;
@@ -172,8 +181,9 @@ impl ConcurrencyLimit {
         }
     }
 
-    /// Raises the limit: by one if the latency is far below the target, and otherwise in proportion to the
-    /// headroom, plus one. The additive step evens out the shares of the nodes.
+    /// Raises the limit. Far below the target, it becomes one more than the old limit or the requests in
+    /// flight, whichever is higher. Otherwise it grows in proportion to the headroom, plus one. The additive
+    /// step evens out the shares of the nodes.
     fn increase(&mut self, sample: Sample, latency: Duration) {
         self.limit = if latency < self.target / 2 {
             self.limit.max(sample.in_flight) + 1.0
