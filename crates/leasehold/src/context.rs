@@ -23,8 +23,8 @@ use std::{
 };
 use tokio::{runtime::Handle, sync::watch, time::Instant};
 
-/// The state that all actors of a node share. Cloning it copies one pointer, because every actor of every
-/// term has one.
+/// A handle to the node's [`Shared`] state. The actors of each term need their own, so a clone is kept as
+/// cheap as that of one `Arc`.
 #[derive(Debug, Clone)]
 pub(crate) struct Context(Arc<Shared>);
 
@@ -94,17 +94,18 @@ impl Context {
         self.clock.now()
     }
 
-    /// Returns the time that a replica usually needs to notice a release and acquire the lease. This is twice
-    /// the store's notification latency, `wake_up`, so that waiters keep their order under load.
+    /// Returns the *stride*: the time that a replica usually needs to notice a release and acquire the lease.
+    /// It is twice the store's notification latency, `wake_up`, so that waiters keep their order under load.
     pub(crate) fn stride(&self) -> Duration {
         self.store.capabilities().wake_up * 2
     }
 
     /// Records that a resource has accepted a higher fencing token than that of `claim`, so that later terms,
     /// in any process, get a token above it.
+    ///
+    /// Ignores a token that is more than [`MAX_JUMP`] ahead. Otherwise one corrupt value at a resource could
+    /// exhaust the range of tokens.
     pub(crate) fn on_outranked(&self, claim: &Claim, stale: Stale) {
-        // Ignore an implausibly high token. Otherwise one corrupt value at a resource could exhaust the range
-        // of tokens.
         let jump = stale.highest.get().saturating_sub(claim.fence.get());
         if jump <= MAX_JUMP {
             self.floors.raise(&claim.name, Some(stale.highest));

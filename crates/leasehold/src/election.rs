@@ -11,7 +11,8 @@
 //! Each term is run by a child actor, the *holder*, which starts the worker and releases the lease. The
 //! *roster* is the store's list of the candidates for a lease. A replica is *warm* if it has the result of
 //! the user's warm-up, and *unfit* if it fails a health check. It is *invited* when a leader has
-//! released the lease with a reservation for it.
+//! released the lease with a reservation for it. The *warmer* runs the warm-up and keeps its result. A
+//! *shard* is one of a *group* of elections that the replicas spread among themselves.
 
 mod builder;
 mod candidate;
@@ -72,6 +73,7 @@ use std::{sync::Arc, time::Duration};
 use succession::{Succession, SuccessionMsg};
 use tokio::{sync::watch, task::JoinSet, time::Instant};
 
+/// The messages of an [`ElectionActor`].
 // Large variants are boxed, because every message of an actor is as large as the largest variant.
 #[derive(Debug)]
 pub(crate) enum ElectionMsg {
@@ -95,9 +97,9 @@ pub(crate) enum ElectionMsg {
     Roster(Option<Vec<Candidacy>>),
     /// A handoff should stop waiting for this candidate.
     CandidateGone { candidate: ReplicaId, why: Arc<str> },
-    /// End the present term, and campaign again.
+    /// End the current term, and campaign again.
     StepDown(Box<Departure>),
-    /// End the present term, and then the election.
+    /// End the current term, and then the election.
     Leave(Box<Departure>),
     /// End the election now if this replica's [`Involvement`] is below the threshold `unless`. The actor
     /// makes the comparison, because only it knows whether a leader is waiting for this replica.
@@ -121,6 +123,7 @@ impl From<WarmerMsg> for ElectionMsg {
 #[cfg(feature = "cluster")]
 impl ractor::Message for ElectionMsg {}
 
+/// The settings of an election, and the channels through which it reports to its [`Election`] handle.
 pub(crate) struct ElectionArgs {
     pub(crate) ctx: Context,
     pub(crate) options: AcquireOptions,
@@ -147,8 +150,10 @@ impl ElectionArgs {
     }
 }
 
+/// The actor behind an [`Election`]. It supervises the holder of each term.
 pub(crate) struct ElectionActor;
 
+/// The state of an [`ElectionActor`], which lasts across campaigns and terms.
 pub(crate) struct ElectionState {
     args: ElectionArgs,
     phase: Phase,
@@ -167,7 +172,7 @@ pub(crate) struct ElectionState {
     /// Watches the lease while this replica rests.
     lease_watch: Option<LeaseWatch>,
     /// Requests from other processes to follow the progress of handoffs, queued until this replica leads.
-    early_followers: Vec<Message>,
+    early_follow_requests: Vec<Message>,
     /// Identifies this election's subscription to messages from other replicas.
     subscription_id: u64,
     lifecycle: Lifecycle,
@@ -181,6 +186,7 @@ pub(crate) struct ElectionState {
     rest_alarm: Alarm,
 }
 
+/// Where the election is in its cycle. [`Position`] is the public, more detailed view.
 enum Phase {
     Campaigning(Box<Candidate>),
     Leading(ActorRef<HolderMsg>),
@@ -226,7 +232,7 @@ impl Actor for ElectionActor {
             roster_check: None,
             leader_changes: Changes::default(),
             lease_watch: None,
-            early_followers: Vec::new(),
+            early_follow_requests: Vec::new(),
             subscription_id: seed::fresh(),
             lifecycle: Lifecycle::Running,
             lifecycle_alarm,
@@ -301,12 +307,12 @@ impl Actor for ElectionActor {
             }
             ElectionMsg::Withdraw { unless, why } => {
                 election.lifecycle.withdraw(election.involvement(), unless);
-                election.follow_lifecycle(&me, why);
+                election.advance_lifecycle(&me, why);
             }
             ElectionMsg::Wake => election.lifecycle_alarm.clear(),
         }
 
-        election.follow_lifecycle(&me, SHUTTING_DOWN);
+        election.advance_lifecycle(&me, SHUTTING_DOWN);
         election.sync_warm_state();
         Ok(())
     }
@@ -381,7 +387,7 @@ impl ElectionState {
 
     /// Stops the actor or sets its alarm, as the lifecycle decides. On a stop, an open handoff proposal is
     /// declined with `why`.
-    fn follow_lifecycle(&mut self, me: &ActorRef<ElectionMsg>, why: &str) {
+    fn advance_lifecycle(&mut self, me: &ActorRef<ElectionMsg>, why: &str) {
         let now = Instant::now();
         match self.lifecycle.advance(self.involvement(), now) {
             Next::Continue => {}
@@ -449,7 +455,7 @@ impl ElectionState {
         });
     }
 
-    /// Starts a new campaign, and publishes `Position::Campaigning`.
+    /// Starts a new campaign, forgets how the last term ended, and publishes `Position::Campaigning`.
     fn campaign(&mut self, me: &ActorRef<ElectionMsg>) {
         // Only the first campaign belongs to the trace that started the election. Later ones may begin months
         // after it.
@@ -464,7 +470,7 @@ impl ElectionState {
         let candidate = Candidate::begin(ctx.clone(), mailbox, options, *priority, fitness, pacer.clone());
         self.phase = Phase::Campaigning(Box::new(candidate));
 
-        // The new campaign has its own subscription.
+        // The candidate watches the lease from now on.
         self.lease_watch = None;
         self.args.last_end.reset();
         self.args.position.send_replace(Position::Campaigning);
@@ -476,7 +482,7 @@ impl ElectionState {
         let (CampaignMsg::Observed(record) | CampaignMsg::Inspected(Ok(record))) = msg else { return false };
         self.publish_leader_of(record);
         if let Some(claim) = record.claim() {
-            self.record_change(claim.fence, record.predecessor.end_reason());
+            self.record_leader_change(claim.fence, record.predecessor.end_reason());
             let is_our_claim = match &self.phase {
                 Phase::Campaigning(candidate) => candidate.has_made(claim.attempt),
                 Phase::Leading(_) => true,
@@ -489,14 +495,16 @@ impl ElectionState {
         self.succession.on_record(record.clone())
     }
 
-    /// Passes `msg` to the candidate, and begins a term or fails the election if that ends the campaign.
+    /// Passes `msg` to the candidate, if there is one, and begins a term or fails the election if that ends
+    /// the campaign. First detaches the campaign from the trace of an abandoned takeover.
     async fn on_campaign_msg(
         &mut self,
         me: &ActorRef<ElectionMsg>,
         msg: CampaignMsg,
     ) -> Result<(), ActorProcessingErr> {
         let Phase::Campaigning(candidate) = &mut self.phase else { return Ok(()) };
-        if std::mem::take(&mut self.succession.is_trace_outdated) {
+        let is_trace_outdated = std::mem::take(&mut self.succession.is_trace_outdated);
+        if is_trace_outdated {
             candidate.forget_trace();
         }
         match candidate.on(msg) {
@@ -508,10 +516,15 @@ impl ElectionState {
         Ok(())
     }
 
-    /// Stops the election after an error that no retry can fix.
+    /// Stops the election after an error that no retry can fix, and reports the error to the log, the node
+    /// and the handle.
     fn fail(&self, me: &ActorRef<ElectionMsg>, defeat: Defeat) {
         let lease = &self.args.options.name;
-        tracing::error!(%lease, cause = %defeat, "this replica has stopped campaigning for the lease, because a retry cannot succeed");
+        tracing::error!(
+            %lease,
+            cause = %defeat,
+            "this replica has stopped campaigning for the lease, because a retry cannot succeed"
+        );
         // The handle removes the entry from `failures` when it is dropped, so add none if it is already gone.
         if !self.args.position.is_closed() {
             let why = format!("the election for lease {lease} has failed: {defeat}");
@@ -523,6 +536,7 @@ impl ElectionState {
 
     /// Requests the lease at once, because it is probably reserved for this replica.
     async fn accept_invitation(&mut self, me: &ActorRef<ElectionMsg>) -> Result<(), ActorProcessingErr> {
+        // It is too late to withdraw, because the old leader has probably released the lease.
         self.roster_check = None;
         let trace = self.succession.takeover_trace();
         match &self.phase {
@@ -537,10 +551,11 @@ impl ElectionState {
         Ok(())
     }
 
-    /// Builds the term for a lease that was just acquired, and starts its holder.
+    /// Begins the term for a lease that was just acquired. Starts the holder and the checks that can trigger
+    /// a handoff, passes pending requests on to the holder, and publishes that this replica leads.
     async fn lead(&mut self, me: &ActorRef<ElectionMsg>, win: Win) -> Result<(), ActorProcessingErr> {
         let fence = win.claim.grant.fence();
-        self.record_change(fence, win.claim.predecessor.end_reason());
+        self.record_leader_change(fence, win.claim.predecessor.end_reason());
 
         let term = self.new_term(me, win.claim);
         let owner = me.clone();
@@ -576,7 +591,8 @@ impl ElectionState {
         Ok(())
     }
 
-    /// Creates the term for `claim`, and moves the result of the warm-up into it.
+    /// Creates the term for `claim`, moves the result of the warm-up into it, and reports the acquisition to
+    /// the succession.
     fn new_term(&mut self, me: &ActorRef<ElectionMsg>, claim: ClaimState) -> Term {
         let fence = claim.grant.fence();
         let warmth = self.succession.take_warmed();
@@ -625,8 +641,9 @@ impl ElectionState {
         }
     }
 
-    /// Schedules the next campaign, unless the election is leaving. `report` is `None` if the holder was
-    /// killed or panicked.
+    /// Stops the term's checks and records how it ended. Unless the election is leaving, then publishes
+    /// `Position::Resting` and schedules the next campaign. `report` is `None` if the holder was killed or
+    /// panicked.
     fn on_term_ended(&mut self, me: &ActorRef<ElectionMsg>, report: Option<Box<TermReport>>) {
         if !matches!(self.phase, Phase::Leading(_)) {
             return;
@@ -635,6 +652,7 @@ impl ElectionState {
         self.preference_check = None;
         self.health_check = None;
         self.succession.on_term_ending();
+        // This has no effect if the worker did start.
         self.succession.on_not_started("its term ended first".into());
         self.args.last_end.reset();
         self.args.last_end.add(report.as_deref().map_or(Stopped::Unconfirmed, TermReport::stopped));
@@ -647,7 +665,7 @@ impl ElectionState {
         let report = report.as_deref();
         let outcome = report.map(|report| report.worker.clone());
         self.args.position.send_replace(Position::Resting { last: outcome });
-        let rest = self.rest_after(report);
+        let rest = self.next_rest(report);
         // Keep the published leader up to date during a long rest. After a short one, the next campaign
         // learns of the leader soon enough.
         if rest > MIN_REST {
@@ -659,8 +677,9 @@ impl ElectionState {
         self.args.ctx.set_alarm(&mut self.rest_alarm, self.args.ctx.now().after(rest));
     }
 
-    /// Returns how long to rest after a term before the next campaign.
-    fn rest_after(&mut self, report: Option<&TermReport>) -> Duration {
+    /// Returns how long to rest after a term before the next campaign. Clears `has_stepped_down`, and updates
+    /// the backoff.
+    fn next_rest(&mut self, report: Option<&TermReport>) -> Duration {
         let ttl = self.args.settings.timing.ttl();
         // The range of the jitter is capped, so that a long ttl does not delay the next campaign.
         let max_jitter = (ttl / 10).min(MIN_REST);
@@ -702,13 +721,14 @@ impl ElectionState {
     }
 
     /// Records that a term has begun on any replica, and emits an event if leadership is flapping.
-    fn record_change(&mut self, fence: Fence, previous_end: EndReason) {
+    fn record_leader_change(&mut self, fence: Fence, previous_end: EndReason) {
         // Handoffs of shards do not count, because a rolling restart moves each shard several times.
         let is_planned = self.args.is_shard() && previous_end == EndReason::HandedOff;
-        if !is_planned
-            && let Some(flapping) = self.leader_changes.record(self.args.ctx.now(), fence, previous_end)
-        {
-            let Flapping { changes, within, cause } = flapping;
+        if is_planned {
+            return;
+        }
+        let flapping = self.leader_changes.record(self.args.ctx.now(), fence, previous_end);
+        if let Some(Flapping { changes, within, cause }) = flapping {
             let event = Happening::Flapping { changes, within, cause };
             self.args.ctx.events.emit(&self.args.options.name, Some(fence), event);
         }
@@ -721,8 +741,8 @@ impl ElectionState {
         self.publish_leader(leader, latest_fence);
     }
 
-    /// Publishes `leader`, unless the observation is outdated. `as_of` is the latest fencing token at the
-    /// time of the observation, and must be at least the token of the leader that is already published.
+    /// Publishes `leader`, unless the observation is outdated. It is outdated if `as_of`, the latest fencing
+    /// token at the time of the observation, is below the token of the leader that is already published.
     fn publish_leader(&self, leader: Option<Leader>, as_of: Option<Fence>) {
         self.args.leader.send_if_modified(|current_leader| {
             let is_older =

@@ -5,6 +5,10 @@
 //! read from the same source, so hedging every shard would slow down the very warm-ups that are awaited. Only
 //! one hedge at a time may therefore be a *guess*, which is sent without evidence that another member is
 //! quicker. All other hedges need such evidence.
+//!
+//! With the group's option `keep_warm`, one member for each shard, its *standby*, warms up in advance.
+//! Warm-up times are then not comparable, so a [fixed delay](Hedging::with_fixed_delay) replaces the
+//! evidence.
 
 use leasehold_core::{ReplicaId, sync::lock};
 use std::{
@@ -23,13 +27,13 @@ const TOLERANCE: Duration = Duration::from_millis(100);
 /// concurrent hedges slow each other down. With warm-ups of 4 s, a hedge is due 14 s before the deadline: 3 ×
 /// 4 s plus [`RESERVED_TIME`].
 const RESERVED_WARM_UPS: u32 = 3;
-/// The additional time that is reserved for the invitation and the messages of a hedge.
+/// The additional time that is reserved for asking a member to campaign, and for the messages of the hedge.
 const RESERVED_TIME: Duration = Duration::from_secs(2);
-/// The longest wait before a late proposal is hedged, so that a hung member cannot use up a generous stop
-/// timeout.
+/// The age from which a late proposal is hedged however much time is left, so that a hung member cannot use
+/// up a generous stop timeout.
 const MAX_HEDGE_DELAY: Duration = Duration::from_secs(30);
 
-/// Keeps a member marked as busy until it is dropped. Only its reference count matters.
+/// A member counts as busy while such a guard exists. Only the reference count matters.
 pub(crate) type BusyGuard = Arc<()>;
 
 /// The observed warm-up times of the other members. The elections of a group share them while their replica
@@ -108,7 +112,8 @@ impl Hedging {
         self.has_hedge_won.store(true, Relaxed);
     }
 
-    /// Returns whether some member has warmed up for all its shards in less time than `proposal_age`.
+    /// Returns whether a proposal is late by comparison: a member that is not busy has finished even its
+    /// slowest warm-up in less than `proposal_age`, by more than [`TOLERANCE`]. Not used with `keep_warm`.
     fn is_late(&self, proposal_age: Duration) -> bool {
         let is_quicker = |member: &Member| {
             member.slowest_warm_up.is_some_and(|warm_up_time| warm_up_time + TOLERANCE < proposal_age)
@@ -137,8 +142,8 @@ impl Hedging {
     ///
     /// * The proposal is [late](Self::is_late).
     /// * The member has not warmed up for any shard.
-    /// * At least half of the members have warmed up, or a hedge has won. Without that evidence, the quick
-    ///   members may just have had small shards.
+    /// * At least half of the observed members have warmed up, or a hedge has won. Without that evidence, the
+    ///   quick members may just have had small shards.
     pub(crate) fn appears_hung(&self, member: &ReplicaId, proposal_age: Duration) -> bool {
         if let Some(late_after) = self.late_after {
             return proposal_age > late_after;
@@ -146,10 +151,10 @@ impl Hedging {
 
         let is_late = self.is_late(proposal_age);
         let members = lock(&self.members);
-        let ready_count = members.values().filter(|member| member.has_warmed_up()).count();
-        let never_ready_count = members.len() - ready_count;
+        let warmed_up_count = members.values().filter(|member| member.has_warmed_up()).count();
+        let never_warmed_up_count = members.len() - warmed_up_count;
         let has_warmed_up = members.get(member).is_some_and(Member::has_warmed_up);
-        let is_outlier = never_ready_count <= ready_count || self.has_hedge_won.load(Relaxed);
+        let is_outlier = never_warmed_up_count <= warmed_up_count || self.has_hedge_won.load(Relaxed);
         is_late && is_outlier && !has_warmed_up
     }
 

@@ -187,9 +187,11 @@ impl ElectionBuilder {
     /// If the warm-up returns an error or panics, this replica does not take over. If the handoff is
     /// cancelled, the future is dropped.
     ///
-    /// The warm-up runs once for each handoff, on the same runtime as the worker. The worker gets the result
-    /// from [`Term::take_warmed`]. A term that begins without a handoff has no warm-up, unless
-    /// [`keep_warm`](Self::keep_warm) is on.
+    /// The warm-up runs on the same runtime as the worker, which gets the result from [`Term::take_warmed`].
+    /// It runs once for each handoff, and a term that begins without a handoff has no warm-up.
+    ///
+    /// With [`keep_warm`](Self::keep_warm), the warm-up runs in advance instead, and outlives a cancelled
+    /// handoff.
     pub fn warm_up<F, Fut>(mut self, warm_up: F) -> Self
     where
         F: Fn() -> Fut + Send + Sync + 'static,
@@ -231,9 +233,10 @@ impl ElectionBuilder {
     /// * A warm-up times out after 10 minutes. Each timeout doubles the limit for the next attempt.
     ///
     /// # If the lease becomes vacant before this replica is warm
-    /// Whatever its priority, this replica waits 2 s before it requests the lease, so that a warm candidate
-    /// can win. After an outage of the store, it waits up to 12 s. As an exception, a newly started election
-    /// takes a free lease at once, and starts *cold*, that is, without a warm-up result.
+    /// Whatever its priority, this replica waits before it requests the lease, so that a warm candidate can
+    /// win. It waits 2 s, or longer on a store that is slow to report changes. An outage of the store adds up
+    /// to 10 s. As an exception, a newly started election takes a free lease at once, and starts *cold*, that
+    /// is, without a warm-up result.
     ///
     /// If a term begins during a warm-up, the worker waits for the result, except in these cases:
     ///
@@ -253,9 +256,12 @@ impl ElectionBuilder {
 
     /// Starts the election, and runs `work` whenever this replica leads.
     ///
-    /// When the term ends, for any reason, `work` is dropped at its next `.await`. When `work` returns, the
-    /// lease is released, and this replica campaigns again after a pause. The pause grows while terms end
-    /// quickly. An error from `work` has the same effect. It is logged, and reported as the worker's outcome.
+    /// In a handoff or a stop, [`Term::quiescing`] resolves, so that `work` can finish. If it is still
+    /// running when the term ends, for any reason, it is dropped at its next `.await`.
+    ///
+    /// When `work` returns unasked, the lease is released, and this replica campaigns again after a pause.
+    /// The pause grows while terms end quickly. If `work` returns an error, the error is also logged, and
+    /// reported as the worker's outcome.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -390,13 +396,16 @@ impl ElectionBuilder {
         Box::pin(self.spawn_election(factory))
     }
 
-    /// Validates the settings, spawns the election actor, and returns its handle.
+    /// Validates the settings, spawns the election actor, starts its first campaign, and returns its handle.
     async fn spawn_election(self, factory: Arc<dyn WorkerFactory>) -> Result<Election, ElectError> {
         let name = self.name.map_err(ConfigError::from)?;
         let ctx = self.node.context();
         let settings = self.options.settings(ctx)?;
         if self.warm_up_pool.is_some() && self.warm_up.is_none() {
-            tracing::warn!(lease = %name, "`keep_warm` does nothing without `warm_up`, so each term starts cold");
+            tracing::warn!(
+                lease = %name,
+                "`keep_warm` does nothing without `warm_up`, so each term starts cold"
+            );
         }
 
         let options = AcquireOptions {

@@ -39,6 +39,7 @@ const READ_RETRY_LIMIT: Duration = Duration::from_secs(30);
 /// The shortest timeout for reading the lease, however short its ttl is.
 const MIN_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// An input for a [`Candidate`]. It arrives through the election's mailbox.
 #[derive(Debug)]
 pub(crate) enum CampaignMsg {
     /// A deadline of the campaign may have passed.
@@ -91,8 +92,7 @@ struct DelayedRequest {
 }
 
 impl Candidate {
-    /// Starts a campaign. While this replica is unfit or cold, it gets the lease only if no other candidate
-    /// takes it.
+    /// Starts a campaign, and carries out its first actions.
     pub(super) fn begin(
         ctx: Context,
         mailbox: Callback<CampaignMsg>,
@@ -118,10 +118,11 @@ impl Candidate {
         candidate
     }
 
-    /// Handles a message, and returns the result of the campaign if it has ended.
+    /// Handles a message, and reports what keeps the campaign from winning. Returns the result of the
+    /// campaign if it has ended.
     pub(super) fn on(&mut self, msg: CampaignMsg) -> Option<Result<Win, Defeat>> {
         let is_invited = matches!(msg, CampaignMsg::Invited(_));
-        let actions = self.decide(msg);
+        let actions = self.step(msg);
         let result = self.perform(actions);
 
         // The lease is reserved for this replica, so skip the head start and the group's queue.
@@ -168,8 +169,9 @@ impl Candidate {
         self.acquisition.options.trace = TraceContext::NONE;
     }
 
-    /// Passes a message to the campaign's state machine, and returns the resulting actions.
-    fn decide(&mut self, msg: CampaignMsg) -> Vec<Action> {
+    /// Passes a message to the campaign's state machine, and returns the resulting actions. The end of a head
+    /// start also sends the delayed request, and an answer frees its place in the pacer's window.
+    fn step(&mut self, msg: CampaignMsg) -> Vec<Action> {
         match msg {
             CampaignMsg::Wake => self.acquisition.step(Event::Wake),
             CampaignMsg::HeadStartOver => {
@@ -195,7 +197,8 @@ impl Candidate {
         }
     }
 
-    /// Handles a state of the lease. If a candidate ahead of this one has won a term, this one moves up.
+    /// Handles a state of the lease, and remembers the previous term's trace for span links. If a candidate
+    /// ahead of this one has won a term, this one moves up.
     fn on_record(&mut self, record: LeaseRecord) -> Vec<Action> {
         self.acquisition.ctx.origins.remember_ended(&record.name, &record.predecessor);
         let mut actions = Vec::new();
@@ -290,7 +293,7 @@ impl Candidate {
         self.pacer.is_some()
     }
 
-    /// Returns whether this replica should let others go first. A replica that has just joined its peers
+    /// Returns whether this replica fails a health check. A replica that has just joined its peers also
     /// counts as unfit until one of them has reached it, for at most [`JOIN_GRACE_PERIOD`].
     fn is_unfit(&self) -> bool {
         let Acquisition { ctx, options, .. } = &self.acquisition;
@@ -316,6 +319,7 @@ impl Candidate {
         }
     }
 
+    /// Sends an acquire request. That of a shard may first wait in the pacer's queue.
     fn send(&self, request: StoreClientMsg) {
         match &self.pacer {
             Some(pacer) => pacer.send(self.acquisition.id, request),
@@ -387,6 +391,7 @@ impl HeadStart {
         };
 
         if self.is_standing_by || matches!(predecessor, Predecessor::Expired(_) | Predecessor::Crashed(_)) {
+            // Reads that were this slow, or had to be retried, are taken as a sign of an outage.
             let follows_outage = started_at.elapsed() >= self.length;
             sleep(if follows_outage { self.length + self.outage_extension } else { self.length }).await;
         }

@@ -18,7 +18,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// A running election without a worker, for code that runs on all replicas and asks before each round whether
 /// it leads. Created by [`ElectionBuilder::campaign`].
 ///
-/// It has all methods of an [`Election`], and dropping it stops the election too. Share it in an `Arc`.
+/// It dereferences to its [`Election`], and dropping it stops that election. Share it in an `Arc`.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -46,9 +46,9 @@ pub struct LeaderElector {
 /// A guard that delays the release of the lease while the leader does one round of work. Created by a
 /// [`LeaderElector`]. Any number of guards can exist at once.
 ///
-/// The lease is never released while a guard exists (invariant I6), but it can still expire. **Losing the
-/// lease does not stop your code.** Call [`Term::check`] before each unit of work, and send the fencing token
-/// with each write.
+/// The lease is never released while a guard exists, but it can still expire. **Losing the lease does not
+/// stop your code.** Call [`Term::check`] before each unit of work, and send the fencing token with each
+/// write.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -66,6 +66,7 @@ pub struct LeaderElector {
 /// # }
 /// ```
 ///
+/// # When the round or the term ends
 /// * In a handoff or a stop, [`Term::quiescing`] resolves, and no further guard is given out. The release
 ///   waits for the open guards. If a guard outlives the deadline of the handoff or stop, its checks fail, and
 ///   the lease is left to expire.
@@ -85,7 +86,8 @@ struct GuardedTerm {
     /// Keeps the internal worker running after a request to stop, so that `Term::check` still succeeds for
     /// open guards.
     _delays_worker: watch::Receiver<()>,
-    /// The lease is not released before this receiver is dropped, even if the worker is killed (I6).
+    /// The lease is not released before this receiver is dropped, even if the worker is killed (I6 in
+    /// `docs/invariants.md`).
     _delays_release: watch::Receiver<()>,
 }
 
@@ -93,10 +95,10 @@ impl ElectionBuilder {
     /// Starts the election without a worker. Your code takes a [`LeaderGuard`] for each round of the
     /// leader's work. This returns before the election is won.
     ///
-    /// If followers have nothing to do, prefer [`lead`](Self::lead). Only `lead` ends your work when the
-    /// lease is lost, and gives the lease up when the work fails. With `campaign`, a replica whose loop has
-    /// ended or hangs still leads, unless you set [`max_silence`](Self::max_silence). Taking a guard counts
-    /// as a heartbeat.
+    /// If followers have nothing to do, prefer [`lead`](Self::lead), which ends your work when the lease is
+    /// lost, and gives the lease up when the work fails. With `campaign`, a replica whose loop has ended or
+    /// hangs still leads, unless you set [`max_silence`](Self::max_silence). Taking a guard counts as a
+    /// heartbeat.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -123,6 +125,8 @@ impl ElectionBuilder {
 impl LeaderElector {
     /// Returns a guard if this replica leads, and is not asked to stop. This sends no request. It reads the
     /// clock, so a process that was paused past its lease gets `None`.
+    ///
+    /// Taking a guard counts as a [heartbeat](Term::heartbeat).
     #[must_use = "keep the guard for the whole round"]
     pub fn try_guard(&self) -> Option<LeaderGuard> {
         let guarded_term = self.offer.borrow().clone()?;
@@ -157,13 +161,13 @@ impl LeaderElector {
         }
     }
 
-    /// Returns the standings of all terms. See [`Election::standings`].
+    /// Returns the stream of changes in the lease's status. See [`Election::standings`].
     pub const fn standings(&mut self) -> &mut Standings {
         self.election.standings()
     }
 
-    /// Ends the election like [`Election::stop`]. Outstanding guards take the place of the worker: they must
-    /// be dropped before `within` elapses.
+    /// Ends the election like [`Election::stop`]. Open guards take the place of the worker: they must be
+    /// dropped before `within` elapses.
     pub async fn stop(self, within: Duration) -> Stopped {
         self.election.stop(within).await
     }
@@ -238,6 +242,7 @@ async fn offer_guards(offer: Offer, term: Term) {
         if term.is_quiescing() {
             offer.withdraw();
         } else {
+            // This fails only if the term is already over.
             let Ok(dependent) = term.work.children.add_dependent() else { return };
             let guarded_term = GuardedTerm {
                 term: term.clone(),

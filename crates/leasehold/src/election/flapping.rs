@@ -5,6 +5,7 @@ use std::{collections::VecDeque, time::Duration};
 
 /// More changes than this within [`WINDOW`] count as flapping.
 const MAX_CHANGES: usize = 4;
+/// How long a change of leadership counts towards flapping.
 const WINDOW: Duration = Duration::from_mins(10);
 
 /// The recent changes of leadership that a candidate has observed, including its own terms.
@@ -23,18 +24,19 @@ struct Change {
     reason: EndReason,
 }
 
-/// Leadership changes too often.
+/// A report that leadership changes too often.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Flapping {
     pub(super) changes: usize,
+    /// The time from the first of these changes to the last.
     pub(super) within: Duration,
-    /// How most of the terms before these changes ended.
+    /// The commonest way in which the terms before these changes ended.
     pub(super) cause: EndReason,
 }
 
 impl Changes {
-    /// Records an observed term, and how the previous one ended. Reports flapping once, and then starts
-    /// counting again.
+    /// Records an observed term, and how the previous one ended. Ignores a term that is not newer than the
+    /// last. Returns a report if leadership is flapping, and then starts counting again.
     pub(super) fn record(&mut self, now: Moment, fence: Fence, previous_end: EndReason) -> Option<Flapping> {
         if self.last_fence.is_some_and(|last_fence| fence <= last_fence) {
             return None;

@@ -186,7 +186,7 @@ impl Election {
         &mut self.observations.standings
     }
 
-    /// Ends the present term, if there is one, and lets other replicas lead. The lease is handed over to a
+    /// Ends the current term, if there is one, and lets other replicas lead. The lease is handed over to a
     /// candidate that is ready, or else released. Then this replica campaigns again: after one ttl, or at
     /// once if another replica leads already.
     ///
@@ -237,8 +237,8 @@ impl Election {
     /// * Each later step has its own timeout of a few seconds. The successor's worker may also use the rest
     ///   of `within` to start.
     /// * If no candidate is ready in time, this replica continues to lead.
-    /// * Once the worker has been asked to stop, the term ends even if the handoff fails. The term can
-    ///   continue only if the successor withdraws before the worker has ended.
+    /// * Once the worker has been asked to stop, a failed handoff ends the term too, with one exception: the
+    ///   term can continue if the successor withdraws before the worker has ended.
     ///
     /// If you drop the future, the handoff continues.
     ///
@@ -278,6 +278,7 @@ impl Election {
         let _ = self.actor.cast(ElectionMsg::Succession(SuccessionMsg::Willing));
     }
 
+    /// Builds a handoff request under which this replica continues to lead if no successor is found.
     fn new_ask(&self, to: To, within: Duration, reason: &str) -> Ask {
         let trace = self.node.context().traces.here();
         let by = self.node.replica().as_str().into();
@@ -342,6 +343,7 @@ impl Election {
         }
     }
 
+    /// Builds a request to give up the lease to any candidate, with deadlines that count from now.
     fn new_departure(&self, within: Duration, reason: &str) -> Box<Departure> {
         let plan = StopPlan::new(Instant::now(), within);
         let departure = Departure::new(plan, Successors::Candidates, self.node.replica().as_str(), reason);
@@ -350,8 +352,8 @@ impl Election {
 
     /// Returns the latest time at which the election ends under `plan`, unless its worker blocks its thread.
     pub(crate) fn stop_deadline(&self, plan: &StopPlan) -> Instant {
-        // `max_teardown_time` is the sum of four timeouts. Allow a day for each, so that the addition cannot
-        // overflow.
+        // Cap the teardown, so that the addition cannot overflow. The cap allows `MAX_TTL` for each of its
+        // timeouts: one for the join, one for the release, and two for the takeover.
         plan.work_until + self.max_teardown_time.min(MAX_TTL * 4)
     }
 

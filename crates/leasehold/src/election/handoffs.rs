@@ -30,11 +30,11 @@ use ractor::ActorRef;
 use std::{sync::Arc, time::Duration};
 use tokio::{task::JoinSet, time::sleep};
 
-/// How many follow requests are queued before the term begins.
-const MAX_EARLY_FOLLOWERS: usize = 16;
+/// The most follow requests that are queued before the term begins. Further ones are dropped.
+const MAX_EARLY_FOLLOW_REQUESTS: usize = 16;
 /// How long a handoff to a preferred candidate may take. It is not urgent.
 const PREFERRED_HANDOFF_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often a service reads the roster to update its ring of peers.
+/// The shortest interval between two reads of the roster in [`spawn_ring_updates`].
 const RING_UPDATE_INTERVAL: Duration = Duration::from_secs(4);
 /// On a store that is slow to report changes, the interval is this many times the store's `wake_up` delay.
 const RING_UPDATE_LATENCY_FACTOR: u32 = 4;
@@ -49,7 +49,8 @@ pub(super) struct PreferenceCheck {
 }
 
 impl ElectionState {
-    /// Handles a handoff request from this process.
+    /// Handles a handoff request from this process: from the election's handle, or after a failed health
+    /// check. Replaces the request's stay with that of this election.
     pub(super) fn on_local_request(&self, ask: Ask, requester: Requester) {
         self.hand_off(Ask { stay: self.stay_after_handoff(), ..ask }, requester);
     }
@@ -122,8 +123,9 @@ impl ElectionState {
         self.hand_off(Ask { to, within, otherwise, stay, by, reason, trace }, requester);
     }
 
-    /// Subscribes another process to the handoffs of this term. The request is queued if this replica does
-    /// not lead yet, because the sender may learn of the term before this actor does.
+    /// Subscribes another process to the handoffs of this term. If this replica does not lead yet, the
+    /// request is queued while there is room, because the sender may learn of the term before this actor
+    /// does.
     fn on_follow_request(&mut self, message: &Message) {
         if let Phase::Leading(holder) = &self.phase {
             let reply = self.reply_to(message);
@@ -131,14 +133,14 @@ impl ElectionState {
             let requester = Requester { id: HandoffId::random(), progress };
             let who = message.from.clone();
             let _ = holder.cast(HolderMsg::Followed { who, requester });
-        } else if self.early_followers.len() < MAX_EARLY_FOLLOWERS {
-            self.early_followers.push(message.clone());
+        } else if self.early_follow_requests.len() < MAX_EARLY_FOLLOW_REQUESTS {
+            self.early_follow_requests.push(message.clone());
         }
     }
 
     /// Passes on the requests to follow that came before the term began.
     pub(super) fn replay_follow_requests(&mut self) {
-        for message in std::mem::take(&mut self.early_followers) {
+        for message in std::mem::take(&mut self.early_follow_requests) {
             self.on_follow_request(&message);
         }
     }
@@ -155,7 +157,8 @@ impl ElectionState {
         }
     }
 
-    /// Schedules the first read of the roster in a new term, if the election hands over by priority.
+    /// Schedules the first read of the roster in a new term, if the election hands over by priority, and
+    /// applies any pending stay.
     pub(super) fn start_preference_checks(&mut self, me: &ActorRef<ElectionMsg>) {
         let now = self.args.ctx.now();
         self.preference_check = self.args.preference.map(|preference| {
@@ -168,7 +171,8 @@ impl ElectionState {
         self.apply_stay();
     }
 
-    /// Suspends handoffs by priority for a while, if an operator has just moved leadership to this replica.
+    /// Takes the stay of the handoff that made this replica the leader, and suspends handoffs by priority for
+    /// that long.
     pub(super) fn apply_stay(&mut self) {
         let at_least = self.succession.take_stay();
         if let Some(preference_check) = &mut self.preference_check {
@@ -176,6 +180,7 @@ impl ElectionState {
         }
     }
 
+    /// Requests the roster, if a preference check is running. The answer goes to [`Self::on_roster`].
     pub(super) fn read_roster(&self, me: &ActorRef<ElectionMsg>) {
         if self.preference_check.is_some() {
             let me = me.clone();
@@ -244,8 +249,8 @@ pub(super) fn spawn_ring_updates(args: &ElectionArgs) -> Option<JoinSet<()>> {
                     roster.iter().filter(|entry| !entry.is_hint()).map(|candidate| &candidate.replica);
                 ring.set(&ctx.replica, replicas.chain(leader.as_ref().map(|leader| &leader.replica)));
             }
-            sleep(RING_UPDATE_INTERVAL.max(ctx.store.capabilities().wake_up * RING_UPDATE_LATENCY_FACTOR))
-                .await;
+            let store_interval = ctx.store.capabilities().wake_up * RING_UPDATE_LATENCY_FACTOR;
+            sleep(RING_UPDATE_INTERVAL.max(store_interval)).await;
         }
     });
     Some(task)

@@ -6,6 +6,8 @@
 //!
 //! An election that is asked to leave cannot always stop at once. A leader must end its term first, and a
 //! candidate that has agreed to take over may have a leader waiting for it.
+//!
+//! An election can also [withdraw](Lifecycle::withdraw), which goes straight to `Stopped` from either state.
 
 use crate::departure::{Departure, Successors};
 use tokio::time::Instant;
@@ -22,9 +24,11 @@ pub(crate) enum Involvement {
     WarmingUp,
     /// The replica has reported that it is ready, so the leader may already have stopped its worker.
     Ready,
+    /// The replica has a term.
     Leading,
 }
 
+/// How far an election is on the way to its end.
 #[derive(Debug)]
 pub(super) enum Lifecycle {
     Running,
@@ -44,7 +48,7 @@ pub(super) enum Next {
 
 impl Lifecycle {
     /// Records a request to leave. Several requests are merged into the earliest deadlines, the first reason,
-    /// and the latest successors.
+    /// and the latest successors that are not `Undecided`.
     pub(super) fn leave(&mut self, departure: Box<Departure>) {
         match self {
             Self::Running => *self = Self::Leaving(departure),
@@ -77,7 +81,7 @@ impl Lifecycle {
         if let Self::Leaving(departure) = self { Some(departure) } else { None }
     }
 
-    /// Decides whether the election continues. Call this after each event.
+    /// Decides whether the election continues, and moves to `Stopped` if not. Call this after each event.
     pub(super) fn advance(&mut self, involvement: Involvement, now: Instant) -> Next {
         let departure = match self {
             Self::Running => return Next::Continue,
@@ -91,7 +95,7 @@ impl Lifecycle {
             // The actor that runs the term enforces the deadlines, so no timer is needed here.
             Involvement::Leading => Next::Continue,
             // A ready successor still takes over and then hands the lease on, because the next term would
-            // otherwise begin cold (I31).
+            // otherwise begin without a warm-up (I31 in `docs/invariants.md`).
             Involvement::Ready if now < search_until && !has_no_successor => Next::WakeAt(search_until),
             Involvement::None | Involvement::Warm | Involvement::WarmingUp | Involvement::Ready => {
                 *self = Self::Stopped;

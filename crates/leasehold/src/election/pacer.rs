@@ -1,8 +1,9 @@
 //! Limits how many acquire requests the elections of a group have in flight.
 //!
-//! If a group requests all its shards at once, the store answers renewals too late. The lost shards are then
-//! requested again, and the store never recovers. So the limit is a congestion window: it grows with each
-//! prompt answer, and is halved by a late one.
+//! A *group* has one election for each of its *shards*. If it requested all their leases at once, the store
+//! could answer renewals too late. The lost shards would be requested again, and the store would never
+//! recover. So the limit is a congestion window: it grows with each prompt answer, and is halved by a late
+//! one.
 
 use crate::client::store_client::StoreClientMsg;
 use leasehold_core::{AttemptId, sync::lock};
@@ -21,8 +22,8 @@ const MAX_WINDOW: usize = 128;
 /// An answer is late if it takes longer than twice the lowest latency of its burst plus this allowance.
 const QUEUEING_ALLOWANCE: Duration = Duration::from_millis(250);
 
-/// The congestion window of one group, shared by all clones. Each candidate has at most one request at a
-/// time.
+/// The congestion window of one group, shared by all clones. A candidate is identified by the [`AttemptId`]
+/// of its campaign, and has at most one request at a time.
 #[derive(Debug, Clone)]
 pub(crate) struct Pacer {
     state: Arc<Mutex<State>>,
@@ -88,8 +89,8 @@ impl Pacer {
         state.fill_window();
     }
 
-    /// Removes a candidate that has ended. Returns whether its request was still queued, and so was never
-    /// sent.
+    /// Removes a candidate that has ended, and sends the next requests if the window has room. Returns
+    /// whether the candidate's request was still queued, and so was never sent.
     pub(super) fn cancel(&self, candidate: AttemptId) -> bool {
         let mut state = lock(&self.state);
         let was_queued = state.queued_requests.remove(&candidate).is_some();

@@ -36,10 +36,12 @@ use tokio::time::sleep;
 /// How often a successor that is shutting down checks that another candidate remains to take over from it.
 const ROSTER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+/// An input for a [`Succession`]. It arrives through the election's mailbox.
 #[derive(Debug)]
 pub(crate) enum SuccessionMsg {
     /// A deadline of the state machine may have passed.
     Wake,
+    /// A message for the [`Warmer`], which runs the warm-up and keeps its result.
     Warmer(WarmerMsg),
     /// Accept proposals again.
     Willing,
@@ -119,6 +121,7 @@ impl Succession {
         }
     }
 
+    /// Handles a message from this process.
     pub(super) fn on(&mut self, msg: SuccessionMsg) -> ShouldAcquire {
         let event = match msg {
             SuccessionMsg::Wake => Event::Wake,
@@ -143,6 +146,7 @@ impl Succession {
         }
     }
 
+    /// Handles a message from a leader. The sender of a new proposal is remembered for later events.
     pub(super) fn on_message(&mut self, from: ReplicaId, message: HandoffMessage) -> ShouldAcquire {
         let is_new_proposal = matches!(message.kind, MessageKind::Propose { .. })
             && self.machine.handoff() != Some(message.handoff);
@@ -161,8 +165,9 @@ impl Succession {
         self.machine.readiness()
     }
 
-    /// Returns whether an operator requested the handoff. The old leader is then not leaving, and could take
-    /// the lease back.
+    /// Returns whether the proposal has a nonzero `stay`, which marks a requested handoff. The old leader is
+    /// then not leaving, and could take the lease back. Returns `false` once the state machine knows that the
+    /// lease is acquired.
     pub(super) fn is_requested(&self) -> bool {
         self.machine.is_requested()
     }
@@ -195,8 +200,9 @@ impl Succession {
         self.warmer.as_deref_mut().map_or(Warmth::Cold, Warmer::on_term_begun)
     }
 
-    /// Records that this replica has acquired the lease. Returns the trace of the takeover, which is empty
-    /// without a handoff.
+    /// Records that this replica has acquired the lease, and sets `start_span`. If the worker has a startup
+    /// phase, also tells the state machine. Returns the trace of the takeover, which is empty without a
+    /// handoff.
     pub(super) fn on_acquired(&mut self, claim: &ClaimState, warmth: &Warmth) -> TraceContext {
         let fence = claim.grant.fence();
         let traces = &self.ctx.traces;
@@ -223,7 +229,7 @@ impl Succession {
     }
 
     /// Returns how long this replica should lead before it yields to a higher priority, and resets that time
-    /// to zero. The time is set by a handoff that an operator has requested.
+    /// to zero. The time is set by a requested handoff.
     pub(super) fn take_stay(&mut self) -> Duration {
         std::mem::take(&mut self.stay)
     }
@@ -243,8 +249,8 @@ impl Succession {
         }
     }
 
-    /// Tells the old leader why the term ended before its worker had started. Does nothing if the worker did
-    /// start.
+    /// Ends `start_span` as failed and, in a handoff, tells the old leader why the worker has not started.
+    /// Does nothing if the worker did start.
     pub(super) fn on_not_started(&mut self, why: Arc<str>) {
         let Some(start_span) = self.start_span.take() else { return };
         start_span.end("not-started", Some(&Failure::new("not-started", &why)));
@@ -294,7 +300,7 @@ impl Succession {
     }
 
     /// Prepares for an accepted proposal. Returns the state machine's next actions if the outcome is known at
-    /// once, because this replica is unhealthy or needs no warm-up.
+    /// once, because this replica fails a health check, is already warm, or has no warm-up.
     fn begin_warm_up(&mut self, handoff: HandoffId, trace: TraceContext) -> Vec<Action> {
         // The trace is stored here and not when the proposal arrives, because nothing would close the spans
         // of a proposal that the state machine ignores.
@@ -318,7 +324,8 @@ impl Succession {
             warmer.stand_down();
         }
         self.trace = TraceContext::NONE;
-        if self.takeover_span.take().is_some() {
+        if let Some(abandoned_span) = self.takeover_span.take() {
+            drop(abandoned_span);
             self.is_trace_outdated = true;
         }
         self.emit(handoff, Step::StoodDown);

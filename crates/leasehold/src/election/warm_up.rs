@@ -1,5 +1,7 @@
-//! The user's type-erased warm-up, and the progress reports from which a shard group judges the health of
-//! this member.
+//! The user's type-erased *warm-up*, which prepares a replica to lead, and the reports on its progress.
+//!
+//! A *group* spreads its elections, the *shards*, over its *members*. It judges the health of this member
+//! from the reports.
 
 use crate::{
     support::reply::Callback,
@@ -14,7 +16,7 @@ use tokio::time::Instant;
 /// The preparation of a replica before it reports that it is ready to lead.
 #[derive(Clone)]
 pub(crate) struct WarmUp {
-    run: Arc<WarmUpFn>,
+    make_future: Arc<WarmUpFn>,
     /// Reports to the group. Set only for a shard.
     pub(crate) observer: Option<WarmUpObserver>,
 }
@@ -27,16 +29,17 @@ impl WarmUp {
         F: Fn() -> Fut + Send + Sync + 'static,
         Fut: Future<Output: WorkResult<Output: Send + 'static>> + Send + 'static,
     {
-        let run: Arc<WarmUpFn> = Arc::new(move || {
+        let make_future: Arc<WarmUpFn> = Arc::new(move || {
             let future = warm_up();
             Box::pin(async move { future.await.into_result().map(WarmUpOutput::new) })
         });
-        Self { run, observer: None }
+        Self { make_future, observer: None }
     }
 
     /// Runs the warm-up, and turns an error or a panic into a message.
     pub(super) async fn run(self) -> Result<WarmUpOutput, Arc<str>> {
-        match AssertUnwindSafe(async { (self.run)().await }).catch_unwind().await {
+        // Create the future inside the block, so that a panic in the user's closure is caught too.
+        match AssertUnwindSafe(async { (self.make_future)().await }).catch_unwind().await {
             Ok(result) => result.map_err(|error| error.to_string().into()),
             Err(panic) => Err(panic_text("the warm-up", &*panic)),
         }
@@ -54,7 +57,7 @@ pub(crate) enum WarmUpProgress {
     Begun,
     Succeeded,
     Failed(Arc<str>),
-    /// The warm-up was cancelled after it had used most of the time that a rebalancing move allows.
+    /// The warm-up was cancelled after it had run for [`WarmUpObserver::overdue_after`] or longer.
     Overdue(Arc<str>),
     /// The leader stopped waiting, for a reason that does not count against this member.
     Cancelled,
