@@ -8,7 +8,7 @@ use leasehold::{
 use leasehold_service::{NetworkError, Reason};
 use std::{error::Error, fmt::Display};
 
-/// The maximum length of an error message. It is limited because the message is sent in an HTTP/2 header.
+/// The maximum length of a handler's error message, which must fit in an HTTP/2 header.
 const MAX_ERROR_BYTES: usize = 500;
 
 /// An error from using a database, or from loading or saving a checkpoint.
@@ -29,7 +29,7 @@ pub enum StorageError {
     /// is left unchanged.
     #[error("{0}")]
     Unreadable(String),
-    /// The term, the period of holding the lease, has ended.
+    /// The caller's term (its period of holding the lease) has ended.
     #[error(transparent)]
     Lost(#[from] Lost),
     /// Another term has claimed the rows. The caller's term has been ended as a result.
@@ -76,7 +76,7 @@ impl From<ShardsError> for ServeError {
     }
 }
 
-/// Builds the reason that a caller gets when its handler has failed.
+/// Builds the reason that a caller gets when the handler of its call has failed. Long messages are truncated.
 pub(crate) fn turn_error(why: impl Display) -> Reason {
     Reason::Turn(truncate_error(why.to_string()))
 }

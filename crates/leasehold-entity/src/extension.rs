@@ -1,5 +1,7 @@
 //! Internal API for `leasehold-test-cluster`, which injects faults into database requests, and for the
 //! `leasehold` program. It is only for this workspace's crates, and may change in any release.
+//!
+//! Fault injection starts at [`intercept`], and the program's commands at [`admin::Admin`].
 
 pub mod admin;
 #[cfg(feature = "postgres")]
@@ -21,21 +23,26 @@ use tokio::time::sleep;
 /// The type of a database request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verb {
+    /// A commit of entities or checkpoints.
     Commit,
+    /// A batch of reads by key.
     Read,
-    /// A search for due alarms, messages, timers or tasks.
+    /// A search for any due work: not only alarms, but also messages, timers and tasks.
     SearchAlarms,
+    /// Any other request, such as a sweep or an operator's query.
     Other,
 }
 
 /// A request on its way to the database.
 #[derive(Debug)]
 pub struct Request {
+    /// The type of the request.
     pub verb: Verb,
     /// The entities whose states the request writes or reads.
     pub keys: Vec<Arc<str>>,
     /// The size of the states that it writes.
     pub bytes: usize,
+    /// What the request contains, if it is a commit.
     pub carries: Carries,
 }
 
@@ -108,6 +115,7 @@ pub fn fill_room(storage: &Storage) -> Box<dyn Send> {
     Box::new(storage.backend.exhaust_budget())
 }
 
+/// Forwards requests to the database of `storage`, subject to the [`Fate`] that `decide` gives each.
 struct InterceptedDatabase {
     storage: Storage,
     decide: Box<dyn Fn(&Request) -> Fate + Send + Sync>,
@@ -156,15 +164,22 @@ fn apply_fate<'a, T: Send + 'a>(fate: Fate, request: Answer<'a, T>) -> Answer<'a
             answer = Some(request.await);
         }
         sleep(remaining).await;
+        // An injected failure overrides the answer. A request that has not run in time looks like a timeout.
         let (kind, why) = match (fate.failure, answer) {
             (None, Some(answer)) => return answer,
-            (Some(Failure::Unavailable), _) => (FaultKind::Unavailable, "is not available"),
-            (Some(Failure::Cancelled), _) => (FaultKind::Unavailable, "has cancelled a slow statement"),
-            (Some(Failure::Rejected), _) => (FaultKind::Rejected, "rejects a row"),
-            (Some(Failure::Full), _) => (FaultKind::Full, "has a full disk"),
-            (Some(Failure::Unknown) | None, _) => (FaultKind::Unknown, "has not answered"),
+            (Some(Failure::Unavailable), _) => {
+                (FaultKind::Unavailable, "the simulated database is not available")
+            }
+            (Some(Failure::Cancelled), _) => {
+                (FaultKind::Unavailable, "the simulated database has cancelled a slow statement")
+            }
+            (Some(Failure::Rejected), _) => (FaultKind::Rejected, "the simulated database rejects a row"),
+            (Some(Failure::Full), _) => (FaultKind::Full, "the simulated database has a full disk"),
+            (Some(Failure::Unknown) | None, _) => {
+                (FaultKind::Unknown, "the simulated database has not answered")
+            }
         };
-        Err(Fault { kind, why: format!("the simulated database {why}") })
+        Err(Fault { kind, why: why.to_owned() })
     })
 }
 

@@ -12,6 +12,8 @@
 //!
 //! This module and its children use these terms:
 //!
+//! * A *term* is one period of holding the shard's lease.
+//! * The *batcher* collects the submitted turns of many keys into commits.
 //! * A *row* is a stored message, timer, task or alarm.
 //! * A *page* is the due rows of a key that one read returns, and a *ticket* lets the key read one.
 //! * The *allowance* of a read is how many bytes it may return.
@@ -91,6 +93,7 @@ struct ActiveKey {
     has_had_turn: bool,
     /// The ticket and the reserved memory for a page that is still to be read.
     ticket: Option<Box<(PageTicket, Reservation)>>,
+    /// Whether a driver task is running. A key without one stays active until its commits have ended.
     has_driver: bool,
     /// Set while the failure of a row whose commit was rejected is being stored. The channel closes when that
     /// is done, which wakes the driver.
@@ -122,7 +125,7 @@ impl ActiveKey {
         self.machine.has_ready_call(|call| call.is_parked())
     }
 
-    /// Tells the machine if the batcher has rejected a turn, which it can do at any time.
+    /// Forwards a rejection of the key's lineage to the machine. The batcher can record one at any time.
     fn note_rejection(&mut self) {
         if self.lineage.rejection.get().is_some() {
             self.machine.reject();
@@ -164,7 +167,12 @@ impl Keys {
         self.shard.owner.term.spawn(async move { driver.run().await });
     }
 
-    /// Changes an active key, and moves its state to the cache if that leaves it idle.
+    /// Applies `change` to an active key. If that leaves the key idle, this deactivates it, moves its state
+    /// to the cache, and wakes a stopping shard that waits for its last key.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the key is not active.
     fn update<T>(&self, key: &Arc<str>, change: impl FnOnce(&mut ActiveKey) -> T) -> T {
         self.update_with(key, |active, _| change(active))
     }
@@ -184,7 +192,8 @@ impl Keys {
         result
     }
 
-    /// Asks the machine of a key what its driver is to do next.
+    /// Asks the machine of a key what its driver is to do next. After [`Next::Stop`], the driver must exit,
+    /// because new work will spawn another.
     fn next(&self, key: &Arc<str>) -> Next<Box<Call>> {
         self.update_with(key, |active, repetitions| {
             active.note_rejection();
@@ -258,7 +267,7 @@ impl KeyedHandler for Keys {
         if let Some(reason) = self.shard.outlet.retirement() {
             return inner.refuse(reason.clone());
         }
-        // Two owners of one key would overwrite each other.
+        // Refuse a misrouted call, because two shards that served one key would overwrite each other's state.
         if self.shard.kind.layout.shard_of(&*header.key) != self.shard.index {
             return inner.refuse(Reason::Layout("the key belongs to another shard".into()));
         }
@@ -278,6 +287,7 @@ impl KeyedHandler for Keys {
         });
     }
 
+    /// Wakes all drivers, so that they notice that the shard is closing.
     fn on_close(&self) {
         for active in lock(&self.registry).active.values_mut() {
             active.wake_driver();

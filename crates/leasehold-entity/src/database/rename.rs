@@ -1,5 +1,5 @@
-//! The statements that rename a kind (a type of entity). Each is idempotent, and changes a bounded number of
-//! rows.
+//! The steps that rename a kind (a type of entity). Each is idempotent. Large tables are changed in pages, so
+//! that no statement runs for long. [`Database::query`] explains the SQL dialect.
 //!
 //! The table `assignment` names the group of shards that serves each kind. While a kind is renamed, both
 //! names have a row there whose group begins with a *mark*. No replica of any release has such a group, so
@@ -42,14 +42,15 @@ struct RowKey<'a> {
     minor: &'a str,
 }
 
-/// The renaming of the kind `old` to `new`. Each method is one step of it.
+/// The renaming of the kind `old` to `new`. The caller, `Admin::rename`, decides the order of the steps.
 pub(crate) struct Renaming<'a> {
     pub(crate) database: &'a dyn Database,
     pub(crate) old: &'a str,
     pub(crate) new: &'a str,
 }
 
-/// How many rows one statement visits. SQLite rewrites each, so a page of the largest states has 128 MiB.
+/// The number of rows in a page, as a query parameter. SQLite rewrites each row that it updates, so this
+/// limits a statement to about 128 MiB of writes, even with states of the maximum size.
 const PAGE_ROWS: &str = "500";
 
 impl Renaming<'_> {
@@ -83,7 +84,7 @@ impl Renaming<'_> {
         self.run(RESERVE, &[self.new, &self.mark()]).await
     }
 
-    /// Puts the mark before the group of the old name, if that is still `group`.
+    /// Prefixes the old name's group with the mark. Does nothing if its group is no longer `group`.
     pub(crate) async fn mark_old_name(&self, group: &str) -> Result<(), Fault> {
         const MARK: &str =
             "UPDATE @assignment SET group_name = $3 || ' ' || group_name WHERE kind = $1 AND group_name = $2";
@@ -105,9 +106,10 @@ impl Renaming<'_> {
         self.run(FENCE, &[self.old]).await
     }
 
-    /// Moves the rows of `lease_store` and `suspect`, and clears `task_run`. Writes to these tables are not
-    /// fenced, so a repeated renaming can find a row under both names. An update would then violate the
-    /// primary key, so the rows are copied and deleted.
+    /// Moves the kind's rows in `lease_store` and `suspect`, and deletes those in `task_run`.
+    ///
+    /// Writes to these tables are not fenced, so a repeated renaming can find a row under both names. An
+    /// update would then violate the primary key, so a row is moved by copying and deleting it.
     pub(crate) async fn move_small_tables(&self) -> Result<(), Fault> {
         const COPY_STORE: &str = "INSERT INTO @lease_store (kind, lease, id, address, instance)
             SELECT $2, lease, id, address, instance FROM @lease_store WHERE kind = $1 ON CONFLICT (kind, lease) DO NOTHING";

@@ -60,9 +60,11 @@ enum Access {
     Write,
 }
 
+/// The SQLite implementation of [`Database`].
 pub(crate) struct Sqlite {
     address: String,
     writer: SharedConnection,
+    /// The connection for read-only transactions. For a database in memory, it is the same as `writer`.
     reader: SharedConnection,
     clock: Arc<dyn WallClock>,
 }
@@ -77,6 +79,8 @@ impl Sqlite {
         Self { address: "memory:".into(), reader: writer.clone(), writer, clock }.install().await
     }
 
+    /// Opens the file at `url`. Unless `install` is [`Install::Never`], this also creates a missing file,
+    /// switches it to WAL mode, and creates or upgrades the tables.
     pub(crate) async fn open(url: &str, install: Install) -> Result<Self, StorageError> {
         let config = Config::parse(url).map_err(|error| StorageError::Config(error.to_string()))?;
         let path = config.path().to_owned();
@@ -117,12 +121,14 @@ impl Sqlite {
         this.check(layout, Install::Never).await
     }
 
+    /// Creates or upgrades the tables, and checks that this program can use them.
     async fn install(self) -> Result<Self, StorageError> {
         let layout = self.transaction(Access::Write, |db, _| install::migrate(db)).await?;
         self.check(layout, Install::Always).await
     }
 
-    /// Fails if this program cannot use the tables.
+    /// Fails if this program cannot use the tables. `layout` is their stored format version, which is
+    /// unrelated to the [`Layout`] of a group of shards.
     async fn check(self, layout: i64, install: Install) -> Result<Self, StorageError> {
         check_layout(&self.address, layout)?;
         let revision = self.transaction(Access::Read, |db, _| install::revision(db)).await?;
@@ -130,8 +136,8 @@ impl Sqlite {
         Ok(self)
     }
 
-    /// Runs statements synchronously and without fencing, as an external program would. Returns the number
-    /// that the last one selects, if it selects one.
+    /// Runs statements synchronously and without fencing, as an external program would. `@` expands to
+    /// [`PREFIX`]. Returns the number that the last statement selects, if it selects one.
     pub(crate) fn execute(&self, statements: &[&str]) -> Result<Option<i64>, StorageError> {
         let db = lock(&self.writer);
         let mut number = None;
@@ -147,7 +153,7 @@ impl Sqlite {
         &self.writer
     }
 
-    /// Runs `work` in one transaction, and passes it the current time in Unix milliseconds.
+    /// Runs `work` in one transaction, and passes it the time of this call in Unix milliseconds.
     fn transaction<T: Send + 'static>(
         &self,
         access: Access,
@@ -208,10 +214,11 @@ fn wait_for_lock(attempts: i32) -> bool {
     attempts < MAX_LOCK_ATTEMPTS
 }
 
+/// Opens a connection, runs `pragmas` on it, and configures it for durable commits.
 fn connect(path: &Path, pragmas: &str) -> rusqlite::Result<SharedConnection> {
     let connection = open_file(path)?;
-    // On macOS, an ordinary fsync does not reach the disk. Without `secure_delete`, erased states could be
-    // read in the file.
+    // `fullfsync` is for macOS, where an ordinary fsync does not reach the disk. `secure_delete` overwrites
+    // erased states, which could otherwise still be read in the file.
     let pragmas =
         format!("{pragmas} PRAGMA synchronous = FULL; PRAGMA fullfsync = ON; PRAGMA secure_delete = ON;");
     let started_at = BootClock.now();
@@ -220,7 +227,11 @@ fn connect(path: &Path, pragmas: &str) -> rusqlite::Result<SharedConnection> {
     while let Err(error) = connection.execute_batch(&pragmas) {
         let waited_ms =
             i32::try_from(BootClock.now().since(started_at).as_millis()).unwrap_or(MAX_LOCK_ATTEMPTS);
-        if error.sqlite_error_code() != Some(ErrorCode::DatabaseBusy) || !wait_for_lock(waited_ms) {
+        if error.sqlite_error_code() != Some(ErrorCode::DatabaseBusy) {
+            return Err(error);
+        }
+        let should_retry = wait_for_lock(waited_ms);
+        if !should_retry {
             return Err(error);
         }
     }
@@ -234,6 +245,7 @@ fn inode(db: &Connection) -> u64 {
     db.path().and_then(|path| leasehold_sqlite::inode(path.as_ref())).unwrap_or(0)
 }
 
+/// Runs `work` on a blocking thread. A panic is reported as an unknown outcome.
 async fn run_blocking<T: Send + 'static>(
     address: &str,
     work: impl FnOnce() -> rusqlite::Result<T> + Send + 'static,
@@ -243,7 +255,7 @@ async fn run_blocking<T: Send + 'static>(
     match tokio::task::spawn_blocking(work).await {
         Ok(result) => result
             .downcast::<rusqlite::Result<T>>()
-            .expect("the work returns this")
+            .expect("the box holds the return value of `work`")
             .map_err(|error| fault(address, &error)),
         Err(error) => Err(Fault { kind: FaultKind::Unknown, why: format!("{address}: {error}") }),
     }
@@ -310,7 +322,9 @@ impl Database for Sqlite {
         self.transaction(Access::Write, move |db, _| {
             let assign = "INSERT INTO leasehold_entity_assignment VALUES (?1, ?2, ?3)
                 ON CONFLICT DO UPDATE SET group_name = ?2, shards = ?3 WHERE group_name = ?4";
-            if execute(db, assign, params![kind, to.name().as_str(), to.count(), replacing])? > 0 {
+            let changed_rows = execute(db, assign, params![kind, to.name().as_str(), to.count(), replacing])?;
+            if changed_rows > 0 {
+                // The kind has a new group, so replace its owner rows with one for each new shard.
                 execute(db, "DELETE FROM leasehold_entity_owner WHERE kind = ?", [&kind])?;
                 for lease in leases(&to) {
                     execute(db, ADD_OWNER, [&kind, &lease])?;
@@ -327,7 +341,9 @@ impl Database for Sqlite {
             let erasure_limit = entries_per_erasure(count_erasures(&parts));
             let mut unwritten = Vec::new();
             for (index, part) in parts.iter().enumerate() {
-                if part.writes() && advance_owner(db, part)? {
+                // A read-only part leaves its owner row unchanged, and only reports it.
+                let has_advanced = if part.writes() { advance_owner(db, part)? } else { false };
+                if has_advanced {
                     write_part(db, part, erasure_limit, now)?;
                 } else {
                     unwritten.push(UnwrittenPart { index, owner_row: read_owner_row(db, part)? });
@@ -371,6 +387,7 @@ impl Database for Sqlite {
     fn mark(&self, marks: Vec<Mark>) -> Answer<'_, ()> {
         self.transaction(Access::Write, move |db, now| {
             for Mark { kind, work, crashes, interruptions } in &marks {
+                // A mark counts the crashes that have interrupted some work. A count of zero clears it.
                 if *interruptions == 0 {
                     execute(
                         db,
@@ -506,7 +523,8 @@ fn record_first_failure(db: &Connection, kind: &str, key: &str, now: i64) -> rus
     execute(db, insert, params![FAILING_SINCE, kind, key, now]).map(drop)
 }
 
-/// Answers one read. Returns `None` if its row does not exist, or its alarm is not due.
+/// Answers one read. Returns `None` for a missing state, receipt, owner row or alarm, and for an alarm that
+/// is not due.
 fn read_record(
     db: &Connection,
     Read { kind, key, table, allowance }: &Read,
@@ -544,6 +562,7 @@ fn read_record(
         }
         Table::History => history::head(db, kind, key, now).map(|head| Some(Record::Head(head))),
         Table::Alarm => {
+            // The unary `+` keeps SQLite from using an index for the condition on `due_at`.
             let sql = "SELECT ?3 - due_at, failures FROM leasehold_entity_alarm WHERE kind = ?1 AND key = ?2 AND +due_at <= ?3";
             query_optional(db, sql, params![&**kind, &**key, now], |row| {
                 let late = Duration::from_millis(row.get::<_, i64>(0)?.unsigned_abs());

@@ -1,5 +1,5 @@
-//! The database operations behind `leasehold entity` and `leasehold doctor`. Each request is tried once, and
-//! nothing runs in the background.
+//! The database operations behind `leasehold entity` and `leasehold doctor`, as methods of [`Admin`]. Nothing
+//! runs in the background, and most operations return their first error without retrying.
 //!
 //! A *kind* is all entities of one type, and is served by one *group* of shards. A *checkpoint* is a value
 //! that the holder of a lease saves in the same database.
@@ -87,15 +87,17 @@ impl From<StorageError> for Error {
 
 type Result<T> = std::result::Result<T, Error>;
 
-/// Everything stored for a key. The fields are read by separate queries, so this is not a consistent
-/// snapshot.
+/// The state and the stored work of a key. The fields are read by separate queries, so this is not a
+/// consistent snapshot.
 #[derive(Debug)]
 pub struct Entity {
     pub kind: String,
     pub key: String,
+    /// The index of the key's shard.
     pub shard: u32,
+    /// The lease that the shard's leader holds.
     pub lease: LeaseName,
-    /// The fencing token of the last claim of its shard.
+    /// The fencing token with which the shard was last claimed.
     pub fence: Option<i64>,
     pub state: Option<Stored>,
     pub alarm: Option<Alarm>,
@@ -104,7 +106,7 @@ pub struct Entity {
 }
 
 /// An operator's connection to a database of entities. It needs no running replica.
-#[allow(missing_debug_implementations, reason = "only the program has one")]
+#[allow(missing_debug_implementations, reason = "internal API, and `dyn Database` is not `Debug`")]
 pub struct Admin {
     database: Arc<dyn Database>,
 }
@@ -129,6 +131,7 @@ impl Admin {
         Self::new(storage.database().clone()).await
     }
 
+    /// Wraps an open database. Fails if its tables are too old for this program.
     pub(crate) async fn new(database: Arc<dyn Database>) -> Result<Self> {
         let revision = database.revision().await.map_err(read_error)?;
         revision.check_supported(database.address()).map_err(Error::Unavailable)?;
@@ -150,7 +153,7 @@ impl Admin {
         Ok(self.tables().kinds().await?)
     }
 
-    /// Returns the group that serves a kind. Fails for a kind that the database has never had.
+    /// Returns the group that serves a kind. Fails if the database does not know the kind.
     pub async fn layout(&self, kind: &str) -> Result<Layout> {
         let kind_info = self.kinds().await?.into_iter().find(|info| info.kind == kind).ok_or_else(|| {
             Error::Usage(format!(
@@ -161,7 +164,7 @@ impl Admin {
         Layout::new(kind_info.group, kind_info.shards).map_err(|error| Error::Unavailable(error.to_string()))
     }
 
-    /// Fails for a kind that the database has never had.
+    /// Fails if the database does not know the kind.
     async fn require_kind(&self, kind: &str) -> Result<()> {
         self.layout(kind).await.map(drop)
     }
@@ -206,7 +209,7 @@ impl Admin {
         history::read(&*self.database, kind, key, cursor, limit).await.map_err(read_error)
     }
 
-    /// Sends a message to a key, and returns its id.
+    /// Sends a message to a key, and returns the id of the message.
     pub async fn send(&self, kind: &str, key: &str, json: &str) -> Result<i64> {
         check_key(key)?;
         check_json("message", json)?;
@@ -214,7 +217,7 @@ impl Admin {
         Ok(self.tables().send(kind, key, json).await?)
     }
 
-    /// Groups keys by the leases of their shards, for [`erase`](Self::erase).
+    /// Groups keys by the leases of their shards, for [`erase`](Self::erase). Duplicates are removed.
     pub async fn by_shard(&self, kind: &str, keys: Vec<String>) -> Result<BTreeMap<LeaseName, Vec<String>>> {
         let layout = self.layout(kind).await?;
         let mut shards = BTreeMap::<_, Vec<_>>::new();
@@ -230,6 +233,8 @@ impl Admin {
     ///
     /// This also fences off the shard's current leader: the commit uses a higher fencing token, so the
     /// leader's later writes are refused.
+    ///
+    /// Long histories are shortened before that commit, so entries may be gone even if this fails.
     ///
     /// Returns one flag per key, which is `true` if the key had a state just before the erasure.
     pub async fn erase(&self, kind: &str, lease: &LeaseName, keys: &[String]) -> Result<Vec<bool>> {
@@ -262,6 +267,7 @@ impl Admin {
     }
 
     /// Like [`StoredCheckpoint::reset`](crate::StoredCheckpoint::reset), but stores the given JSON verbatim.
+    /// This fences off the checkpoint's current writer.
     pub async fn reset(&self, lease: &LeaseName, name: Option<&str>, value: &Stored) -> Result<()> {
         check_json("checkpoint", &value.json)?;
         let key = key_of(lease.as_str(), name)?;

@@ -1,5 +1,5 @@
 //! Lets a simulated process, which has no sockets, use a real PostgreSQL server. The test cluster relays each
-//! request to a runtime that has them.
+//! request to a runtime that has them: [`relayed`] turns requests into [`Job`]s, which run on a [`Driver`].
 //!
 //! A commit has one *part* for each shard, which is written only if the shard's *owner row* allows it. A
 //! *claim* is the part by which a new leader takes that row over.
@@ -39,11 +39,13 @@ impl Driver {
 
 /// One database request, packaged so that it can run on any [`Driver`].
 pub struct Job {
+    /// The type of the request.
     pub verb: Verb,
     /// For a commit, the last entity that it changes.
     pub key: Option<Arc<str>>,
+    /// Executes the request, and passes the answer to its sender. Returns whether the request succeeded.
     pub run: Run,
-    /// For a commit, a copy that the test can deliver again later.
+    /// For a commit, a copy that the test can deliver again later. Claims of checkpoints have none.
     pub duplicate: Option<Duplicate>,
     /// Whether the request may recreate a kind's owner rows. That resets their fencing tokens, so a replay of
     /// an old claim would succeed.
@@ -51,7 +53,7 @@ pub struct Job {
 }
 
 /// A commit that is sent once more.
-#[allow(missing_debug_implementations, reason = "it is a function")]
+#[allow(missing_debug_implementations, reason = "it holds a closure, which is not `Debug`")]
 pub struct Duplicate {
     /// Whether one of the commit's parts is a claim.
     pub has_claim: bool,
@@ -60,8 +62,7 @@ pub struct Duplicate {
     pub run: Run,
 }
 
-/// Executes a request. For a [`Job`], it returns whether the request succeeded. [`Duplicate::run`] documents
-/// its own result.
+/// Executes a request, and returns whether it went as expected. See [`Job::run`] and [`Duplicate::run`].
 pub type Run = Box<dyn FnOnce(Driver) -> BoxFuture<'static, bool> + Send>;
 
 impl Job {
@@ -98,6 +99,7 @@ pub fn relayed(
     Storage::new(Arc::new(RelayedDatabase { model, clock, relay: Box::new(relay) }))
 }
 
+/// The database behind [`relayed`].
 struct RelayedDatabase {
     /// Supplies the table names and the real address. No request is sent through it.
     model: Driver,
@@ -106,6 +108,7 @@ struct RelayedDatabase {
 }
 
 impl RelayedDatabase {
+    /// Wraps `request` in a plain [`Job`], and [submits](Self::submit) it.
     fn send<T: Send + 'static, F: Future<Output = Result<T, Fault>> + Send + 'static>(
         &self,
         verb: Verb,

@@ -38,6 +38,7 @@ const MIN_INTERRUPTIONS_TO_LOG: i64 = 2;
 pub(super) struct AfterCommit {
     pub(super) keys: Arc<Keys>,
     pub(super) lineage: Arc<Lineage>,
+    /// The turn's changes to messages, timers and tasks.
     pub(super) mail: Option<Arc<Mail>>,
     pub(super) events: Vec<Bytes>,
     pub(super) source: TurnSource,
@@ -47,6 +48,7 @@ pub(super) struct AfterCommit {
 pub(super) enum TurnSource {
     /// A call, and its answer.
     Call(Box<Call>, Result<Bytes, Reason>),
+    /// A stored row.
     Row {
         row: Box<Message>,
         /// Held until the commit ends, to stop the key from reading another page that would contain this row.
@@ -77,6 +79,7 @@ pub(super) const fn commit_result_of(result: &Result<(), StorageError>) -> Commi
 }
 
 impl AfterCommit {
+    /// Completes the turn, given the `result` of its commit.
     pub(super) fn run(self, result: Result<(), StorageError>) {
         let Self { keys, lineage, mail, events, source } = self;
         let shard = &keys.shard;
@@ -142,6 +145,7 @@ fn end_submission(
     })
 }
 
+/// Sends the handler's `answer` if the commit's `result` is `Ok`, and refuses the call after a rejection.
 fn answer_call(
     shard: &Shard,
     lineage: &Lineage,
@@ -215,7 +219,7 @@ fn wake_for_timers(shard: &Shard, key: &Arc<str>, mail: &Mail) {
     }
 }
 
-/// Logs the failure of a row, which has no caller who would learn of it.
+/// Logs the ending of a row's turn if it was unsuccessful, because no caller would learn of it.
 pub(super) fn log_ending(shard: &Shard, row: &Message, ending: &Ending) {
     match ending {
         Ending::Failed { error, .. } => log_failure(shard, row, error),
@@ -232,11 +236,20 @@ fn log_failure(shard: &Shard, row: &Message, error: &str) {
     let trigger = row.trigger();
     let cause = format!("{trigger}: {error}");
     if row.is_alarm() {
-        log_or_count!(warn, target: TARGET, incidents, lease, cause: cause, "an alarm has failed, and will come again", error, failures);
+        log_or_count!(
+            warn, target: TARGET, incidents, lease, cause: cause,
+            "an alarm has failed, and will come again", error, failures
+        );
     } else if row::is_last_try(row, shard.kind.settings.max_failures) {
-        log_or_count!(error, target: TARGET, incidents, lease, cause: cause, "a message has become a dead letter", error, trigger, failures, id = row.id);
+        log_or_count!(
+            error, target: TARGET, incidents, lease, cause: cause,
+            "a message has become a dead letter", error, trigger, failures, id = row.id
+        );
     } else {
-        log_or_count!(warn, target: TARGET, incidents, lease, cause: cause, "a message has failed, and will come again", error, trigger, failures, id = row.id);
+        log_or_count!(
+            warn, target: TARGET, incidents, lease, cause: cause,
+            "a message has failed, and will come again", error, trigger, failures, id = row.id
+        );
     }
 }
 
@@ -245,14 +258,20 @@ pub(super) fn log_postponed(shard: &Shard, row: &Message, error: &str) {
     let incidents = shard.kind.instruments.incidents();
     let trigger = row.trigger();
     let cause = format!("{trigger}: {error}");
-    log_or_count!(warn, target: TARGET, incidents, lease, cause: cause, "work waits for a program that can read it", error, trigger, id = row.id);
+    log_or_count!(
+        warn, target: TARGET, incidents, lease, cause: cause,
+        "work waits for a program that can read it", error, trigger, id = row.id
+    );
 }
 
 pub(super) fn log_set_aside(shard: &Shard, row: &Message, error: &str) {
     let lease = shard.owner.term.name();
     let trigger = row.trigger();
     let id = logged_id(row);
-    tracing::error!(target: TARGET, %lease, error, trigger, id, "work that ends its process has become a dead letter");
+    tracing::error!(
+        target: TARGET, %lease, error, trigger, id,
+        "work that ends its process has become a dead letter"
+    );
 }
 
 /// Warns before running work that several crashes have interrupted, since it may crash the process again.
@@ -262,7 +281,10 @@ pub(super) fn log_suspect(shard: &Shard, row: &Message, counts: CrashCounts) {
         let lease = shard.owner.term.name();
         let trigger = row.trigger();
         let id = logged_id(row);
-        tracing::warn!(target: TARGET, %lease, trigger, id, crashes, "work that was under way at several crashes runs again");
+        tracing::warn!(
+            target: TARGET, %lease, trigger, id, crashes,
+            "work that was under way at several crashes runs again"
+        );
     }
 }
 

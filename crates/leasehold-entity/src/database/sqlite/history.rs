@@ -37,6 +37,7 @@ pub(super) fn head(db: &Connection, kind: &str, key: &str, now: i64) -> Result<H
     Ok(Head { sequence, expires_at_ms })
 }
 
+/// Appends an entry to a key's history, under the sequence number in `entry.head`.
 pub(super) fn append(db: &Connection, kind: &str, key: &str, entry: &NewEntry, now: i64) -> Result<()> {
     let (sender_kind, sender_key) = entry.sender.as_ref().map(|(kind, key)| (&**kind, &**key)).unzip();
     // No entry may expire before an earlier one, or the history would have a hole.
@@ -64,8 +65,8 @@ pub(super) fn erase(db: &Connection, kind: &str, key: &str, limit: u32, now: i64
     Ok(())
 }
 
-/// Deletes the oldest entries before a tombstone, and the tombstone once none is left. Returns the number of
-/// deleted entries, without the tombstone.
+/// Deletes up to `limit` of the oldest entries before the tombstone at `sequence`, and the tombstone itself
+/// once none is left. Returns the number of deleted entries, not counting the tombstone.
 fn sweep_erased(db: &Connection, kind: &str, key: &str, sequence: i64, limit: u32) -> Result<u32> {
     let select_oldest = "SELECT rowid FROM leasehold_entity_history WHERE kind = ? AND key = ? AND sequence < ? ORDER BY sequence LIMIT ?";
     let delete_tombstone = "DELETE FROM leasehold_entity_history WHERE kind = ?1 AND key = ?2 AND sequence = ?3
@@ -80,8 +81,8 @@ pub(super) fn has_expired(db: &Connection, now: i64) -> Result<bool> {
     exists(db, "SELECT 1 FROM leasehold_entity_history WHERE expires_at < ? LIMIT 1", [now])
 }
 
-/// Deletes expired and erased entries. Returns how many expired entries it has deleted. If erased ones may be
-/// left, it returns `limit` instead, which makes the caller sweep again at once.
+/// Deletes up to `limit` erased entries and up to `limit` expired ones, and returns the number of the latter.
+/// If erased entries may be left, it returns `limit` instead, which makes the caller sweep again at once.
 pub(super) fn sweep(db: &Connection, limit: u32, now: i64) -> Result<usize> {
     if !has_expired(db, now)? {
         return Ok(0);

@@ -1,10 +1,11 @@
 //! Writes, reads, searches and counts messages, timers and tasks on SQLite.
 //!
-//! All times are Unix milliseconds, and `now` is rounded up. So that no row is delivered early, it is due
-//! only when `due_at < now`. A row that must be due at once therefore gets `now - 1`.
-//!
 //! Timers and tasks have a `name`. The rows of a key without one are its *mailbox*. A row without `due_at` is
 //! a *dead letter*, which is no longer delivered. A key's *slot* is a hash from which its shard is derived.
+//!
+//! All times are Unix milliseconds, and `now` is rounded up. To avoid early delivery, a row becomes due when
+//! `due_at < now`, so one that must be due at once gets `now - 1`. As an exception, a message in a mailbox is
+//! due regardless of the time, unless it has failed before.
 
 use super::{execute, prepare, query_optional};
 use crate::database::{
@@ -36,7 +37,7 @@ macro_rules! sql {
     };
 }
 
-/// Applies one change of a key to the table of messages.
+/// Applies one change of a key to the table of messages. An erasure also blanks the key's receipts.
 pub(super) fn write(db: &Connection, kind: &str, key: &str, mail: &Mail, now: i64) -> Result<()> {
     update_row(db, mail, now)?;
     if let Some(id) = mail.handled {
@@ -55,6 +56,7 @@ fn update_row(db: &Connection, mail: &Mail, now: i64) -> Result<()> {
         Some(Update::Failure { id, failures, error, pause }) => {
             let sql = "UPDATE leasehold_entity_message SET due_at = ?, failures = ?, error = ?,
                 failing_since = coalesce(failing_since, ?) WHERE id = ? AND due_at IS NOT NULL";
+            // Without a pause, `due_at` becomes NULL, which makes the row a dead letter.
             execute(db, sql, params![pause.map(|pause| now + millis(pause)), failures, error, now, id])?;
         }
         Some(Update::Result { id, version, body }) => {
@@ -97,6 +99,7 @@ fn erase(db: &Connection, kind: &str, key: &str, erasure: &Erasure, now: i64) ->
     Ok(())
 }
 
+/// Deletes the timers and tasks that `mail` cancels.
 fn delete_cancelled_rows(db: &Connection, kind: &str, key: &str, mail: &Mail) -> Result<()> {
     if mail.cancels_all {
         execute(db, sql!("DELETE", "name", "kind = ? AND key = ? AND name IS NOT NULL"), [kind, key])?;
@@ -130,8 +133,8 @@ fn insert_sent_rows(db: &Connection, kind: &str, key: &str, mail: &Mail, now: i6
     Ok(())
 }
 
-/// The two types of rows with a name. The discriminant is their value of the indexed expression `task IS
-/// NULL`.
+/// The two types of rows with a name. The discriminant is their value of the indexed expression
+/// `task IS NULL`. A task's result counts as a timer, because storing it clears `task`.
 #[derive(Clone, Copy)]
 enum NamedRows {
     Tasks = 0,
@@ -225,6 +228,7 @@ pub(super) fn read(
     Ok(due_rows)
 }
 
+/// Converts a row of the table of messages. `late` is how long it has been due.
 fn parse_message(row: &Row<'_>, late: Duration) -> Result<Message> {
     let shared_text = |column: &str| Ok::<_, Error>(row.get::<_, Option<String>>(column)?.map(Arc::from));
     Ok(Message {
@@ -265,7 +269,7 @@ pub(super) fn search(db: &Connection, search: MessageSearch, now: i64) -> Result
             after = Position { slot, key };
             due_work.mailboxes.push(Mailbox { position: after.clone(), is_due });
         } else {
-            // The whole slot belongs to another replica.
+            // Skip the whole slot, because its shard is not searched.
             after = Position { slot: slot + 1, key: String::new() };
         }
     }
@@ -293,6 +297,7 @@ pub(super) fn due_tasks(db: &Connection, search: &TaskSearch, now: i64) -> Resul
     Ok(tasks.into_iter().map(|row| (row.key, row.task)).collect())
 }
 
+/// A due timer or task, without its body.
 struct DueRow {
     key: String,
     slot: u32,
@@ -301,7 +306,7 @@ struct DueRow {
     task: String,
 }
 
-/// Returns the oldest of the due timers, or of the due tasks.
+/// Returns the `limit` oldest due timers or tasks that satisfy `is_match`.
 fn select_due_rows(
     db: &Connection,
     kind: &str,
@@ -324,7 +329,8 @@ fn select_due_rows(
     rows.filter(|row| row.as_ref().map_or(true, &is_match)).take(limit as usize).collect()
 }
 
-/// Measures the backlog of `kind`: its waiting messages, its dead letters and the age of its oldest work.
+/// Measures the backlog of `kind`: its waiting messages, its dead letters, and how long its oldest message or
+/// due timer has waited. No further mailbox is visited once [`MAX_COUNTED`] messages are counted.
 pub(super) fn count(db: &Connection, kind: &str, now: i64) -> Result<Backlog> {
     let mut backlog = Backlog::default();
     let mut oldest_id = i64::MAX;

@@ -8,11 +8,11 @@ use crate::database::{Database, Fault, Read, Record, State, Table, columns::Colu
 use serde_json::json;
 use std::sync::Arc;
 
-/// A message, timer, task or result.
+/// A row of the table `message`: a message, a timer, a task or a task's result.
 pub(crate) struct WaitingRow {
     pub(crate) id: i64,
-    /// Whether the row should be checked. That excludes rows of other kinds, dead letters and revived alarms,
-    /// because no handler of this kind reads their bodies.
+    /// Whether a handler of this kind will read the body. This is `false` for rows of other kinds, dead
+    /// letters (which have no `due_at`) and revived alarms (which have an empty `name`).
     pub(crate) needs_check: bool,
     pub(crate) key: String,
     /// The type of a task that has no result yet.
@@ -67,7 +67,7 @@ pub(crate) async fn read_states(
     Ok(states)
 }
 
-/// Lists up to `limit` rows from each of these sources, so a row may be listed twice:
+/// Lists up to `limit` rows from each of these sources. They overlap, so a row may be listed twice.
 ///
 /// * the mailboxes,
 /// * the timers and tasks of the keys that sort first,
@@ -117,7 +117,7 @@ pub(crate) async fn list_rows(
     parse_rows(database.query(BY_ID, &[kind, &after.to_string(), &limit.to_string()]).await?)
 }
 
-/// Reads the listed rows that are still pending, with their whole bodies.
+/// Reads the listed rows that still exist and need a check, with their whole bodies, sorted by id.
 pub(crate) async fn read_rows(
     database: &dyn Database,
     kind: &str,

@@ -31,17 +31,20 @@ impl Admin {
         if self.has_current_tables().await? {
             return Ok(());
         }
-        let why = "still has the tables of an earlier release: this role does not own them, a backup is running, or an open \
-            transaction has sent a message. Run this again as their owner, when that has ended";
-        Err(Error::Unavailable(format!("{} {why}", self.address())))
+        Err(Error::Unavailable(format!(
+            "{} still has the tables of an earlier release: this role does not own them, a backup is \
+            running, or an open transaction has sent a message. Run this again as their owner, after any \
+            such backup or transaction has ended",
+            self.address()
+        )))
     }
 
     async fn has_current_tables(&self) -> Result<bool> {
         Ok(self.tables().revision().await?.is_current())
     }
 
-    /// Checks the tables, the database's settings and overdue work, and returns the problems found. Problems
-    /// that make the tables unusable are reported earlier, by [`open`](Self::open).
+    /// Checks the tables, the database's settings and overdue work, and returns the problems found. Missing
+    /// or unsupported tables are reported earlier, by [`open`](Self::open).
     pub async fn diagnose(&self) -> Result<Vec<Finding>> {
         let mut findings = self.diagnose_tables().await?;
         if self.database.is_postgres() {
@@ -55,15 +58,17 @@ impl Admin {
     async fn diagnose_tables(&self) -> Result<Vec<Finding>> {
         let mut findings = Vec::new();
         if !self.has_current_tables().await? {
-            let text = "The tables are those of an earlier release, so newer features are refused, and outdated statistics can slow \
-                reads down. Run `leasehold doctor --migrate --database URL` as their owner.";
+            let text = "The tables are those of an earlier release, so newer features are refused, and \
+                outdated statistics can slow reads down. Run `leasehold doctor --migrate --database URL` as \
+                their owner.";
             findings.push(finding(Warning, "old-tables", text));
         }
         if !database::has_receipt_index(&*self.database).await.map_err(read_error)? {
             let table = self.database.table("receipt");
             let text = format!(
-                "The receipts have no index of their keys, so each erasure reads all of them. Run `leasehold doctor \
-                --migrate --database URL` as their owner, or with many receipts: CREATE INDEX CONCURRENTLY receipt_key ON {table} (key)"
+                "The receipts have no index of their keys, so each erasure reads all of them. Run \
+                `leasehold doctor --migrate --database URL` as their owner. If there are many receipts, run \
+                this instead: CREATE INDEX CONCURRENTLY receipt_key ON {table} (key)"
             );
             findings.push(finding(Warning, "no-receipt-index", &text));
         }
@@ -75,7 +80,8 @@ impl Admin {
         commands.dedup();
         for command in commands {
             let text = format!(
-                "A renaming is unfinished, so no replica can serve its kind. Let `{command}` finish, or repeat it."
+                "A renaming is unfinished, so no replica can serve its kind. Let `{command}` finish, or \
+                repeat it."
             );
             findings.push(finding(Warning, "unfinished-renaming", &text));
         }
@@ -88,37 +94,38 @@ impl Admin {
         let mut findings = Vec::new();
         for index in tables.invalid_indexes().await? {
             let text = format!(
-                "The index {index} cannot be used, as after a build that has failed. Unless it is still being built, run this as \
-                its owner: REINDEX INDEX CONCURRENTLY {index}"
+                "The index {index} cannot be used, as after a build that has failed. Unless it is still \
+                being built, run this as its owner: REINDEX INDEX CONCURRENTLY {index}"
             );
             findings.push(finding(Warning, "invalid-index", &text));
         }
         for statement in tables.missing_publications().await? {
             let text = format!(
-                "A publication has only some of the tables, so its subscribers cannot take over the entities. Unless you intend \
-                that, run this as its owner: {statement}"
+                "A publication has only some of the tables, so its subscribers cannot take over the \
+                entities. Unless you intend that, run this as its owner: {statement}"
             );
             findings.push(finding(Warning, "unpublished-tables", &text));
         }
         for table in tables.tables_without_replica_identity().await? {
             let text = format!(
-                "The table {table} has lost its replica identity, so commits fail while it is published. Run this as its owner: \
-                ALTER TABLE {table} REPLICA IDENTITY DEFAULT"
+                "The table {table} has lost its replica identity, so commits fail while it is published. \
+                Run this as its owner: ALTER TABLE {table} REPLICA IDENTITY DEFAULT"
             );
             findings.push(finding(Warning, "no-replica-identity", &text));
         }
         let missing = tables.missing_rights().await?.join("; ");
         if !missing.is_empty() {
             let text = format!(
-                "To serve entities, this role lacks {missing}. `leasehold doctor --print-sql --role ROLE` prints the grants."
+                "To serve entities, this role lacks {missing}. `leasehold doctor --print-sql --role ROLE` \
+                prints the grants."
             );
             findings.push(finding(Danger, "rights-missing", &text));
         }
         #[cfg(feature = "postgres")]
         for table in tables.tables_with_hidden_rows().await? {
             let text = format!(
-                "Row security may hide rows of {table} from this role, so the work that needs them fails. Give the role a policy \
-                with `USING (true)`, and no restrictive one."
+                "Row security may hide rows of {table} from this role, so the work that needs them fails. \
+                Give the role a policy with `USING (true)`, and no restrictive one."
             );
             findings.push(finding(Danger, "row-security", &text));
         }
@@ -139,8 +146,8 @@ impl Admin {
             let waits::Wait { kind, group, .. } = wait;
             let minutes = wait.turn_wait.as_secs() / 60;
             let text = format!(
-                "Work of the kind `{kind}` has waited for {minutes} minutes. Check that a replica serves it, in the group \
-                `{group}`. `leasehold entity stuck` lists its keys."
+                "Work of the kind `{kind}` has waited for {minutes} minutes. Check that a replica serves it, \
+                in the group `{group}`. `leasehold entity stuck` lists its keys."
             );
             findings.push(finding(Warning, "work-waits", &text));
         }

@@ -42,11 +42,12 @@ pub struct Group {
     pub dead_letters: u64,
     /// The earliest first failure, in Unix milliseconds.
     pub since_at_ms: Option<i64>,
-    /// Up to 20 of its rows, the oldest first.
+    /// Up to 20 of the group's items, the oldest first.
     pub examples: Vec<Work>,
 }
 
 impl Group {
+    /// Creates an empty group for failures like `work`, which the caller must still [`add`](Self::add).
     fn new(cause: Cause, work: &Work) -> Self {
         Self {
             id: cause.id,

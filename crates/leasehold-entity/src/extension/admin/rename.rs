@@ -19,6 +19,7 @@ use serde::Serialize;
 /// The number of rows that one call of [`Admin::rename`] has moved to the new name.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Renamed {
+    /// The number of entity states.
     pub states: usize,
     /// The number of messages, timers, tasks and dead letters.
     pub messages: usize,
@@ -42,22 +43,25 @@ impl Admin {
         let is_known = layout.check(store.shared()).await.map_err(unavailable)?;
         if !is_known {
             return Err(Error::Usage(format!(
-                "this store does not know the group `{group}`, so it cannot tell whether `{kind}` is served: name the store of its replicas, or add --force"
+                "this store does not know the group `{group}`, so it cannot tell whether `{kind}` is served: \
+                name the store of its replicas, or add --force"
             )));
         }
         match successor::has_members(store, &layout).await {
             Ok(false) => Ok(()),
             Ok(true) => Err(Error::Usage(format!(
-                "the group `{group}` still serves the kind `{kind}`, and all its calls would fail: stop its replicas, or add --force"
+                "the group `{group}` still serves the kind `{kind}`, and all its calls would fail: \
+                stop its replicas, or add --force"
             ))),
             Err(error) => Err(unavailable(error)),
         }
     }
 
     /// Moves all rows of the kind `old` to the kind `new`, which keeps the same group. Running replicas are
-    /// fenced off before any row is moved. If this fails midway, both names may stay unavailable
-    /// until it is run again. Running it again after a success moves any messages sent to the old name in the
-    /// meantime.
+    /// fenced off before any row is moved.
+    ///
+    /// If this fails midway, both names may stay unavailable until it is run again. Running it again after a
+    /// success moves any messages sent to the old name in the meantime.
     pub async fn rename(&self, old: &str, new: &str) -> Result<Renamed> {
         check_name("kind", old).map_err(Error::Usage)?;
         check_name("new kind", new).map_err(Error::Usage)?;
@@ -77,8 +81,10 @@ impl Admin {
         }
         let group = self.mark_both_names(&renaming).await?;
         self.move_rows(&renaming, &group).await.map_err(|error| {
-            let why = format!("{error}; the renaming may be unfinished, and then no replica can serve the kind: repeat this command");
-            Error::Unknown(why)
+            Error::Unknown(format!(
+                "{error}; the renaming may be unfinished, and then no replica can serve the kind: \
+                repeat this command"
+            ))
         })
     }
 
@@ -87,9 +93,11 @@ impl Admin {
     }
 
     /// Marks the new name and then the old one, and returns the group of the kind.
+    ///
+    /// If the old name is unknown or belongs to another renaming, this unmarks the new name and fails.
     async fn mark_both_names(&self, renaming: &Renaming<'_>) -> Result<Layout> {
         let Renaming { old, new, .. } = *renaming;
-        let mark = format!("{} ", renaming.mark());
+        let marked_prefix = format!("{} ", renaming.mark());
         // Loop until the mark is read back. A replica can assign the kind to another group at any time before
         // that, and `mark_old_name` then has no effect.
         loop {
@@ -100,7 +108,7 @@ impl Admin {
                     self.address()
                 )));
             };
-            if let Some(name) = group.strip_prefix(&mark) {
+            if let Some(name) = group.strip_prefix(&marked_prefix) {
                 return Layout::new(name, shard_count).map_err(unavailable);
             }
             if let Some(command) = unfinished_command(&group) {
@@ -117,7 +125,8 @@ impl Admin {
             let is_reserved = self.assignment(new).await?.is_some_and(|row| row.name == renaming.mark());
             if !is_reserved {
                 return Err(Error::Usage(format!(
-                    "the kind `{new}` exists already, and kinds cannot be merged: choose another name, or first rename `{new}`"
+                    "the kind `{new}` exists already, and kinds cannot be merged: choose another name, or \
+                    first rename `{new}`"
                 )));
             }
             renaming.mark_old_name(&group).await?;
@@ -138,6 +147,7 @@ impl Admin {
             renaming.move_history(&kind.kind).await?;
         }
         renaming.move_small_tables().await?;
+        // Replace the new name's mark with the real group, so that replicas can serve it.
         self.database.assign(renaming.new, group, Some(&renaming.mark())).await?;
         renaming.release(renaming.old).await?;
         // Move the messages once more, because senders could use the old name until now.

@@ -1,10 +1,11 @@
 //! Lists, revives, retries, drops or sets aside stored work, while replicas keep serving it.
+//! [`Admin::pages`] applies an [`Action`] to a [`Selection`].
 //!
 //! *Setting a row aside* makes it a *dead letter*, which is kept but no longer delivered. *Reviving* it
 //! undoes that.
 //!
 //! A replica may already have read a row that is changed here. That is safe: its commit cannot handle or
-//! update a row that is gone or set aside, and it cancels such a task within seconds.
+//! update a row that is gone or set aside. If the row is a running task, it is cancelled within seconds.
 
 use super::{Admin, Filter, Message, Result, Work, check_key};
 use crate::database::admin::{
@@ -58,7 +59,9 @@ pub enum Scope {
 /// The options of [`Admin::pages_with`].
 #[derive(Debug, Clone, Default)]
 pub struct Options {
+    /// Narrows the selection to the work that matches.
     pub filter: Filter,
+    /// Which rows [`Action::SetAside`] looks at. Other actions ignore it.
     pub scope: Scope,
     /// Whether to skip retrying or reviving a message while an earlier message of its key remains a dead
     /// letter. This avoids delivering the two out of order.
@@ -94,18 +97,19 @@ pub struct Progress {
 
 /// A cursor that applies an [`Action`] to a [`Selection`], one page at a time. Do not use it after an error:
 /// create a new one with [`Admin::pages`].
-#[allow(missing_debug_implementations, reason = "only the program has one")]
+#[allow(missing_debug_implementations, reason = "internal API, and `dyn Database` is not `Debug`")]
 pub struct Pages<'a> {
     tables: Tables<'a>,
     selection: Selection<'a>,
     action: Action,
     options: Options,
+    /// The maximum number of rows in a page.
     limit: usize,
     /// The remaining searches. The first one is under way.
     searches: VecDeque<Search<'a>>,
     /// The rows that are selected, and not yet acted on.
     ids: VecDeque<i64>,
-    /// The tasks that a search has selected to be set aside. They have a statement of their own.
+    /// The tasks that are selected to be set aside. A separate statement skips those that have finished.
     task_ids: VecDeque<i64>,
     /// The keys of the selected alarms, in ranges that are never empty. The keys of a range are adjacent
     /// among the failing alarms, so one statement can retry them.
@@ -171,7 +175,7 @@ impl Pages<'_> {
         Ok(None)
     }
 
-    /// Queues those of the `found` rows and alarms that the action takes.
+    /// Queues the `found` rows and alarms that [`decide`](Self::decide) selects.
     fn select(&mut self, found: Vec<Work>) {
         // A task can finish before it is set aside. Its result then has the same id, and must be left alone
         // unless the operator has named that id.
@@ -202,8 +206,9 @@ impl Pages<'_> {
         }
     }
 
-    /// Returns whether the action takes this work, and counts the messages that would overtake a dead letter.
-    /// To detect those, it must be called for the dead letters of a key in order.
+    /// Returns whether to select this work, and counts it in `progress` if it would overtake a dead letter.
+    ///
+    /// It also updates `key_with_dead_letter`, so it must see the dead letters of a key in order.
     fn decide(&mut self, work: &Work) -> bool {
         if !self.applies_to(work) {
             return false;
@@ -323,7 +328,7 @@ impl Admin {
         Ok(Vec::new())
     }
 
-    /// Returns the first `limit` dead letters that the filter selects, by key and id.
+    /// Returns the first `limit` dead letters that the filter selects, sorted by key and id.
     pub async fn dead_letters(&self, kind: &str, filter: &Filter, limit: usize) -> Result<Vec<Message>> {
         let options = Options { filter: filter.clone(), ..Options::default() };
         let mut pages =

@@ -1,5 +1,5 @@
 //! Implements `leasehold entity keep-history`, which applies a new retention time to the stored history
-//! entries of a kind.
+//! entries of a kind (a type of entity).
 //!
 //! This *correction* makes one pass that extends expiries and, if allowed, one that shortens them. Each pass
 //! runs in small steps, while replicas keep serving.
@@ -25,14 +25,18 @@ const MAX_ATTEMPTS: u32 = 8;
 /// retention time are deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shortening {
+    /// Expiries may move in either direction.
     Allowed,
+    /// Expiries may only move later.
     Forbidden,
 }
 
 /// The number of history entries that [`Admin::keep_history`] has changed or skipped so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct Retention {
+    /// The entries that now expire later.
     pub extended: u64,
+    /// The entries that now expire sooner.
     pub shortened: u64,
     /// The entries that expire later than they should, if shortening is forbidden.
     pub kept_longer: u64,
@@ -41,7 +45,9 @@ pub struct Retention {
 /// The number of history entries that [`Admin::keep_history`] would change or skip.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct RetentionPreview {
+    /// The entries that would expire later.
     pub would_extend: u64,
+    /// The entries that would expire sooner.
     pub would_shorten: u64,
     /// How many of the entries in `would_shorten` would expire immediately.
     pub would_delete: u64,
@@ -134,7 +140,7 @@ impl Admin {
         Ok(total)
     }
 
-    /// Runs one step, and retries it after failures that have changed nothing.
+    /// Runs one step, with up to [`MAX_ATTEMPTS`] attempts while it fails with [`FaultKind::Unavailable`].
     async fn correct_expiries(&self, step: ExpiryStep) -> std::result::Result<Corrected, Fault> {
         let mut pauses = retry_pauses();
         let mut attempts = 1;
