@@ -1,7 +1,8 @@
 //! An actor for each key, whose state is a row in your PostgreSQL or SQLite database.
 //!
-//! A reply means that the change is committed, a repeated call takes effect once, and a former owner can
-//! neither write nor answer.
+//! A reply means that the change is committed, and a repeated call takes effect once. A replica that no
+//! longer owns a key can neither write its state nor answer its calls.
+//!
 //! [`docs/guide/entities.md`](https://docs.rs/crate/leasehold-entity/latest/source/docs/guide/entities.md)
 //! and
 //! [`docs/guide/messages.md`](https://docs.rs/crate/leasehold-entity/latest/source/docs/guide/messages.md)
@@ -55,12 +56,13 @@
 //! * [`Checkpoint`]: a stored value for any elected worker or shard. [`StoredCheckpoint`] reaches it from
 //!   outside.
 //!
-//! The features `sqlite`, which is on by default, and `postgres` add the databases, also as stores of leases.
-//! A program that only calls entities needs neither. `tls`, which is on by default, and `telemetry` enable
-//! the features of the same names in [`service`].
+//! # Features
+//! * `sqlite` (default) and `postgres`: support for that database, both for entities and as a lease store. A
+//!   program that only calls entities needs neither.
+//! * `tls` (default) and `telemetry`: enable the features of the same names in [`service`].
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
-// Without a database, nothing reads a batch.
+// Only the database drivers read the fields of a commit batch, so these are unused without a driver.
 #![cfg_attr(not(any(feature = "sqlite", feature = "postgres")), allow(dead_code))]
 
 // A request passes through the layers `api`, `key`, `shard`, `commit` and `database`. No layer imports an

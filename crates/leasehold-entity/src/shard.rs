@@ -1,12 +1,14 @@
 //! A shard during one *term*, the time for which this replica holds the shard's lease.
 //!
-//! The term first *claims* the shard's entities, by writing its fencing token to an *owner row* in the
-//! database. [`Owner`] is that claim, and the term ends if the claim is lost. If another group of shards
-//! takes the entities over, the shard is *retired* instead: it keeps its lease, but only redirects callers.
+//! A *kind* is all entities of one type. One group of shards serves it, and each shard has some of its keys.
 //!
-//! The submodules hold what all shards of a [`Kind`] share. The [`search`] finds stored work that is due, and
-//! queues its keys in [`due`] until memory is free. A task first waits for one of the [`places`]. This layer
-//! runs no *turn* (no handler): it only gives a key a [`PageTicket`], with which the key reads its work.
+//! A term first *claims* the shard's *owner row* in the database, by writing its fencing token there. That
+//! fences out earlier terms. [`Owner`] is that claim, and the term ends if the claim is lost. If the kind has
+//! moved to another group or lease store, the shard is *retired* instead: it keeps its lease, but refuses
+//! calls, and redirects callers where it can.
+//!
+//! The submodules hold what the shards of a kind share, such as the search for stored work that is due.
+//! *Turns* (runs of an entity's handler) happen in the layer above, which this one reaches through [`Keys`].
 
 mod assignment;
 mod due;
@@ -42,8 +44,8 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// A term that cannot claim its rows within this time makes way for another replica. It is twice the default
-/// request timeout.
+/// A term that cannot claim its owner row within this time makes way for another replica. It is twice the
+/// default request timeout.
 const CLAIM_WITHIN: Duration = Duration::from_secs(10);
 /// How long to wait for the database to confirm that it has all commits of the term. Without that, a handoff
 /// gives subscribers a *gap*: the notice that events may be missing.
@@ -51,20 +53,25 @@ const VERIFY_WITHIN: Duration = Duration::from_secs(1);
 
 /// The interface to the layer above, which runs the handlers of a shard's keys.
 pub(crate) trait Keys: Send + Sync {
-    /// Lets a key read a page of its due rows, using the memory of `reservation`.
+    /// Has the key named in `ticket` read and handle one page (batch) of its due work, within the memory of
+    /// `reservation`. The key is *open*, and gets no other ticket, until it drops this one.
     fn open(self: Arc<Self>, ticket: PageTicket, reservation: Reservation);
 }
 
+/// The state that the keys of one shard share during a term. Each term creates a new one.
 pub(crate) struct Shard {
     pub(crate) kind: Arc<Kind>,
     pub(crate) index: u32,
+    /// The claim on the owner row, which fences the shard's reads and commits.
     pub(crate) owner: Arc<Owner>,
     /// Publishes events, and knows whether the shard still accepts calls.
     pub(crate) outlet: Outlet,
+    /// When this value was created, at the start of the term.
     pub(crate) began: Instant,
     keys: Weak<dyn Keys>,
     /// The actor that runs the term. Set by [`start`](Self::start).
     actor: OnceLock<ActorRef<Input>>,
+    /// The cached result of [`Self::suspects`].
     suspects: OnceCell<Suspects>,
     is_retired: SetOnce<()>,
 }
@@ -102,13 +109,15 @@ impl Shard {
         if is_over { Some(Reason::NotReady) } else { None }
     }
 
-    /// Claims the entities, and registers the shard with its kind.
+    /// Claims the owner row or retires the shard. Then registers the shard with its kind, and requests
+    /// searches for due work. If the claim is lost later, a spawned task ends the term through `actor`, or
+    /// retires the shard.
     pub(crate) async fn start(self: &Arc<Self>, actor: ActorRef<Input>) -> Result<(), BoxError> {
         let timed_out = |_| format!("the database did not confirm the claim within {CLAIM_WITHIN:?}");
         timeout(CLAIM_WITHIN, self.claim()).await.map_err(timed_out)??;
         self.actor.get_or_init(|| actor);
         if self.outlet.retirement().is_none() {
-            self.owner.term.spawn(self.clone().end_with_owner());
+            self.owner.term.spawn(self.clone().watch_claim());
         }
         lock(&self.kind.shards).insert(self.index, Arc::downgrade(self));
         // The new shard may have work that is due.
@@ -173,9 +182,9 @@ impl Shard {
         matches!(read, Ok(Ok(_)))
     }
 
-    /// Ends the term when its owner ends. No other code turns the error of a read or a commit into the end of
-    /// the term.
-    async fn end_with_owner(self: Arc<Self>) {
+    /// Waits until the claim is lost, and then retires the shard if its kind has moved, or else ends the
+    /// term. This is how a fatal error of a read or a commit reaches the term.
+    async fn watch_claim(self: Arc<Self>) {
         let error = self.owner.ended().await;
         if let Err(error) = self.retire_if_replaced(error).await {
             self.fail(error.into());
@@ -200,7 +209,7 @@ impl Shard {
         let _ = self.is_retired.set(());
     }
 
-    /// Spawns `work`, and cancels it when the term ends or the shard is retired. The next owner restarts it.
+    /// Spawns `work`, and cancels it when the term ends or the shard is retired.
     pub(crate) fn spawn_while_owner(self: &Arc<Self>, work: impl Future<Output = ()> + Send + 'static) {
         let shard = self.clone();
         let work = Box::pin(work);
@@ -213,7 +222,8 @@ impl Shard {
         });
     }
 
-    /// Ends the term, so that the next one claims the rows again.
+    /// Ends the term, so that the next one claims the owner row again. Does nothing before the shard has
+    /// started.
     fn fail(&self, error: BoxError) {
         if let Some(actor) = self.actor.get() {
             let _ = actor.cast(Input::Fail(error));

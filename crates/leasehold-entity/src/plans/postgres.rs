@@ -25,6 +25,7 @@ const DIALECT: Dialect = Dialect {
 /// The log line that marks the end of a request's statements.
 const END: &str = "the request has ended";
 
+/// Runs SQL in a session of its own, and collects the executed statements from the server's log.
 struct LogObserver {
     session: Session,
     lines: Lines,
@@ -45,7 +46,8 @@ impl Observer for LogObserver {
             if line.ends_with(END) {
                 return entries.iter().filter_map(|entry| parse_execution(entry)).collect();
             }
-            // All lines of an entry but its first begin with a tab.
+            // All lines of an entry but its first begin with a tab. The first has neither SQL nor plan, so it
+            // is discarded.
             match (line.strip_prefix('\t'), entries.last_mut()) {
                 (Some(line), Some(entry)) => entry.extend([line, "\n"]),
                 _ => entries.push(String::new()),
@@ -54,7 +56,9 @@ impl Observer for LogObserver {
     }
 }
 
-/// Parses an entry of the log. A statement's reads are those of its largest scan of a table or an index.
+/// Parses an entry of the log. Returns `None` if it has no plan, or only wraps another statement.
+///
+/// A statement's reads are the most rows or pages that any one of its scans of a large table has read.
 fn parse_execution(entry: &str) -> Option<Execution> {
     let text = entry.strip_prefix("Query Text: ")?;
     let start_of_plan = text[..text.find("  (cost=")?].rfind('\n')?;
@@ -70,6 +74,7 @@ fn parse_execution(entry: &str) -> Option<Execution> {
             continue;
         }
         let Some((_, actual)) = head.split_once("(actual ") else {
+            // A node without actual counts was never executed.
             execution.is_whole = false;
             continue;
         };
@@ -135,13 +140,14 @@ async fn connect(url: &str) -> Arc<dyn Database> {
     Arc::new(Box::pin(Driver::connect(url, Install::Always)).await.unwrap())
 }
 
-/// Runs the statements that no driver sends while all goes well.
+/// Runs the statements that the common requests do not reach.
 async fn run_rare_statements(requests: &mut Requests<'_, LogObserver>) {
     requests.query("send from SQL", LOOKUP, "SELECT CAST(@send('k', 'a', '0') AS text)", &[]).await;
 
     let part = sources::constant("database/postgres/counts.rs", "PART");
     requests.query("count a part of a large backlog", LOOKUP, part, &["k", "10", "100", "1", "4"]).await;
 
+    // Release 0.1.6 stores several receipts (the replies to calls) in one row, which is called a pack.
     const WITH_PACK: &str = "SELECT at_position FROM @commit_batch('p', '{checkpoint}', '{5 packs}', ARRAY[$1::bigint], '{NULL}', '{1}',
         '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', ARRAY[$1], '{;010}')";
     requests
@@ -158,6 +164,8 @@ async fn run_rare_statements(requests: &mut Requests<'_, LogObserver>) {
     requests.observer.run("ROLLBACK").await;
 }
 
+/// Runs the requests after each [`Analysis`], both directly and through PgBouncer. Panics if a statement
+/// reads too much, or was never run.
 async fn check_plans(flavour: Flavour) {
     let mut server = Postgres::new()
         .flavour(flavour)
@@ -176,6 +184,7 @@ async fn check_plans(flavour: Flavour) {
         .unwrap();
     let pooler = PgBouncer::new(PoolMode::Transaction).in_front_of(&server).await.unwrap();
     let mut log = LogObserver { session: server.session(), lines: server.process().stderr() };
+    // Keep the test's own statements out of the log.
     log.run("SET auto_explain.log_min_duration = -1").await;
 
     let mut report = Report::default();
@@ -183,7 +192,8 @@ async fn check_plans(flavour: Flavour) {
         log.run("DROP SCHEMA IF EXISTS leasehold_entity CASCADE").await;
         let direct = connect(&server.url()).await;
         analysis.analyse(&mut log, &DIALECT).await;
-        // A session keeps the plans that its functions have made for the tables as they are now.
+        // A session caches the plans of its functions. Run them before the tables are filled, so that the
+        // measured run reuses plans that were made for the earlier contents.
         let mut unmeasured = Report::default();
         let mut requests = Requests::new(direct.clone(), &mut log, &mut unmeasured, String::new()).await;
         requests.run_replica_requests().await;
@@ -208,7 +218,7 @@ async fn check_plans(flavour: Flavour) {
     for table in log.session.sql(list).await.lines() {
         assert!(tables::is_known(table), "`plans/tables.rs` has no rows for {table}");
     }
-    // `functions.rs` only calls the functions.
+    // `functions.rs` only calls the installed functions, so their bodies are checked in its place.
     let mut expected =
         sources::statements(&["database/sqlite", "database/postgres/functions"], DIALECT.prefix);
     expected.extend(statements_of_functions(&mut log.session).await);
@@ -227,6 +237,7 @@ async fn extended_no_statement_reads_more_than_it_needs_on_version_18() {
     Box::pin(check_plans(Flavour::Postgres18)).await;
 }
 
+/// The name of the test that the child process runs.
 const ROLE: &str = "plans::postgres::role_of_a_check_of_another_server";
 
 /// Runs the check in a child process, because an environment variable chooses the server.

@@ -1,7 +1,9 @@
 //! The requests of the test of query plans. They cover all that a driver does, each with a bound on the rows
 //! that its statements may read.
 //!
-//! A *sort* is a category of fixture rows, such as due timers or dead letters. Each has [`ROWS`] rows.
+//! A *sort* is a category of fixture rows, such as due timers or dead letters. Each has [`ROWS`] rows. The
+//! *kind* (entity type) `k` has much due work, and the kind `idle` has none. Fixture keys begin with their
+//! row number, so a key that begins with `5` lies amid the others, and a scan from either end is long.
 
 use super::{
     Observer, Report, sources,
@@ -41,15 +43,15 @@ use std::{
 
 /// The limit of each search, sweep and page that has one.
 const LIMIT: u32 = 4;
-/// What a statement may read for a few keys, or up to [`LIMIT`]. That is a few descents of an index.
+/// The bound for a statement that looks up at most [`LIMIT`] keys. It allows a few descents of an index.
 pub(super) const LOOKUP: u64 = 30;
 /// The bound for reading a full page of a key's due rows. Each row can be in a different disk block, and
 /// SQLite reads two sorts with one statement.
 const PAGE: u64 = 2 * PAGE_ROWS as u64;
 /// The bound for a statement that must read all rows of one sort by its nature. Each use says why.
 const ONE_SORT: u64 = ROWS + ROWS / 4;
-/// The bound for the counts of a kind, whose limits are beyond these tables. The same statements must read
-/// nothing of the kind `idle`.
+/// The bound for counting the rows of `k`, which has too few to reach the limits of those statements. For
+/// `idle`, the same statements must stay within [`LOOKUP`].
 const WHOLE_KIND: u64 = 10 * ROWS;
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -65,7 +67,7 @@ fn ok<T>(answer: Result<T, Fault>) -> T {
     answer.map_err(|fault| fault.why).unwrap()
 }
 
-fn entry(sequence: i64) -> Arc<NewEntry> {
+fn history_entry(sequence: i64) -> Arc<NewEntry> {
     Arc::new(NewEntry {
         head: Head { sequence, expires_at_ms: 0 },
         trigger: "call",
@@ -77,11 +79,13 @@ fn entry(sequence: i64) -> Arc<NewEntry> {
     })
 }
 
+/// Sends requests to a database, and reports how much each of their statements has read.
 pub(super) struct Requests<'a, O> {
     database: Arc<dyn Database>,
     admin: Admin,
     pub(super) observer: &'a mut O,
     report: &'a mut Report,
+    /// Describes this run in the report, such as the statistics that the planner had.
     circumstances: String,
     /// The one shard of the kind `k`.
     layout: Layout,
@@ -114,7 +118,8 @@ impl<'a, O: Observer> Requests<'a, O> {
         }
     }
 
-    /// Bounds the statements that list or repair the work of a key, or of all keys.
+    /// Like [`check`](Self::check), for listings and repairs, whose bounds depend on the statement. `key` is
+    /// `None` if the request covered all keys.
     async fn check_pages(&mut self, request: &str, key: Option<&str>) {
         for execution in self.observer.take_executions().await {
             let has = |text| execution.sql.contains(text);
@@ -140,28 +145,30 @@ impl<'a, O: Observer> Requests<'a, O> {
         self.check(request, max_reads).await;
     }
 
+    /// Runs the requests of replicas and of operators, except for the renaming of a kind.
     pub(super) async fn run_all(&mut self) {
         self.run_replica_requests().await;
-        self.constants().await;
-        self.inspections().await;
-        self.samples().await;
-        self.counts().await;
-        self.repairs().await;
-        self.work_on_all_keys().await;
+        self.run_constants().await;
+        self.run_inspections().await;
+        self.run_samples().await;
+        self.run_counts().await;
+        self.run_repairs().await;
+        self.run_work_on_all_keys().await;
     }
 
     /// Runs the requests that replicas send. On PostgreSQL, they call the installed functions.
     pub(super) async fn run_replica_requests(&mut self) {
-        self.claims().await;
-        self.commits().await;
-        self.reads().await;
-        self.changes_of_messages().await;
-        self.searches().await;
-        self.upkeep().await;
-        self.erasure().await;
-        self.claims().await;
+        self.run_claims().await;
+        self.run_commits().await;
+        self.run_reads().await;
+        self.run_changes_of_messages().await;
+        self.run_searches().await;
+        self.run_upkeep().await;
+        self.run_erasure().await;
+        self.run_claims().await;
     }
 
+    /// Returns an empty [`Part`] (one shard's share of a commit) that follows the shard's last commit.
     fn next_part(&self) -> Part {
         Part {
             kind: "k".into(),
@@ -183,7 +190,7 @@ impl<'a, O: Observer> Requests<'a, O> {
         self.commit(request, Part { mail: vec![(key.into(), Arc::new(mail))], ..self.next_part() }).await;
     }
 
-    async fn claims(&mut self) {
+    async fn run_claims(&mut self) {
         ok(self.database.assign("k", &self.layout, Some("group")).await);
         ok(database::group_of(&*self.database, "k").await);
         self.check("assign", LOOKUP).await;
@@ -204,19 +211,19 @@ impl<'a, O: Observer> Requests<'a, O> {
         self.check("repeat a commit", LOOKUP).await;
     }
 
-    /// A call of a key that changes its state, and keeps a history.
-    fn call(&self, key: &Arc<str>, id: &str) -> Part {
+    /// Builds the writes of a call to `key`: a state, a receipt (the stored reply) and a history entry.
+    fn part_of_call(&self, key: &Arc<str>, id: &str) -> Part {
         Part {
             states: vec![(key.clone(), Some(State { version: 1, json: "0".into() }))],
             receipts: vec![(key.clone(), Receipt { id: id.into(), reply: "0".into(), keep: HOUR })],
-            entries: vec![(key.clone(), entry(new_number()))],
+            entries: vec![(key.clone(), history_entry(new_number()))],
             ..self.next_part()
         }
     }
 
-    async fn commits(&mut self) {
+    async fn run_commits(&mut self) {
         for key in [self.cold.clone(), HOT.into()] {
-            self.commit("commit a lone call", self.call(&key, &new_number().to_string())).await;
+            self.commit("commit a lone call", self.part_of_call(&key, &new_number().to_string())).await;
         }
         self.write_busy_key().await;
         self.write_cold_key().await;
@@ -228,7 +235,7 @@ impl<'a, O: Observer> Requests<'a, O> {
         /// One descent of the index, and one page of the table.
         const READS_PER_ENTRY: u64 = 4;
         let key: Arc<str> = format!("5 busy {}", new_number()).into();
-        let entries = (1..=ENTRIES).map(|sequence| (key.clone(), entry(sequence.into()))).collect();
+        let entries = (1..=ENTRIES).map(|sequence| (key.clone(), history_entry(sequence.into()))).collect();
         let part = Part { entries, ..self.next_part() };
         self.sequence = part.sequence;
         assert!(ok(self.database.commit([part].into()).await).is_empty());
@@ -258,29 +265,29 @@ impl<'a, O: Observer> Requests<'a, O> {
         ];
         let mail = Mail { sent, cancelled: vec!["timer".into(), "task".into()], ..Mail::default() };
         let alarm = Alarm { slot: slot_of(&key), delay: Duration::ZERO, failures: 1 };
-        let mut part = self.call(&key, &new_number().to_string());
+        let mut part = self.part_of_call(&key, &new_number().to_string());
         part.states.push((format!("{key} new").into(), Some(State { version: 1, json: "0".into() })));
         part.alarms.push((key.clone(), Some(alarm)));
         part.mail.push((key, Arc::new(mail)));
         self.commit("commit a batch", part).await;
     }
 
-    /// Another transaction has inserted the same receipt, so the commit waits in vain.
+    /// Commits a receipt that an open transaction has already inserted, and expects the lock wait to fail.
     #[cfg(feature = "_all-tests")]
     pub(super) async fn commit_with_held_receipt(&mut self, key: &str, id: &str) {
-        let mut part = self.call(&key.into(), id);
+        let mut part = self.part_of_call(&key.into(), id);
         part.alarms.push((key.into(), None));
         assert!(self.database.commit([part].into()).await.is_err());
         self.check("commit beside a lock", LOOKUP).await;
     }
 
-    async fn read(&mut self, request: &str, max_reads: u64, key: &str, of: Table) -> Option<Record> {
-        let mut records = ok(self.database.read(vec![Read::whole("k".into(), key.into(), of)]).await);
+    async fn read(&mut self, request: &str, max_reads: u64, key: &str, table: Table) -> Option<Record> {
+        let mut records = ok(self.database.read(vec![Read::whole("k".into(), key.into(), table)]).await);
         self.check(request, max_reads).await;
         records.remove(0)
     }
 
-    async fn reads(&mut self) {
+    async fn run_reads(&mut self) {
         for key in [&*self.cold.clone(), HOT, "5 absent"] {
             self.read("read a state", LOOKUP, key, Table::State).await;
             self.read("read an alarm", LOOKUP, key, Table::Alarm).await;
@@ -292,7 +299,7 @@ impl<'a, O: Observer> Requests<'a, O> {
         self.read("read a full page", PAGE, HOT, page_of(HOT)).await;
     }
 
-    async fn changes_of_messages(&mut self) {
+    async fn run_changes_of_messages(&mut self) {
         let key = self.cold.clone();
         let Some(Record::Page(page)) = self.read("read a short page", LOOKUP, &key, page_of(&key)).await
         else {
@@ -309,7 +316,7 @@ impl<'a, O: Observer> Requests<'a, O> {
         self.commit_mail("cancel one of many timers", HOT, Mail { cancelled, ..Mail::default() }).await;
     }
 
-    async fn searches(&mut self) {
+    async fn run_searches(&mut self) {
         for kind in ["k", "idle"] {
             let kind = Arc::<str>::from(kind);
             let alarms = AlarmSearch {
@@ -349,7 +356,7 @@ impl<'a, O: Observer> Requests<'a, O> {
         }
     }
 
-    async fn upkeep(&mut self) {
+    async fn run_upkeep(&mut self) {
         for interruptions in [1, 0] {
             let mark = Mark { kind: "k".into(), work: "5".into(), crashes: 0, interruptions };
             ok(self.database.mark(vec![mark]).await);
@@ -365,25 +372,26 @@ impl<'a, O: Observer> Requests<'a, O> {
         }
     }
 
-    async fn erasure(&mut self) {
+    async fn run_erasure(&mut self) {
         self.admin.erase("k", &self.layout.lease(0), &[self.cold.to_string()]).await.unwrap();
         self.check("erase a key", LOOKUP).await;
     }
 
-    /// The statements that a replica sends now and then. They are taken from the source, so that no replica
-    /// has to run.
-    async fn constants(&mut self) {
+    /// Runs the statements that a replica sends only now and then. They are taken from the source, so that no
+    /// replica has to run.
+    async fn run_constants(&mut self) {
         const STORES: &str = "database/lease_stores.rs";
         const RUNS: &str = "database/task_runs.rs";
         const SUSPECTS: &str = "database/suspects.rs";
         const CHECKPOINTS: &str = "database/checkpoints.rs";
+        // The file, the name of the constant, the bound on reads, and the parameters.
         let statements: [(&str, &str, u64, &[&str]); 17] = [
             (STORES, "PUT", LOOKUP, &[CHECKPOINT, "5", "id", "", ""]),
             (STORES, "FIND", LOOKUP, &[CHECKPOINT, "5"]),
             (STORES, "SET_CONTESTED", LOOKUP, &[CHECKPOINT, "5"]),
             (STORES, "CONTESTED", LOOKUP, &[]),
             (STORES, "OBJECT", LOOKUP, &["id"]),
-            // A store that has moved has nearly all rows.
+            // When a lease store changes its address, nearly all rows may need the new one.
             (STORES, "SET_ADDRESS", ONE_SORT, &["other", ""]),
             (RUNS, "REMOVED", LOOKUP, &["[700, 7000]"]),
             (RUNS, "WAITING", LOOKUP, &["idle", "1", "[0]", "[0]"]),
@@ -403,7 +411,7 @@ impl<'a, O: Observer> Requests<'a, O> {
         }
     }
 
-    async fn inspections(&mut self) {
+    async fn run_inspections(&mut self) {
         let limit = LIMIT as usize;
         self.write_cold_key().await;
         self.admin.keys("k", "", "5", limit).await.unwrap();
@@ -422,7 +430,7 @@ impl<'a, O: Observer> Requests<'a, O> {
         self.check("find the longest waits", LOOKUP).await;
     }
 
-    async fn samples(&mut self) {
+    async fn run_samples(&mut self) {
         let limit = LIMIT as usize;
         for kind in ["k", "idle"] {
             ok(samples::list_last_states(&*self.database, kind, limit).await);
@@ -437,7 +445,7 @@ impl<'a, O: Observer> Requests<'a, O> {
         self.check("list all rows for a check", max_reads).await;
     }
 
-    async fn counts(&mut self) {
+    async fn run_counts(&mut self) {
         for (kind, max_reads) in [("idle", LOOKUP), ("k", WHOLE_KIND)] {
             self.admin.backlog(kind).await.unwrap();
             self.check(&format!("count the backlog of {kind}"), max_reads).await;
@@ -453,7 +461,7 @@ impl<'a, O: Observer> Requests<'a, O> {
         self.check("describe a stuck key", LOOKUP).await;
     }
 
-    async fn work_on_all_keys(&mut self) {
+    async fn run_work_on_all_keys(&mut self) {
         let limit = LIMIT as usize;
         ok(states::versions(&*self.database, "k", "5", limit).await);
         self.check("list versions", LOOKUP).await;
@@ -483,7 +491,7 @@ impl<'a, O: Observer> Requests<'a, O> {
         }
     }
 
-    async fn repairs(&mut self) {
+    async fn run_repairs(&mut self) {
         let limit = LIMIT as usize;
         let id = self.admin.send("k", &self.cold, "0").await.unwrap();
         self.check("send a message", LOOKUP).await;
@@ -494,9 +502,10 @@ impl<'a, O: Observer> Requests<'a, O> {
         self.check("drop a row by its id", LOOKUP).await;
 
         let cold = self.cold.clone();
-        for (of, key) in [("a kind", None), ("a key with few", Some(&*cold)), ("a key with many", Some(HOT))]
+        for (subject, key) in
+            [("a kind", None), ("a key with few", Some(&*cold)), ("a key with many", Some(HOT))]
         {
-            let which = Selection { kind: "k", key, id: None };
+            let selection = Selection { kind: "k", key, id: None };
             let steps = [
                 (Action::List, Scope::Mailbox),
                 (Action::Retry, Scope::Mailbox),
@@ -507,16 +516,16 @@ impl<'a, O: Observer> Requests<'a, O> {
             ];
             for (action, scope) in steps {
                 let options = Options { scope, ..Options::default() };
-                self.admin.pages_with(&which, action, options, limit).next().await.unwrap();
-                self.check_pages(&format!("{action:?} rows of {of}"), key).await;
+                self.admin.pages_with(&selection, action, options, limit).next().await.unwrap();
+                self.check_pages(&format!("{action:?} rows of {subject}"), key).await;
             }
         }
-        self.searches_for_work().await;
+        self.run_searches_for_work().await;
     }
 
     /// Searches some sources directly, because a repair reaches them only after it has gone through the
     /// others.
-    async fn searches_for_work(&mut self) {
+    async fn run_searches_for_work(&mut self) {
         let database = self.database.clone();
         let tables = Tables { database: &*database };
         let cold = self.cold.clone();

@@ -50,7 +50,8 @@ fn files_in(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Returns the values of the string literals in `code`.
+/// Returns the string literals in `code`, each on one line. This is no full lexer: it only removes the
+/// backslash of an escape, and knows neither raw strings nor block comments.
 fn literals(code: &str) -> Vec<String> {
     let mut literals = Vec::new();
     // A double quote in a character literal must not start a string.
@@ -74,7 +75,7 @@ fn literals(code: &str) -> Vec<String> {
     literals
 }
 
-/// The text of a constant that is private to its module.
+/// Reads the private string constant `name` from `file`. The text is leaked, because drivers take static SQL.
 pub(super) fn constant(file: &str, name: &str) -> &'static str {
     let code = fs::read_to_string(src_dir().join(file)).unwrap();
     let (_, rest) =
@@ -82,8 +83,8 @@ pub(super) fn constant(file: &str, name: &str) -> &'static str {
     literals(rest).swap_remove(0).leak()
 }
 
-/// Returns all SQL outside the modules `skipped`, each statement split into its [`pieces`]. `prefix` is the
-/// driver's prefix for table names.
+/// Returns the SQL statements whose plans matter, each split into its [`pieces`]. Tests and the modules in
+/// `skipped` are left out. `prefix` is the driver's prefix for table names.
 pub(super) fn statements(skipped: &[&str], prefix: &str) -> Vec<Vec<String>> {
     let mut statements = Vec::new();
     for file in files_in(&src_dir()) {
@@ -94,7 +95,7 @@ pub(super) fn statements(skipped: &[&str], prefix: &str) -> Vec<Vec<String>> {
         }
         for literal in literals(&fs::read_to_string(&file).unwrap()) {
             let has_any = |words: &[&str]| words.iter().any(|word| literal.contains(word));
-            if names_large_table(&literal) || has_any(&SIGNS_OF_SQL) && !has_any(EXEMPT) {
+            if names_large_table(&literal) || (has_any(&SIGNS_OF_SQL) && !has_any(EXEMPT)) {
                 statements.push(pieces(&literal, prefix));
             }
         }

@@ -1,9 +1,10 @@
 //! The data for the test of query plans: the rows of the large tables, and the misleading subsets of them on
 //! which `ANALYZE` runs.
 //!
-//! A *sort* is a category of rows, such as due timers or dead letters. The requests concern the kind `k`. It
-//! has many keys with one row of each sort, and the key [`HOT`] with many. The kind `idle` has only timers
-//! and alarms that are not due. Keys are long, so that few rows make an index of many pages.
+//! A *sort* is a category of rows, such as due timers or dead letters. Most requests concern the *kind*
+//! (entity type) `k`. It has many keys with few rows each, and the key [`HOT`] with many rows. The kind
+//! `idle` has timers and alarms, but none is due. Keys are long, so that few rows make an index of many
+//! pages.
 
 use super::Observer;
 use crate::database::slot_of;
@@ -17,12 +18,12 @@ const FEW: u64 = 3;
 /// The key with many rows. It is in the middle of the other keys, so a scan from either end is long.
 pub(super) const HOT: &str = "5 hot";
 
-/// A table, and the values of each sort of its rows. `n` is the number of a row, and `<key>` a text made of
-/// that.
+/// A table that the test fills.
 struct LargeTable {
     name: &'static str,
     /// The list of columns, or the empty text if the values are for all columns.
     columns: &'static str,
+    /// For each sort, the SQL values of row number `n`. [`insert`] expands the placeholders, such as `<key>`.
     sorts: &'static [&'static str],
 }
 
@@ -42,6 +43,7 @@ const TABLES: [LargeTable; 9] = [
             "'k', <hot>, <hot slot>, NULL, NULL, NULL, 1, <past>, ''",
             // Tasks that pause after a failure.
             "'k', <key>, n, 'paused', 'job', <future>, 1, <past>, ''",
+            // Timers that are not due.
             "'idle', <key>, n, 'timer', NULL, <future>, 0, <past>, ''",
         ],
     },
@@ -62,7 +64,7 @@ const TABLES: [LargeTable; 9] = [
             "<key>, 'k', <hot>, '', <future>",
             // Users give the same id to many keys.
             "'welcome', 'k', <key>, '', <future>",
-            // The packs of release 0.1.6.
+            // Rows in which release 0.1.6 has packed several receipts.
             "<key>, '', CAST(n AS text), '', <future>",
             "<key> || '!', 'k', <key>, '', <past>",
         ],
@@ -87,6 +89,7 @@ const TABLES: [LargeTable; 9] = [
 /// The tables that have one row, or one for each kind.
 pub(super) const SMALL_TABLES: [&str; 4] = ["layout", "revision", "assignment", "history_floor"];
 
+/// Returns the names of the tables that the test fills.
 pub(super) fn large() -> impl Iterator<Item = &'static str> {
     TABLES.iter().map(|table| table.name)
 }
@@ -108,23 +111,18 @@ pub(super) struct Dialect {
 /// The contents of the tables at the time of `ANALYZE`.
 #[derive(Clone, Copy)]
 pub(super) enum Analysis {
+    /// `ANALYZE` never runs, so the planner has no statistics.
     Never,
     /// Each sort has `rows` rows.
-    Even {
-        rows: u64,
-    },
+    Even { rows: u64 },
     /// Each table has `rows` rows of only one sort.
-    Skewed {
-        sort: usize,
-        rows: u64,
-    },
+    Skewed { sort: usize, rows: u64 },
     /// Each table was full once, and now has a few rows of one sort. Its indexes have kept their sizes.
-    Drained {
-        sort: usize,
-    },
+    Drained { sort: usize },
 }
 
 impl Analysis {
+    /// Returns the cases that the test covers.
     pub(super) fn all() -> Vec<Self> {
         let mut all =
             vec![Self::Never, Self::Even { rows: 0 }, Self::Even { rows: FEW }, Self::Even { rows: ROWS }];
@@ -141,6 +139,8 @@ impl Analysis {
         all
     }
 
+    /// Returns how many rows a sort has at the time of `ANALYZE`. The index of the chosen sort wraps around
+    /// in a table with fewer sorts.
     fn rows_of(self, table: &LargeTable, sort_index: usize) -> u64 {
         let is_chosen = |sort| sort % table.sorts.len() == sort_index;
         match self {
@@ -151,7 +151,7 @@ impl Analysis {
         }
     }
 
-    /// Gives new tables their first rows, and analyses them.
+    /// Gives new tables their first rows, and analyses them. Does nothing for [`Self::Never`].
     pub(super) async fn analyse(self, observer: &mut impl Observer, dialect: &Dialect) {
         match self {
             Self::Never => return,
@@ -166,7 +166,7 @@ impl Analysis {
         run_on_each_table(observer, dialect, "ANALYZE").await;
     }
 
-    /// Adds all other rows.
+    /// Fills each sort up to [`ROWS`] rows, without updating the statistics.
     pub(super) async fn fill(self, observer: &mut impl Observer, dialect: &Dialect) {
         insert(observer, dialect, |table, sort| self.rows_of(table, sort) + 1..=ROWS).await;
     }
@@ -189,6 +189,7 @@ async fn run_on_each_table(observer: &mut impl Observer, dialect: &Dialect, comm
     }
 }
 
+/// Inserts rows into each large table. `numbers` maps a table and a sort's index to the row numbers to add.
 async fn insert(
     observer: &mut impl Observer,
     dialect: &Dialect,

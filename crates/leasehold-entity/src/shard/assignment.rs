@@ -1,12 +1,11 @@
 //! Tracks which group of shards serves a kind, and moves the kind between groups during a rolling deploy.
-//! *Rivals* are the other groups that could serve the same kind.
+//!
+//! A *kind* is all entities of one type. *Rivals* are the other groups that could serve it. A group is
+//! *unfit* if its replicas cannot be called, or cannot use the database.
 //!
 //! A group that has lost its kind is *retired*. It keeps its leases, so that it can tell its callers where
 //! the kind is. If the group that has the kind is less fit to serve, a retired group takes the kind back.
-//! None of this is needed for safety: the owner rows let only one group commit.
-//!
-//! A *kind* is all entities of one type. A group is *unfit* if its replicas cannot be called, or cannot use
-//! the database.
+//! None of this is needed for safety: fencing in the database lets only one group commit.
 
 mod comeback;
 mod formers;
@@ -52,12 +51,13 @@ const CHECKS_TO_TAKE_BACK: u32 = 3;
 ///
 /// The count is higher because both groups may share a fault that appears only under load, which would make
 /// the kind flap between them. It is still finite (about 40 s), because the group may have recovered, and
-/// invariant I19 bounds the time until all work is served again.
+/// invariant I19 in `docs/invariants.md` bounds the time until all work is served again.
 const CHECKS_AFTER_OWN_FAULT: u32 = 20;
 
 /// A kind's row in the `assignment` table, from the point of view of one group.
 enum Assignment {
     ThisGroup,
+    /// A group with another name or shard count has the kind.
     Other(Layout),
     /// No group has the kind. It is new, or a restore has removed it.
     Missing,
@@ -66,6 +66,7 @@ enum Assignment {
 }
 
 impl Assignment {
+    /// Reads the assignment of `kind`. A group that has only other kinds is [`Blocked`](Self::Blocked).
     async fn read(database: &dyn Database, kind: &str, this_group: &Layout) -> Result<Self, Fault> {
         let assignment = match group_of(database, kind).await? {
             Some(group) => Self::of(kind, &group.name, group.shard_count, this_group),
@@ -80,9 +81,10 @@ impl Assignment {
         let kinds = kinds_of(database, group.as_str()).await?;
         let Some(other) = kinds.iter().find(|other| *other != kind) else { return Ok(assignment) };
         Ok(Self::Blocked(format!(
-            "the group `{group}` is there to serve the kind `{other}`, not `{kind}`: give each kind a group of its own. If you are \
-             changing `KIND`, stop the group, and run `leasehold entity rename {other} {kind}`. If you have renamed `{kind}` \
-             already, this program is outdated"
+            "the group `{group}` is there to serve the kind `{other}`, not `{kind}`: \
+             give each kind a group of its own. If you are changing `KIND`, stop the group, \
+             and run `leasehold entity rename {other} {kind}`. \
+             If you have renamed `{kind}` already, this program is outdated"
         )))
     }
 
@@ -104,8 +106,8 @@ impl Assignment {
 }
 
 impl Kind {
-    /// Asks the database whether the kind belongs to another group or store, and if so returns the reason to
-    /// refuse calls with. Also updates the kind's readiness and retirement.
+    /// Reads the assignment and [applies](Self::apply_assignment) it, which updates the kind's readiness,
+    /// retirement and binding to a lease store. Returns the reason to refuse calls with, if there is one.
     pub(super) async fn check_assignment(&self) -> Result<Option<Reason>, StorageError> {
         let assignment = Assignment::read(&*self.backend.database, &self.name, &self.layout).await?;
         self.apply_assignment(&assignment).await
@@ -203,7 +205,8 @@ impl Kind {
         self.settings.replacing.iter().any(|name| name == other.name().as_str())
     }
 
-    /// Takes the kind from `serving_group` if this group replaces it, and is ready for the kind.
+    /// Reports this check to `takeover_policy`. Takes the kind from `serving_group` if the policy says so,
+    /// and this group replaces that one.
     async fn take_over_if_due(&self, takeover_policy: &mut TakeoverPolicy, serving_group: &Layout) {
         if self.settings.replacing.is_empty() {
             return;
@@ -215,8 +218,12 @@ impl Kind {
         let from = serving_group.name().as_str();
         let has_kind = *serving_group == self.layout;
         let is_ready = is_group_fit && !self.network_health.is_unproven();
-        if takeover_policy.on_check(has_kind, is_ready) && self.replaces(serving_group) {
-            tracing::info!(target: TARGET, kind = &*self.name, group = %self.layout.name(), from, "this group is now fit to serve, and takes its entities");
+        let is_due = takeover_policy.on_check(has_kind, is_ready);
+        if is_due && self.replaces(serving_group) {
+            tracing::info!(
+                target: TARGET, kind = &*self.name, group = %self.layout.name(), from,
+                "this group is now fit to serve, and takes its entities"
+            );
             // After a failure, the next check tries again.
             let _ = self.backend.database.assign(&self.name, &self.layout, Some(from)).await;
         }
@@ -264,8 +271,11 @@ async fn is_fit(store: &StoreHandle, group: &Layout) -> bool {
     matches!(successor::fitness(store, group).await, Ok(Fitness::Fit))
 }
 
-/// Checks the assignment regularly. That is needed even without calls, because subscribers must learn that
-/// their events go elsewhere, or were undone by a restore.
+/// Checks the assignment regularly until the kind is dropped. Each check updates the retirement of the
+/// shards, takes the kind over or back if that is due, and announces which group serves it.
+///
+/// This is needed even without calls, because subscribers must learn that their events go elsewhere, or were
+/// undone by a restore.
 pub(super) async fn follow(kind: Weak<Kind>, takeover: Takeover, check: Check) {
     let mut upkeep = Upkeep::new(check);
     let mut formers = FormerGroups::default();
@@ -283,7 +293,8 @@ pub(super) async fn follow(kind: Weak<Kind>, takeover: Takeover, check: Check) {
         let read = Assignment::read(database, &kind.name, &kind.layout);
         let Some(assignment) = upkeep.run(database, read).await else {
             takeover_policy.on_unfit();
-            if kind.retire_if_announced().await {
+            let has_retired = kind.retire_if_announced().await;
+            if has_retired {
                 formers.announce_successor(None, &kind).await;
             }
             continue;
@@ -309,10 +320,13 @@ pub(super) async fn follow(kind: Weak<Kind>, takeover: Takeover, check: Check) {
             less_fit_streak = previous_streak + 1;
             let required_streak = kind.checks_to_take_back(other, &takeover_policy);
             let should_take_back = fitness == Fitness::Absent || less_fit_streak >= required_streak;
-            if should_take_back && kind.take_back_from(other).await {
-                // Check again at once, because calls are waiting.
-                pause = Duration::ZERO;
-                continue;
+            if should_take_back {
+                let has_succeeded = kind.take_back_from(other).await;
+                if has_succeeded {
+                    // Check again at once, because calls are waiting.
+                    pause = Duration::ZERO;
+                    continue;
+                }
             }
         }
         if let Some(serving_group) = serving_group {

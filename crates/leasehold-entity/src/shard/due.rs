@@ -8,7 +8,7 @@
 //!         wake            memory is granted        the ticket is dropped
 //! absent ──────► waiting ─────────────────► open ─────────────────────────► absent
 //!                   ▲                         │
-//!                   └─────────────────────────┘ the same, if it was woken while open
+//!                   └─────────────────────────┘ the ticket is dropped after another wake-up
 //! ```
 //!
 //! 1. A key is *woken* by a commit of this process, by a notification from another, by a free [`TaskPlace`],
@@ -20,7 +20,7 @@
 //!    commits. An open key is in no line, because a second page would have the same rows again. If it is
 //!    woken, that is only noted.
 //! 4. When the ticket is dropped, a key that was woken meanwhile goes to the end of its lines. A key that has
-//!    more than one page wakes itself, so keys with backlogs take turns.
+//!    more than one page wakes itself, so keys with backlogs are served round-robin.
 //!
 //! A wake-up is advisory, and may be lost, as when a line is full. No work is lost with it: the rows stay in
 //! the database, where a later search finds them.
@@ -47,8 +47,8 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SetOnce, futures::Not
 pub(crate) const FIRST_ALLOWANCE: usize = 16 << 10;
 /// The maximum number of keys per line that use the database at once. More would only queue up there.
 const MAX_CONCURRENT_PAGES: usize = 512;
-/// How many keys may wait in the small line of a class. A waiting key reserves nothing, so only this bounds
-/// the memory of a backlog.
+/// The length of a class's small [`Line`] at which wake-ups of new keys are dropped, unless they carry a
+/// [`TaskPlace`]. A waiting key reserves nothing, so only this bounds the memory of a backlog.
 pub(super) const MAX_WAITING: usize = 8 << 10;
 /// The classes of stored work, by how the work was found. `Announced` covers new work, and tasks that have
 /// been granted a place. The other classes are backlogs that a search found. Calls are not queued here.
@@ -267,11 +267,13 @@ impl Drop for PageTicket {
 
 /// The life cycle of a key: from a wake-up, through its lines, to the end of its page.
 impl DueKeys {
-    /// Queues a key to read the work in `request`, or merges that into its pending request.
+    /// Queues a key to read the work in `request`, or merges that into its pending request. The wake-up may
+    /// be dropped if the line is full: see [`MAX_WAITING`].
     pub(crate) fn wake(&self, class: WorkClass, key: Arc<str>, request: PageRequest) {
         self.wake_locked(&mut lock(&self.state), class, key, request);
     }
 
+    /// Like [`wake`](Self::wake) for each key, but takes the lock only once.
     pub(super) fn wake_all(
         &self,
         class: WorkClass,
@@ -424,6 +426,7 @@ async fn serve_line(line: Line, kind: &Weak<Kind>, due: &Arc<DueKeys>, budget: &
             continue;
         };
 
+        // The semaphore is never closed, so this always yields a permit.
         let permit = permits.clone().acquire_owned().await.ok();
         let reservation = budget.take(Party::new(NO_OWNER, line.class, bytes), bytes).await;
 

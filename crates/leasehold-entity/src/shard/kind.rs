@@ -70,7 +70,7 @@ impl Settings {
     }
 }
 
-/// The dependencies of a [`Kind`], whose fields of the same names describe them.
+/// The arguments of [`Kind::new`] that become the fields of the same names in [`Kind`].
 pub(crate) struct Services<'a> {
     pub(crate) node: &'a Node,
     pub(crate) hints: Hints,
@@ -100,6 +100,7 @@ pub(crate) struct Kind {
     pub(super) node: Node,
     /// The replicas of the other groups that could serve this kind.
     pub(super) rivals: Ring,
+    /// Tells whether another process has connected to this replica.
     pub(super) network_health: Health,
     /// Notifies other replicas that their keys have new messages.
     hints: Hints,
@@ -107,8 +108,9 @@ pub(crate) struct Kind {
     _listening: Listening,
     /// Identifies stored work that crashes the process.
     pub(super) probation: Probation,
-    /// The shards that have claimed their rows, by their index.
+    /// The shards that have started on this replica, including retired ones, by their index.
     pub(super) shards: Mutex<HashMap<u32, Weak<Shard>>>,
+    /// Checks that the kind is bound to this replica's lease store.
     pub(super) lease_store: Arc<LeaseStore>,
     /// Whether the database had no such kind when this replica started.
     pub(super) is_new: bool,
@@ -124,7 +126,8 @@ pub(crate) struct Kind {
 }
 
 impl Kind {
-    /// Creates the kind. It keeps the `announced` roster entries until it is dropped.
+    /// Creates the kind, and listens for notifications of new messages. The kind keeps the `announced`
+    /// entries in the lease store until it is dropped.
     pub(crate) fn new(
         services: Services<'_>,
         settings: Settings,
@@ -178,6 +181,7 @@ impl Kind {
     }
 
     /// Lets the shards begin to serve, and starts the background tasks, which end when the kind is dropped.
+    /// Also registers the kind as the [`Receiver`] of the messages that this process commits for it.
     pub(crate) fn start(self: &Arc<Self>, takeover: Takeover) {
         let _ = self.is_assigned.set(());
         let health = &self.backend.health;
@@ -224,6 +228,7 @@ impl Kind {
         span
     }
 
+    /// Returns the shards that this replica leads, including those that refuse work.
     pub(super) fn led_shards(&self) -> Vec<Arc<Shard>> {
         lock(&self.shards).values().filter_map(Weak::upgrade).collect()
     }
@@ -264,6 +269,7 @@ impl Drop for Kind {
         // Reset the gauges, which would otherwise keep their last values.
         self.report(&Backlog::default());
         if self.settings.task_types > 0 {
+            // No task is running, slow or waiting.
             self.instruments.entity_tasks(self.layout.name(), [0; 3], Duration::ZERO);
         }
     }

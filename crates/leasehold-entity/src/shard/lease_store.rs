@@ -29,6 +29,7 @@ use std::{
 };
 use tokio::time::{Instant, sleep};
 
+/// The name of the roster that holds the store's ids.
 const ROSTER: &str = "leasehold/store-id";
 /// How long the store keeps an id. It is long, so that a restart of all replicas finds the id without a
 /// contest.
@@ -89,7 +90,7 @@ struct Binding {
     objections: i64,
 }
 
-/// The stores of leases that use one database in this process.
+/// The lease stores that use one database in this process.
 #[derive(Default)]
 pub(crate) struct LeaseStores(Mutex<Vec<Weak<LeaseStore>>>);
 
@@ -135,8 +136,13 @@ impl LeaseStore {
     async fn check_or_bind(&self, scope: Scope<'_>, if_unbound: IfUnbound) -> Result<(), StorageError> {
         for _ in 0..MAX_ROUNDS {
             match self.read_binding(scope).await? {
-                Some(binding) if self.is_this_store(&binding).await? => return Ok(()),
-                Some(binding) => self.contest(scope, binding).await?,
+                Some(binding) => {
+                    let is_this_store = self.adopt_if_same_store(&binding).await?;
+                    if is_this_store {
+                        return Ok(());
+                    }
+                    self.contest(scope, binding).await?;
+                }
                 None if if_unbound == IfUnbound::Bind => self.write_binding(scope, None).await?,
                 None => return Ok(()),
             }
@@ -156,7 +162,8 @@ impl LeaseStore {
                 return Ok(());
             }
             // A replica that objects also announces the id again, which shows whether its store is this one.
-            if self.is_this_store(&current_binding).await? {
+            let is_this_store = self.adopt_if_same_store(&current_binding).await?;
+            if is_this_store {
                 return Ok(());
             }
             has_replicas = current_binding.objections != binding.objections;
@@ -165,10 +172,15 @@ impl LeaseStore {
         if has_replicas || binding.address != self.store.address() {
             return Err(self.refusal(scope, &binding, has_replicas));
         }
-        tracing::info!(target: TARGET, store = binding.address, "the store of the leases is taken to have lost its data");
+        tracing::info!(
+            target: TARGET, store = binding.address,
+            "the store of the leases is taken to have lost its data"
+        );
         self.write_binding(scope, Some(binding.id)).await
     }
 
+    /// Builds the error for rows that belong to another store. `has_replicas` means that a replica of that
+    /// store has objected.
     fn refusal(&self, scope: Scope<'_>, binding: &Binding, has_replicas: bool) -> StorageError {
         let quote = |text: &str| text.replace('\'', "''");
         let what = match scope {
@@ -180,14 +192,15 @@ impl LeaseStore {
             Scope::Checkpoint(lease) => format!("lease = '{}'", quote(lease.as_str())),
         };
         StorageError::Config(format!(
-            "{} keeps {what} for {}another store of leases, at {}, and this process uses the one at {}: correct the address of \
-             the store or of the database. To move to this store, stop the replicas of the other, and run: DELETE FROM {} WHERE \
-             {condition}",
-            self.database.address(),
-            if has_replicas { "the running replicas of " } else { "" },
-            binding.address,
-            self.store.address(),
-            self.database.table("lease_store"),
+            "{database} keeps {what} for {replicas_of}another store of leases, at {bound_store}, \
+             and this process uses the one at {this_store}: \
+             correct the address of the store or of the database. To move to this store, \
+             stop the replicas of the other, and run: DELETE FROM {table} WHERE {condition}",
+            database = self.database.address(),
+            replicas_of = if has_replicas { "the running replicas of " } else { "" },
+            bound_store = binding.address,
+            this_store = self.store.address(),
+            table = self.database.table("lease_store"),
         ))
     }
 
@@ -202,7 +215,7 @@ impl LeaseStore {
         Ok(Some(Binding { id, address: row.address, objections: row.objections }))
     }
 
-    /// Gives the rows to this store, if they still belong to `former`.
+    /// Binds the rows to this store, if they are unbound or still belong to `former`.
     async fn write_binding(&self, scope: Scope<'_>, former: Option<AttemptId>) -> Result<(), StorageError> {
         let id = self.get_or_create_id().await?;
         let former_hex = former.map(|id| id.to_hex()).unwrap_or_default();
@@ -212,6 +225,7 @@ impl LeaseStore {
     }
 
     /// Returns an id of this store: a cached one, else one from its roster, else a new one.
+    /// In the last two cases, the id is cached and announced.
     async fn get_or_create_id(&self) -> Result<AttemptId, StorageError> {
         let cached_id = lock(&self.ids).first().copied();
         if let Some(id) = cached_id {
@@ -233,7 +247,7 @@ impl LeaseStore {
     ///
     /// If the id is in the store's roster but new to this process, this also caches and announces the id, and
     /// updates the store's address in the database.
-    async fn is_this_store(&self, Binding { id, address, .. }: &Binding) -> Result<bool, StorageError> {
+    async fn adopt_if_same_store(&self, Binding { id, address, .. }: &Binding) -> Result<bool, StorageError> {
         if lock(&self.ids).contains(id) {
             return Ok(true);
         }

@@ -49,6 +49,7 @@ pub(crate) struct TaskPlace {
 /// Who holds the places, and who waits for one.
 struct Allocation {
     free: usize,
+    /// How many task types the kind has. `types` has only those for which a task has been queued.
     registered_types: usize,
     types: HashMap<Arc<str>, TypeShare>,
     /// How many places were handed out. This numbers the grants.
@@ -99,6 +100,7 @@ impl TypeShare {
 
 /// A task that runs, or whose result is uncommitted.
 pub(crate) struct RunningTask {
+    /// The id of the task's row in the database.
     pub(crate) row: i64,
     pub(crate) name: Arc<str>,
     pub(crate) failures: i64,
@@ -177,7 +179,7 @@ impl TaskPlaces {
         Arc::new(Self { allocation: allocation.into(), due: Arc::downgrade(due) })
     }
 
-    /// Changes the allocation, and hands out the places that this allows.
+    /// Changes the allocation, grants the places that this allows, and wakes their keys after unlocking.
     fn update_and_grant<T>(self: &Arc<Self>, change: impl FnOnce(&mut Allocation) -> T) -> T {
         let due = self.due.upgrade();
         let mut allocation = lock(&self.allocation);
@@ -192,7 +194,8 @@ impl TaskPlaces {
         result
     }
 
-    /// Drops the runs that a committed turn has cancelled.
+    /// Cancels the running tasks of `key` as `mail` asks. `mail` holds what a committed *turn* (a run of a
+    /// handler) has sent and cancelled.
     pub(crate) fn cancel(&self, key: &str, mail: &Mail) {
         if !mail.cancels_all && mail.cancelled.is_empty() {
             return;
@@ -205,7 +208,7 @@ impl TaskPlaces {
         }
     }
 
-    /// Queues the tasks that a committed turn (a run of a handler) has started.
+    /// Queues the tasks that a committed turn has started, and grants them places if possible.
     pub(crate) fn add_started(self: &Arc<Self>, key: &Arc<str>, mail: &Mail) {
         let mut tasks = mail.sent.iter().filter_map(|new| new.task.as_ref()).peekable();
         if tasks.peek().is_some() {
@@ -255,7 +258,7 @@ impl TaskPlaces {
         known_tasks
     }
 
-    /// Calls `visit` for each running task, and collects the results.
+    /// Calls `visit` for each running task while the allocation is locked, and collects the results.
     pub(super) fn visit<T>(&self, visit: impl FnMut(&RunningTask) -> T) -> Vec<T> {
         let allocation = lock(&self.allocation);
         let holders = allocation.types.values().flat_map(|share| share.holders.values());

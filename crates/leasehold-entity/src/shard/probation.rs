@@ -7,8 +7,8 @@
 //! A suspect with such a crash is then polled alone, with growing pauses, so that an unrelated kill is
 //! unlikely to hit one of its steps. Decision 0043 in `docs/contributing/decisions` has the reasons.
 //!
-//! This module only writes the marks, outside of any key's commit and without fencing. The state machine of a
-//! key decides whether a suspect runs, and when its mark is cleared.
+//! This module schedules the steps and keeps the marks, which it writes outside of any key's commit and
+//! without fencing. The state machine of a key decides whether a suspect runs, and when its mark is cleared.
 
 use crate::{
     TARGET,
@@ -43,8 +43,9 @@ pub(crate) const MAX_CRASHES: i64 = 4;
 /// suspects with a crash count of zero are grouped. A crash counts against the whole group, whose members are
 /// then polled one at a time, so a larger group would slow down more innocent work.
 const GROUP_SIZE: usize = 16;
-/// After polling a suspect alone, the scheduler pauses such polls for this multiple of the step's duration:
-/// 190 ms after a step of 10 ms. A kill at a random moment then has a 1 in 20 chance of hitting a step.
+/// A *lone* step polls one suspect by itself. It is followed by a *rest* without lone steps, which lasts this
+/// multiple of the step's duration: 190 ms after a step of 10 ms. A kill at a random moment then has a 1 in
+/// 20 chance of hitting a step.
 const REST_FACTOR: u32 = 19;
 /// A step counts as at least this long, because that is the timer resolution.
 const SHORTEST_STEP: Duration = Duration::from_millis(1);
@@ -85,20 +86,22 @@ pub(crate) struct Step {
     _ended: oneshot::Sender<()>,
 }
 
-/// The suspects of one entity type, as read for one term (one holder's tenure of a shard's lease).
+/// The suspects of one kind (entity type), as read for one term (one holder's tenure of a shard's lease).
 #[derive(Clone)]
 pub(crate) struct Suspects {
     /// `None` if the marks could not be read. Nothing is suspect then.
     snapshot: Option<Arc<MarkSnapshot>>,
 }
 
+/// The marks of a kind, read once per term and shared by that term's suspects.
 struct MarkSnapshot {
     probation: Probation,
     kind: Arc<str>,
-    /// Whether the term before this one has ended without a release.
+    /// Whether this term follows neither a release nor a handoff.
     follows_crash: bool,
     /// The marks that were read from the table, keyed by the name of their work.
     listed: Mutex<HashMap<Arc<str>, ListedMark>>,
+    /// When the read began. The ages in `listed` are relative to this time.
     began: Instant,
 }
 
@@ -148,11 +151,11 @@ impl Probation {
         self.end_run(Mark { interruptions: 0, ..mark });
     }
 
-    /// Reads the marks of a kind. If that fails, nothing is suspect, because work must not wait for this
-    /// safeguard.
+    /// Reads the marks of a kind, and deletes expired ones. If that fails, nothing is suspect, because work
+    /// must not wait for this safeguard.
     pub(super) async fn snapshot(&self, backend: &Backend, kind: &Arc<str>, follows_crash: bool) -> Suspects {
         let began = Instant::now();
-        match list_marks(&*backend.database, kind).await {
+        match list_and_prune_marks(&*backend.database, kind).await {
             Ok(listed) => {
                 let listed = Mutex::new(listed);
                 let snapshot = MarkSnapshot {
@@ -165,14 +168,18 @@ impl Probation {
                 Suspects { snapshot: Some(Arc::new(snapshot)) }
             }
             Err(fault) => {
-                tracing::warn!(target: TARGET, error = fault.why, "this term cannot find out which work ends its process");
+                tracing::warn!(
+                    target: TARGET, error = fault.why,
+                    "this term cannot find out which work ends its process"
+                );
                 Suspects { snapshot: None }
             }
         }
     }
 }
 
-async fn list_marks(
+/// Returns the marks of a kind by the name of their work. Also deletes stored marks over a day old.
+async fn list_and_prune_marks(
     database: &dyn Database,
     kind: &Arc<str>,
 ) -> Result<HashMap<Arc<str>, ListedMark>, Fault> {
@@ -235,6 +242,7 @@ impl Suspect {
             let delay = if has_begun {
                 STEP_DELAY_BY_CRASHES[crashes.min(MAX_CRASHES - 1) as usize]
             } else {
+                // The retry policy serves only as a source of random durations.
                 retry_pauses().jitter(FIRST_STEP_WITHIN)
             };
             sleep(delay).await;
@@ -315,7 +323,7 @@ impl StepScheduler {
         }
     }
 
-    /// Takes the next request of a suspect that steps alone. Returns none during the rest after such a step.
+    /// Takes at most one request for a lone step. The result is empty during a rest.
     fn take_lone(&mut self) -> Vec<StepRequest> {
         if self.rests_until.is_some_and(|until| Instant::now() < until) {
             return Vec::new();
@@ -324,6 +332,7 @@ impl StepScheduler {
         take_waiting(&mut self.alone, 1)
     }
 
+    /// Runs a lone step, and begins the rest that follows it.
     async fn step_alone(&mut self, database: &dyn Database, lone: Vec<StepRequest>) {
         let began = Instant::now();
         self.run_steps(database, lone).await;
@@ -377,7 +386,10 @@ impl StepScheduler {
             }
             Err(_) if self.has_failed => {}
             Err(fault) => {
-                tracing::warn!(target: TARGET, error = fault.why, "work that may end its process runs without a mark");
+                tracing::warn!(
+                    target: TARGET, error = fault.why,
+                    "work that may end its process runs without a mark"
+                );
                 self.has_failed = true;
             }
         }

@@ -31,8 +31,8 @@ use std::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-/// The maximum number of keys of each class that one search returns. Searching pauses while this many keys
-/// are queued, because more would only lengthen the line.
+/// The maximum number of keys of each class that one search returns. While this many keys are queued, the
+/// next search waits for up to [`LONGEST_PAUSE`], because it would only lengthen the line.
 const MAX_KEYS_PER_SEARCH: usize = 256;
 /// Scales the pause between searches, which is the longer of these two, up to [`LONGEST_PAUSE`]:
 ///
@@ -88,6 +88,7 @@ pub(super) async fn run(source: Source, kind: Weak<Kind>, due: Arc<DueKeys>, che
 /// Pauses between searches. The pause grows with `search_time`, and with `idle`, the time since work was last
 /// found. A request for a search cuts it short, but not below a minimum.
 async fn pause(source: Source, due: &DueKeys, search_time: Duration, idle: Duration) {
+    // Alarms are polled at a fixed interval, which not even a request shortens.
     let shortest = if source == Source::Alarms { LONGEST_PAUSE } else { MIN_PAUSE };
     let min_pause = search_time.clamp(shortest, LONGEST_PAUSE);
     let max_pause = (idle / PAUSE_RATIO).max(search_time * PAUSE_RATIO).clamp(min_pause, LONGEST_PAUSE);
@@ -112,8 +113,9 @@ struct Search {
     /// The last mailbox that was visited. They are visited round-robin, so that neither a long nor a blocked
     /// one hides others.
     after: Position,
+    /// The search for new messages, which lets them bypass a backlog.
     newest: Newest,
-    /// When the search has last found something.
+    /// When the search last found messages, timers or tasks. The search for alarms does not set it.
     found_at: Option<Instant>,
     /// The health check to which failures are reported.
     check: Check,
@@ -129,8 +131,8 @@ impl Search {
         };
         let shards: Vec<_> =
             kind.led_shards().iter().filter(is_served).map(|shard| i64::from(shard.index)).collect();
-        // A failing query is retried even when this replica has no shards left, so that the replica gets
-        // no shards back until the query succeeds.
+        // A failed query is retried even without shards. Only its success clears the health check, and lets
+        // this replica get shards again.
         if shards.is_empty() && !self.limit.has_failed() {
             return None;
         }
@@ -160,6 +162,7 @@ impl Search {
         }
     }
 
+    /// Wakes the keys whose alarms are due. Returns the same as [`Self::search_once`].
     async fn search_alarms(&mut self, kind: &Kind, shards: Vec<i64>) -> Option<Vec<WorkClass>> {
         let query = |limit| {
             kind.backend.database.due(AlarmSearch {
@@ -178,6 +181,7 @@ impl Search {
         Some(if is_full { vec![WorkClass::Alarm] } else { Vec::new() })
     }
 
+    /// Queues due tasks for *places*, the permits to run. Returns the same as [`Self::search_once`].
     async fn search_tasks(&mut self, kind: &Kind, shards: Vec<i64>) -> Option<Vec<WorkClass>> {
         let query = |limit| {
             kind.backend.database.due_tasks(TaskSearch {
@@ -198,6 +202,8 @@ impl Search {
         Some(if is_full && has_joined { vec![WorkClass::Announced] } else { Vec::new() })
     }
 
+    /// Wakes the keys with due messages or timers, and advances the round through the mailboxes. Returns the
+    /// same as [`Self::search_once`].
     async fn search_messages(&mut self, kind: &Kind, shards: Vec<i64>) -> Option<Vec<WorkClass>> {
         let query = |limit| {
             kind.backend.database.search(MessageSearch {
@@ -209,19 +215,19 @@ impl Search {
                 limit,
             })
         };
-        let first_limit = self.limit.get();
+        let old_limit = self.limit.get();
         let count = |found: &Found| found.mailboxes.len().max(found.timers.len());
         let Found { mailboxes, timers } =
             Self::fetch_page(&mut self.limit, &self.check, query, count).await?.answer;
 
         // A short page ends the round through the mailboxes. `fetch_page` may have changed the limit, so the
         // page counts as short only if it is below both the old and the new one.
-        let is_round_complete = mailboxes.len() < first_limit.min(self.limit.get());
+        let is_round_complete = mailboxes.len() < old_limit.min(self.limit.get());
         let mut unfinished_classes = Vec::new();
         if !is_round_complete {
             unfinished_classes.push(WorkClass::Mailbox);
         }
-        if timers.len() >= first_limit {
+        if timers.len() >= old_limit {
             unfinished_classes.push(WorkClass::Timer);
         }
 

@@ -38,15 +38,17 @@ pub(crate) struct Applicant {
     backend: Arc<Backend>,
     kind: &'static str,
     layout: Layout,
+    /// The names of the groups that this one replaces.
     replacing: Vec<String>,
     /// Whether the group has run before, and so may start although another has the kind.
     has_run: bool,
+    /// Whether no group had the kind at the time of [`check`](Self::check).
     pub(crate) is_new_kind: bool,
 }
 
 impl Applicant {
-    /// Fails if the group can neither get the kind nor redirect its callers. `has_run` says whether the store
-    /// knows the group.
+    /// Reads the kind's assignment, and creates the applicant. Fails if the group can neither get the kind
+    /// nor redirect its callers. `has_run` says whether the lease store knows the group.
     pub(crate) async fn check(
         backend: Arc<Backend>,
         store: &StoreHandle,
@@ -63,7 +65,8 @@ impl Applicant {
             if applicant.replaces(other) {
                 return Ok(applicant);
             }
-            // A store that has lost its data has forgotten the group, but its successor has not.
+            // The store may have lost its record of this group. If `other` has announced itself as the
+            // group's successor, the group must have run nevertheless.
             if !has_run {
                 applicant.has_run = applicant.read_successor(store).await?.as_ref() == Some(other);
             }
@@ -100,8 +103,10 @@ impl Applicant {
             let kinds = kinds_of(&*self.backend.database, &group).await?;
             let Some(other) = kinds.iter().find(|other| *other != kind) else { continue };
             let why = format!(
-                "the kind `{kind}` is new, but its former or later group `{group}` has the kind `{other}`. If you are changing `KIND`, \
-                 stop that group, and first run `leasehold entity rename {other} {kind}`. If not, remove the `.replacing` that links them"
+                "the kind `{kind}` is new, but its former or later group `{group}` has the kind `{other}`. \
+                 If you are changing `KIND`, stop that group, \
+                 and first run `leasehold entity rename {other} {kind}`. \
+                 If not, remove the `.replacing` that links them"
             );
             if is_strict {
                 return Err(StorageError::Config(why));
@@ -122,14 +127,16 @@ impl Applicant {
             Assignment::Blocked(why) => return Err(StorageError::Config(why)),
             Assignment::Other(other) => other,
         };
+        // Equal names mean that only the shard count differs, and a group cannot redirect to itself.
         if self.has_run && other.name() != self.layout.name() {
             return Ok(());
         }
         let group = other.name().as_str();
         Err(StorageError::Config(format!(
-            "the entities of the kind `{kind}` belong to the group `{group}`, with {count} shards: use that name and count, or move \
-             them to a group of a new name with `.replacing({group:?})`. To roll back to a group that the store has forgotten, stop \
-             `{group}`, and run: DELETE FROM {table} WHERE kind = '{quoted}'",
+            "the entities of the kind `{kind}` belong to the group `{group}`, with {count} shards: \
+             use that name and count, or move them to a group of a new name with `.replacing({group:?})`. \
+             To roll back to a group that the store has forgotten, stop `{group}`, \
+             and run: DELETE FROM {table} WHERE kind = '{quoted}'",
             kind = self.kind,
             count = other.count(),
             table = self.backend.database.table("assignment"),
@@ -144,10 +151,11 @@ impl Applicant {
         while let Assignment::Other(former) = &assignment
             && self.replaces(former)
         {
-            if is_fit(store, former).await && !self.may_take_from(former, store, health).await {
+            if is_fit(store, former).await && !self.wait_to_take_from(former, store, health).await {
                 tracing::warn!(
                     target: TARGET, kind = self.kind, group = %self.layout.name(), from = %former.name(),
-                    "this replica is unfit, or no other has reached it; the former group keeps these entities until that changes"
+                    "this replica is unfit, or no other has reached it; \
+                     the former group keeps these entities until that changes"
                 );
                 return Ok(Takeover::Postponed);
             }
@@ -159,7 +167,7 @@ impl Applicant {
 
     /// Waits up to [`READY_WITHIN`] for this group to be fit and reachable. Returns whether it may take the
     /// kind from `former`, which is fit.
-    async fn may_take_from(&self, former: &Layout, store: &StoreHandle, health: &Health) -> bool {
+    async fn wait_to_take_from(&self, former: &Layout, store: &StoreHandle, health: &Health) -> bool {
         let ready = async {
             while health.is_unproven() || !is_fit(store, &self.layout).await {
                 sleep(READY_CHECK_EVERY).await;
