@@ -44,7 +44,7 @@ pub struct Locked<T> {
     pub lost: Option<SessionLost>,
 }
 
-/// Work under a session's lock did not finish. The connection of the lock is closed.
+/// Work under a session lock did not succeed. The connection of the lock is closed.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum SessionHoldError {
@@ -54,7 +54,7 @@ pub enum SessionHoldError {
     /// The work returned an error. The lock was released after that.
     #[error("the work under a session lock failed{}", causes("", &**.0))]
     Failed(Arc<dyn Error + Send + Sync>),
-    /// The work panicked. The lock was released after that.
+    /// The work panicked, or a task or an actor that it started has failed. The lock was released after that.
     #[error("the work under a session lock panicked: {0}")]
     Panicked(Arc<str>),
     /// The holder of the lock was stopped, or its runtime is shutting down. The work was dropped before its

@@ -1,5 +1,10 @@
 //! Work that is spread over the replicas: one election for each shard, balanced by handoffs.
 //!
+//! Start with [`Node::shards`](crate::Node::shards) for a fixed number of shards, or
+//! [`Node::partitions`](crate::Node::partitions) for a changing set of names. Both return a
+//! [`ShardsBuilder`], which joins the *group* and yields a [`Shards`] handle. [`Layout`] maps application
+//! keys to shards.
+//!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -20,6 +25,9 @@
 //! that another replica should lead. Each shard's lease still guarantees mutual exclusion, so a disagreement
 //! between replicas can only cause delays.
 //!
+//! A *member* is a replica that has joined the group. A shard's *standby* is the member that takes over if
+//! the holder fails. A [*crash witness*](ShardsBuilder::crash_witness) lets the store notice a crash at once.
+//!
 //! Join a group once on each node. Its members need distinct replica ids, which they have by default.
 //!
 //! # When shards move
@@ -32,7 +40,7 @@
 //! | the group starts | the replicas wait 0.3 s for each other. With more than 64 shards, they wait until no replica has joined for 1 s, but at most 10 s. During the first [settle time](ShardsBuilder::settle), shards are rebalanced a second after each join |
 //! | a replica joins | it gets its share once it has taken part for the settle time, whoever joins later. As few shards as possible move by handoff, at most 8 at a time from each replica |
 //! | a replica leaves or restarts, or over a quarter of the partitions change | all moves for balance wait for the settle time |
-//! | a weight or fewer partitions change, a quarantine begins, or a new replica leaves before it had a shard | only replicas that had no shard to give away wait for the settle time, so such changes never add up |
+//! | a weight or at most a quarter of the partitions change, a quarantine begins, or a new replica leaves before it had a shard | only replicas that had no shard to give away wait for the settle time, so such changes cannot postpone a pending move |
 //! | a replica gets weight 0 | it hands over at once. It keeps the shards that no other replica takes, and takes no vacant one |
 //! | a replica shuts down | it hands over 32 shards at a time, or more if that is needed to start all handoffs within the first sixth of its shutdown timeout. Each shard [stops like an election](crate::Election::stop), with the members that accept shards as candidates |
 //! | a replica crashes, is paused or is cut off | the standbys take over after the ttl; after a crash with a crash witness, at once |
@@ -42,7 +50,8 @@
 //!
 //! A move is a handoff, so on a slow store it needs a longer [`move_within`](ShardsBuilder::move_within).
 //! Moves do not count as flapping. A worker that cannot begin can call
-//! [`Term::pass_on`](crate::Term::pass_on), so that its note is not lost.
+//! [`Term::pass_on`](crate::Term::pass_on), so that the [note](crate::Term::leave_note) of the previous
+//! holder is not lost.
 //!
 //! # Who is blamed
 //!

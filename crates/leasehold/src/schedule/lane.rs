@@ -4,6 +4,8 @@
 //! code may hold it too, even in shared mode, like a read lock. Such *sharers* can keep it held indefinitely
 //! by overlapping. A replica that finds them therefore queues for the lease, which keeps new sharers out,
 //! instead of only watching it.
+//!
+//! A *slot* is one time at which the schedule is due, and the *ledger* is the store's record of the runs.
 
 use super::{
     attempt::attempt,
@@ -63,6 +65,9 @@ pub(super) enum Lane {
 impl Lane {
     /// Spawns a task that acquires the lease, runs the next due slot, and reports `ScheduleMsg::Ended`. If
     /// the lease is held, the task gives up at once, unless `should_queue` is set.
+    ///
+    /// The task also sends its stop handle as `ScheduleMsg::HoldStarted`, and the ledger as
+    /// `ScheduleMsg::Changed` when it claims a slot. `cached_ledger` is the actor's copy of the ledger.
     pub(super) fn attempt(
         me: &ActorRef<ScheduleMsg>,
         settings: &Arc<Settings>,
@@ -103,7 +108,9 @@ impl Lane {
 
             let hold_result = tokio::select! {
                 biased;
-                hold_result = lease.hold_with_stop_handle(work, on_start) => hold_result.map(|finished| finished.output),
+                hold_result = lease.hold_with_stop_handle(work, on_start) => {
+                    hold_result.map(|finished| finished.output)
+                }
                 true = cancelled_before_work, if should_queue => Ok(None),
             };
             let end = match hold_result {
@@ -203,8 +210,9 @@ impl StandingBy {
         standing_by
     }
 
-    /// Processes a record of the lease. If the lease is taken, schedules another read for when it would
-    /// expire, because the watch reports neither expiry nor renewals.
+    /// Updates `is_shared` from a record of the lease, and returns its availability. If the lease is taken,
+    /// schedules another read for when it would expire, because the watch reports neither expiry nor
+    /// renewals.
     pub(super) fn observe(&mut self, record: &LeaseRecord) -> Availability {
         self.is_shared = record.claim().is_some_and(|claim| claim.replica.is_shared());
         match record.state {

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 /// How far a slot may be ahead of this host's clock, to allow for clock skew between hosts.
 const MAX_AHEAD: Duration = Duration::from_secs(300);
-/// The timeout of each request of [`is_already_decided`]. After it, the lease is requested anyway.
+/// The timeout of each request of [`precheck_slot`]. After it, the lease is requested anyway.
 const PRECHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl<P: Promise> ScheduleBuilder<P> {
@@ -27,8 +27,9 @@ impl<P: Promise> ScheduleBuilder<P> {
     /// The first replica that calls this method runs the job. The others wait, because they may have to retry
     /// it. The rules for jobs are the same as for [`run`](Self::run).
     ///
-    /// Returns the outcome on this replica, or `None` if another replica has already run this slot or a later
-    /// one.
+    /// Returns the outcome of this replica's last attempt, or `None` if this call made none because the slot
+    /// or a later one has already run. The call returns early if its run is interrupted, or if the schedule
+    /// is paused. A pause before the first attempt is returned as a skip.
     ///
     /// Slots run in order: each waits until the previous slot and its retries have ended. A slot that is
     /// submitted after a later one has begun is reported as missed. The schedule does not know of slots that
@@ -96,7 +97,8 @@ impl<P: Promise> ScheduleBuilder<P> {
         let mut outcome = None;
         let mut local_attempts = 0;
         loop {
-            if is_already_decided(settings, slot).await {
+            let is_decided = precheck_slot(settings, slot).await;
+            if is_decided {
                 return Ok(outcome);
             }
 
@@ -136,7 +138,7 @@ impl<P: Promise> ScheduleBuilder<P> {
 /// Checks without the lease whether the slot is decided, because most replicas arrive after it has run.
 /// Returns `false` if the store fails or is slow, so that the caller checks again under the lease. Also
 /// records the slot as missed if a later one has overtaken it.
-async fn is_already_decided(settings: &Settings, slot: Slot) -> bool {
+async fn precheck_slot(settings: &Settings, slot: Slot) -> bool {
     let Ok(Ok(Some(stored))) = timeout(PRECHECK_TIMEOUT, settings.read()).await else { return false };
     let mut ledger = Ledger::clone(&stored.ledger);
     let now = settings.now();

@@ -55,9 +55,10 @@ impl Promise for AtMostOnce {
     }
 }
 
-/// Each slot is run until it succeeds. The slot is marked after its run. After a crash, it is repeated at
-/// once, under a higher fencing token. After a failure, it is repeated after a pause that grows from one
-/// second to five minutes. It is given up after a number of attempts.
+/// Each slot is run until it succeeds or has used up its [attempts](Self::attempts).
+///
+/// The slot is marked after its run. After a crash, it is repeated at once, under a higher fencing token.
+/// After a failure, it is repeated after a [growing pause](super::ScheduleBuilder::retry_pause).
 ///
 /// Use this for jobs that must not be left out and can be repeated without harm: an import, a clean-up, a
 /// report that replaces the last one.
@@ -67,7 +68,7 @@ pub struct AtLeastOnce {
 }
 
 impl AtLeastOnce {
-    /// Sets the number of attempts after which a slot is given up. Zero is treated as one. Default 5.
+    /// Creates the promise with a limit on the attempts per slot. Zero is treated as one. Default 5.
     #[must_use]
     pub const fn attempts(attempts: u32) -> Self {
         Self { attempts: if attempts == 0 { 1 } else { attempts } }
@@ -92,9 +93,10 @@ impl Promise for AtLeastOnce {
     }
 }
 
-/// Each slot is run until it succeeds, and its effect is committed once. The job marks the slot in the same
-/// transaction as its effect, and returns a [`Committed`] as proof. A repeated run finds the mark, and
-/// changes nothing.
+/// Each slot is retried as with [`AtLeastOnce`], but its effect is committed only once.
+///
+/// The job marks the slot in the same transaction as its effect, and returns a [`Committed`] as proof. A
+/// repeated run finds the mark, and changes nothing.
 ///
 /// Use this for jobs that must be neither left out nor repeated, and that write to one database: invoices,
 /// bookings. `leasehold-fence` has the marks for PostgreSQL and SQLite.
@@ -121,7 +123,7 @@ pub struct ExactlyOnce {
 }
 
 impl ExactlyOnce {
-    /// Sets the number of attempts after which a slot is given up. Zero is treated as one. Default 5.
+    /// Creates the promise with a limit on the attempts per slot. Zero is treated as one. Default 5.
     #[must_use]
     pub const fn attempts(attempts: u32) -> Self {
         Self { attempts: if attempts == 0 { 1 } else { attempts } }

@@ -109,6 +109,9 @@ fn earliest_on_time(now: Slot) -> Slot {
 
 /// Reads and updates the ledger, and creates it if there is none.
 ///
+/// Also announces this replica's job version, compares it with that of the definition in force, and passes an
+/// overdue slot to the user's `on_failure` hook.
+///
 /// * `is_first_read` is set until a read has succeeded. Among equal revisions, the replica that started last
 ///   wins.
 /// * `last_own_progress` is the last decided slot that was seen under this replica's definition. A ledger
@@ -169,7 +172,9 @@ async fn are_replicas_gone(settings: &Settings, definition: &Definition, ledger:
 }
 
 /// Puts `local` in force if the ledger's definition is `abandoned` or has a lower revision. With `wins_ties`,
-/// an equal revision is enough. Returns the replaced definition, if any, and the reports of skipped slots.
+/// an equal revision is enough. Otherwise only [sweeps](Ledger::sweep) the ledger.
+///
+/// Returns the replaced definition, if any, and the reports of skipped slots.
 fn apply_definition(
     ledger: &mut Ledger,
     local: &Definition,
@@ -193,7 +198,7 @@ fn apply_definition(
 }
 
 /// Records the retirement. If the store fails, a task goes on trying for as long as the node lives, so that
-/// no drain waits for the end of an outage.
+/// stopping the schedule does not wait for the end of an outage.
 pub(super) async fn retire(settings: Arc<Settings>) {
     let Err(error) = mark_retired(&settings).await else { return };
     tracing::warn!(

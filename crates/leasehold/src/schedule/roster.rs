@@ -45,7 +45,8 @@ pub(super) fn hash(text: &str) -> u64 {
     text.bytes().fold(OFFSET_BASIS, |state, byte| (state ^ u64::from(byte)).wrapping_mul(PRIME))
 }
 
-/// Returns the name of a definition's roster.
+/// Returns the name of a definition's roster. The name is short and has a fixed form, so `None`, for an
+/// invalid name, is not expected. Callers then do without the roster.
 fn roster_name(schedule: &LeaseName, definition: &Definition) -> Option<LeaseName> {
     let digest = hash(&format!("{schedule}\n{definition:#}"));
     LeaseName::new(format!("definition~{digest:016x}").as_str()).ok()

@@ -16,7 +16,10 @@ use std::{
     time::Duration,
 };
 
-/// One attempt to run a slot.
+/// One attempt to run a slot, which is one time at which a schedule is due.
+///
+/// The job gets it as its argument. It names the [slot](Self::slot) and the [window](Self::since) to process,
+/// and carries the [fencing token](Self::fence) for the job's writes.
 #[derive(Debug, Clone)]
 pub struct Run {
     pub(super) term: Term,

@@ -47,6 +47,7 @@ pub(super) struct Settings {
     pub(super) version: Option<JobVersion>,
     /// The ledger that this replica creates for a new schedule. It holds this replica's definition.
     pub(super) initial_ledger: Ledger,
+    /// The pause before the first retry of a failed slot; `None` for the default.
     pub(super) retry_pause: Option<Duration>,
     pub(super) on_failure: Option<FailureHook>,
     /// Becomes `true` once this replica begins no more slots.
@@ -97,6 +98,9 @@ impl Settings {
 
     /// Changes the ledger, and reports the slots that the change decides. Retries for as long as the caller
     /// waits. Returns the last output of `decide`, and the ledger as it is stored now.
+    ///
+    /// Each report becomes an event, and failures also go to the `on_failure` hook. A missing ledger is
+    /// created from [`fallback_ledger`](Self::fallback_ledger), and the stored one is cached.
     ///
     /// `decide` gets the ledger to edit and the current time, and may run several times. `cached_ledger` is
     /// the caller's copy of the ledger, and `term` the lease that it holds, if any.

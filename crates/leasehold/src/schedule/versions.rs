@@ -54,12 +54,14 @@ impl JobVersion {
     }
 }
 
+/// Returns the name of the roster with the schedule's version entries.
 fn roster_name(settings: &Settings) -> LeaseName {
     let name = format!("versions~{:016x}", hash(settings.name.as_str()));
     LeaseName::new(name.as_str()).expect("it is a valid name")
 }
 
-fn hash_of(definition: &Definition) -> u64 {
+/// Returns the hash that identifies `definition` in a [`VersionEntry`].
+fn hash_definition(definition: &Definition) -> u64 {
     hash(&format!("{definition:#}"))
 }
 
@@ -71,8 +73,8 @@ pub(super) async fn announce(settings: &Settings) {
     if lock(&version.state).renew_at.is_some_and(|at| now < at) {
         return;
     }
-    let id =
-        VersionEntry { definition_hash: hash_of(settings.definition()), job_hash: version.hash }.encode();
+    let id = VersionEntry { definition_hash: hash_definition(settings.definition()), job_hash: version.hash }
+        .encode();
     let replica = settings.ctx.replica.clone();
     let entry = Candidacy { name: roster_name(settings), replica, id, priority: 0 };
     match settings.ctx.store.announce(&[(entry, TTL)]).await {
@@ -87,7 +89,7 @@ pub(super) async fn compare(settings: &Settings, in_force: &Definition) -> Resul
     if let Some(version) = &settings.version
         && in_force != settings.definition()
     {
-        let in_force_hash = hash_of(in_force);
+        let in_force_hash = hash_definition(in_force);
         let is_same = version.matches_all_entries(settings, |entry_hash| entry_hash == in_force_hash).await?;
         lock(&version.state).compatible_definition = if is_same { Some(in_force.clone()) } else { None };
     }
@@ -105,6 +107,6 @@ pub(super) fn is_outdated(settings: &Settings, in_force: &Definition) -> bool {
 /// version, definitions other than `in_force` must be on record, all with that version.
 pub(super) async fn inherits_slots(settings: &Settings, in_force: &Definition) -> Result<bool, StoreError> {
     let Some(version) = &settings.version else { return Ok(true) };
-    let in_force_hash = hash_of(in_force);
+    let in_force_hash = hash_definition(in_force);
     version.matches_all_entries(settings, |entry_hash| entry_hash != in_force_hash).await
 }

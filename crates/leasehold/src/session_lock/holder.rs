@@ -36,9 +36,10 @@ const TRUST_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long linked actors may take to stop or drain after the work has ended. A lease uses its ttl as this
 /// limit, but a session lock has no ttl.
 const WIND_DOWN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The timeout of a release, which normally takes much less.
+/// A backstop for the release, which has a shorter timeout of its own and reports that as a loss.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A message to [`LockHolder`].
 #[derive(Debug)]
 pub(super) enum LockHolderMsg {
     /// The lock is lost, for this reason.
@@ -48,6 +49,7 @@ pub(super) enum LockHolderMsg {
 #[cfg(feature = "cluster")]
 impl ractor::Message for LockHolderMsg {}
 
+/// The lock, the work to run under it, and where to report the result.
 pub(super) struct LockHolderArgs {
     pub(super) lock: SessionLock,
     pub(super) term: Term,
@@ -61,9 +63,11 @@ pub(super) struct LockHolderArgs {
 
 /// What the joiner tells the caller of `hold` after the release.
 pub(super) struct Report {
+    /// The loss of the lock, if one was observed.
     pub(super) lost: Option<SessionLost>,
 }
 
+/// The actor that supervises the worker, and stops it when the lock is lost.
 pub(super) struct LockHolder {
     /// Kills the worker. It is stored here and not in the state, so that it is dropped with the actor's task,
     /// however that ends.
@@ -109,8 +113,8 @@ impl Actor for LockHolder {
         Ok(LockHolderState { args: Some(args), term })
     }
 
-    /// Spawns the worker. `pre_start` must not do that, because it runs even if the holder's own spawn is
-    /// refused.
+    /// Spawns the worker, the monitor and the joiner. `pre_start` must not do that, because it runs even if
+    /// the holder's own spawn is refused.
     async fn post_start(
         &self,
         me: ActorRef<LockHolderMsg>,
@@ -190,7 +194,7 @@ async fn join_children(term: &Term) {
 }
 
 /// Checks the lock and extends the grant, until `joined_rx` is set. Returns the lock if it was held all the
-/// time.
+/// time. On a loss, ends the grant and tells `holder` at once, but still waits for `joined_rx`.
 async fn monitor_session(
     lock: SessionLock,
     term: Term,

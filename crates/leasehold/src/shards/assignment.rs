@@ -3,7 +3,8 @@
 //! The *target* is the member that should lead a shard, and the *standby* takes over if the target crashes.
 //! Members and shards are identified by their indices. Targets are chosen in three steps:
 //!
-//! 1. A member's quota is its weighted share, rounded down. Members above their quota get the rest first.
+//! 1. A member's quota is its weighted share, rounded down. The shards that rounding leaves over go first to
+//!    members that already hold more than that.
 //! 2. Owners keep shards up to their quota.
 //! 3. Each other shard goes to the member below its quota that has the highest rendezvous score for it.
 //!
@@ -22,13 +23,16 @@ use std::cmp::Reverse;
 /// A member that takes shards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Member {
+    /// The member's input to [`score`].
     pub(super) hash: u64,
     /// The member's relative share, which is above zero.
     pub(super) weight: u16,
 }
 
+/// What the plan needs to know about a shard.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Shard {
+    /// The shard's input to [`score`].
     pub(super) hash: u64,
     /// The index of the member that holds the shard, or held it last.
     pub(super) owner: Option<usize>,

@@ -119,7 +119,10 @@ impl Node {
 /// Defines setters for the lease options that the elections of all shards share.
 macro_rules! election_setters {
     ($($name:ident: $type:ty),*) => {$(
-        #[doc = concat!("[`ElectionBuilder::", stringify!($name), "`](crate::ElectionBuilder::", stringify!($name), ") for each shard.")]
+        #[doc = concat!(
+            "[`ElectionBuilder::", stringify!($name), "`](crate::ElectionBuilder::", stringify!($name),
+            ") for each shard."
+        )]
         pub fn $name(mut self, $name: $type) -> Self {
             self.untyped.options.$name = $name.into();
             self
@@ -206,7 +209,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     /// Pauses a shard whose holders keep dying, so that it cannot take all replicas down. Default: off.
     ///
     /// Set this on all members, because a member without it takes paused shards too. Groups of entities
-    /// ignore it: they set the fatal message aside instead.
+    /// ignore it: they set aside the message that causes the crashes instead.
     ///
     /// # Examples
     /// ```
@@ -217,7 +220,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     ///     .shards("imports", 4)
     ///     .pause_after_crashes(true)
     ///     .lead(|_shard, term| async move {
-    ///         // Work that bad input could make run out of memory.
+    ///         // Import here. If bad input keeps crashing the process, the shard is paused.
     ///         term.quiescing().await;
     ///     })
     ///     .await?;
@@ -465,8 +468,9 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     /// the store cannot be reached to check the count. Each request is tried three times. Once the replica
     /// has joined, it waits for the store to recover from any outage.
     ///
-    /// If the store has no record of the group, this call waits 0.5 to 4 s. The store may have lost its data,
-    /// and the wait lets running members restore their shard count.
+    /// # Creating a group
+    /// If a persistent store has no record of the group, this call waits 0.5 to 4 s. The store may have lost
+    /// its data, and the wait lets running members restore their shard count.
     pub fn lead<F, Fut>(self, work: F) -> impl Future<Output = Result<Shards<K>, ShardsError>> + Send
     where
         F: Fn(K, Term) -> Fut + Send + Sync + 'static,

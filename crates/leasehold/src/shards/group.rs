@@ -143,6 +143,7 @@ pub(super) struct GroupArgs {
     pub(super) partitions: Option<watch::Receiver<BTreeSet<String>>>,
 }
 
+/// The actor that supervises this replica's elections in a group. Its state is [`Group`].
 pub(super) struct GroupActor;
 
 /// The state of [`GroupActor`].
@@ -299,6 +300,7 @@ impl Actor for GroupActor {
 impl Group {
     /// Applies a message, and schedules a reconciliation if the message may need one.
     fn on_message(&mut self, msg: GroupMsg, now: Instant) {
+        // An arm that returns early has either reconciled already, or needs no reconciliation.
         match msg {
             GroupMsg::Reconcile => return self.reconcile(now),
             GroupMsg::Invite(shard, member) => return self.invite(&member, &shard),
@@ -308,7 +310,8 @@ impl Group {
             GroupMsg::Roster(roster) => self.on_roster(&roster, now),
             GroupMsg::WatchEvent(record) => self.on_watch_event(&record, now),
             GroupMsg::Digests(digests) => {
-                if !self.view_sync.on_digests(&mut self.view, digests.as_deref(), now) {
+                let must_reconcile = self.view_sync.on_digests(&mut self.view, digests.as_deref(), now);
+                if !must_reconcile {
                     return;
                 }
             }
@@ -344,6 +347,7 @@ impl Group {
         self.reconcile_at(now + self.debounce());
     }
 
+    /// Applies a read of the roster. A change of the members discards the queued moves.
     fn on_roster(&mut self, roster: &[Candidacy], now: Instant) {
         let me = self.settings.node.replica();
         if let Some(leaving) = &mut self.leaving {
@@ -414,6 +418,7 @@ impl Group {
             GroupHoldEvent::Refused(error) => {
                 self.settings.report.send_modify(|report| report.failure = Some(error));
             }
+            // The hold has ended. Unless this replica is leaving the group, it needs a new one.
             GroupHoldEvent::Left(stopped) => match &mut self.leaving {
                 Some(leaving) => {
                     leaving.worst_result = leaving.worst_result.max(stopped);
@@ -449,7 +454,10 @@ impl Group {
     /// Tells the log, the handle and the node that another layout has replaced this replica's.
     fn report_replaced_layout(&self, why: String) {
         let Settings { node, names, report, .. } = &self.settings;
-        tracing::error!(group = %names.group, why, "this replica leaves the group, because it runs with another layout");
+        tracing::error!(
+            group = %names.group, why,
+            "this replica leaves the group, because it runs with another layout"
+        );
         let kind = StoreErrorKind::Config(why.as_str().into());
         let error = StoreError::new(kind, Verb::Inspect, node.store().address()).on(&names.marker);
         report.send_modify(|report| report.failure = Some(error));
@@ -503,10 +511,15 @@ impl Group {
         self.change_log.record(led_before, report.borrow().leading.len(), now);
     }
 
+    /// Records the progress of a warm-up as evidence of this replica's health, and logs a failure.
     fn on_warm_up(&mut self, name: &LeaseName, progress: WarmUpProgress, now: Instant) {
-        if let Some(error) = self.member_health.on_warm_up(name, progress, now).as_deref() {
+        let failure = self.member_health.on_warm_up(name, progress, now);
+        if let Some(error) = failure.as_deref() {
             let incidents = self.settings.node.store_handle().incidents();
-            log_or_count!(warn, target: module_path!(), incidents, name, cause: error, "the warm-up for a shard has failed on this replica", error);
+            log_or_count!(
+                warn, target: module_path!(), incidents, name, cause: error,
+                "the warm-up for a shard has failed on this replica", error
+            );
         }
     }
 
@@ -517,7 +530,11 @@ impl Group {
                 tracing::warn!(%group, pause = ?length, "{cause}; this one takes no more for a while");
             }
             Penalty::WarmUps { length, error } => {
-                tracing::warn!(%group, pause = ?length, error = &**error, "this replica cannot warm up; for a while, it is offered only the shards of members that leave");
+                tracing::warn!(
+                    %group, pause = ?length, error = &**error,
+                    "this replica cannot warm up; \
+                     for a while, it is offered only the shards of members that leave"
+                );
             }
         }
     }
@@ -615,7 +632,10 @@ impl Group {
         let previously_paused = std::mem::take(&mut self.paused);
         for (lease, pause) in self.view.paused() {
             if previously_paused.binary_search(lease).is_err() {
-                tracing::warn!(%lease, crashes = pause.crashes, pause = ?pause.length, "the shard is paused, because its holders keep dying; `leasehold resume` ends the pause");
+                tracing::warn!(
+                    %lease, crashes = pause.crashes, pause = ?pause.length,
+                    "the shard is paused, because its holders keep dying; `leasehold resume` ends the pause"
+                );
             }
             self.paused.push(lease.clone());
         }
@@ -627,6 +647,7 @@ impl Group {
     }
 
     /// Judges this replica's health, and publishes and returns the resulting share.
+    /// Also logs a new quarantine, and publishes its cause.
     fn publish_share(&mut self, now: Instant) -> Share {
         let Settings { health, needs_connection_until, weight, .. } = &self.settings;
         let conditions = Conditions {
@@ -787,7 +808,8 @@ impl Eligibility {
     }
 }
 
-/// Clears the report and the gauges. Unlike `post_stop`, this also runs if the actor is killed.
+/// Clears the report's list of led shards, and the gauges. Unlike `post_stop`, this also runs if the actor is
+/// killed.
 impl Drop for Group {
     fn drop(&mut self) {
         let Settings { node, names, report, .. } = &self.settings;

@@ -1,5 +1,7 @@
-//! The plan of a group that balances by load. A member's *level* is the cost of its shards, divided by its
-//! weight.
+//! The plan of a group that balances by load.
+//!
+//! A shard's *cost* is its load, scaled to an integer. A member's *level* is the cost of its shards, divided
+//! by its weight. In a perfectly balanced group, all members have the *fair level*. Planning has three steps:
 //!
 //! 1. Owners keep their shards. Each other shard, the costliest first, goes where the resulting level is
 //!    lowest.
@@ -174,8 +176,8 @@ impl Plan<'_> {
         }
     }
 
-    /// Chooses a member other than `lost_member` for each shard without an owner, and returns the pairs of
-    /// shard and member. All levels up to `acceptable_level` count as equally low.
+    /// Chooses a member other than `lost_member` for each shard in `orphans`, and returns the pairs of shard
+    /// and member. All levels up to `acceptable_level` count as equally low.
     fn place(
         &self,
         mut orphans: Vec<usize>,
