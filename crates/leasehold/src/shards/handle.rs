@@ -13,7 +13,8 @@ use std::time::Duration;
 use tokio::{sync::watch, time::Instant};
 
 /// A handle to this replica's membership in a group. Dropping it leaves the group in the background, like
-/// [`Shards::stop`] with a timeout of 5 s.
+/// [`Shards::stop`] with a timeout of 5 s. If the node is already shutting down, that shutdown's deadlines
+/// apply instead.
 ///
 /// `K` names a shard: `u32` for [`Node::shards`](crate::Node::shards), `String` for
 /// [`Node::partitions`](crate::Node::partitions).
@@ -90,9 +91,11 @@ impl<K> Shards<K> {
 
     /// Waits until the group fails permanently on this replica, and returns the error.
     ///
-    /// The future resolves in two cases:
+    /// The future resolves in these cases:
     ///
     /// - The election of a shard has given up after a permanent store error.
+    /// - The store has permanently refused the lease that the group
+    ///   [replaces](super::ShardsBuilder::replacing_lease).
     /// - The store lost the group's data, and the group now runs with a different shard count. This replica
     ///   then leaves the group, and the error has the kind `Config`.
     ///   [`on_signal`](crate::shutdown::on_signal) also detects this failure.

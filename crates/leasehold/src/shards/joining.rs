@@ -80,6 +80,7 @@ pub(super) struct TermSetup {
 }
 
 impl TermSetup {
+    /// Registers `term` for load sampling, and applies `keep_note_on_failure` to it.
     pub(super) fn apply(&self, term: Term) -> Term {
         let _ = self.terms_tx.send(term.clone());
         term.keeping_note(self.keeps_note)
@@ -169,7 +170,8 @@ struct Registration {
     roster: Vec<Candidacy>,
 }
 
-/// Makes one attempt to enter the roster.
+/// Makes one attempt to enter the roster. If `start_period` is set, the group is marked as just started for
+/// that long. With `balances_by_load`, that setting is announced first.
 async fn register(
     node: &Node,
     names: &Names,
@@ -265,7 +267,10 @@ impl GroupOptions {
         );
         let is_quarantined = member_health.is_quarantined(Instant::now());
         if is_quarantined {
-            tracing::warn!(target: TARGET, group = %names.group, crashes = crash_history.crashes(), "this replica keeps crashing; it takes no shards for a while");
+            tracing::warn!(
+                target: TARGET, group = %names.group, crashes = crash_history.crashes(),
+                "this replica keeps crashing; it takes no shards for a while"
+            );
         }
 
         // Enter the roster. The replica takes no shards yet in these cases:
@@ -288,6 +293,7 @@ impl GroupOptions {
         // Build the initial view from the roster, the loads and the leases.
         let me = node.replica();
         let now = Instant::now();
+        // Further members campaign for a shard once it has been vacant for this long.
         let step_in_after = member_ttl / 2;
         let mut view = View::new(
             names.group.clone(),
@@ -327,7 +333,10 @@ impl GroupOptions {
         if warm_up_pool.is_some() {
             view.keep_warm();
         } else if keeps_warm {
-            tracing::warn!(target: TARGET, group = %names.group, "`keep_warm` does nothing without `warm_up`, so each term starts cold");
+            tracing::warn!(
+                target: TARGET, group = %names.group,
+                "`keep_warm` does nothing without `warm_up`, so each term starts cold"
+            );
         }
         let factory = ElectionFactory {
             names: names.clone(),

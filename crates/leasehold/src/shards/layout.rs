@@ -122,6 +122,7 @@ impl Names {
         })
     }
 
+    /// Derives the names of a group of named partitions.
     pub(super) fn of_partitions(group: &str) -> Result<Self, ShardsError> {
         Self::new(LeaseName::new(group)?, "partition", "named")
     }

@@ -32,9 +32,11 @@ const MIN_READ_INTERVAL: Duration = Duration::from_millis(250);
 /// After its traffic state changes, a member rereads the loads in each of this many rounds. It must learn
 /// quickly whether the whole group is quiet, because its averages keep falling until then.
 const EAGER_ROUNDS: u64 = 2;
-/// An entry lasts this many times as long as the membership of its writer, and at least [`MIN_ENTRY_TTL`].
+/// An entry's ttl is this multiple of its writer's membership ttl, and at least [`MIN_ENTRY_TTL`], as far as
+/// the store allows.
 const ENTRY_TTL_FACTOR: u32 = 6;
 const MIN_ENTRY_TTL: Duration = Duration::from_mins(1);
+/// How often unchanged entries are written within their ttl.
 const REFRESHES_PER_TTL: u32 = 3;
 
 /// Returns the ttl of the entries. They must outlive a crashed member until the next holders have published
@@ -152,6 +154,7 @@ fn update_running_terms(
 struct Pages {
     roster: LeaseName,
     ttl: Duration,
+    /// The pages with the latest loads.
     current: Vec<Candidacy>,
     traffic: Traffic,
     /// The entry that announces `traffic`; `None` if there is nothing to announce.

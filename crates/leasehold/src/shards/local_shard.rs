@@ -29,6 +29,7 @@ use tokio::{
 /// between terms.
 const KEPT_AFTER_END: Duration = Duration::from_secs(120);
 
+/// The future that starts a shard's election.
 pub(super) type StartingElection = BoxFuture<'static, Result<Election, ElectError>>;
 
 /// A request from the group to the task.
@@ -98,6 +99,9 @@ impl LocalShard {
     }
 
     /// Updates the state after the election has reported a new position.
+    ///
+    /// If this replica now leads, the election's standby mode is reset. If the worker has ended by itself,
+    /// the election is kept for [`KEPT_AFTER_END`].
     pub(super) fn on_position(&mut self, position: &Position, now: Instant) {
         self.state = match (self.state, position) {
             (State::GivenUp, _) => State::GivenUp,
@@ -117,6 +121,7 @@ impl LocalShard {
         }
     }
 
+    /// Records the end of a move. Whatever its result, the election is no longer kept for its back-off.
     pub(super) fn on_move_ended(&mut self, has_succeeded: bool, now: Instant) {
         self.kept_until = now;
         if has_succeeded && self.state == State::Standby {
@@ -143,6 +148,7 @@ impl LocalShard {
         }
     }
 
+    /// Starts a handoff to `to`. The group gets its result as [`ShardEvent::MoveEnded`].
     pub(super) fn move_to(&self, to: ReplicaId, within: Duration, reason: String) {
         let _ = self.commands.send(Command::Move { to, within, reason });
     }
@@ -206,8 +212,9 @@ async fn run(
                         let end = election.stop_deadline(&departure.plan);
                         deadline = Some(deadline.map_or(end, |earlier| earlier.min(end)));
                     }
+                    let is_sent = election.actor().cast(msg).is_ok();
                     // An election that has failed has no actor any more.
-                    if election.actor().cast(msg).is_err() {
+                    if !is_sent {
                         return election.last_end();
                     }
                 }
@@ -219,6 +226,7 @@ async fn run(
     }
 }
 
+/// Hands the shard over to `to`. Any ending other than a completed handoff is an error.
 async fn hand_off(
     election: &Election,
     to: ReplicaId,

@@ -108,7 +108,8 @@ impl Marker {
         Self { node: node.clone(), names: names.clone(), ttl }
     }
 
-    /// Checks the layout, and stores it if the group is new.
+    /// Checks the layout, and stores it if the group is new. If the marker is missing while the group has
+    /// members or the lock is held, first waits a limited time for another replica to write it.
     pub(super) async fn establish(&self) -> Result<(), ShardsError> {
         let store = self.node.store_handle();
         // Wait long enough for the periodic check of a running member.
@@ -148,8 +149,8 @@ impl Marker {
         self.write().await
     }
 
-    /// Keeps the marker in the store, and reads it whenever `recheck` is notified. Stops the group if another
-    /// layout has replaced it.
+    /// Keeps the marker in the store. Reads it periodically, when it or the lock changes, and when `recheck`
+    /// is notified. Stops the group if another layout has replaced it.
     pub(super) async fn keep(self, recheck: Arc<Notify>, group: ActorRef<GroupMsg>) {
         let Names { marker, lock, .. } = &self.names;
         let mut watch = self.node.store_handle().subscribe(Scope::Names(vec![marker.clone(), lock.clone()]));
@@ -175,8 +176,9 @@ impl Marker {
         }
     }
 
-    /// Writes the marker again if it is missing, and then revokes those of other layouts. `is_restoring`
-    /// stays set if either step fails, so that the next call completes the revocation.
+    /// Writes the marker again if it is missing, or revoked without a replacement, and then revokes those of
+    /// other layouts. `is_restoring` stays set if either step fails, so that the next call completes the
+    /// revocation.
     async fn restore(&self, is_restoring: &mut bool) -> Result<(), ShardsError> {
         let store = self.node.store_handle();
         let marker = store.inspect(&self.names.marker).await?;
@@ -185,7 +187,10 @@ impl Marker {
         if is_missing || (is_revoked(&marker) && !self.names.check(store).await?) {
             if !*is_restoring {
                 *is_restoring = true;
-                warn!(group = %self.names.group, "the store has lost the layout of the group; it is stored again");
+                warn!(
+                    group = %self.names.group,
+                    "the store has lost the layout of the group; it is stored again"
+                );
             }
             // Write without the lock. Its holder may be creating the group, and keeps the lock while it waits
             // to see whether a member restores the marker.
@@ -204,7 +209,10 @@ impl Marker {
         // If both layouts restore their markers, the layout that gets the lock first wins.
         if markers.contains(&self.names.marker) {
             for other in markers.iter().filter(|marker| **marker != self.names.marker) {
-                warn!(group = %self.names.group, marker = %other, "replicas have started the group with another layout; they are told to stop");
+                warn!(
+                    group = %self.names.group, marker = %other,
+                    "replicas have started the group with another layout; they are told to stop"
+                );
                 self.hold_marker(other, |term| term.work_ended(WorkEnd::Failed)).await?;
             }
         }

@@ -1,8 +1,10 @@
 //! Decides from failures, stalls and warm-ups whether this replica is in quarantine. It does no I/O.
 //!
-//! A member in *quarantine* keeps its shards, but gets no new ones. Each replica judges only itself, and
-//! announces the result as its [`Share`], so that all members compute the same assignment. About another
+//! A member in *quarantine* keeps its shards, but normally gets no new ones. Each replica judges only itself,
+//! and announces the result as its [`Share`], so that all members compute the same assignment. About another
 //! member, it decides only whether moves to that member should wait.
+//!
+//! A *stall* is the expiry of terms on this replica, but not on the one that takes over.
 //!
 //! | file | its question |
 //! |---|---|
@@ -79,6 +81,7 @@ struct WarmUpFinding {
 /// The evidence about this replica, and its current penalties.
 pub(super) struct MemberHealth {
     me: ReplicaId,
+    /// The ttl of a member's roster entry.
     ttl: Duration,
     /// The time that a move for balance gives a warm-up: half of the move's time limit.
     warm_up_within: Duration,
@@ -116,7 +119,8 @@ impl MemberHealth {
         }
     }
 
-    /// Collects the evidence from a change of a shard's lease.
+    /// Collects the evidence from a change of a shard's lease. If a term has ended, this may also pause the
+    /// moves to its holder.
     pub(super) fn on_change(&mut self, change: &Change, now: Instant) {
         if let Some(old_holder) = &change.expired_on
             && change.is_current
@@ -160,7 +164,8 @@ impl MemberHealth {
         self.leaving_peers.on_roster(roster, own_entry, now);
     }
 
-    /// Records the progress of a warm-up. Returns its error if it counts as failed.
+    /// Records the progress of a warm-up. A success ends a quarantine for warm-ups. Returns the warm-up's
+    /// error if it counts as failed.
     pub(super) fn on_warm_up(
         &mut self,
         shard: &LeaseName,
@@ -261,6 +266,7 @@ impl MemberHealth {
             || (self.has_quarantine_for_warm_ups() && !self.leaving_peers.is_under_way())
     }
 
+    /// Returns whether this replica was found unable to warm up, with or without a quarantine.
     pub(super) const fn fails_warm_ups(&self) -> bool {
         self.warm_up_finding.is_some()
     }

@@ -80,6 +80,8 @@ impl Membership {
 
     /// Applies a read of the roster. Returns whether it differs from the known members. Members that it lacks
     /// are kept while the roster is unreliable, as after an outage.
+    ///
+    /// Also forgets outdated crashes, and records the restart of an active member as a change.
     pub(super) fn on_roster(&mut self, roster: &[Candidacy], me: &ReplicaId, now: Instant) -> bool {
         self.is_starting = roster.iter().any(Share::is_starting);
         // Iterate in reverse, so that the first entry wins if a replica has several.
@@ -209,7 +211,8 @@ impl Membership {
         self.has_moves = !is_balanced;
         let settle = if self.is_starting { self.settle.min(SETTLE_AT_START) } else { self.settle };
         self.small_change_at.take_if(|at| now >= *at + settle);
-        self.update_change_series(settle, now, is_balanced) && self.small_change_at.is_none()
+        let has_series_settled = self.update_change_series(settle, now, is_balanced);
+        has_series_settled && self.small_change_at.is_none()
     }
 
     /// Returns whether the last change is older than `settle`, or changes have delayed balancing for too

@@ -72,6 +72,7 @@ impl Moves {
         }
     }
 
+    /// Returns the shards that are moving, with their destinations.
     pub(super) fn under_way(&self) -> impl Iterator<Item = (&LeaseName, Option<&ReplicaId>)> {
         self.under_way.iter().map(|(shard, to)| (shard, to.as_ref()))
     }
@@ -154,8 +155,8 @@ impl Moves {
         to
     }
 
-    /// Records that the shard has moved or its election has ended. Returns the destination of the move, or
-    /// `None` if there was no move or it had no destination.
+    /// Forgets the shard's running move and its back-off. Returns the destination of the move, or `None` if
+    /// there was no move or it had no destination.
     pub(super) fn on_ended(&mut self, shard: &LeaseName) -> Destination {
         self.backoffs.remove(shard);
         let to = self.under_way.remove(shard)?;

@@ -4,6 +4,8 @@
 //! of the group. To exclude that program, each member holds that lease in shared mode, like a reader of a
 //! read-write lock, and runs shards only while it does. So the store enforces the exclusion, whichever
 //! release the other program uses, and no member relies on another.
+//!
+//! *Seat* is another name for the group hold. The module keeps it because its path is a log target.
 
 use super::{
     layout::Names,
@@ -39,6 +41,7 @@ use tokio::{sync::watch, time::sleep};
 /// and work only while one of them holds the lease.
 const PRIORITY: i32 = i32::MAX - 1;
 
+/// The configuration of a [`GroupHold`].
 pub(super) struct GroupHoldSettings {
     options: LeaseOptions,
     /// An upper bound on the time needed to end the hold, unless a worker is stuck.
@@ -51,7 +54,9 @@ impl GroupHoldSettings {
     pub(super) fn new(shard_options: &LeaseOptions, release_timeout: Duration) -> Self {
         let options = LeaseOptions {
             priority: PRIORITY,
+            // A shared hold cannot have a crash witness: one crash would end the term of all sharers.
             crash_witness: false,
+            // The hold's work only waits and sends no heartbeats, so a limit would treat it as stuck.
             max_silence: None,
             ..shard_options.clone()
         };
@@ -59,9 +64,10 @@ impl GroupHoldSettings {
     }
 }
 
+/// The progress of a [`GroupHold`], as the group's actor knows it.
 pub(super) enum GroupHoldState {
-    /// The lease is not acquired yet.
-    Waiting { _handoffs: AcceptHandoffs },
+    /// The lease is not acquired yet. Meanwhile, the responder accepts handoffs from its holder.
+    Waiting { _responder: AcceptHandoffs },
     /// The lease is held, so shards may run.
     Taken(Term),
     /// The lease is lost, or about to be.
@@ -94,7 +100,7 @@ impl GroupHold {
             release_timeout: settings.release_timeout,
         };
         let handle = spawn(task.run(lease().shared_at_once(), lease()));
-        let state = GroupHoldState::Waiting { _handoffs: AcceptHandoffs::start(node.context(), name) };
+        let state = GroupHoldState::Waiting { _responder: AcceptHandoffs::start(node.context(), name) };
         Self { state, keep_alive: Some(keep_alive_rx), _task: handle.into() }
     }
 
@@ -173,7 +179,10 @@ impl GroupHoldTask {
         if let Err(HoldError::NotAcquired { name, defeat: Defeat::Store(error) }) = &result
             && matches!(error.kind(), StoreErrorKind::Config(_))
         {
-            tracing::warn!(group = %name, %error, "the members cannot share the lease of the group's name, so one of them runs all shards");
+            tracing::warn!(
+                group = %name, %error,
+                "the members cannot share the lease of the group's name, so one of them runs all shards"
+            );
             result = exclusive.hold_scoped(|term| self.hold_until_released(term)).await;
         }
         match result {
@@ -192,7 +201,8 @@ impl GroupHoldTask {
         }
     }
 
-    /// Keeps the lease until the group no longer wants it.
+    /// Keeps the lease until the group no longer wants it. Tells the group when shards may start, and when
+    /// they must stop.
     async fn hold_until_released(&self, term: Term) -> Result<(), Infallible> {
         self.was_acquired.store(true, Ordering::Relaxed);
         self.report(GroupHoldEvent::Taken(term.clone()));
@@ -245,7 +255,10 @@ pub(super) async fn warn_of_holder(store: StoreHandle, names: Names, me: Replica
         return;
     }
     if replaces_lease {
-        tracing::warn!(group = %names.group, %holder, "the shards wait until the holder releases the lease with the group's name");
+        tracing::warn!(
+            group = %names.group, %holder,
+            "the shards wait until the holder releases the lease with the group's name"
+        );
         return;
     }
     // A member of release 0.1.7 may hold the lease for the group. This replica does not, so a holder with its
@@ -255,8 +268,8 @@ pub(super) async fn warn_of_holder(store: StoreHandle, names: Names, me: Replica
     if !is_member || *holder == me {
         tracing::warn!(
             group = %names.group, %holder,
-            "a lease with the group's name is held, and its holder runs alongside the shards; if the shards replace that lease, \
-             set `replacing_lease`, or `--replacing-lease`"
+            "a lease with the group's name is held, and its holder runs alongside the shards; \
+             if the shards replace that lease, set `replacing_lease`, or `--replacing-lease`"
         );
     }
 }

@@ -92,6 +92,7 @@ impl Group {
         for (name, to) in self.moves.begin(purpose, now, may_begin) {
             match (purpose, to) {
                 (Purpose::Balance { .. } | Purpose::Drain, Some(to)) => self.move_to(&name, to),
+                // This replica is leaving, so the election searches for the successor itself.
                 _ => self.update_successors(&name),
             }
         }
@@ -150,6 +151,7 @@ impl Group {
         }
     }
 
+    /// Records the result of a move, and begins the next ones.
     pub(super) fn on_move_ended(&mut self, name: &LeaseName, result: Result<(), MoveError>, now: Instant) {
         match result {
             Ok(()) => drop(self.moves.on_ended(name)),
@@ -171,7 +173,13 @@ impl Group {
         }
         let why = error.to_string();
         let incidents = self.settings.node.store_handle().incidents();
-        log_or_count!(warn, target: TARGET, incidents, name, cause: why, "a shard was not moved; if this repeats, check the log and the warm-up of its destination, that this replica can reach it, and that all members have the same partitions and different replica ids", why);
+        log_or_count!(
+            warn, target: TARGET, incidents, name, cause: why,
+            "a shard was not moved; if this repeats, check the log and the warm-up of its destination, \
+             that this replica can reach it, \
+             and that all members have the same partitions and different replica ids",
+            why
+        );
     }
 
     /// Returns how long to retry a move before it counts as failed. `took` is the duration of the last
@@ -188,6 +196,7 @@ impl Group {
         }
     }
 
+    /// Forgets the shard's move. If this replica is leaving, also records the result and takes the next step.
     pub(super) fn on_election_ended(&mut self, name: &LeaseName, stopped: Stopped, now: Instant) {
         self.moves.on_ended(name);
         let Some(leaving) = &mut self.leaving else { return };
@@ -201,7 +210,8 @@ impl Group {
         Departure::new(stop_plan, Successors::Undecided, self.settings.node.replica().as_str(), &reason)
     }
 
-    /// Begins to leave the group. A repeated call can only shorten the deadlines.
+    /// Begins to leave the group, and clears this replica's crash history, because the stop is orderly. A
+    /// repeated call can only shorten the deadlines.
     pub(super) fn leave(&mut self, trigger: &str, stop_plan: StopPlan, now: Instant) {
         if let Some(crash_history) = self.crash_history.take() {
             crash_history.clear();

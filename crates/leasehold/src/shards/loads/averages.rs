@@ -45,6 +45,7 @@ pub(super) struct Averages {
     /// Whether the store announced a reset in the previous round. It does so for several rounds, and only the
     /// first must take effect.
     was_resetting: bool,
+    /// The rounds since this member was last quiet; zero while it is.
     rounds_since_quiet: u32,
 }
 
@@ -79,6 +80,7 @@ impl QuietSamples {
 }
 
 impl Averages {
+    /// Starts a fresh average for `shard`, discarding that of an earlier term.
     pub(super) fn begin_term(&mut self, shard: ShardKey) {
         self.shards.insert(shard, Average::default());
     }
@@ -108,6 +110,7 @@ impl Averages {
             match sample {
                 Some(sample) if is_quiet && must_reset => average.reset(sample),
                 Some(sample) if is_quiet && published.is_quiet() && average.is_established() => {
+                    // The whole group is quiet, so set the sample aside.
                     average.quiet.add(sample);
                 }
                 _ => average.add(sample, published.loads.get(shard).copied(), mean),
@@ -139,6 +142,7 @@ impl Averages {
         reported_load <= usual_load * MAX_QUIET_FRACTION
     }
 
+    /// Returns the loads to publish, including those of shards whose terms have just ended.
     pub(super) fn loads(&self) -> impl Iterator<Item = (ShardKey, f64)> {
         self.shards.iter().filter_map(|(shard, average)| Some((*shard, average.published?)))
     }

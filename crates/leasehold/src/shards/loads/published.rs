@@ -104,6 +104,7 @@ impl PublishedLoads {
         self.flags.contains(&member)
     }
 
+    /// Returns the mean of the loads, or zero if there are none.
     pub(super) fn mean(&self) -> f64 {
         self.loads.values().copied().map(f64::from).sum::<f64>() / self.loads.len().max(1) as f64
     }
@@ -138,6 +139,7 @@ pub(super) const fn flag(roster: LeaseName, replica: ReplicaId, member: AttemptI
 /// How a member's current traffic compares with its published loads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Traffic {
+    /// The traffic is not unusually low.
     Usual,
     /// The traffic is far below the published loads. The value is the number of the member's shards that have
     /// a load.
@@ -166,6 +168,7 @@ pub(super) fn pages(loads: impl Iterator<Item = (ShardKey, f64)>) -> Vec<Replica
     texts.map(|text| ReplicaId::new(text).expect("at most 200 plain characters")).collect()
 }
 
+/// Encodes a shard and its load as [`ITEM_DIGITS`] digits, the most significant first.
 fn encode_item(shard: ShardKey, load: f64) -> String {
     // Adding half of the last stored bit rounds to the nearest value.
     let half_step = 1_u32 << (DROPPED_BITS - 1);

@@ -36,6 +36,7 @@ pub(in crate::shards) struct LoadTable {
     settings: HashMap<AttemptId, Setting>,
     /// When the last successful read began.
     read_at: Option<Instant>,
+    /// How long after `read_at` the loads count as stale.
     stale_after: Duration,
     /// Whether the members are replacing all loads after a long period of low traffic.
     is_resetting: bool,
@@ -71,7 +72,8 @@ impl LoadTable {
         }
     }
 
-    /// Replaces the members. The setting of a new one is unknown until the next read.
+    /// Sets the current members. The setting of a new one is unknown until the next read. Departed members
+    /// that balanced by load stay in the table; see [`MAX_REMEMBERED`].
     pub(in crate::shards) fn set_members(&mut self, members: impl Iterator<Item = AttemptId>, now: Instant) {
         let unknown = Setting::Unknown { seen_at: now };
         let old_settings = std::mem::take(&mut self.settings);

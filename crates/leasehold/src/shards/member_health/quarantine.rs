@@ -29,6 +29,7 @@ pub(super) enum Fault {
     Stall,
 }
 
+/// Why a quarantine began.
 #[derive(Default)]
 enum Cause {
     #[default]
@@ -53,8 +54,8 @@ pub(super) struct Quarantine {
 }
 
 impl Quarantine {
-    /// Creates the state of a process that starts after `crashes` crashes in a row. The quarantine doubles
-    /// with each crash.
+    /// Creates the state of a process that starts after `crashes` crashes in a row. A quarantine begins at
+    /// [`CRASH_THRESHOLD`], and doubles with each further crash.
     pub(super) fn after_crashes(crashes: usize, now: Instant) -> Self {
         let mut length = Duration::ZERO;
         for _ in CRASH_THRESHOLD..=crashes {

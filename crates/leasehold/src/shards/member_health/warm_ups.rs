@@ -52,7 +52,8 @@ impl WarmUps {
             }
             WarmUpProgress::Succeeded => self.on_success(shard),
             WarmUpProgress::Failed(error) | WarmUpProgress::Overdue(error) => {
-                if self.on_failure(shard, now) {
+                let is_replica_at_fault = self.on_failure(shard, now);
+                if is_replica_at_fault {
                     self.streak.get_or_insert(FailureStreak { since: now, error, is_slow });
                 }
             }
@@ -71,6 +72,7 @@ impl WarmUps {
         self.streak.take_if(|streak| self.running_count == 0 || now >= streak.since + grace)
     }
 
+    /// Ends the streak, and shifts the blame to the other shards that have failed.
     fn on_success(&mut self, shard: &LeaseName) {
         self.streak = None;
         self.failing_shards.remove(shard);
