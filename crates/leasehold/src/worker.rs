@@ -2,8 +2,8 @@
 //!
 //! A worker is a child of the *renewer*, the actor that keeps its lease alive. If the renewer ends for any
 //! reason, ractor kills the worker directly, without a message that could wait in a mailbox (I5 in
-//! `docs/invariants.md`). A worker with linked children is killed by a drop guard of the renewer instead,
-//! which first records its descendants so that they can be awaited.
+//! `docs/invariants.md`). A [`Tree`], or a worker with linked children, is killed by a drop guard of the
+//! renewer instead, which first records its descendants so that they can be awaited.
 
 mod before_work;
 mod dependent;
@@ -67,10 +67,11 @@ use crate::term::Notice;
 ///         match msg {
 ///             IndexerMsg::Index => {
 ///                 let permit = term.check()?;
-///                 // … index one document, presenting permit.fence() to the index …
+///                 // Index one document here, and send `permit.fence()` with the write.
 ///                 # let _ = permit;
 ///             }
 ///             IndexerMsg::Lease(Notice::Quiesce { done, .. }) => {
+///                 // `None` leaves no note for the next term.
 ///                 let _ = done.send(None);
 ///                 me.stop(None);
 ///             }

@@ -1,8 +1,10 @@
 //! Tracks the tasks, blocking calls and actors that a worker starts through its term.
 //!
-//! When the term ends, the set is *closed*: tasks are aborted, actors are killed, and nothing new can start.
-//! [`Children::join`] then waits for all of them, so that none runs after the lease is released. The linked
-//! descendants of the actors are tracked by a [`Forest`]. I5 and I6 are invariants in `docs/invariants.md`.
+//! When the term ends, the set is *closed*: tasks are aborted, actors are killed, and neither can be started.
+//! Blocking calls are still accepted while linked descendants of the actors, which a [`Forest`] tracks, are
+//! stopping. [`Children::join`] waits for all of these, so that none runs after the lease is released.
+//!
+//! I5 and I6 are invariants in `docs/invariants.md`.
 
 mod supervisor;
 
@@ -44,8 +46,8 @@ pub(crate) struct Children {
     /// The user's runtime, on which all children run.
     worker_runtime: Handle,
     registry: Arc<Registry>,
-    /// The actor that renews the lease. It is the parent of the actors whose failure ends the term, so they
-    /// end whenever renewal ends (I5).
+    /// The actor that renews the lease. Actors whose failure ends the term start as its children, and end
+    /// whenever renewal ends (I5).
     renewer: OnceLock<ActorCell>,
     /// Links the spans of the children to the start of the term.
     origin: OnceLock<Origin>,
@@ -61,6 +63,7 @@ struct Registry {
     on_failure: Mutex<Vec<Callback<Arc<str>>>>,
 }
 
+/// The running children of a term, and whether more may start.
 #[derive(Default)]
 struct ChildSet {
     tasks: JoinSet<()>,
@@ -70,7 +73,7 @@ struct ChildSet {
     actors: HashMap<ActorId, ActorCell>,
     /// The callbacks that were passed to `Term::spawn_child`.
     on_end: HashMap<ActorId, Reply<WorkerOutcome>>,
-    /// The parent of the actors that are not linked to the renewer. It is also listed in `actors`.
+    /// The parent of the actors that do not start as children of the renewer. It is also listed in `actors`.
     supervisor: Option<ActorCell>,
     /// The supervision trees below the actors. Created with the first actor.
     forest: Option<Arc<Forest>>,
@@ -169,7 +172,8 @@ impl Children {
         let job = move || {
             let result = catch_unwind(AssertUnwindSafe(|| origin.run(scoped_call)));
             // If the caller no longer waits for the result, a panic is reported to the holder instead.
-            if let Err(Err(panic)) = result_tx.send(result)
+            let delivery = result_tx.send(result);
+            if let Err(Err(panic)) = delivery
                 && let Some(registry) = registry.upgrade()
             {
                 registry.report_failure(panic_text("a blocking call of the term", &*panic));
@@ -187,7 +191,8 @@ impl Children {
         Some(result_rx)
     }
 
-    /// Spawns an actor, unless the term is over. Without `on_end`, a failure of the actor ends the term.
+    /// Spawns an actor, unless the term is over. Without `on_end`, a failure of the actor after its
+    /// `pre_start` ends the term.
     pub(super) fn spawn_actor<A: Actor>(
         &self,
         actor: A,
@@ -251,15 +256,15 @@ impl Children {
         lock(&self.registry.running).forest.clone()
     }
 
-    /// Records whether the worker is asked to stop.
+    /// Tells the forest, if any, whether the worker is asked to stop; see [`Forest::set_stopping`].
     pub(crate) fn set_stopping(&self, is_stopping: bool) {
         if let Some(forest) = self.forest() {
             forest.set_stopping(is_stopping);
         }
     }
 
-    /// Records that the worker is asked to stop. `within` is the total time of the stop, including the search
-    /// for a successor.
+    /// Records that the worker is asked to stop, and sets deadlines for descendants that are stopping
+    /// already. `within` is the total time of the stop, including the search for a successor.
     pub(crate) fn begin_stop(&self, within: Duration) {
         if let Some(forest) = self.forest() {
             forest.limit_stop(within);
@@ -304,13 +309,14 @@ impl Children {
         Some(running)
     }
 
-    /// Ends everything at its next `.await`, and prevents new starts.
+    /// Ends all tasks and actors at their next `.await`, and prevents new starts. Blocking calls that have
+    /// begun keep running.
     pub(crate) fn abort(&self) {
         lock(&self.registry.running).close(Kill::All);
     }
 
-    /// Ends everything like [`abort`](Self::abort), except linked descendants that are already stopping or
-    /// draining. Returns whether there are any.
+    /// Like [`abort`](Self::abort), but spares linked descendants that are already stopping or draining.
+    /// Returns whether there are any, in which case blocking calls stay available.
     pub(crate) fn wind_down(&self) -> bool {
         let mut running = lock(&self.registry.running);
         running.close(Kill::Running);
@@ -376,6 +382,7 @@ impl Children {
 
 impl ChildSet {
     /// Aborts the tasks, kills the actors and the descendants that `which` selects, and prevents new starts.
+    /// Blocking calls stay available if stopping descendants are spared.
     fn close(&mut self, which: Kill) {
         self.is_closed = true;
         self.tasks.abort_all();

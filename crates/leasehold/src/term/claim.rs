@@ -18,7 +18,7 @@ use std::{
 };
 
 /// The grant of one lease, what the term inherited with it, and what it leaves for the next term. Shared by
-/// the worker, the renewer and the holder.
+/// the worker, the *renewer* (the actor that renews the lease) and the *holder* (which releases it).
 pub(crate) struct ClaimState {
     pub(crate) grant: GrantWriter,
     /// The store, or `None` under a session lock. The reference is weak, so that a `Term` that the user keeps
@@ -77,6 +77,7 @@ impl ClaimState {
         }
     }
 
+    /// Replaces the note for the next term. Fails, and keeps the earlier note, if `note` exceeds `max_note`.
     pub(super) fn leave_note(&self, note: Note) -> Result<(), NoteTooLarge> {
         *lock(&self.note) = Some(note.within(self.max_note)?);
         Ok(())

@@ -91,11 +91,12 @@ impl ElectedWorker {
         });
     }
 
+    /// Records whether a service is admitting or draining calls to the worker.
     pub(crate) fn set_serving(&self, is_serving: bool) {
         self.shared.state.send_modify(|state| state.is_serving = is_serving);
     }
 
-    /// Records that a shutdown has refused one of the worker's holds.
+    /// Handles a hold that a shutdown has refused. If the worker is serving, a call may have failed.
     pub(crate) fn on_hold_refused(&self) {
         self.shared.state.send_modify(|state| state.may_have_failed_call |= state.is_serving);
     }

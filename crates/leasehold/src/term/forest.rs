@@ -29,6 +29,7 @@ use std::{
 };
 use tokio::{runtime::Handle, time::Instant};
 
+/// The usual time between two periodic walks. The node's [`WalkBudget`] can lengthen it.
 const WALK_INTERVAL: Duration = Duration::from_secs(1);
 /// Trees are walked more often during a stop, because their actors then end in quick succession.
 const STOPPING_WALK_INTERVAL: Duration = Duration::from_millis(10);
@@ -44,6 +45,7 @@ pub(super) struct Forest {
     state: Mutex<State>,
 }
 
+/// The recorded trees, and the progress of their stop.
 #[derive(Default)]
 struct State {
     /// The trees, keyed by root. A root gets an entry with its first child.
@@ -59,7 +61,7 @@ struct State {
     /// Whether the worker is stopping, or is asked to stop.
     is_stopping: bool,
     /// Set while the worker has a limited time to stop.
-    stop: Option<Stop>,
+    stop: Option<StopDeadlines>,
     /// The leaf actors that were still running when a graceful stop was cut short.
     living_leaves: Vec<ActorCell>,
     /// Which descendants have been killed. `None` until the term is over.
@@ -68,8 +70,9 @@ struct State {
 
 /// The deadlines of a graceful stop. Each descendant gets as much time as the worker, so one that began
 /// stopping earlier has an earlier deadline.
-struct Stop {
+struct StopDeadlines {
     early_deadlines: Vec<EarlyDeadline>,
+    /// The task that enforces `early_deadlines`, if there are any. Dropping it cancels them.
     _timer: Option<AbortOnDrop>,
 }
 
@@ -115,8 +118,10 @@ impl Forest {
         self.ensure_walker(&mut state);
     }
 
-    /// Gives each descendant `within` to stop, from when it was first seen stopping. The holder enforces the
-    /// worker's own deadline.
+    /// Gives each descendant that is already stopping `within` to finish, from when it was first seen so. The
+    /// others share the worker's deadline, which is enforced outside of the forest.
+    ///
+    /// Does nothing if deadlines are set already, or if `within` is zero.
     pub(super) fn limit_stop(self: &Arc<Self>, within: Duration) {
         let mut state = lock(&self.state);
         if state.stop.is_some() || within.is_zero() {
@@ -138,7 +143,7 @@ impl Forest {
         } else {
             Some(spawn_on(&self.worker_runtime, kill_overdue_at(Arc::downgrade(self), times)).into())
         };
-        state.stop = Some(Stop { early_deadlines, _timer: timer });
+        state.stop = Some(StopDeadlines { early_deadlines, _timer: timer });
     }
 
     /// Starts the periodic walks, unless they already run, the term is over, or there is no tree.
@@ -170,7 +175,8 @@ impl Forest {
 
         // If this cuts a graceful stop short, remember which actors it may have been waiting for, for the
         // log.
-        if scope == Kill::All && state.stop.take().is_some() {
+        if scope == Kill::All && state.stop.is_some() {
+            state.stop = None;
             state.living_leaves = state.trees.values_mut().flat_map(Descendants::living_leaves).collect();
         }
         for tree in state.trees.values_mut() {
@@ -209,6 +215,7 @@ impl Forest {
         std::mem::take(&mut lock(&self.state).living_leaves)
     }
 
+    /// Returns the outcome of a worker that is not linked to the renewer, and otherwise `None`.
     pub(super) fn worker_outcome(&self) -> Option<WorkerOutcome> {
         lock(&self.state).worker_outcome.clone()
     }
@@ -226,7 +233,7 @@ impl State {
             for tree in self.trees.values_mut() {
                 tree.refresh();
             }
-            self.trees.retain(|_, tree| !tree.have_ended());
+            self.trees.retain(|_, tree| !tree.has_ended());
         }
     }
 

@@ -115,7 +115,8 @@ impl Leadership {
     /// Takes the result of the warm-up if it is a `T`. A value of another type is kept, and a warning is
     /// logged.
     pub(super) fn take_warmed<T: 'static>(&self, lease: &LeaseName) -> Option<T> {
-        let Some(output) = lock(&self.warm_up_output).take_if(|output| output.value.is::<T>()) else {
+        let output = lock(&self.warm_up_output).take_if(|output| output.value.is::<T>());
+        let Some(output) = output else {
             self.warn_type_mismatch(lease, type_name::<T>());
             return None;
         };
@@ -127,7 +128,13 @@ impl Leadership {
         let Some(returned) = lock(&self.warm_up_output).as_ref().map(|output| output.type_name) else {
             return;
         };
-        tracing::warn!(target: "leasehold::term", %lease, wanted, returned, "`take_warmed` gives nothing, because the warm-up has returned another type");
+        tracing::warn!(
+            target: "leasehold::term",
+            %lease,
+            wanted,
+            returned,
+            "`take_warmed` gives nothing, because the warm-up has returned another type"
+        );
     }
 
     pub(crate) fn set_actor_starting(&self, is_starting: bool) {
@@ -157,13 +164,13 @@ impl Leadership {
         self.is_interrupted.store(true, Ordering::Relaxed);
     }
 
+    pub(crate) fn is_interrupted(&self) -> bool {
+        self.is_interrupted.load(Ordering::Relaxed)
+    }
+
     /// Records why the worker ends the term by itself. Only the first call has an effect.
     pub(crate) fn set_worker_stop_reason(&self, by: &str, reason: &str) {
         self.worker_stop_reason.get_or_init(|| WorkerStopReason { by: by.into(), reason: reason.into() });
-    }
-
-    pub(crate) fn is_interrupted(&self) -> bool {
-        self.is_interrupted.load(Ordering::Relaxed)
     }
 
     /// Takes the span of a request to stop that the service has not yet passed on to the actor.

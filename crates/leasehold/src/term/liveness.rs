@@ -80,8 +80,8 @@ impl Liveness {
         self.last_heartbeat.fetch_max(self.clock.now().as_nanos(), Ordering::Relaxed);
     }
 
-    /// Awaits `wait` without counting that time as a lack of progress. May be called inside or outside a unit
-    /// of work.
+    /// Awaits `wait` without counting that time as a lack of progress. Inside a unit of work, the unit counts
+    /// as newly begun when the wait ends.
     pub(crate) async fn exempt(&self, wait: impl Future<Output = ()>) {
         let was_working = self.unit_started_at.swap(IDLE, Ordering::Relaxed) != IDLE;
         wait.await;

@@ -8,6 +8,9 @@
 //! A nested `block_on` of another executor hangs if tokio's budget runs out inside it. So the budget is
 //! lowered only for a future that has already exhausted a full budget. All other work is only delayed between
 //! its polls.
+//!
+//! The lowered budget is the task's *limit*. After many long polls, all paced tasks of a thread also *pause*,
+//! which the module `pause` decides.
 
 mod budget;
 mod pause;
@@ -55,6 +58,7 @@ pub(super) struct Pacer {
     state: Mutex<State>,
 }
 
+/// The measurements of a task's recent polls, and the limit that follows from them.
 #[derive(Default)]
 struct State {
     batch_started_at: Option<Instant>,
@@ -143,7 +147,7 @@ impl Pacer {
         Poll::Pending
     }
 
-    /// Updates the limit and the batch after a timed poll.
+    /// Updates the limit and the batch after a timed poll. A backlog also counts towards the thread's pause.
     fn on_polled(&self, started_at: Instant, is_ready: bool) {
         let now = Instant::now();
         let poll_time = now - started_at;

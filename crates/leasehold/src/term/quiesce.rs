@@ -22,12 +22,13 @@ use tokio::{
 #[derive(Default)]
 pub(crate) struct Quiesce {
     request: Mutex<Request>,
-    /// Notified when the request is made or withdrawn.
+    /// Notified when the request is made or withdrawn, and when the work is killed.
     change: Notify,
     /// See [`Self::halfway`]. Created on first use, because most terms never need it.
     halfway: OnceLock<watch::Sender<Option<Instant>>>,
 }
 
+/// The current request to stop, if any, and what the worker knows of it.
 #[derive(Default)]
 struct Request {
     /// The time that the worker has to stop, or `None` if it is not asked to.
@@ -92,7 +93,8 @@ impl Quiesce {
     fn resume(&self, done: RpcReplyPort<()>) {
         let mut request = lock(&self.request);
         request.within = None;
-        if std::mem::take(&mut request.is_seen) {
+        let was_seen = std::mem::take(&mut request.is_seen);
+        if was_seen {
             request.resumed_tx = Some(done);
         } else {
             let _ = done.send(());
@@ -106,19 +108,20 @@ impl Quiesce {
     }
 
     /// Returns whether there is a request, on behalf of the worker. This marks the request as seen, and
-    /// confirms a pending resume.
+    /// confirms a pending resume. For work that survives a kill, the kill counts as a request.
     pub(crate) fn is_asked(&self) -> bool {
         let mut request = lock(&self.request);
         request.confirm_resume();
         request.observe().is_some()
     }
 
-    /// Returns a future that resolves when the request is next made or withdrawn.
+    /// Returns a future that resolves when the request is next made or withdrawn, or the work is killed.
     pub(crate) fn next_change(&self) -> Notified<'_> {
         self.change.notified()
     }
 
-    /// Waits for the request, and returns the time that the worker has.
+    /// Confirms a pending resume, waits for a request, and marks it as seen. Returns the time that the worker
+    /// has to stop.
     pub(super) async fn wait(&self) -> Duration {
         lock(&self.request).confirm_resume();
         loop {

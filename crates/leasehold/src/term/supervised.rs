@@ -109,7 +109,7 @@ impl<A> Supervised<A> {
     }
 
     /// Remembers the end of a child as the possible cause of a stop. A draining actor may see several
-    /// children end, so an unexplained end replaces only one that was certainly normal.
+    /// children end, so an unexplained end replaces only one that counts as normal.
     fn remember_cause(&self, cause: ChildEnd) {
         let mut stored_cause = lock(&self.last_child_end);
         if stored_cause.as_ref().is_none_or(ChildEnd::is_orderly) || !cause.is_unexplained() {
@@ -119,7 +119,7 @@ impl<A> Supervised<A> {
 
     /// Records the failure of a hook. `outcome` is the text for the actor's outcome, and `report` the text
     /// for the `on_failure` callback.
-    fn on_failed(&self, outcome: Arc<str>, report: Arc<str>) {
+    fn record_failure(&self, outcome: Arc<str>, report: Arc<str>) {
         self.root.on_end(WorkerOutcome::Failed(outcome));
         if let Some(on_failure) = &self.on_failure {
             on_failure.call(report);
@@ -139,8 +139,9 @@ impl<A> Supervised<A> {
 
         match &result {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => self.on_failed(error.to_string().into(), error.to_string().into()),
-            Err(panic) => self.on_failed(panic_message(&**panic).into(), panic_text("it", &**panic)),
+            Ok(Err(error)) => self.record_failure(error.to_string().into(), error.to_string().into()),
+            // The callback prefixes the report with "an actor of the term failed", to which "it" refers.
+            Err(panic) => self.record_failure(panic_message(&**panic).into(), panic_text("it", &**panic)),
         }
         result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
@@ -153,7 +154,8 @@ impl<A: Actor> Actor for Supervised<A> {
     type Arguments = A::Arguments;
 
     async fn pre_start(&self, me: ActorRef<A::Msg>, args: A::Arguments) -> HookResult<A::State> {
-        if !self.root.on_pre_start(me.get_cell()) {
+        let is_term_running = self.root.on_pre_start(me.get_cell());
+        if !is_term_running {
             return Err("its term ended first".into());
         }
         let start = pin!(self.actor.pre_start(me, args));
@@ -163,6 +165,7 @@ impl<A: Actor> Actor for Supervised<A> {
             self.start_origin.poll(self.pace_and_track_children(start)),
         )
         .await?;
+        // After an error above, the guard is dropped unfinished, which kills the running descendants.
         hook_guard.finish();
         self.root.record();
         Ok(state)

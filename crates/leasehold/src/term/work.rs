@@ -85,7 +85,7 @@ impl WorkState {
         *lock(&self.end) = Some(end);
     }
 
-    /// Returns the recorded [`WorkEnd`], or else the default. Applies only if the work returned without an
+    /// Returns the recorded end, or else [`WorkEnd::Finished`]. Applies only if the work returned without an
     /// error.
     pub(crate) fn end(&self) -> WorkEnd {
         lock(&self.end).unwrap_or_default()
@@ -98,8 +98,8 @@ impl WorkState {
         self.quiesce.on_kill();
     }
 
-    /// Ends and joins everything that the finished worker has left running. Linked descendants that are
-    /// stopping or draining continue until [`Children::abort`] is called.
+    /// Marks an elected worker as ended, and ends and joins everything that the work has left running. Linked
+    /// descendants that are stopping or draining may finish, unless [`Children::abort`] is called.
     pub(crate) async fn join(&self) {
         self.set_phase(WorkerPhase::Ended);
         self.children.join().await;

@@ -1,7 +1,7 @@
 //! Starts workers without exposing their types to the rest of the crate.
 //!
 //! The caller is the *renewer*, the actor that keeps the lease alive and supervises the worker. It must never
-//! be blocked, so a factory calls the user's closures on the user's runtime, `worker_runtime`.
+//! be blocked, so the user's closure that creates a worker is called on the user's runtime, `worker_runtime`.
 
 use super::{
     BeforeWork, LocalWorker, Notice, Worker,
@@ -49,7 +49,7 @@ pub(crate) struct SpawnedWorker {
     pub(crate) notify: Callback<Notice>,
 }
 
-/// Starts an actor on `worker_runtime`, whichever runtime the caller is on.
+/// Starts an actor as a child of `renewer` on `worker_runtime`, whichever runtime the caller is on.
 pub(super) fn spawn_linked_on<A: Actor>(
     actor: A,
     args: A::Arguments,

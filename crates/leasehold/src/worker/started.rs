@@ -70,6 +70,7 @@ pub(super) struct Startup {
 }
 
 impl Startup {
+    /// Creates the tracker, and marks the worker of an election as starting.
     pub(super) fn new(term: &Term, local_worker: LocalWorker) -> Arc<Self> {
         if let Some(leadership) = term.work.leadership() {
             leadership.set_actor_starting(true);
@@ -85,6 +86,7 @@ impl Startup {
     }
 
     /// Returns the origin for the spans of `post_stop`, where many actors save their state.
+    /// This takes the origin of the request to stop, or falls back to that of the term.
     pub(super) fn stop_origin(&self, term: &Term) -> Origin {
         lock(&self.stop_request_origin).take().unwrap_or_else(|| term.work.children.origin().clone())
     }
@@ -122,8 +124,10 @@ impl Startup {
     }
 
     /// Passes a notice to the actor, or to the service that intercepts its requests to stop and resume.
+    /// Also tracks the origin of a request to stop. Delivering the inherited note completes a startup step.
     fn deliver(&self, term: &Term, notice: Notice) {
-        let Recipient { actor, on_notice } = self.recipient.get().expect("earlier notices wait");
+        let Recipient { actor, on_notice } =
+            self.recipient.get().expect("notices are queued until the actor exists");
         let is_inherited_note = matches!(notice, Notice::Inherited { .. });
         match notice {
             Notice::Quiesce { .. } => {
@@ -137,8 +141,11 @@ impl Startup {
             && let Some(interceptor) = term.interceptor()
         {
             interceptor.on_notice(notice);
-        } else if catch_unwind(AssertUnwindSafe(|| on_notice(actor.clone(), notice))).is_err() {
-            telemetry::notice_panicked(term.claim.grant.claim());
+        } else {
+            let has_panicked = catch_unwind(AssertUnwindSafe(|| on_notice(actor.clone(), notice))).is_err();
+            if has_panicked {
+                telemetry::notice_panicked(term.claim.grant.claim());
+            }
         }
 
         if is_inherited_note {

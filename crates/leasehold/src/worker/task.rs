@@ -15,8 +15,7 @@ pub(crate) type Work = Pin<Box<dyn Future<Output = Result<(), BoxError>> + Send>
 
 /// Starts a worker from a future for each term.
 pub(crate) struct TaskFactory {
-    // Shared, so that the closure is called on the worker's runtime, and cannot panic or block in the
-    // renewer.
+    /// Shared with each worker, which calls it, so that the closure cannot panic or block in the renewer.
     make_work: Arc<dyn Fn(Term) -> Work + Send + Sync>,
     before_work: BeforeWork,
 }
@@ -45,7 +44,7 @@ impl WorkerFactory for TaskFactory {
         let work: Work = Box::pin(ElectedWorker::scope(term.work.children.elected_worker(), async move {
             let has_awaited_warm_up = before_work.run(&worker_term).await;
             // If the term began to end during the warm-up, the work would only be killed while it starts.
-            // Skip it, so that the next term inherits the previous term's note (invariant I9).
+            // Skip it, so that the next term inherits the previous term's note (I9 in `docs/invariants.md`).
             if has_awaited_warm_up && is_ending(&worker_term) {
                 return Ok(());
             }
@@ -108,8 +107,8 @@ impl Actor for TaskWorker {
         TaskMsg::Run: TaskMsg,
         state: &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
-        // Taken out of the state, because ractor may keep the state in a supervision event, but the work must
-        // end.
+        // Take the job out of the state, so that a kill drops the future at once. ractor may keep the state
+        // alive in a supervision event.
         if let Some(Job { work, term }) = state.take() {
             // This task has just woken the renewer, and tokio schedules a woken task on the same thread.
             // Without this yield, work that blocks immediately would block its own renewal, even if other

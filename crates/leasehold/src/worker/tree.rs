@@ -123,6 +123,7 @@ impl<A: Actor> fmt::Debug for Tree<A> {
     }
 }
 
+/// The user's closure, which builds the tree for a term.
 type MakeTree<A> = dyn Fn(Term) -> Tree<A> + Send + Sync;
 
 /// Starts a tree for each term.
@@ -140,11 +141,11 @@ impl<A: Actor> TreeFactory<A> {
 
 impl<A: Actor> WorkerFactory for TreeFactory<A> {
     /// Spawns the root from a separate task, because its name comes from the user's closure, which must not
-    /// run in the renewer.
+    /// run in the actor that renews the lease. The root is not linked to that actor.
     fn spawn_worker(
         &self,
         term: Term,
-        _: ActorCell,
+        _renewer: ActorCell,
         worker_runtime: &Handle,
     ) -> Result<SpawnedWorker, SpawnErr> {
         let startup = Startup::new(&term, self.local_worker.clone());
@@ -171,7 +172,8 @@ impl<A: Actor> WorkerFactory for TreeFactory<A> {
     }
 }
 
-/// Creates the user's tree, and spawns its root. Returns the root's join handle.
+/// Runs `before_work`, checks the lease, creates the user's tree, and spawns its root. Returns the root's
+/// join handle.
 async fn spawn_root<A: Actor>(
     make: Arc<MakeTree<A>>,
     before_work: BeforeWork,
@@ -194,6 +196,7 @@ async fn spawn_root<A: Actor>(
 }
 
 /// Returns a handler that calls `stop` on the first request to stop, unless the root is already stopping.
+/// It also passes each such request on to [`Term::quiescing`].
 /// Other notices are dropped, because the root is an arbitrary actor that has no message for them.
 fn stop_on_quiesce<A: Actor>(term: &Term, stop: StopFn<A::Msg>) -> OnNotice {
     let unused_stop = Mutex::new(Some(stop));

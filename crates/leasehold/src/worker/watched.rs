@@ -51,11 +51,11 @@ pub(super) fn supervised_worker<W>(
 
 impl<W> WatchedWorker<W> {
     fn worker(&self) -> &W {
-        self.worker.get().expect("made in `pre_start`")
+        self.worker.get().expect("the worker is created in `pre_start`")
     }
 
-    /// Runs a startup step in the trace of the takeover. A panic is caught and labelled here, because ractor
-    /// does not distinguish panics from errors.
+    /// Runs a startup step in the trace of the term's start, and warns while it is slow. A panic is caught
+    /// and labelled here, because ractor does not distinguish panics from errors.
     async fn run_start_step<T>(
         &self,
         step_name: &str,

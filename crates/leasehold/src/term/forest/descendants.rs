@@ -8,7 +8,7 @@ use ractor::{ActorCell, ActorId, ActorStatus};
 use std::collections::{BTreeMap, HashSet, VecDeque, btree_map::Entry};
 use tokio::time::Instant;
 
-/// Which descendants are killed.
+/// Which descendants are killed. The wider scope compares as greater.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kill {
     /// Only running descendants, as ractor does. Descendants that are stopping or draining may finish.
@@ -87,8 +87,8 @@ impl Descendants {
             .filter_map(|descendant| Some((descendant.actor.clone(), descendant.stopping_since?)))
     }
 
-    /// Returns the living descendants that have no living child. Leaves that a stopping parent may be waiting
-    /// for come first.
+    /// Refreshes the tree, and returns the living descendants that have no living child. Leaves that a
+    /// stopping parent may be waiting for come first.
     pub(super) fn living_leaves(&mut self) -> Vec<ActorCell> {
         self.refresh();
         let mut leaves: Vec<_> = self.by_id.values().filter(|descendant| !descendant.is_killed).collect();
@@ -105,11 +105,12 @@ impl Descendants {
     }
 
     /// Returns whether the root has stopped, and the last walk left no descendants.
-    pub(super) fn have_ended(&self) -> bool {
+    pub(super) fn has_ended(&self) -> bool {
         self.by_id.is_empty() && self.root.get_status() == ActorStatus::Stopped
     }
 
     /// Walks the tree, and forgets the actors that have ended or left it.
+    /// After a kill there are no links to walk, so this only forgets the actors that have ended.
     pub(super) fn refresh(&mut self) {
         self.by_id.retain(|_, descendant| {
             descendant.record_status();
@@ -161,7 +162,8 @@ impl Descendants {
         }
     }
 
-    /// Adds a descendant, or updates the parent of a known one.
+    /// Adds a descendant, or updates the parent of a known one. If that parent is a child of the root, it is
+    /// added to `supervisors`.
     fn insert(&mut self, descendant: Descendant) {
         let parent = descendant.parent.get_id();
         if self.by_id.get(&parent).is_some_and(|entry| entry.parent == self.root) {
@@ -186,7 +188,7 @@ impl Descendants {
         }
     }
 
-    /// Kills the descendants, but not the root, which is ending by itself.
+    /// Kills the descendants that `which` selects, but not the root, which is ending by itself.
     pub(super) fn kill(&mut self, which: Kill) {
         self.unlink_all(which);
         self.kill_unlinked();
@@ -199,8 +201,8 @@ impl Descendants {
         self.kill_unlinked();
     }
 
-    /// Records and unlinks all descendants before a kill. Otherwise a killed parent could detach its
-    /// descendants on another thread before they are recorded.
+    /// Records and unlinks all descendants before a kill, and widens `kill_scope` to `which`. A killed parent
+    /// that was still linked could detach its descendants on another thread before they are recorded.
     fn unlink_all(&mut self, which: Kill) {
         self.refresh();
         self.kill_scope = self.kill_scope.max(Some(which));
@@ -244,6 +246,7 @@ impl Descendants {
                 queue.push_back(child.clone());
                 self.insert(Descendant::new(child, actor.clone()));
             }
+            // Catch the children whose links were in progress during the kill.
             queue.extend(self.unlink_below(&actor));
             if was_stopping {
                 self.interrupted.get_or_insert(actor);

@@ -72,6 +72,7 @@ impl Root {
         state.kill_scope.is_none()
     }
 
+    /// Returns a guard to hold while a hook runs. Unless it is finished, dropping it ends the tree.
     pub(crate) fn begin_hook(&self) -> RunningHook<'_> {
         RunningHook { root: self, is_finished: false }
     }
@@ -84,11 +85,12 @@ impl Root {
         }
     }
 
-    /// Records the actor's descendants, and kills them if the term is over.
+    /// Records the actor's descendants, and starts the periodic walks. If the term is over, kills the
+    /// descendants instead of starting the walks.
     ///
     /// A kill of the renewer, or of any actor above it, would detach the whole tree before it could be
     /// walked. So an actor with children is unlinked from the renewer. The renewer's `KillOnDrop` guard then
-    /// ensures that the actor still ends with the renewer (I5).
+    /// ensures that the actor still ends with the renewer (I5 in `docs/invariants.md`).
     pub(crate) fn record(&self) {
         let actor = self.actor();
         if !self.has_tree() && actor.get_children().is_empty() {
@@ -133,7 +135,7 @@ impl Root {
     }
 
     /// Records the tree as the actor begins to stop, and kills the descendants whose stop deadline has
-    /// passed.
+    /// passed. If the actor is the worker, also marks the forest as stopping.
     pub(crate) fn on_post_stop(&self) {
         if self.is_worker() {
             // `set_stopping` walks all known trees, so this only has to look for a first child.

@@ -39,7 +39,7 @@ pub(super) fn remaining() -> u32 {
 }
 
 /// Runs `poll` with a budget of about `units`. If `poll` exhausts it, the task has to yield. Otherwise the
-/// withheld units are restored.
+/// withheld units are restored. `units` must not be zero.
 ///
 /// The withheld amount is rounded down to a multiple of `units`. For example, with 125 units left and a limit
 /// of 8, 112 are withheld and `poll` gets 13. If the cost of a loop's iteration divides `units`, the loop
