@@ -13,6 +13,7 @@ const AGING_AFTER: Duration = Duration::from_millis(25);
 /// How far a waiter can rely on the last read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Freshness {
+    /// The read is recent, and need not be repeated.
     Fresh,
     /// The read is still usable, but should be repeated now, so that the next caller need not wait.
     Aging,
@@ -37,12 +38,13 @@ impl Freshness {
     }
 }
 
+/// One read, in flight or answered.
 #[derive(Debug, Clone, Copy)]
 struct Read {
+    /// When the read began while it is in flight, and afterwards when it was answered.
     at: Moment,
-    /// The value of the queue's arrival counter, from which waiters get their sequence numbers, when the read
-    /// began.
-    latest_seq: u64,
+    /// The value of the queue's arrival counter, which numbers its waiters, when the read began.
+    arrivals: u64,
 }
 
 /// The reads of one kind, of which at most one is in flight.
@@ -60,8 +62,9 @@ pub(super) struct Reads {
 }
 
 impl Reads {
-    pub(super) const fn begin(&mut self, now: Moment, latest_seq: u64) {
-        self.in_flight = Some(Read { at: now, latest_seq });
+    /// Records the start of a read, and clears `is_requested`. `arrivals` is the queue's arrival counter.
+    pub(super) const fn begin(&mut self, now: Moment, arrivals: u64) {
+        self.in_flight = Some(Read { at: now, arrivals });
         self.is_requested = false;
     }
 
@@ -75,6 +78,7 @@ impl Reads {
         }
     }
 
+    /// Discards the last read, so that waiters need a new one.
     pub(super) const fn forget_last(&mut self) {
         self.last = None;
     }
@@ -90,14 +94,14 @@ impl Reads {
 
     /// Returns the value of the arrival counter when the last read began, or 0 if there was no read.
     pub(super) fn last_arrivals(&self) -> u64 {
-        self.last.map_or(0, |read| read.latest_seq)
+        self.last.map_or(0, |read| read.arrivals)
     }
 
-    /// Returns the freshness of the last read for the waiter with the sequence number `waiter_seq`. That
-    /// number matters only if other nodes want the lease too.
-    pub(super) fn freshness(&self, now: Moment, waiter_seq: u64, is_contended: bool) -> Freshness {
+    /// Returns the freshness of the last read for the waiter with the number `waiter_arrival`. That number
+    /// matters only if other nodes want the lease too.
+    pub(super) fn freshness(&self, now: Moment, waiter_arrival: u64, is_contended: bool) -> Freshness {
         match self.last {
-            Some(read) if is_contended && read.latest_seq < waiter_seq => Freshness::BeforeArrival,
+            Some(read) if is_contended && read.arrivals < waiter_arrival => Freshness::BeforeArrival,
             _ => Freshness::of(now, self.last_at()),
         }
     }

@@ -56,10 +56,12 @@ struct Extension {
     id: AttemptId,
 }
 
+/// A waiter's entry, with the evidence of whether that waiter is still alive.
 #[derive(Debug)]
 struct Entry {
     candidacy: Candidacy,
     extension: Option<Extension>,
+    /// How many grants have gone to waiters behind this one since it was added or reset.
     times_overtaken: usize,
     /// Until when the waiter is ignored. Without this limit, a waiter that was slow once would starve.
     ignored_until: Option<Moment>,
@@ -90,6 +92,7 @@ impl Entry {
     }
 }
 
+/// The waiters of all nodes in their order, as of the last read and the grants observed since.
 #[derive(Debug)]
 pub(super) struct Roster {
     local_queue: QueueId,
@@ -196,6 +199,7 @@ impl Roster {
         !self.served.contains_key(&WaiterId::of(entry.id)) && id::window_of_extension(entry).is_none()
     }
 
+    /// Records that this queue has let a waiter send its request, based on the latest read.
     pub(super) const fn on_offer(&mut self) {
         self.read_of_last_offer = self.reads;
     }
@@ -272,10 +276,13 @@ impl Roster {
     pub(super) fn is_overtaken_by(&self, attempt: AttemptId) -> bool {
         let winner = QueueId::of(attempt);
         winner != self.local_queue
-            && self.first_of_local_or(winner).is_some_and(|at| self.entries[at].queue() == self.local_queue)
+            && self
+                .first_of_local_or(winner)
+                .is_some_and(|index| self.entries[index].queue() == self.local_queue)
     }
 
-    /// Removes the waiter that was served, and ignores those that have missed their windows.
+    /// Consumes the winner's turn, and ignores the overtaken waiters that have missed their windows. A grant
+    /// to another node also marks the lease as contended, and is remembered in `served`.
     pub(super) fn on_grant(&mut self, now: Moment, grant: &SeenGrant) {
         let winner = QueueId::of(grant.attempt);
         let until = now.after(self.window.max(self.longest_extension) * IGNORED_WINDOWS);
@@ -285,13 +292,14 @@ impl Roster {
         }
 
         let overtaken_count = match self.first_of_local_or(winner) {
-            Some(at) if self.entries[at].queue() == winner => at,
+            Some(index) if self.entries[index].queue() == winner => index,
             // A winner from behind this queue's own waiter did not keep the order, so it says nothing about
             // the others.
             _ => 0,
         };
 
-        if !self.consume_turn(grant) {
+        let was_applied = self.consume_turn(grant);
+        if !was_applied {
             return;
         }
 
@@ -356,8 +364,8 @@ impl Roster {
 
     /// Removes the first matching entry, and returns whether there was one.
     fn remove_first(&mut self, predicate: impl Fn(&Entry) -> bool) -> bool {
-        let at = self.entries.iter().position(predicate);
-        at.and_then(|at| self.entries.remove(at)).is_some()
+        let Some(index) = self.entries.iter().position(predicate) else { return false };
+        self.entries.remove(index).is_some()
     }
 }
 

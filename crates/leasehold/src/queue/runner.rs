@@ -93,6 +93,7 @@ struct QueueMap {
     sweep_at: usize,
 }
 
+/// Identifies a queue within its node.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct QueueKey {
     roster: LeaseName,
@@ -107,7 +108,8 @@ impl QueueKey {
 }
 
 impl Queues {
-    /// Returns a runner for the queue of `choice`, and creates the queue if necessary.
+    /// Returns a runner for the queue of `choice`, and creates the queue if necessary. If the map has grown
+    /// large, first evicts the unused queues.
     pub(super) fn runner(&self, ctx: &Context, choice: &LeaseChoice) -> Runner {
         let mut map = lock(&self.map);
         if map.queues.len() >= map.sweep_at.max(MIN_SWEEP_SIZE) {
@@ -153,6 +155,7 @@ impl Queues {
     }
 }
 
+/// One node's queue for a lease or semaphore: the arbiter, and the resources that carry out its decisions.
 #[derive(Debug)]
 pub(super) struct Queue {
     choice: LeaseChoice,
@@ -169,7 +172,8 @@ pub(super) struct Queue {
 struct WaitState {
     /// The callers with their ids. A sharer's id is the id of its roster entry.
     callers: HashMap<Key, (Caller, AttemptId)>,
-    /// The roster entries that may not be written yet, each with the ttl of its caller's lease.
+    /// The ids of the roster entries to write at the next [`Action::Enlist`], unless they are in `listed`.
+    /// Each comes with the ttl of its caller's lease.
     unlisted: BTreeMap<Key, (AttemptId, Duration)>,
     /// The entries that have been sent to the roster, and must be withdrawn.
     listed: HashSet<AttemptId>,
@@ -218,6 +222,9 @@ impl Queue {
 
     /// Cleans up after a caller that has left the arbiter. `emptied_entry` is the exclusive roster entry that
     /// no caller uses any more, if there is one.
+    ///
+    /// Withdraws the entries that are no longer needed. After the last caller, also ends the watches and the
+    /// alarm.
     pub(super) fn remove_caller(&mut self, ctx: &Context, key: Key, emptied_entry: Option<EntryName>) {
         let Some((caller, id)) = self.waiting.callers.remove(&key) else { return };
         let entry =
@@ -253,6 +260,7 @@ impl Queue {
     }
 }
 
+/// Removes the entry, if there is one, from the roster in the background.
 fn withdraw(ctx: &Context, entry: Option<AttemptId>) {
     if let Some(id) = entry {
         let _ = ctx.messenger.cast(MessengerMsg::Withdraw { id });
@@ -322,7 +330,8 @@ impl Runner {
     /// Adds or withdraws [`WaitState::stand_in`], depending on whether a sharer needs it.
     fn update_stand_in(&self, queue: &mut Queue) {
         let Some(key) = queue.arbiter.outranked_sharer() else {
-            return withdraw(&self.ctx, queue.waiting.stand_in.take());
+            withdraw(&self.ctx, queue.waiting.stand_in.take());
+            return;
         };
         if queue.waiting.stand_in.is_none() {
             let config = &queue.arbiter.config;
@@ -340,6 +349,7 @@ impl Runner {
         self.add_entry(queue, id, EXTENSION_PRIORITY, Callback::new(drop));
     }
 
+    /// Keeps an entry in the roster until it is withdrawn. `done` is called when it is written or refreshed.
     fn add_entry(&self, queue: &Queue, id: AttemptId, priority: i32, done: Callback<()>) {
         let candidacy =
             Candidacy { name: queue.choice.roster.clone(), replica: self.ctx.replica.clone(), id, priority };
@@ -353,6 +363,8 @@ impl Runner {
         });
     }
 
+    /// Watches all places, unless the queue already does. Each record also raises the node's *floor*, the
+    /// highest fencing token that it knows for that place.
     fn watch(&self, queue: &mut Queue) {
         if !queue.waiting.watches.is_empty() {
             return;

@@ -39,11 +39,12 @@ pub(crate) struct Join {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SeatId(Key);
 
+/// One seat, and the local holds that use it.
 #[derive(Debug)]
 struct Seat {
     join: Arc<Join>,
     /// How long a detached hold waits for a check.
-    time_for_check: Duration,
+    check_timeout: Duration,
     /// Until when holds may attach. `None` once the seat is closed.
     open_until: Option<Moment>,
     /// When an answer last showed the seat in a live term. `None` if a later check has not confirmed it.
@@ -88,6 +89,7 @@ impl Seat {
     }
 }
 
+/// The seats that this node has in one lease. A seat is kept until its last hold is forgotten.
 #[derive(Debug, Default)]
 pub(super) struct Seats {
     seats: BTreeMap<SeatId, Seat>,
@@ -102,7 +104,7 @@ impl Seats {
             // Holds that waited for a slow join may still attach, because they are no worse off than
             // `winner`.
             open_until: Some(join.sent.after(join.timing.renew_every()).max(now)),
-            time_for_check: MIN_CHECK_TIMEOUT.max(now.since(join.sent) * CHECK_TIMEOUT_FACTOR),
+            check_timeout: MIN_CHECK_TIMEOUT.max(now.since(join.sent) * CHECK_TIMEOUT_FACTOR),
             join: Arc::new(join),
             confirmed_at: Some(now),
             is_being_checked: false,
@@ -129,6 +131,7 @@ impl Seats {
         self.seats.iter().rfind(|(_, seat)| fits(seat)).map(|(id, seat)| (*id, seat.freshness(now)))
     }
 
+    /// Adds a working hold to a seat, which must exist.
     pub(super) fn attach(&mut self, id: SeatId, hold: Key) {
         let seat = self.seats.get_mut(&id).expect("the seat was just found");
         seat.working_holds.insert(hold);
@@ -136,12 +139,16 @@ impl Seats {
         self.seat_by_hold.insert(hold, id);
     }
 
+    /// Returns the join that created the seat of `hold`, or `None` if the hold has no seat.
     pub(super) fn join_of(&self, hold: Key) -> Option<Arc<Join>> {
         Some(self.seats[self.seat_by_hold.get(&hold)?].join.clone())
     }
 
-    /// Detaches a hold whose work has ended. Returns the release to send if no other hold works under the
-    /// seat. Otherwise the request is answered from a read of the lease.
+    /// Detaches a hold whose work has ended.
+    ///
+    /// If no other hold works under the seat, closes it and returns the release to send, whose answer also
+    /// goes to the detached holds that still wait. Otherwise `request` is answered at once if the seat was
+    /// confirmed recently, or else by a later check or release.
     pub(super) fn detach(
         &mut self,
         now: Moment,
@@ -173,10 +180,11 @@ impl Seats {
     pub(super) fn time_for_check(&self, hold: Key) -> Option<Duration> {
         let seat = &self.seats[self.seat_by_hold.get(&hold)?];
         let awaits_check = !seat.working_holds.is_empty() && !lock(&seat.pending_replies).is_empty();
-        if awaits_check { Some(seat.time_for_check) } else { None }
+        if awaits_check { Some(seat.check_timeout) } else { None }
     }
 
-    /// Removes a hold that has ended. Returns the fencing token of its seat if no other hold uses the seat.
+    /// Removes a hold that has ended, and closes its seat if the hold never detached. If no other hold uses
+    /// the seat, removes the seat too, and returns its fencing token.
     pub(super) fn forget(&mut self, hold: Key) -> Option<Fence> {
         let id = self.seat_by_hold.remove(&hold)?;
         let seat = self.seats.get_mut(&id)?;
@@ -203,7 +211,8 @@ impl Seats {
         }
     }
 
-    /// Applies the result of a check: confirms or closes each seat, and answers its detached holds.
+    /// Applies the result of a check: confirms or closes each seat that it covers. Answers the detached
+    /// holds, unless they must wait for a second check or for the seat's release.
     pub(super) fn on_checked(&mut self, now: Moment, read: Result<&SharedRecord, &StoreError>) {
         for seat in self.seats.values_mut().filter(|seat| seat.is_being_checked) {
             seat.is_being_checked = false;

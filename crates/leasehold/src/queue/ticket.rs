@@ -25,6 +25,7 @@ use tokio::sync::oneshot;
 pub(crate) struct Ticket {
     runner: Runner,
     key: Key,
+    /// The id that the queue gave the caller. It shows whether the caller is a sharer.
     id: AttemptId,
     state: State,
     /// Set if this sharer has finished while other holds still use its seat. During this period, the sharer
@@ -34,6 +35,7 @@ pub(crate) struct Ticket {
     unblock_successor: Option<oneshot::Sender<()>>,
 }
 
+/// What the caller has got so far, which decides what dropping its ticket reports.
 #[derive(Clone, Copy)]
 enum State {
     Waiting,
@@ -42,7 +44,7 @@ enum State {
 }
 
 impl Ticket {
-    /// Joins the queue. The first offer may be made before this returns.
+    /// Enters the queue. The first *offer*, a permission to request a place, may be made before this returns.
     pub(crate) fn take(ctx: &Context, queues: &Queues, choice: &LeaseChoice, caller: Caller) -> Self {
         let runner = queues.runner(ctx, choice);
         let (key, id) = runner.step(|queue, now| queue.join(now, caller));
@@ -86,8 +88,8 @@ impl Ticket {
         self.state = State::Sharing;
     }
 
-    /// Passes the request of a leaving caller to a waiter that could have sent it. Drops the request if there
-    /// is none.
+    /// Passes the request of a leaving caller to a waiter that could have sent it, and removes the caller
+    /// from the queue. If there is no such waiter, only drops the request.
     pub(crate) fn hand_over(&self, request: Handover) {
         // A request that nobody inherits is returned from the closure, so that it is dropped outside of the
         // queue's lock.
@@ -104,8 +106,11 @@ impl Ticket {
         self.runner.step(|queue, _| queue.arbiter.on_impatient(self.key));
     }
 
-    /// Releases the place. If the next waiter is on this node and `is_lost` is false, the release may be
-    /// combined with that waiter's acquire request. A seat is released only when its last hold ends.
+    /// Releases the place. If the next waiter is on this node, the release may be combined with that waiter's
+    /// acquire request, unless the lease `is_lost` or the node is stopping its holds.
+    ///
+    /// A sharer's seat is released only when its last hold ends. For an earlier hold, this may set
+    /// `seat_check_period`.
     pub(crate) fn release(&mut self, request: ReleaseRequest, is_lost: bool) {
         if matches!(self.state, State::Sharing) {
             let within = request.within;
@@ -153,7 +158,8 @@ impl Ticket {
         queue.arbiter.on_sharer_left(now, self.key);
     }
 
-    /// Returns the places that are not known to be taken, and that no other caller asks for.
+    /// Returns the places that the caller may still try as it gives up: those that are not known to be taken,
+    /// and are neither offered nor left to other callers.
     pub(crate) fn free_places(&self) -> Vec<usize> {
         self.runner.step(|queue, _| queue.arbiter.free_places(self.key))
     }
@@ -173,6 +179,7 @@ impl Ticket {
         self.runner.step(|queue, _| queue.arbiter.obstacle.clone())
     }
 
+    /// Returns the times by which the caller tells a slow store from a silent one.
     pub(crate) fn progress(&self) -> Progress {
         self.runner.step(|queue, _| queue.arbiter.progress())
     }

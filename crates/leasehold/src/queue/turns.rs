@@ -1,8 +1,8 @@
 //! Assigns entries in the *roster*, the store's list of waiters, to the exclusive callers of a queue.
 //!
-//! A *turn* is the right to one hold at an entry's position. Each caller adds a turn to an entry, and removes
-//! one when it leaves. The callers use the turns in order. An entry has several turns only in a long queue,
-//! which keeps the roster short enough for every hold to read it.
+//! A *turn* is the right to hold the lease once, at an entry's position. Each caller adds a turn to an entry,
+//! and removes one when it leaves. The callers use the turns in order. An entry gains further turns only in a
+//! long or congested queue. That keeps the roster short enough for every caller to read it.
 
 use super::{id, key::Key};
 use leasehold_core::AttemptId;
@@ -30,6 +30,7 @@ pub(super) struct EntryName {
     pub(super) id: AttemptId,
 }
 
+/// A roster entry of this queue, which has at least one turn.
 #[derive(Debug)]
 struct Entry {
     id: AttemptId,
@@ -46,9 +47,12 @@ struct Line {
     newest: Option<Key>,
 }
 
+/// The turns of a queue's exclusive callers, grouped into roster entries.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
+    /// The entries, by the key of the caller that opened each.
     entries: BTreeMap<Key, Entry>,
+    /// The lines, by priority.
     lines: BTreeMap<i32, Line>,
     /// The number of turns in all entries, which equals the number of exclusive callers.
     count: usize,
@@ -80,17 +84,19 @@ impl Turns {
         self.count
     }
 
+    /// Returns whether the caller with this key has opened an entry that still exists.
     pub(super) fn has_entry(&self, key: Key) -> bool {
         self.entries.contains_key(&key)
     }
 
+    /// Returns the ids of all entries.
     pub(super) fn ids(&self) -> impl Iterator<Item = AttemptId> {
         self.entries.values().map(|entry| entry.id)
     }
 
-    /// Reserves the first free turn for a request, and returns its entry's key. The returned `id` is the one
-    /// from which to derive attempt ids. Only the last turn uses the entry's own id, because other nodes stop
-    /// waiting for an entry once they see its id in a claim.
+    /// Reserves the first free turn for a request. Returns its entry's key, and the id from which to derive
+    /// attempt ids. Only the last turn uses the entry's own id, because other nodes stop waiting for an entry
+    /// once they see its id in a claim.
     pub(super) fn begin_use(&mut self, priority: i32) -> EntryName {
         let key = self.first_free(priority);
         let entry = self.entries.get_mut(&key).expect("the entry was just found");
@@ -150,6 +156,7 @@ impl Turns {
         self.entries.remove(&key).map(|entry| EntryName { key, id: entry.id })
     }
 
+    /// Returns the oldest entry of this priority that has a free turn. Panics if there is none.
     fn first_free(&self, priority: i32) -> Key {
         self.free_up_to(Key::last(priority)).next().expect("each waiter without a request has a free turn")
     }

@@ -51,6 +51,7 @@ pub(crate) struct ScheduleArgs {
     pub(super) led_by: Option<watch::Receiver<Position>>,
 }
 
+/// Runs the due slots of one schedule on this replica, until the schedule is drained or stopped.
 pub(crate) struct ScheduleActor;
 
 /// The state of [`ScheduleActor`].
@@ -72,6 +73,7 @@ pub(crate) struct ScheduleState {
     /// This replica's entry in the store's list of the live replicas with its definition. `None` until the
     /// first successful read.
     roster_entry: Option<RosterEntry>,
+    /// Triggers a read of the ledger when another replica announces a change.
     _subscription: Option<roster::Subscription>,
     /// The task that notifies the replicas whose definition this replica has replaced.
     notify_task: Option<AbortOnDrop>,
@@ -123,8 +125,9 @@ struct StopRequest {
 const SHORT_POLL_SECS: i64 = 10;
 /// The longest time between two reads of the ledger, in seconds.
 const IDLE_POLL_SECS: i64 = 2 * 3_600;
-/// The range of the back-off after failures of the store.
+/// The lower bound of the back-off after a failure.
 const MIN_BACKOFF: Duration = Duration::from_millis(200);
+/// The upper bound of the back-off after a failure.
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
@@ -255,7 +258,7 @@ impl ScheduleState {
         self.set_ledger(ledger);
     }
 
-    /// Caches a ledger that was just read or written, and acts on it.
+    /// Caches a ledger that was just read or written, and acts on it. Does nothing if the schedule is ending.
     fn set_ledger(&mut self, ledger: StoredLedger) {
         if self.is_ending() {
             return;
@@ -269,7 +272,7 @@ impl ScheduleState {
             // local definition.
             self.last_own_progress.filter(|progress| through < progress)
         };
-        self.report_ledger(&ledger.ledger);
+        self.update_status(&ledger.ledger);
         self.cached_ledger = Some(ledger);
         self.step();
     }
@@ -285,7 +288,8 @@ impl ScheduleState {
         }
     }
 
-    /// Sets the timer for `next`, but for at most [`LONGEST_SLEEP`], because the system clock may be changed.
+    /// Sets the timer for `next` plus jitter. If `next` is more than [`LONGEST_SLEEP`] away, sets it for that
+    /// long instead, because the system clock may be changed.
     fn sleep(&mut self, next: Slot) {
         let until = next.until(self.args.settings.ctx.wall_clock.time());
         let pause =
@@ -364,6 +368,8 @@ impl ScheduleState {
         self.is_fresh = true;
     }
 
+    /// Adopts the ledger that was read, or backs off after a failure. Also lists this replica as live, and
+    /// notifies the replicas whose definition the read has replaced.
     fn on_read(&mut self, result: Result<LedgerRead, StoreError>) {
         self.read_task = None;
         let previously_abandoned = self.abandoned.take();
@@ -413,7 +419,7 @@ impl ScheduleState {
 
     /// Updates `is_outdated`, `is_ahead` and the gauges from `ledger`. Logs a changed definition or a wrong
     /// clock.
-    fn report_ledger(&mut self, ledger: &Ledger) {
+    fn update_status(&mut self, ledger: &Ledger) {
         let settings = &self.args.settings;
         let differs_from_local = ledger.definition != *settings.definition();
         let was_outdated =
@@ -579,7 +585,8 @@ impl ScheduleState {
         matches!(*position.borrow(), Position::Leading(_))
     }
 
-    /// Starts a task that acquires the lane's lease, and runs the due slot under it.
+    /// Starts a task that acquires the lane's lease, and runs the due slot under it. Stops the actor instead
+    /// if its node is gone.
     fn attempt(&mut self, lane: u8) {
         let Some(node) = self.args.node.upgrade() else { return self.me.stop(None) };
         let Ok(name) = lease_name(&self.args.settings.name, lane) else { return };
@@ -602,6 +609,7 @@ impl ScheduleState {
         self.lanes.insert(lane, trying);
     }
 
+    /// Watches the lane's lease, to learn when it becomes free.
     fn stand_by(&mut self, lane: u8) {
         let Ok(name) = lease_name(&self.args.settings.name, lane) else { return };
         let standing_by = StandingBy::begin(&self.me, &self.args.settings, name, lane);
@@ -621,6 +629,8 @@ impl ScheduleState {
         }
     }
 
+    /// Clears the lane, and then continues, stands by, backs off or stops, depending on how the attempt
+    /// ended.
     fn on_attempt_end(&mut self, lane: u8, end: AttemptEnd) {
         self.lanes.remove(&lane);
         if self.is_ending() {
@@ -642,12 +652,14 @@ impl ScheduleState {
                 self.refresh();
             }
             AttemptEnd::Failed(HoldError::Stopped { .. }) => self.me.stop(None),
-            AttemptEnd::Failed(error) => match &error {
-                HoldError::NotAcquired { defeat: Defeat::Store(cause), .. } => {
-                    self.back_off(&error, cause.retry());
-                }
-                _ => self.back_off(&error, Retry::Soon),
-            },
+            AttemptEnd::Failed(error) => {
+                // Only a store error says how soon a retry can succeed.
+                let retry = match &error {
+                    HoldError::NotAcquired { defeat: Defeat::Store(cause), .. } => cause.retry(),
+                    _ => Retry::Soon,
+                };
+                self.back_off(&error, retry);
+            }
         }
     }
 
@@ -655,7 +667,8 @@ impl ScheduleState {
     /// for.
     fn on_lease_seen(&mut self, lane: u8, record: &LeaseRecord) {
         let Some(Lane::StandingBy(standing_by)) = self.lanes.get_mut(&lane) else { return };
-        if standing_by.observe(record) == Availability::Free {
+        let availability = standing_by.observe(record);
+        if availability == Availability::Free {
             self.lanes.insert(lane, Lane::Free);
             self.refresh();
         } else if standing_by.is_shared && self.may_queue() {

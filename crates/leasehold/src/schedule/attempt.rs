@@ -31,23 +31,24 @@ const MAX_HEAD_START_SECS: u32 = 5;
 /// the likely cause and its remedy come first.
 fn already_marked_message(since: Slot) -> String {
     format!(
-        "the slot was marked already, so nothing was done. If another environment shares the marks, separate them and backfill the \
-        slots after {since}. On PostgreSQL, `in_schema` separates them. If the store has lost data, or the job has repeated its own \
-        commit, then nothing is missing"
+        "the slot was marked already, so nothing was done. If another environment shares the marks, \
+         separate them and backfill the slots after {since}. On PostgreSQL, `in_schema` separates them. If \
+         the store has lost data, or the job has repeated its own commit, then nothing is missing"
     )
 }
 
 /// The result of holding the lease of a lane.
 #[derive(Debug)]
 pub(crate) struct AttemptResult {
+    /// The ledger as the attempt has left it.
     pub(super) ledger: StoredLedger,
     /// The fencing token of the attempt, if its job failed.
     pub(super) failed_fence: Option<Fence>,
 }
 
-/// Returns how many seconds a replica adds to the retry pause after its own job has failed: one per attempt.
-/// The fault may be local to this host, so other replicas should get the retry, even if their clocks are
-/// slightly behind.
+/// Returns how many seconds a replica adds to the retry pause after its own job has failed: one per attempt,
+/// up to [`MAX_HEAD_START_SECS`]. The fault may be local to this host, so other replicas should get the
+/// retry, even if their clocks are slightly behind.
 pub(super) fn head_start_secs(attempt: u32) -> i64 {
     attempt.min(MAX_HEAD_START_SECS).into()
 }
@@ -112,6 +113,7 @@ fn is_inherited(settings: &Settings, in_force: &Timetable, slot: Slot) -> bool {
     settings.version.is_some() && !has_slot(in_force) && !has_slot(&settings.definition().timetable)
 }
 
+/// Returns whether the lane has an unfinished run of an [inherited](is_inherited) slot.
 fn has_inherited_run(settings: &Settings, ledger: &Ledger, lane: u8) -> bool {
     ledger
         .runs
@@ -189,6 +191,8 @@ impl JobEnd {
 }
 
 /// Runs the job once. `ledger` is the state right after the slot was claimed.
+///
+/// The first run of a slot fails if it finds the slot marked, whatever the job returns.
 pub(super) async fn run_job(
     settings: &Settings,
     begun: Begun,
@@ -237,7 +241,8 @@ pub(super) const fn job_has_run(error: StoreError) -> StoreError {
     error.with_unknown(true)
 }
 
-/// Runs a claimed slot, and records the outcome.
+/// Runs a claimed slot, and records its outcome and the slots that it overlaps. Then waits for the rest of
+/// `at_least_for`.
 pub(super) async fn run_claimed(
     settings: &Settings,
     lane: u8,
@@ -278,6 +283,7 @@ pub(super) async fn run_claimed(
 }
 
 /// Records in the ledger each slot that falls due while the job runs. `done_rx` resolves when the job ends.
+/// Returns the latest ledger. Failed writes are only logged.
 async fn record_overlaps(
     settings: &Settings,
     lane: u8,

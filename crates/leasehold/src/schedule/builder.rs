@@ -164,7 +164,7 @@ impl<P: Promise> ScheduleBuilder<P> {
         self
     }
 
-    /// Pauses the schedule after this many slots in a row have failed. Default: never.
+    /// Pauses the schedule on all replicas after this many slots in a row have failed. Default: never.
     pub const fn pause_after(mut self, failures: u32) -> Self {
         self.pause_after = Some(failures);
         self
@@ -185,9 +185,9 @@ impl<P: Promise> ScheduleBuilder<P> {
         self
     }
 
-    /// Sets the delay before the first retry of a failed slot, rounded up to whole seconds.
+    /// Sets the pause before the first retry of a failed slot, rounded up to whole seconds.
     ///
-    /// The delay doubles with each further failure, up to five minutes: 60 s gives 60, 120, 240 and 300 s. If
+    /// The pause doubles with each further failure, up to five minutes: 60 s gives 60, 120, 240 and 300 s. If
     /// `first` is longer than five minutes, every retry waits for `first`. The replica on which the job
     /// failed waits up to 5 s longer, so that another replica can retry first.
     ///
@@ -199,7 +199,8 @@ impl<P: Promise> ScheduleBuilder<P> {
     }
 
     /// Sets how long [`run_slot`](Self::run_slot) and manual runs wait for the lease while another run holds
-    /// it. They then fail with [`HoldError::NotAcquired`](crate::HoldError::NotAcquired). Default: no limit.
+    /// it. If that time runs out, they fail with [`HoldError::NotAcquired`](crate::HoldError::NotAcquired).
+    /// Default: no limit.
     pub const fn wait(mut self, at_most: Duration) -> Self {
         self.wait = Some(at_most);
         self
@@ -265,6 +266,9 @@ impl<P: Promise> ScheduleBuilder<P> {
     /// Runs `job` from now on. Each slot is run on one of the replicas that have this schedule.
     /// See the [module's example](super#examples).
     ///
+    /// This replica's definition may replace the one that all replicas follow; see
+    /// [`revision`](Self::revision).
+    ///
     /// The job runs as a task of its own, under a lease that is renewed meanwhile.
     ///
     /// * The job reports a failure by returning an error.
@@ -274,8 +278,8 @@ impl<P: Promise> ScheduleBuilder<P> {
     ///   After an error, the slot stays due, unless the promise is [`AtMostOnce`](super::AtMostOnce).
     ///
     /// # Errors
-    /// [`ScheduleError`] for an invalid setting. If the store cannot be reached, the schedule logs a
-    /// warning and tries again.
+    /// Fails if a setting is invalid, or with [`ScheduleError::Start`] if the node has ended. An unreachable
+    /// store is not an error: the schedule logs a warning and tries again.
     pub async fn run<F, Fut, E>(self, job: F) -> Result<Schedule, ScheduleError>
     where
         F: Fn(Run) -> Fut + Send + Sync + 'static,
@@ -329,6 +333,7 @@ impl<P: Promise> ScheduleBuilder<P> {
         })
     }
 
+    /// Returns the name, or the error that [`Node::schedule`] has deferred.
     fn checked_name(&self) -> Result<LeaseName, ScheduleError> {
         Ok(self.name.clone().map_err(ConfigError::from)?)
     }

@@ -27,9 +27,9 @@ enum ManualRun {
 }
 
 impl Schedule {
-    /// Runs the job once on this replica, as soon as no other run is in progress, even if the schedule is
-    /// paused. This does not replace the regular runs of slots that are due. If the job fails, it is not
-    /// repeated. Dropping the future ends the job.
+    /// Runs the job once on this replica, as soon as it gets the schedule's lease, even if the schedule is
+    /// paused. This does not replace the regular runs of slots that are due. A job that fails is not
+    /// repeated; for one that is interrupted, see below. Dropping the future ends the job.
     ///
     /// # Examples
     /// ```
@@ -75,7 +75,8 @@ impl Schedule {
     /// A slot with a pending retry keeps the window of that retry. If its backfill succeeds, the retry is
     /// cancelled.
     ///
-    /// An [`ExactlyOnce`](super::ExactlyOnce) job changes nothing if its slot is already marked.
+    /// An [`ExactlyOnce`](super::ExactlyOnce) job changes nothing if its slot is already *marked*, that is,
+    /// if the database records that the slot's effect is committed.
     ///
     /// Do not backfill a job that selects its work by [`since`](super::Run::since): a later run covers the
     /// missed time, so the backfill would process it twice. The exception is a slot that failed because
@@ -123,6 +124,7 @@ impl Schedule {
     /// Acquires the lease, runs the job, and passes the resulting ledger on to the actor.
     async fn run_by_hand(&self, manual_run: ManualRun) -> Result<SlotOutcome, ScheduleError> {
         let settings = self.settings.clone();
+        // A store error is returned as the output of the hold, so that it does not become a `HoldError`.
         let work = move |term: Term| async move {
             Ok::<_, Infallible>(run_and_record(&settings, manual_run, &term).await)
         };
@@ -136,7 +138,7 @@ impl Schedule {
     }
 }
 
-/// Runs the job under the schedule's lease, and records the run in the ledger.
+/// Runs the job under the schedule's lease, reports its outcome, and records the run in the ledger.
 async fn run_and_record(
     settings: &Settings,
     manual_run: ManualRun,

@@ -31,8 +31,8 @@ pub enum ScheduleError {
     },
     /// [`run_slot`](super::ScheduleBuilder::run_slot) was called for a schedule that has a timetable.
     #[error(
-        "schedule {name} has a timetable, {timetable}, so it cannot run single slots: choose another name, or stop its replicas and \
-         remove it with `leasehold schedule remove`"
+        "schedule {name} has a timetable, {timetable}, so it cannot run single slots: choose another name, \
+         or stop its replicas and remove it with `leasehold schedule remove`"
     )]
     HasTimetable {
         /// The schedule.
@@ -74,7 +74,7 @@ pub enum ScheduleError {
     /// The store failed. The error says whether the call may have changed the schedule or run the job.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The run did not begin, or did not finish.
+    /// The run did not begin or did not finish, for example because its lease was not acquired or was lost.
     #[error(transparent)]
     Hold(#[from] HoldError),
     /// The job ran at least once (for an earlier slot of a backfill, or in an earlier attempt), but the next

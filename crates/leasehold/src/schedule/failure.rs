@@ -25,7 +25,7 @@ pub enum Failure {
         /// The slot and its last attempt, which failed, crashed, or was interrupted with
         /// [`AtMostOnce`](super::AtMostOnce).
         run: PastRun,
-        /// What that attempt passed to [`Run::keep_output`](super::Run::keep_output).
+        /// What that attempt passed to [`Run::keep_output`](super::Run::keep_output), if the ledger has it.
         output: Option<Arc<str>>,
     },
     /// A slot or a retry should have begun more than a minute ago, or a run is still in progress a minute
@@ -63,7 +63,8 @@ impl Failure {
     }
 }
 
-/// The `on_failure` callback, and its calls in progress. Dropping the last clone aborts the calls.
+/// The *hook*: the `on_failure` callback together with its calls in progress. Dropping the last clone aborts
+/// the calls.
 #[derive(Clone)]
 pub(super) struct FailureHook {
     callback: Arc<dyn Fn(Failure) -> BoxFuture<'static, ()> + Send + Sync>,

@@ -12,8 +12,11 @@ use leasehold_core::{
 use ractor::{ActorRef, ActorStatus};
 use std::{sync::Arc, time::Duration};
 
-/// A handle to a running schedule. Dropping the handle stops the schedule in the background, and gives a
-/// running job 5 s to finish; see [`Schedule::stop`].
+/// A handle to a schedule.
+///
+/// Dropping the handle [stops](Self::stop) the schedule on this replica in the background, and gives a
+/// running job 5 s to finish. A handle from [`attach`](super::ScheduleBuilder::attach) runs no due slots, and
+/// so has nothing to stop.
 ///
 /// # Examples
 /// ```
@@ -49,6 +52,7 @@ pub struct Schedule {
     pub(super) wait: Option<Duration>,
     /// The actor that runs the slots; `None` for a handle from `attach`.
     pub(super) actor: Option<ActorRef<ScheduleMsg>>,
+    /// Warns if the handle is dropped right after the start, which is probably a mistake.
     pub(super) early_drop: EarlyDrop,
 }
 
@@ -73,7 +77,7 @@ impl Schedule {
         Ok(self.ledger().await?.definition)
     }
 
-    /// Returns the next `count` slots, earliest first.
+    /// Returns up to `count` upcoming slots of the timetable, earliest first, even if the schedule is paused.
     ///
     /// # Errors
     /// [`ScheduleError::Store`]
@@ -194,8 +198,8 @@ impl Schedule {
         }
     }
 
-    /// Removes the schedule's ledger from the store, with its history, after it has [drained](Self::drain) on
-    /// this replica. Stop the other replicas first: one that still has the schedule restores the ledger.
+    /// [Drains](Self::drain) the schedule on this replica, and then removes its ledger, with the history,
+    /// from the store. Stop the other replicas first: one that still has the schedule restores the ledger.
     ///
     /// # Errors
     /// [`ScheduleError::Store`]
@@ -221,6 +225,7 @@ impl Schedule {
         }
     }
 
+    /// Asks the actor to stop, without waiting for it.
     fn request_stop(&self, within: Duration) {
         let by = self.node.replica().as_str().into();
         self.send(ScheduleMsg::Stop { within, by });

@@ -1,4 +1,7 @@
 //! Runs the user's job with its time limit, and turns its result or panic into the outcome of a slot.
+//!
+//! A *slot* is one time at which the schedule is due. Each run takes place in a *term*, one uninterrupted
+//! holding of a lease. A *note* is the state that one term leaves for the next.
 
 use super::{Promise, Run};
 use crate::{
@@ -46,23 +49,27 @@ impl Job {
         Self { work: Arc::new(boxed_work), at_least_for, at_most_for }
     }
 
-    /// Runs the job once. A panic or a timeout counts as a failure.
+    /// Runs the job once. A panic or a timeout counts as a failure. An unsuccessful run still leaves the
+    /// latest note for the next term.
     pub(super) async fn run(&self, run: Run) -> SlotOutcome {
         let term = run.term.clone();
         let outcome = self.call(run).await;
-        // A note is the state that one term of a lease leaves for the next. After an unsuccessful run, leave
-        // the job's own note if it wrote one, and otherwise the inherited one, so that the next attempt does
-        // not start without state.
-        if outcome != SlotOutcome::Done
-            && let Some(note) = term.claim.take_note().as_ref().or_else(|| term.inherited())
-        {
+        if outcome == SlotOutcome::Done {
+            return outcome;
+        }
+
+        // Leave the job's own note if it wrote one, and otherwise the inherited one, so that the next attempt
+        // does not start without state.
+        let own_note = term.claim.take_note();
+        if let Some(note) = own_note.as_ref().or_else(|| term.inherited()) {
             // The note cannot be too large, because a note of this size was accepted before.
             let _ = term.leave_note(note.bytes().to_vec());
         }
         outcome
     }
 
-    /// Calls the job with its timeout, and converts the result into an outcome.
+    /// Calls the job with its timeout, and converts the result into an outcome. Unless the job succeeds, also
+    /// records in the term that its work was killed or has failed.
     async fn call(&self, run: Run) -> SlotOutcome {
         let term = run.term.clone();
         let work = self.work.clone();
@@ -73,7 +80,7 @@ impl Job {
                 Ok(result) => result,
                 Err(_) => {
                     term.work_ended(WorkEnd::Killed);
-                    return failed(&format!("it took longer than {limit:?}, and was stopped"));
+                    return failed_outcome(&format!("it took longer than {limit:?}, and was stopped"));
                 }
             },
             None => future.await,
@@ -96,10 +103,10 @@ impl Job {
 /// Classifies a job's error. A job that was asked to stop reports unfinished work as an error, so that counts
 /// as an interruption rather than a failure.
 fn classify_error(term: &Term, error: &(dyn std::error::Error + Send + Sync)) -> SlotOutcome {
-    if term.is_quiescing() { SlotOutcome::Interrupted } else { failed(&error.to_string()) }
+    if term.is_quiescing() { SlotOutcome::Interrupted } else { failed_outcome(&error.to_string()) }
 }
 
-fn failed(reason: &str) -> SlotOutcome {
+fn failed_outcome(reason: &str) -> SlotOutcome {
     SlotOutcome::Failed(reason.into())
 }
 
