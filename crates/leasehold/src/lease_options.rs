@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// The shortest timeout of a release.
 const MIN_RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
-/// The longest timeout of a release, unless the store needs more time for a request.
+/// The usual upper limit for the timeout of a release. See [`release_timeout`] for the exception.
 const MAX_RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The settings of a lease, which are documented at their setters below. They are checked when the lease is
@@ -81,6 +81,7 @@ impl LeaseOptions {
             release_within: release_timeout(timing.ttl(), ctx.store.time_limit()),
             abort_on_overrun: self.abort_on_overrun,
             max_silence: self.max_silence,
+            // `wake_up` is the usual delay, so allow twice that as the longest.
             noticed_within: ctx.store.capabilities().wake_up * 2,
             is_quiet: false,
         })
@@ -100,9 +101,11 @@ fn release_timeout(ttl: Duration, store_limit: Duration) -> Duration {
 /// field.
 macro_rules! lease_option_setters {
     ($($options:ident).+) => {
-        /// How long the store keeps the lease without a renewal: 50 ms to 24 h, rounded up to whole
-        /// milliseconds. Default 10 s. Other replicas wait this long after a crash. The work may take longer
-        /// than the ttl, because the lease is renewed.
+        /// Sets how long the store keeps the lease without a renewal: 50 ms to 24 h, rounded up to whole
+        /// milliseconds. A store may have narrower limits. Defaults to 10 s.
+        ///
+        /// After a crash, other replicas wait up to this long, unless [`crash_witness`](Self::crash_witness)
+        /// is on. The work may take longer than the ttl, because the lease is renewed.
         pub fn ttl(mut self, ttl: std::time::Duration) -> Self {
             self.$($options).+.ttl = ttl;
             self
@@ -118,13 +121,14 @@ macro_rules! lease_option_setters {
             self
         }
 
-        /// The time from one renewal to the next. Default ttl/3.
+        /// Sets the time from one renewal to the next. Defaults to a third of the ttl.
         pub fn renew_every(mut self, every: std::time::Duration) -> Self {
             self.$($options).+.renew_every = Some(every);
             self
         }
 
-        /// Sets how much time the worker gets to stop gracefully when renewals keep failing.
+        /// Sets how much time the *worker*, your code that runs under the lease, gets to stop gracefully when
+        /// renewals keep failing.
         ///
         /// The worker is dropped at the trust deadline, which is one [`margin`](Self::margin) before the
         /// lease expires. It is asked to stop `grace` before that. With a ttl of 10 s, a margin of 1 s and a
@@ -138,19 +142,22 @@ macro_rules! lease_option_setters {
 
         /// Makes the store free the lease as soon as this process dies, without waiting for the ttl. Use this
         /// with resources that check fencing tokens. A process that is only paused keeps its lease until the
-        /// ttl is over. Default off.
+        /// ttl is over. Off by default.
+        ///
+        /// The setting is refused for a shared lease, and if the store does not support it.
         pub fn crash_witness(mut self, on: bool) -> Self {
             self.$($options).+.crash_witness = on;
             self
         }
 
-        /// The priority among waiting candidates. Higher values are served first. Default 0.
+        /// Sets the priority among waiting candidates. Higher values are served first. Defaults to 0.
         pub fn priority(mut self, priority: i32) -> Self {
             self.$($options).+.priority = priority;
             self
         }
 
-        /// Sets how long a killed worker may take to exit before an `overrun` event is emitted. Default 2 s.
+        /// Sets how long a killed worker may take to exit before an `overrun` event is emitted. Defaults to 2
+        /// s.
         ///
         /// The lease is never released while the worker is running. If the worker does not exit, the lease
         /// expires instead.
@@ -159,9 +166,9 @@ macro_rules! lease_option_setters {
             self
         }
 
-        /// Ends the whole process with `abort` if a killed worker does not end in time. Use this for work
-        /// that must not continue without its lease, and whose resource cannot check fencing tokens. Default
-        /// off.
+        /// Aborts the whole process if a killed worker has not exited after
+        /// [`join_within`](Self::join_within). Use this for work that must not continue without its lease,
+        /// and whose resource cannot check fencing tokens. Off by default.
         ///
         /// After a loss, the process waits for the worker for at most half of the [`margin`](Self::margin).
         /// So the process ends before the store grants the lease to another replica. If the worker may block
@@ -172,8 +179,8 @@ macro_rules! lease_option_setters {
             self
         }
 
-        /// The longest time without a sign of progress from the worker. After that, the lease is no longer
-        /// renewed, and is lost within a ttl. Must be longer than [`renew_every`](Self::renew_every).
+        /// Sets the longest time without a sign of progress from the worker. After that, the lease is no
+        /// longer renewed, and is lost within a ttl. Must be longer than [`renew_every`](Self::renew_every).
         ///
         /// Each message that an actor finishes counts as progress, so this setting detects an actor that is
         /// stuck at an `.await`, including in `pre_start` or `post_start`. A worker that is a future, or an

@@ -4,10 +4,12 @@
 //! replica the right to do such a job. The lease expires if its holder stops renewing it. A *fencing token*
 //! lets the protected resource refuse the writes of an old holder that wakes up too late.
 //!
-//! Your work runs as a *worker*, which is a child of the actor that renews the lease, in a [`ractor`]
-//! supervision tree. If renewal ends for any reason, the worker ends too.
+//! Your work normally runs as a *worker*, which is a child of the actor that renews the lease, in a
+//! [`ractor`] supervision tree. If renewal ends for any reason, the worker ends too. Code under a
+//! [`LeaseGuard`] is not stopped, and must check the lease itself.
 //!
-//! Two crates build on this one. In a clone, `cargo doc --open -p NAME` opens their references.
+//! Two companion crates add higher-level APIs. In a clone of the repository, `cargo doc --open -p NAME` opens
+//! their documentation.
 //!
 //! - **[`leasehold-service`]** lets any replica call the elected actor, and subscribe to its events.
 //! - **[`leasehold-entity`]** keeps a durable state for each key in your PostgreSQL or SQLite, with messages,
@@ -32,12 +34,14 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
 //! # API overview
-//! Start with a [`Node`]: one replica on one store. [`connect`] lists the addresses of stores.
+//! Start with a [`Node`], which connects one replica to a *store*, the server or file that keeps the leases.
+//! The documentation of [`connect`] lists the supported store addresses.
 //!
 //! | to | use |
 //! |---|---|
-//! | run a future once, under a lease | [`Lease`]; if it is not acquired, [`HoldError`] has a [`Defeat`] that says why |
+//! | run a future once, under a lease | [`Lease`]; for its errors, [`HoldError`] and [`Defeat`] |
 //! | keep a lock in a struct, or behind a trait | [`Lease::acquire`], [`LeaseGuard`] |
 //! | take a read lock, or lock several names | [`Lease::shared`], [`Lease::and`] |
 //! | let a limited number of holders run at once | [`Semaphore`] |

@@ -28,7 +28,8 @@ use std::{
 };
 use tokio::{runtime::Handle, sync::oneshot};
 
-/// One replica on one store. Clones are cheap and share the same node.
+/// One replica's connection to a store, and the supervisor of its [leases](Self::lease) and
+/// [elections](Self::election). Clones are cheap and share the same node.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -49,17 +50,19 @@ use tokio::{runtime::Handle, sync::oneshot};
 /// process may have several nodes: for several stores or, in tests, as several replicas.
 ///
 /// Once all clones and all elections created from them have been dropped, the node shuts down in the
-/// background. Use [`Node::shutdown`] to wait for that.
+/// background. To wait until its leases are released, call [`Node::shutdown`] before you drop it.
 #[derive(Clone)]
 pub struct Node {
     inner: Arc<Inner>,
 }
 
+/// The state that the clones of a [`Node`] share. Dropping it starts a shutdown.
 struct Inner {
     ctx: Context,
     root: ActorRef<RootMsg>,
     /// The elections, groups and schedules that a shutdown must stop.
     children: Children,
+    /// The callers of this node that wait for each lease.
     queues: Queues,
 }
 
@@ -209,7 +212,9 @@ impl Node {
 
         match actor_rx.await {
             Ok(Ok(actor)) => Ok(actor.into_actor()),
+            // Any failed spawn is reported as a stopped node, whose root accepts no more children.
             Ok(Err(_)) => Err(StartError::Stopped),
+            // The task ended without a reply, as it does when its runtime shuts down.
             Err(_) => Err(StartError::NoRuntime),
         }
     }
@@ -260,9 +265,10 @@ impl Node {
     }
 
     /// Shuts the node down gracefully: lets successors warm up, stops the workers, hands the leases over,
-    /// withdraws the candidacies, and waits for the last requests to the store. This takes at most `within`.
-    /// What has not ended by then is killed, and its leases expire. The elections and leases of this node end
-    /// with it.
+    /// withdraws the candidacies, and waits for the last requests to the store.
+    ///
+    /// What has not ended after `within` is killed, and its leases expire. The call then waits up to 1 s more
+    /// for the node's root actor to exit. The elections and leases of this node end with it.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -288,9 +294,9 @@ impl Node {
     /// are reserved and the search takes up to 4 s, which leaves a worker between 4 and 8 s to finish.
     /// [Stopping](https://docs.rs/crate/leasehold/latest/source/docs/stopping.md) has the whole timeline.
     ///
-    /// **Holds.** The work of a hold is asked to stop at once, and new holds are refused. If your request
-    /// handlers take locks, let your server finish draining before you call this method. There are two
-    /// exceptions:
+    /// **Holds.** A *hold* is one use of a [`Lease`](crate::Lease). If your request handlers use holds, let
+    /// your server finish draining before you call this method. The work of a hold is asked to stop at once,
+    /// and new holds are refused, with two exceptions:
     ///
     /// * An elected worker can use holds until it has been asked to stop and has answered its pending calls.
     /// * Holds that use [`Lease::for_term`](crate::Lease::for_term) are allowed for longer, as described
@@ -350,8 +356,8 @@ impl<M: ractor::Message> StopUnlessTaken<M> {
     }
 
     fn into_actor(mut self) -> ActorRef<M> {
-        #[allow(clippy::expect_used, reason = "taken here only, and by value")]
-        self.0.take().expect("claimed once")
+        #[allow(clippy::expect_used, reason = "the option is `Some` until this method consumes the guard")]
+        self.0.take().expect("only `into_actor` takes the actor")
     }
 }
 
@@ -375,7 +381,8 @@ impl Inner {
         }
     }
 
-    /// Starts a shutdown with the default timeout, unless one is already under way.
+    /// Starts a shutdown with the default timeout, and records `trigger` as its cause. Does nothing if a
+    /// shutdown is under way, or the node has ended.
     fn shut_down_in_background(&self, trigger: &str) {
         if self.root.get_status() < ractor::ActorStatus::Stopping {
             let parts = self.begin_shutdown();

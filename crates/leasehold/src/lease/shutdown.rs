@@ -1,7 +1,7 @@
 //! Decides when a node's shutdown stops a hold: at once, or after the hold's [`Owner`] no longer needs it.
 //!
 //! A *hold* is one use of a lease. Work that is winding down may still need one, for example for a last
-//! flush. Such holds stay allowed until the `hold_until` of the [`StopPlan`].
+//! flush. Such holds stay allowed while their owner needs them, but no later than [`StopPlan::hold_until`].
 
 use crate::{
     context::Context,
@@ -74,7 +74,8 @@ pub(super) struct ShutdownWatch {
 }
 
 impl ShutdownWatch {
-    /// Subscribes to the shutdown. Returns `None` if a shutdown has begun and refuses the hold.
+    /// Subscribes to the shutdown. If one has begun and refuses the hold, calls [`Self::on_abandoned`] and
+    /// returns `None`.
     pub(super) fn open(ctx: &Context, owner: Owner) -> Option<Self> {
         let mut plan_rx = ctx.stop_holds.subscribe();
         let plan = *plan_rx.borrow_and_update();
@@ -98,13 +99,16 @@ impl ShutdownWatch {
     }
 
     /// Resolves when a shutdown reaches the hold, with the time that its work has to finish. Cancel safe.
+    ///
+    /// If the work is already running when the shutdown begins, this clears [`Owner::may_be_request`].
     pub(super) async fn next(&mut self, ctx: &Context) -> Duration {
         if !self.is_pending {
             if self.plan_rx.changed().await.is_err() {
+                // The sender is gone, so no shutdown can be announced any more.
                 return pending().await;
             }
             // Running work is asked to stop without waiting for the drain, because the draining server may be
-            // waiting for that work. The deadline of a request stays the same.
+            // waiting for that work. It is only asked earlier: the deadline for finishing does not change.
             if self.work.as_ref().is_some_and(|work| work.has_begun()) {
                 self.owner.may_be_request = false;
             }

@@ -1,5 +1,6 @@
-//! The background task of a hold, which waits for the lease and then holds it. The task is independent of its
-//! caller, so it still cleans up in the store if the caller's future is dropped.
+//! The background task of a *hold*, a single use of a lease. It waits for the lease, and then keeps it until
+//! the work has ended. The task is independent of its caller, so it still cleans up in the store if the
+//! caller's future is dropped.
 
 use super::{
     holding::{Holding, WorkSite},
@@ -29,7 +30,7 @@ pub(super) struct HoldReport {
     pub(super) term: Box<TermReport>,
 }
 
-/// The state of one hold: a single use of a lease, from the wait for it to its release.
+/// The state of a hold's task, from the wait for the lease to its release.
 pub(super) struct HoldTask {
     /// The position in the queue. `None` for an exclusive `try_once`, which bypasses the queue.
     pub(super) ticket: Option<Ticket>,
@@ -38,6 +39,7 @@ pub(super) struct HoldTask {
     /// A lease that the calling work holds, and whose name sorts after the requested one. That violates the
     /// lock order, so a long wait is logged as a possible deadlock.
     pub(super) outer_lease: Option<Box<LeaseName>>,
+    /// The leases of which any one satisfies the caller, called *places*. Only a semaphore has several.
     pub(super) choice: LeaseChoice,
     pub(super) access: Access,
     pub(super) priority: i32,
@@ -69,7 +71,8 @@ impl HoldTask {
         outcome
     }
 
-    /// Runs both phases. Each is boxed, so that the task uses memory only for the current phase.
+    /// Runs the waiting phase and then the holding phase. Each is boxed, so that the task uses memory only
+    /// for the current one.
     async fn wait_and_hold(
         &mut self,
         site: WorkSite,
@@ -117,6 +120,7 @@ impl HoldTask {
         Box::new(Holding::new(&self.inbox, args, self.ticket.take()))
     }
 
+    /// Creates the term of the granted lease, and the arguments for the holder that will release it.
     fn holder_args(&self, WonPlace { place, win }: WonPlace) -> HolderArgs {
         let ctx = &self.inbox.ctx;
         let Win { sent, remaining, mut claim } = *win;

@@ -23,7 +23,8 @@ pub(super) struct WaitSpan {
 }
 
 impl WaitSpan {
-    /// Opens the span, and makes it the parent in `trace`. Returns `None` if the hold is not traced.
+    /// Opens the span, and replaces `trace` with its context, so that later spans become its children.
+    /// Returns `None`, and leaves `trace` unchanged, if the wait is not traced.
     pub(super) fn begin(
         ctx: &Context,
         choice: &LeaseChoice,
@@ -39,12 +40,14 @@ impl WaitSpan {
         Some(Box::new(Self { span, outcome: "cancelled", holder: None }))
     }
 
+    /// Remembers the holder that `obstacle` names, if any.
     pub(super) fn on_obstacle(&mut self, obstacle: Option<&Obstacle>) {
         if let Some(Obstacle::Held(held)) = obstacle {
             self.on_holder(&held.by, held.fence);
         }
     }
 
+    /// Remembers who blocks the caller, in place of any earlier holder.
     pub(super) fn on_holder(&mut self, holder: &ReplicaId, fence: Fence) {
         self.holder = Some((holder.clone(), fence));
     }
@@ -63,9 +66,11 @@ impl WaitSpan {
         }
     }
 
-    /// Records a wait that ended without the lease. Only a store failure marks the span as an error.
+    /// Records a wait that ended without the lease, and links the span to the trace of the last known holder.
+    /// Only a store failure marks the span as an error.
     pub(super) fn on_abandoned(&mut self, ctx: &Context, choice: &LeaseChoice, abandoned: &Abandoned) {
         match abandoned {
+            // The outcome stays "cancelled".
             Abandoned::Stopped => {}
             Abandoned::Defeat(
                 Defeat::Store(error) | Defeat::TimedOut { last: Some(Obstacle::Store(error)) },

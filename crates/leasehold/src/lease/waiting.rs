@@ -7,6 +7,8 @@
 //! A *place* is one of the leases that would satisfy the caller: a semaphore has several, and a plain lease
 //! has exactly one. A *sharer* asks for shared access. The *roster* is the store's list of waiters, and a
 //! *barrier* is an entry in it that keeps new sharers out, so that the term of crashed sharers can expire.
+//! An *obstacle* is the holder or the store error that keeps the caller from a lease. The *messenger* is the
+//! node's actor that reads and writes rosters.
 
 use super::{
     deadline::Deadline,
@@ -65,7 +67,7 @@ pub(super) struct Waiting<'a> {
     deadline: Deadline,
     /// When the store last answered. Only tracked here while the caller is outside the queue.
     answered_at: Option<Moment>,
-    /// The places that this caller has asked for, with their holders.
+    /// The places that this caller has found held, by a request or a read, with their holders.
     refusals: BTreeMap<usize, Held>,
     /// Whether the caller has no time left to wait: it used `try_once`, or is a sharer past its time limit.
     /// The queue may still serve or dismiss such a sharer.
@@ -100,8 +102,8 @@ impl<'a> Waiting<'a> {
         }
     }
 
-    /// Waits in the queue, or asks once for each place if there is no ticket. On failure, the ticket is
-    /// dropped.
+    /// Waits in the queue, or asks once for each place if there is no ticket. The ticket is kept only if the
+    /// lease is granted while the caller is still in the queue.
     pub(super) async fn acquire(mut self, ticket: &mut Option<Ticket>) -> Result<WonPlace, Abandoned> {
         let Some(mut queue_ticket) = ticket.take() else {
             let result = self.try_places((0..self.choice.places.len()).collect(), None).await;
@@ -119,6 +121,7 @@ impl<'a> Waiting<'a> {
             Ok(QueueOutcome::Refused(obstacle)) => obstacle,
             Ok(QueueOutcome::TimedOut) => None,
             Err(abandoned) => {
+                // Pass on a request that this caller has inherited but not read: it may have been granted.
                 if let Some(request) = self.inbox.take_handover() {
                     queue_ticket.hand_over(request);
                 }
@@ -147,13 +150,16 @@ impl<'a> Waiting<'a> {
 
         let mut untried_places = Vec::new();
         if let Some(Obstacle::Held(held)) = refusal {
+            // The store need not be asked again, but `try_places` checks whether this holder is overdue.
             self.refusals.insert(ONLY_PLACE, held);
         } else if self.is_impatient {
             if blockers.is_none() && self.refusals.is_empty() {
-                // The sharer could have joined that term, so the real obstacle is the unresponsive store.
+                // Nothing kept this sharer from joining a shared term. If the obstacle is such a term,
+                // discard it, because the real cause is the unresponsive store.
                 obstacle.take_if(|last| matches!(last, Obstacle::Held(held) if held.by.is_shared()));
             }
         } else if self.deadline.awaits_answers {
+            // The deadline allows extra time, so try the places that are not known to be held.
             self.answered_at = ticket.progress().answered_at;
             untried_places = ticket.free_places();
             untried_places.retain(|place| !self.refusals.contains_key(place));
@@ -201,6 +207,7 @@ impl<'a> Waiting<'a> {
 
     /// Asks the messenger to set a barrier if the sharers of `held` seem to have crashed. Does nothing unless
     /// the caller, which is giving up, needed that shared term to end.
+    /// `done` receives the sharers that the messenger has read.
     fn examine_sharers(&self, held: &Held, done: Reply<Option<Sharers>>) {
         let ctx = &self.inbox.ctx;
         let name = &self.choice.name;
@@ -223,16 +230,20 @@ impl<'a> Waiting<'a> {
             if let Some(span) = &mut self.span {
                 span.on_obstacle(ticket.obstacle().as_ref());
             }
-            if let Msg::Queue(event) = msg?
-                && let Some(outcome) = self.on_queue_event(event, ticket).await?
-            {
-                return Ok(outcome);
+            if let Msg::Queue(event) = msg? {
+                let outcome = self.on_queue_event(event, ticket).await?;
+                if let Some(outcome) = outcome {
+                    return Ok(outcome);
+                }
             }
             let now = self.inbox.ctx.now();
             // Compute the deadline again, because an answer from the store may have extended it.
             let has_timed_out = self.queue_deadline(ticket).is_some_and(|end| now >= end);
-            if has_timed_out && !self.become_impatient(ticket) {
-                return Ok(QueueOutcome::TimedOut);
+            if has_timed_out {
+                let stays_in_queue = self.try_extend_wait(ticket);
+                if !stays_in_queue {
+                    return Ok(QueueOutcome::TimedOut);
+                }
             }
             self.long_wait.log_if_due(&self.inbox.ctx, &self.choice.name, ticket);
         }
@@ -248,8 +259,10 @@ impl<'a> Waiting<'a> {
     }
 
     /// Keeps a sharer in the queue past its time limit if it may still be served, and returns whether it
-    /// stays. It may have been waiting only for this node, or for a writer that has left unnoticed.
-    fn become_impatient(&mut self, ticket: &Ticket) -> bool {
+    /// stays. It may have been waiting only for this node, or for an exclusive caller that has left
+    /// unnoticed. A sharer that stays is marked as impatient, here and in the queue, so this succeeds at most
+    /// once.
+    fn try_extend_wait(&mut self, ticket: &Ticket) -> bool {
         if !self.access.is_shared() || self.is_impatient {
             return false;
         }
@@ -280,6 +293,7 @@ impl<'a> Waiting<'a> {
             QueueEvent::Inherited { place, request } => {
                 (place, Request::inherit(request, self.options_for(place)))
             }
+            // This node has already joined the shared term, so the caller needs no request of its own.
             QueueEvent::Attached(join) => {
                 ticket.on_attached();
                 let trace = self.options.trace.clone();

@@ -78,9 +78,10 @@ impl NodeBuilder {
         self
     }
 
-    /// The clock that measures how long a lease can be trusted. Default: the boot clock of the operating
-    /// system. Tests under tokio's paused clock use [`TokioClock`](crate::TokioClock). The runtime's lag is
-    /// measured only with the default clock.
+    /// Sets the clock that measures how long a lease can be trusted. Defaults to the boot clock of the
+    /// operating system. Tests under tokio's paused clock use [`TokioClock`](crate::TokioClock).
+    ///
+    /// Setting a clock turns off [`Measurement::RuntimeLag`], which reports how late timers fire.
     pub fn clock(mut self, clock: Arc<dyn Clock>) -> Self {
         self.clock = Some(clock);
         self
@@ -104,8 +105,8 @@ impl NodeBuilder {
         self
     }
 
-    /// Calls `observer` with each event, in the actor that emits it. The observer must return quickly and not
-    /// block. A panic in it is caught and logged.
+    /// Adds an observer, which is called with each event on the task that emits it. The observer must return
+    /// quickly and not block. A panic in it is caught and logged.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -126,15 +127,17 @@ impl NodeBuilder {
         self
     }
 
-    /// Calls `meter` with each measurement, in the actor that took it, so the meter must return quickly and
-    /// not block. Renewals are the exception: they are reported from a thread of tokio's blocking pool, and
-    /// are dropped if 65,536 of them are already queued. A panic in the meter is caught and logged.
+    /// Adds a meter, which is called with each measurement on the task that takes it. The meter must return
+    /// quickly and not block. A panic in it is caught and logged.
+    ///
+    /// Measurements of renewals are instead reported from a thread of tokio's blocking pool, and are dropped
+    /// if 65,536 of them are already queued.
     pub fn measure(mut self, meter: impl Fn(&Measurement<'_>) + Send + Sync + 'static) -> Self {
         self.meters.push(Box::new(meter));
         self
     }
 
-    /// The store of this node.
+    /// Returns the store that the node will use.
     #[must_use]
     pub fn store(&self) -> &SharedStore {
         &self.store
@@ -164,7 +167,8 @@ impl NodeBuilder {
     /// Starts the node. Workers run on the runtime of the caller.
     ///
     /// # Errors
-    /// [`StartError`] if the replica id is invalid, or if there is no runtime.
+    /// * [`StartError::Name`] if the replica id is invalid.
+    /// * [`StartError::NoRuntime`] if there is no runtime, or the node's actors cannot be started.
     pub async fn start(self) -> Result<Node, StartError> {
         self.start_boxed().await
     }
@@ -211,9 +215,10 @@ impl NodeBuilder {
         };
         let args = RootArgs { client, replica: replica.clone(), children: children.clone() };
 
-        // Spawn the actors from a task on leasehold's own runtime, so that they run on that runtime.
+        // The guardian turns a stop by the user's supervisor into a shutdown. It gets the node further below.
         let guardian_node = Arc::new(OnceLock::new());
         let guardian = Guardian { node: guardian_node.clone() };
+        // An actor runs on the runtime that spawns it, so spawn the root from the internal runtime.
         let start_task = internal_runtime.spawn(spawn_root(self.supervisor, guardian, args));
         let Ok(Ok((root_guard, actors))) = start_task.await else { return Err(StartError::NoRuntime) };
         let root = root_guard.into_actor();

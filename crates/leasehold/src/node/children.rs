@@ -1,4 +1,7 @@
-//! The actors that a shutdown must stop before the root, and the result of the shutdown.
+//! Tracks the actors that a node's shutdown must stop before the root actor, and the shutdown's result.
+//!
+//! Starting an actor can race with a shutdown. Each start therefore takes a [`Reservation`] first, which the
+//! shutdown either refuses or waits for.
 
 use crate::{stop_plan::StopPlan, stopped::Stopped};
 use leasehold_core::sync::lock;
@@ -9,7 +12,7 @@ use std::{
 };
 use tokio::sync::Notify;
 
-/// The actors that a shutdown must stop before the root. Clones share the same list.
+/// The registry of a node's running and starting children. Clones share it.
 #[derive(Clone, Default)]
 pub(super) struct Children {
     shared: Arc<Shared>,
@@ -69,8 +72,7 @@ impl Children {
     }
 
     /// Waits until there are actors to stop, or no start is in progress. Returns the running actors, or an
-    /// empty list if all have ended. They stay in the list, so that two concurrent shutdowns both wait for
-    /// all of them.
+    /// empty list if all have ended. They stay registered, so that concurrent shutdowns each wait for them.
     pub(super) async fn wait_for_running(&self) -> Vec<Child> {
         loop {
             let mut start_ended = std::pin::pin!(self.shared.start_ended.notified());
@@ -97,7 +99,8 @@ impl Children {
         }
     }
 
-    /// Records the result of the first shutdown, and returns it to all others, because a node ends only once.
+    /// Records `outcome` unless one is recorded already, and returns the recorded one. A node ends only once,
+    /// so all its shutdowns report the same result.
     pub(super) fn record_outcome(&self, outcome: Stopped) -> Stopped {
         *self.registry().outcome.get_or_insert(outcome)
     }
@@ -114,11 +117,12 @@ impl Child {
 }
 
 impl Reservation {
-    /// Registers the started actor, and then ends the reservation.
+    /// Registers the started actor, unless it has already ended, and then ends the reservation.
     pub(super) fn fill(self, child: Child) {
         let mut registry = self.children.registry();
         let id = child.cell.get_id();
-        if !registry.ended_early.remove(&id) {
+        let has_ended = registry.ended_early.remove(&id);
+        if !has_ended {
             registry.actors.insert(id, child);
         }
     }

@@ -15,8 +15,11 @@ use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, RpcReplyPort, Supervi
 /// The three actors that talk to the store.
 #[derive(Debug, Clone)]
 pub(crate) struct StoreActors {
+    /// Acquires, renews and releases leases.
     pub(crate) store_client: ActorRef<StoreClientMsg>,
+    /// Watches leases for changes.
     pub(crate) watcher: ActorRef<WatcherMsg>,
+    /// Maintains the lists of waiters, and exchanges messages with other replicas.
     pub(crate) messenger: ActorRef<MessengerMsg>,
 }
 
@@ -37,6 +40,7 @@ impl ractor::Message for RootMsg {}
 pub(crate) struct RootArgs {
     pub(crate) client: StoreClientArgs,
     pub(crate) replica: ReplicaId,
+    /// The actors that a shutdown must stop. The root removes those that end.
     pub(super) children: Children,
 }
 
@@ -94,8 +98,8 @@ impl Actor for Root {
     ) -> Result<(), ActorProcessingErr> {
         let Some(child_id) = ended_child(event) else { return Ok(()) };
         state.args.children.on_actor_ended(child_id);
-        // Elections and holders may end at any time. The store actors are not restarted, and leases depend on
-        // them, so losing one stops the whole node, which kills every worker.
+        // Other children may end at any time. The store actors are not restarted, and leases depend on them,
+        // so losing one stops the whole node, which kills every worker.
         if state.actors.as_ref().is_some_and(|actors| actors.contains(child_id)) {
             me.stop(Some("one of its actors ended".into()));
         }

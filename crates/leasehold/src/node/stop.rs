@@ -31,7 +31,8 @@ pub(super) struct ShutdownParts {
     pub(super) is_first: bool,
 }
 
-/// Shuts the node down gracefully, and kills whatever still runs after `within`.
+/// Shuts the node down gracefully, runs its shutdown hooks, and kills whatever still runs after `within`.
+/// Returns the outcome of the first shutdown to finish, which may be a concurrent one.
 pub(super) async fn stop(parts: ShutdownParts, within: Duration) -> Stopped {
     let now = Instant::now();
     // Cap the timeout, so that a huge `within` does not overflow the `Instant`.
@@ -45,8 +46,11 @@ pub(super) async fn stop(parts: ShutdownParts, within: Duration) -> Stopped {
 
     let plan = StopPlan::of_shutdown(now, within);
     let is_graceful = timeout_at(deadline, stop_gracefully(&parts, plan)).await.is_ok();
-    if is_graceful && !finish_requests(&parts, deadline).await {
-        parts.ctx.worst_outcome.add(Stopped::Unconfirmed);
+    if is_graceful {
+        let all_finished = close_store_client(&parts, deadline).await;
+        if !all_finished {
+            parts.ctx.worst_outcome.add(Stopped::Unconfirmed);
+        }
     }
     let _ = timeout_at(deadline, parts.ctx.shutdown_hooks.run(deadline)).await;
 
@@ -91,7 +95,8 @@ async fn stop_gracefully(parts: &ShutdownParts, plan: StopPlan) {
 
     if timeout_at(plan.hold_until, parts.ctx.wait_until_drained()).await.is_err() {
         tracing::warn!(
-            "the application's server did not drain in time, so its holds are now refused; end its loops and streams when `stopping` resolves"
+            "the application's server did not drain in time, so its holds are now refused; \
+             end its loops and streams when `stopping` resolves"
         );
     }
     // Each hold keeps a receiver of this channel until it has ended.
@@ -103,10 +108,10 @@ async fn stop_gracefully(parts: &ShutdownParts, plan: StopPlan) {
     request(|done| watcher.cast(WatcherMsg::Close { done }).is_ok()).await;
 }
 
-/// Lets the store client finish its requests until `deadline`. It is worth repeating a release that the store
-/// has not accepted yet, because other replicas would have to wait for the ttl. Returns whether all requests
-/// have ended.
-async fn finish_requests(parts: &ShutdownParts, deadline: Instant) -> bool {
+/// Closes the store client, and lets it finish its requests until `deadline`. These include retries of
+/// releases, without which other replicas would have to wait for the ttl. Returns `false` if requests are
+/// left unfinished.
+async fn close_store_client(parts: &ShutdownParts, deadline: Instant) -> bool {
     let store_client = &parts.ctx.store_client;
     let close_request =
         timeout_at(deadline, request(|done| store_client.cast(StoreClientMsg::Close { done }).is_ok()));

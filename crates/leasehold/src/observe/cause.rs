@@ -13,7 +13,7 @@ const MIN_TOKEN_LEN: usize = 10;
 const HTTP_FAILURES: RangeInclusive<i32> = 300..=599;
 /// Words after which a number is an error code.
 const CODE_LABELS: [&str; 4] = ["status", "code", "errno", "signal"];
-/// The maximum length of an error code. A longer number is more often a postal code or a coupon.
+/// The maximum length of an error code. A longer number is more likely data, as in `postal code 10115`.
 const MAX_CODE_LEN: usize = 4;
 /// Words that can precede either a status or an amount. After them, only an HTTP status counts as a code.
 const STATUS_LABELS: [&str; 11] = [
@@ -64,7 +64,7 @@ pub fn error_pattern(error: &str, key: &str) -> String {
     pattern
 }
 
-/// Returns the length of `key` if `text` starts with it as a whole word.
+/// Returns the length of `key` in bytes, if `text` starts with it and no word character follows.
 fn leading_key_len(text: &str, key: &str) -> Option<usize> {
     let after = text.strip_prefix(key)?;
     // Ignore a key of only punctuation, which would match in unrelated text.
@@ -127,13 +127,14 @@ fn is_reason_phrase(text: &str) -> bool {
     matches!(text.as_bytes(), [b' ', b'A'..=b'Z', b'a'..=b'z', b'a'..=b'z', ..])
 }
 
+/// Returns whether `word` looks like an id or a number. Any word with a digit does.
 fn is_id(word: &str) -> bool {
     let is_hex = word.len() >= MIN_HEX_ID_LEN && word.bytes().all(|byte| byte.is_ascii_hexdigit());
     is_hex || word.bytes().any(|byte| byte.is_ascii_digit()) || is_prefixed_token(word)
 }
 
-/// Returns whether `word` is an id like `cus_NffrFeUfNVxHib`. One in twelve such ids has no digit, so they
-/// are recognized by the mixed case after the underscore, which ordinary names lack.
+/// Returns whether `word` is an id like `cus_NffrFeUfNVxHib`. Such an id may have no digit, so it is
+/// recognized by the mixed case after the underscore, which ordinary names lack.
 fn is_prefixed_token(word: &str) -> bool {
     let Some((_, token)) = word.rsplit_once('_') else { return false };
     let has_mixed_case = token.contains(char::is_uppercase) && token.contains(char::is_lowercase);
@@ -206,8 +207,8 @@ mod tests {
             "cannot decode 512 bytes",
             "only 512 MiB or 450 EUR",
         ] {
-            let pattern = pattern(error, "k");
-            assert!(!pattern.contains(char::is_numeric), "{pattern}");
+            let actual = pattern(error, "k");
+            assert!(!actual.contains(char::is_numeric), "{actual}");
         }
     }
 }

@@ -74,7 +74,7 @@ pub enum Happening {
         /// How long the lease can be trusted without a renewal.
         trusted: Duration,
     },
-    /// A renewal failed. The lease is still held.
+    /// A renewal failed or is late. The lease is still held.
     Jeopardy {
         /// The reason.
         cause: JeopardyCause,
@@ -110,7 +110,7 @@ pub enum Happening {
         /// The outcome.
         outcome: WorkerOutcome,
     },
-    /// The worker did not end in time. Code that blocks its thread cannot be stopped from outside.
+    /// The worker did not end in time after a kill, because it blocks its thread or keeps a guard.
     Overrun {
         /// The time since the worker was killed.
         waited: Duration,
@@ -120,7 +120,7 @@ pub enum Happening {
         /// The replica for which the lease is reserved for a while, if there is one.
         successor: Option<ReplicaId>,
     },
-    /// A handoff reached its next step on this replica.
+    /// A handoff, a planned change of leader, reached its next step on this replica.
     Handoff {
         /// The id of the handoff. Both replicas use the same one.
         id: HandoffId,
@@ -149,7 +149,8 @@ pub enum Happening {
         /// The token that was sent, and the highest one that the resource has accepted.
         stale: Stale,
     },
-    /// A slot of a schedule was run or skipped. The event's lease has the name of the schedule.
+    /// A slot, one due time of a schedule, was run or skipped. The event's lease has the name of the
+    /// schedule.
     Slot(SlotReport),
     /// More than a thousand slots were due at once. The latest thousand each get a [`Slot`](Self::Slot)
     /// event. This event covers the older slots, which were skipped.
@@ -162,9 +163,9 @@ pub enum Happening {
 pub enum WorkerOutcome {
     /// The worker returned, or stopped itself.
     Finished,
-    /// The worker returned an error, or panicked. Contains its message.
+    /// The worker returned an error, or panicked. Contains the message of the error or the panic.
     Failed(Arc<str>),
-    /// The worker could not be started. Contains its message.
+    /// The worker could not be started. Contains the reason.
     NotStarted(Arc<str>),
     /// The worker was killed, because its term was over, or because it did not stop in time.
     Killed,
@@ -286,7 +287,8 @@ impl Event {
             Happening::Overrun { waited } => {
                 warn!(
                     target: TARGET, %lease, %replica, fence, ?waited,
-                    "the worker does not end, because it blocks its thread or keeps a guard; its lease is not released"
+                    "the worker does not end, because it blocks its thread or keeps a guard; \
+                     its lease is not released"
                 );
             }
             Happening::Released { successor } => {
@@ -419,6 +421,7 @@ pub(crate) type Observer = dyn Fn(&Event) + Send + Sync;
 pub(crate) struct Events {
     replica: ReplicaId,
     observers: Arc<[Box<Observer>]>,
+    /// Deduplicates warnings: `log_or_count!` logs a repetition at level debug, and counts it here.
     incidents: Arc<Incidents>,
     probe: Probe,
 }

@@ -13,8 +13,10 @@ use tracing::Span;
 /// The longest reason or message in a span, in bytes.
 const MAX_TEXT_BYTES: usize = 1024;
 
-/// Truncates `text` to 1 KiB for use in a span field or a log line, which becomes a span event. A collector
-/// may refuse a whole batch because of one large value.
+/// Truncates `text` to 1 KiB, including a final `…` that marks the cut.
+///
+/// Use it for span fields, and for log fields, which are exported as span events. A trace collector may
+/// refuse a whole batch because of one large value.
 #[must_use]
 pub fn truncate(text: &str) -> Cow<'_, str> {
     if text.len() <= MAX_TEXT_BYTES {
@@ -48,8 +50,8 @@ impl Failure {
         Self::new(error.kind().as_str(), error)
     }
 
-    /// Returns the error for a handoff that ended this way, if any. A release without a successor is an error
-    /// only if there was a candidate.
+    /// Returns the error for a handoff that ended this way, if any. [`Vacated::ToAnyone`], a release for
+    /// which no successor was chosen, is an error only if there was a candidate.
     pub(crate) fn of_handoff(ending: &Ending, has_candidate: bool) -> Option<Self> {
         let kind = match ending {
             Ending::Done { .. } | Ending::Aborted(Kept::ToItself) => return None,
@@ -98,6 +100,7 @@ impl WorkerEnd {
     /// The value for a worker that has not ended.
     pub(crate) const RUNNING: Self = Self { name: "running", failure: None };
 
+    /// Sets the span's `worker` field, and marks the span as failed if there is a failure.
     pub(crate) fn record(&self, span: &Span) {
         span.record("worker", self.name);
         if let Some(failure) = &self.failure {

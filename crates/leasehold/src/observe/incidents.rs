@@ -1,10 +1,13 @@
-//! Deduplicates the warnings of a node: an incident is logged once, however many shards, keys or messages it
-//! affects, and repetitions are logged as periodic counts.
+//! Deduplicates the warnings of a node, so that an incident that affects many leases does not flood the log.
 //!
 //! A *group* is a set of leases, its *shards*, with a common name prefix. Within a group, a warning is
 //! identified by its message and by its cause with ids and numbers removed. The first occurrence is logged,
 //! and starts a task that logs the number of repetitions once per [`PERIOD`]. After a period without any, the
 //! warning is forgotten.
+//!
+//! This module also warns when an election takes a lease over after a crash or a store outage. Those warnings
+//! are limited to one per period for each crashed replica, and one for outages. Other warnings about a lease
+//! outside of any group are not deduplicated.
 
 use super::{cause::error_pattern, subscriber::catch_subscriber_panic};
 use leasehold_core::{
@@ -42,7 +45,10 @@ const MAX_CRASHES: usize = 256;
 #[doc(hidden)]
 #[macro_export]
 macro_rules! log_or_count {
-    ($level:ident, target: $target:expr, $incidents:expr, $lease:expr, cause: $cause:expr, $message:literal, $($fields:tt)+) => {
+    (
+        $level:ident, target: $target:expr, $incidents:expr, $lease:expr, cause: $cause:expr,
+        $message:literal, $($fields:tt)+
+    ) => {
         if $incidents.is_first($message, $lease.as_ref(), &$cause) {
             tracing::$level!(target: $target, lease = %$lease, $($fields)+, $message);
         } else {
@@ -91,7 +97,7 @@ impl Incidents {
     /// occurrence is then included in a periodic summary. Always returns `true` for a lease outside of any
     /// group.
     pub fn is_first(&self, message: &'static str, lease: &str, cause: &dyn Display) -> bool {
-        self.group_of(lease).is_none_or(|group| group.is_first(message, &cause.to_string(), lease))
+        self.group_of(lease).is_none_or(|group| group.record(message, &cause.to_string(), lease))
     }
 
     /// Remembers a failed request, so that a later takeover can be attributed to the outage.
@@ -167,6 +173,7 @@ pub(crate) struct Repetitions {
     counts: Mutex<BTreeMap<&'static str, BTreeMap<Cause, Count>>>,
 }
 
+/// The key under which the occurrences of one warning are counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause {
     /// The hash of the cause's [`error_pattern`].
@@ -204,7 +211,7 @@ struct Count {
 impl Repetitions {
     /// Counts one occurrence of a warning whose cause is `text`. For the first occurrence, spawns the task
     /// that logs the summaries, and returns `true` to tell the caller to log the warning.
-    fn is_first(self: &Arc<Self>, message: &'static str, text: &str, lease: &str) -> bool {
+    fn record(self: &Arc<Self>, message: &'static str, text: &str, lease: &str) -> bool {
         // Without a runtime, no task could log the count later, so have every occurrence logged.
         let Ok(runtime) = Handle::try_current() else { return true };
         let mut cause = Cause::of(text, lease);
@@ -245,12 +252,16 @@ impl Repetitions {
 
     fn log(&self, message: &str, latest: &Occurrence, count: u64) {
         let Occurrence { excerpt, lease } = latest;
-        catch_subscriber_panic(
-            || warn!(target: TARGET, group = %self.group, count, %lease, cause = excerpt.as_str(), "repeated: {message}"),
-        );
+        catch_subscriber_panic(|| {
+            warn!(
+                target: TARGET, group = %self.group, count, %lease, cause = excerpt.as_str(),
+                "repeated: {message}"
+            );
+        });
     }
 }
 
+/// Logs the repetitions of one cause once per period, until its [`Count`] is dropped.
 async fn log_each_period(repetitions: Weak<Repetitions>, message: &'static str, cause: Cause) {
     loop {
         sleep(PERIOD).await;

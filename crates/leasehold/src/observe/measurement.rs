@@ -67,7 +67,8 @@ pub enum Measurement<'a> {
         /// How late the timer fired.
         late: Duration,
     },
-    /// A replica has read or changed the ledger of a schedule.
+    /// A replica has read or changed the ledger of a schedule, the record of which due times (*slots*) were
+    /// run or skipped.
     #[non_exhaustive]
     Schedule {
         /// The schedule.
@@ -163,7 +164,7 @@ pub enum Measurement<'a> {
         /// The number of consecutive crashes under this replica id before this process started, capped at 6.
         /// It resets to 0 after ten minutes.
         crashes: usize,
-        /// Whether this replica is unfit because it cannot use the database of the group's entities.
+        /// Whether this replica cannot use the database of the group's entities, and so avoids leading.
         lacks_database: bool,
         /// Whether the warm-ups of several shards have recently failed on this replica, or were too slow.
         fails_warm_ups: bool,
@@ -225,7 +226,7 @@ pub enum Measurement<'a> {
         group: &'a LeaseName,
         /// `call`, `alarm`, `message`, `timer`, or `result` for the result of a task.
         trigger: &'static str,
-        /// `changed`, `read`, `failed`, or `repeated` for a call that was answered from its receipt.
+        /// `changed`, `read`, `failed`, or `repeated` for a repeated call that got its stored reply.
         outcome: &'static str,
         /// The time spent in the handler, and in converting its state from and to JSON.
         took: Duration,
@@ -275,7 +276,7 @@ pub enum Measurement<'a> {
     EntityTask {
         /// The group of shards.
         group: &'a LeaseName,
-        /// The kind of the task; `unknown` if this program lacks it.
+        /// The kind of the task; `unknown` if this program does not define that kind.
         task: &'static str,
         /// `ok`, `failed`, or `dropped` after a cancellation or at the end of its term.
         outcome: &'static str,
@@ -368,7 +369,7 @@ impl RefUnwindSafe for Measurement<'_> {}
 /// A user's callback for measurements.
 pub(crate) type Meter = dyn Fn(&Measurement<'_>) + Send + Sync;
 
-/// Receives the measurements of one node's actors. Without a meter, a measurement costs one comparison.
+/// Delivers the measurements of one node to its meters. Without a meter, a measurement costs one comparison.
 #[derive(Clone, Default)]
 pub(crate) struct Meters(Option<Arc<[Box<Meter>]>>);
 
@@ -377,6 +378,7 @@ impl Meters {
         if meters.is_empty() { Self(None) } else { Self(Some(meters.into())) }
     }
 
+    /// Passes `measurement` to each meter. A meter's panic is caught and logged.
     pub(crate) fn record(&self, measurement: &Measurement<'_>) {
         let Some(meters) = &self.0 else { return };
         for meter in meters.iter() {
