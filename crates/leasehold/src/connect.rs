@@ -8,9 +8,9 @@ use tokio::runtime::Handle;
 
 /// A kind of store, whether compiled in or not.
 struct StoreKind {
-    /// The Cargo feature that enables the store. Empty if the store is always built in.
+    /// The Cargo feature that enables the store. Empty if the store is always compiled in.
     feature: &'static str,
-    is_built_in: bool,
+    is_compiled_in: bool,
     /// The prefixes of the store's URL schemes. For example, `redis` also covers `redis+cluster`.
     schemes: &'static [&'static str],
     /// A sample address, for error messages.
@@ -23,56 +23,57 @@ impl StoreKind {
     }
 }
 
+/// All kinds of stores, for the messages of [`unsupported_scheme`]. [`open`] does the actual dispatch.
 const STORES: [StoreKind; 9] = [
     StoreKind {
         feature: "sqlite",
-        is_built_in: cfg!(feature = "sqlite"),
+        is_compiled_in: cfg!(feature = "sqlite"),
         schemes: &["sqlite"],
         example: "sqlite:PATH",
     },
     StoreKind {
         feature: "redis",
-        is_built_in: cfg!(feature = "redis"),
+        is_compiled_in: cfg!(feature = "redis"),
         schemes: &["redis", "valkey", "unix"],
         example: "redis://HOST:PORT/DB",
     },
     StoreKind {
         feature: "postgres",
-        is_built_in: cfg!(feature = "postgres"),
+        is_compiled_in: cfg!(feature = "postgres"),
         schemes: &["postgres"],
         example: "postgres://HOST:PORT/DATABASE",
     },
     StoreKind {
         feature: "etcd",
-        is_built_in: cfg!(feature = "etcd"),
+        is_compiled_in: cfg!(feature = "etcd"),
         schemes: &["etcd"],
         example: "etcd://HOST:PORT",
     },
     StoreKind {
         feature: "zookeeper",
-        is_built_in: cfg!(feature = "zookeeper"),
+        is_compiled_in: cfg!(feature = "zookeeper"),
         schemes: &["zookeeper"],
         example: "zookeeper://HOST:PORT",
     },
     StoreKind {
         feature: "consul",
-        is_built_in: cfg!(feature = "consul"),
+        is_compiled_in: cfg!(feature = "consul"),
         schemes: &["consul"],
         example: "consul://HOST:PORT",
     },
     StoreKind {
         feature: "bucket",
-        is_built_in: cfg!(feature = "bucket"),
+        is_compiled_in: cfg!(feature = "bucket"),
         schemes: &["s3"],
         example: "s3://BUCKET/PREFIX",
     },
     StoreKind {
         feature: "kubernetes",
-        is_built_in: cfg!(feature = "kubernetes-any-version"),
+        is_compiled_in: cfg!(feature = "kubernetes-any-version"),
         schemes: &["kubernetes"],
         example: "kubernetes:NAMESPACE",
     },
-    StoreKind { feature: "", is_built_in: true, schemes: &["memory"], example: "memory: (for tests)" },
+    StoreKind { feature: "", is_compiled_in: true, schemes: &["memory"], example: "memory: (for tests)" },
 ];
 
 /// Opens the store at `url`. Its connections run on the runtime of the caller. White space and quotes around
@@ -85,6 +86,7 @@ const STORES: [StoreKind; 9] = [
 /// let a = leasehold::Node::builder(store.clone()).start().await?;
 /// let b = leasehold::Node::builder(store).start().await?;
 ///
+/// // While `a` holds the lease, `b` cannot acquire it.
 /// let _guard = a.lease("report").acquire().await?;
 /// assert!(b.lease("report").try_once().acquire().await.is_err_and(|error| error.is_busy()));
 /// # Ok(())
@@ -126,6 +128,7 @@ fn open_boxed(url: &str) -> BoxFuture<'_, Result<SharedStore, StoreError>> {
 }
 
 async fn open(url: &str) -> Result<SharedStore, StoreError> {
+    // The error shows an ellipsis in place of the address, which may contain a password.
     let url = &normalize(url).map_err(|kind| StoreError::new(kind, Verb::Connect, "…"))?;
     let scheme = scheme_of(url);
     match scheme {
@@ -172,11 +175,11 @@ fn scheme_of(url: &str) -> &str {
 fn unsupported_scheme(scheme: &str) -> StoreError {
     let examples = STORES
         .iter()
-        .filter(|store| store.is_built_in)
+        .filter(|store| store.is_compiled_in)
         .map(|store| store.example)
         .collect::<Vec<_>>()
         .join(", ");
-    let disabled_store = STORES.iter().find(|store| !store.is_built_in && store.matches_scheme(scheme));
+    let disabled_store = STORES.iter().find(|store| !store.is_compiled_in && store.matches_scheme(scheme));
     let problem = if scheme.is_empty() {
         format!("an address must begin with the kind of its store: {examples}")
     } else if let Some(StoreKind { feature, .. }) = disabled_store {
@@ -217,7 +220,7 @@ mod tests {
     /// The quick start names addresses that need more than the default features.
     #[tokio::test]
     async fn the_error_for_a_disabled_store_names_its_feature() {
-        for store in STORES.iter().filter(|store| !store.is_built_in) {
+        for store in STORES.iter().filter(|store| !store.is_compiled_in) {
             for scheme in store.schemes {
                 let message = error_of(&format!("{scheme}://app:secret@db/app")).await;
                 assert!(message.contains(&format!("--features {}", store.feature)), "{message}");

@@ -27,9 +27,9 @@ use tokio::{
 
 /// The timeout of a request if the store's own timeout is shorter, or if it has none.
 const DEFAULT_MIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The maximum number of requests in flight. Further requests wait in this handle, and not in the store's
-/// queue ahead of renewals. Holds use at most [`MAX_LIMIT`] for new acquire requests, which leaves room for
-/// elections and groups.
+/// The maximum number of requests in flight, apart from renewals, releases and subscriptions. Further
+/// requests wait in this handle, and not in the store's queue ahead of renewals. It exceeds [`MAX_LIMIT`],
+/// the limit on new acquire requests for locks, to leave room for elections and groups.
 const MAX_IN_FLIGHT: usize = MAX_LIMIT + 32;
 /// The first pause before a watch is reopened.
 const FIRST_REOPEN_PAUSE: Duration = Duration::from_millis(100);
@@ -43,8 +43,11 @@ pub struct StoreHandle {
     store: SharedStore,
     /// The lower bound of the timeout of each request.
     min_timeout: Duration,
+    /// Enforces [`MAX_IN_FLIGHT`].
     in_flight: Arc<Semaphore>,
+    /// Delays new holds while the store does not keep up.
     admission: Arc<Admission>,
+    /// Ends the backoff of other tasks when the store answers again.
     recovery: Arc<Recovery>,
     /// Groups the warnings about many leases. It is kept here because all code that logs them has this
     /// handle.
@@ -142,8 +145,10 @@ impl StoreHandle {
     /// hold a concurrency permit, so it must call the [underlying store](Self::shared) rather than this
     /// handle.
     ///
+    /// A success cuts short the backoff of other tasks that wait for the store to recover.
+    ///
     /// # Errors
-    /// Returns the operation's error, or `TimedOut` if it exceeds the timeout.
+    /// Returns the operation's error, `TimedOut` if it exceeds the timeout, or `Other` if it panics.
     pub async fn ask<T, F>(&self, verb: Verb, operation: impl FnOnce() -> F) -> Result<T, StoreError>
     where
         F: Future<Output = Result<T, StoreError>>,
@@ -179,6 +184,7 @@ impl StoreHandle {
         };
         let timed_out = |after| with_lease(self.timeout_error(verb, after));
         let started_at = Instant::now();
+        // Declared outside of the match, so that the request stays counted until this function returns.
         let _counted_request;
         let _permit = match verb {
             // These bypass the concurrency limit. Renewals and releases must not wait behind other requests.
@@ -193,6 +199,7 @@ impl StoreHandle {
                     Ok(permit) => Ok(Ok(permit)),
                     Err(_) => Box::pin(timeout(max_wait, self.in_flight.acquire())).await,
                 };
+                // A request that times out here was never sent, so it is known to have had no effect.
                 Some(permit.map_err(|_| timed_out(max_wait).with_unknown(false))?)
             }
         };
@@ -205,6 +212,7 @@ impl StoreHandle {
         }
     }
 
+    /// Builds the error for a timeout. If a DNS lookup of the store is stuck, names that as the cause.
     fn timeout_error(&self, verb: Verb, after: Duration) -> StoreError {
         let error = StoreError::new(StoreErrorKind::TimedOut(after), verb, self.address());
         match slow_lookup(self.address()) {
@@ -219,6 +227,8 @@ impl StoreHandle {
 
     /// Requests a lease. `within` caps the timeout, and is the longest time for which a grant could be
     /// trusted.
+    ///
+    /// Reports the latency to admission control, and calls [`Self::on_answer`] unless the request fails.
     pub(crate) async fn acquire(&self, request: &AcquireRequest, within: Duration) -> Acquire {
         let within = within.min(self.limit(Verb::Acquire));
         let timer = self.admission.time_request();
@@ -233,6 +243,8 @@ impl StoreHandle {
 
     /// Like [`acquire`](Self::acquire), but takes only a lease that has never been held. `None` means that
     /// nothing was changed, and that the caller must fall back to `acquire`.
+    ///
+    /// Unlike `acquire`, this does not call [`Self::on_answer`].
     pub(crate) async fn acquire_new(&self, request: &AcquireRequest, within: Duration) -> Option<Acquire> {
         let within = within.min(self.limit(Verb::Acquire));
         let timer = self.admission.time_request();
@@ -242,7 +254,7 @@ impl StoreHandle {
         answer
     }
 
-    /// Like [`acquire`](Self::acquire), for shared access.
+    /// Like [`acquire`](Self::acquire), but requests shared access, and does not call [`Self::on_answer`].
     pub(crate) async fn share(&self, request: &AcquireRequest, mode: ShareMode, within: Duration) -> Acquire {
         let within = within.min(self.limit(Verb::Acquire));
         let timer = self.admission.time_request();
@@ -252,8 +264,8 @@ impl StoreHandle {
         answer
     }
 
-    /// Releases a claim and acquires its lease in one step, with the precedence and the timeout of a release.
-    /// Returns `None` if nothing was changed.
+    /// Releases a claim and acquires its lease in one step. Has the timeout of a release, and likewise
+    /// bypasses the concurrency limit. Returns `None` if nothing was changed.
     pub(crate) async fn release_and_acquire(
         &self,
         claim: &Claim,
@@ -351,10 +363,12 @@ impl StoreHandle {
         self.call_for_lease(Verb::Withdraw, &entry.name, || self.store.withdraw(entry)).await
     }
 
+    /// Like [`Self::inbox`], but tells the store which leases the messages of interest concern.
     pub(crate) async fn inbox_about(&self, me: &ReplicaId, leases: NameSet) -> Result<Inbox, StoreError> {
         self.ask(Verb::Inbox, || self.store.inbox_about(me, leases)).await
     }
 
+    /// Reads the record of a lease.
     pub async fn inspect(&self, name: &LeaseName) -> Result<LeaseRecord, StoreError> {
         self.call_for_lease(Verb::Inspect, name, || self.store.inspect(name)).await
     }
@@ -372,6 +386,7 @@ impl StoreHandle {
         self.call_for_lease(Verb::Candidates, name, || self.store.candidates(name)).await
     }
 
+    /// Sends a message to the inbox of the replica `to`.
     pub async fn send(&self, to: &ReplicaId, message: &Message) -> Result<(), StoreError> {
         self.call_for_lease(Verb::Send, &message.lease, || self.store.send(to, message)).await
     }
@@ -396,6 +411,7 @@ impl StoreHandle {
         self.ask(Verb::Watch, || self.store.watch(scope.clone())).await
     }
 
+    /// Builds a subscription that starts with `watch`, if given, and opens a new watch whenever it has none.
     fn keep_open(&self, scope: Scope, watch: Option<Watch>) -> Subscription {
         let pauses = self.pauses(FIRST_REOPEN_PAUSE, MAX_REOPEN_PAUSE);
         let state =
@@ -410,6 +426,7 @@ const fn is_success(answer: &Acquire) -> bool {
     matches!(answer, Acquire::Granted(_) | Acquire::Held(_))
 }
 
+/// Converts an error into an answer, according to whether the request may have taken effect.
 fn acquire_failed(error: StoreError) -> Acquire {
     if error.is_unknown() { Acquire::Unknown(error) } else { Acquire::Refused(error) }
 }
@@ -452,6 +469,7 @@ impl WatchState {
     async fn next(&mut self) -> WatchEvent {
         loop {
             let event = match &mut self.watch {
+                // Read the open watch. If it has ended, the next iteration reopens it.
                 Some(watch) => {
                     let Some(event) = watch.next().await else {
                         self.watch = None;
@@ -460,6 +478,7 @@ impl WatchState {
                     };
                     event
                 }
+                // Open the watch, and report a failure to do so as an event.
                 None => {
                     if self.has_ended {
                         // Boxed, to keep the future of each watch small.
@@ -478,6 +497,7 @@ impl WatchState {
                     }
                 }
             };
+            // Suppress repetitions of an error until a record has arrived again.
             match &event {
                 WatchEvent::State(_) => self.last_error = None,
                 WatchEvent::Trouble(error) if self.last_error.as_ref() == Some(error) => continue,

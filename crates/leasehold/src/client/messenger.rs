@@ -56,20 +56,14 @@ const RANDOM_RANKS: usize = 16;
 /// The record of each lease (*place*) of a semaphore, or `None` for one that could not be read.
 pub(crate) type PlaceRecords = Arc<[Option<LeaseRecord>]>;
 
+/// Requests to the [`Messenger`], and notifications from its own tasks and timers.
 #[derive(Debug)]
 pub(crate) enum MessengerMsg {
     /// Announce a candidacy, and keep refreshing it. `ttl` is the ttl of the lease, `life` determines that of
     /// the roster entry, and `announced` says whom to notify after the write.
-    Enlist {
-        candidacy: Candidacy,
-        ttl: Duration,
-        life: EntryLife,
-        announced: AfterAnnounce,
-    },
+    Enlist { candidacy: Candidacy, ttl: Duration, life: EntryLife, announced: AfterAnnounce },
     /// Remove a candidacy from its roster.
-    Withdraw {
-        id: AttemptId,
-    },
+    Withdraw { id: AttemptId },
     /// Write the candidacies that are new or due, in one batch.
     Announce,
     /// Candidacies may be due for a refresh.
@@ -79,60 +73,33 @@ pub(crate) enum MessengerMsg {
     /// The ranks (positions in the roster) of this replica's candidacies have been read.
     Ranked(Vec<(AttemptId, Rank)>),
     /// An announcement has finished.
-    BatchAnnounced {
-        batch: u64,
-        should_retry: bool,
-    },
+    BatchAnnounced { batch: u64, should_retry: bool },
     /// Pass the messages about a lease to this reader.
-    Subscribe {
-        name: LeaseName,
-        id: u64,
-        reader: Callback<Message>,
-    },
-    Unsubscribe {
-        name: LeaseName,
-        id: u64,
-    },
+    Subscribe { name: LeaseName, id: u64, reader: Callback<Message> },
+    /// Remove the reader that `Subscribe` has added under this id.
+    Unsubscribe { name: LeaseName, id: u64 },
     /// Read messages from now on: other replicas may ask about a lease that this node holds.
     Listen,
     /// The inbox task has received a message.
     Received(Message),
     /// Send a message. A failure is logged, but not retried.
-    Send {
-        to: ReplicaId,
-        message: Message,
-    },
+    Send { to: ReplicaId, message: Message },
     /// Read the candidates of a lease, in order of rank. `None` if they could not be read.
-    Candidates {
-        name: LeaseName,
-        done: Reply<Option<Vec<Candidacy>>>,
-    },
+    Candidates { name: LeaseName, done: Reply<Option<Vec<Candidacy>>> },
     /// Read all places of a semaphore. Callers that ask during a read share the next one, because the current
     /// read may miss a release from before their call.
-    ReadPlaces {
-        places: Arc<[LeaseName]>,
-        done: Reply<PlaceRecords>,
-    },
+    ReadPlaces { places: Arc<[LeaseName]>, done: Reply<PlaceRecords> },
     /// The read for `ReadPlaces` has finished, so the next one may start.
-    PlacesRead {
-        places: Arc<[LeaseName]>,
-    },
+    PlacesRead { places: Arc<[LeaseName]> },
     /// A caller has given up on a shared term: set a barrier if its sharers seem dead. The reply is sent
     /// after any barrier has been written.
-    ExamineSharers {
-        name: LeaseName,
-        done: Reply<Option<Sharers>>,
-    },
+    ExamineSharers { name: LeaseName, done: Reply<Option<Sharers>> },
     /// The task for `ExamineSharers` has finished, so the next one may start.
-    SharersExamined {
-        name: LeaseName,
-    },
+    SharersExamined { name: LeaseName },
     /// The tasks that `Close` waits for have ended.
     Drained,
-    /// Withdraw all candidacies, then reply.
-    Close {
-        done: Reply<()>,
-    },
+    /// Stop reading messages and withdraw all candidacies. Reply once all requests have ended.
+    Close { done: Reply<()> },
 }
 
 #[cfg(feature = "cluster")]
@@ -143,8 +110,10 @@ pub(crate) struct MessengerArgs {
     pub(crate) replica: ReplicaId,
 }
 
+/// The actor that handles the rosters and the messages of one node.
 pub(crate) struct Messenger;
 
+/// The state of the [`Messenger`].
 pub(crate) struct MessengerState {
     me: ActorRef<MessengerMsg>,
     store: StoreHandle,
@@ -155,8 +124,9 @@ pub(crate) struct MessengerState {
     /// For each read of places in flight, the callers that wait for the next read.
     reading_places: HashMap<Arc<[LeaseName]>, Vec<Reply<PlaceRecords>>>,
     /// For each read of sharers in flight, the callers that wait for the next read. Without this batching,
-    /// each writer that gives up would cost a request.
+    /// each caller that gives up would cost a request.
     examining_sharers: HashMap<LeaseName, Vec<Reply<Option<Sharers>>>>,
+    /// The tasks of the requests in flight.
     calls: Calls,
     /// The task that reads the inbox. It starts on demand, because a replica that has only asked for a lease
     /// receives no messages. It is aborted on drop, so that it cannot outlive a killed messenger.
@@ -164,6 +134,7 @@ pub(crate) struct MessengerState {
     /// For each requester of a handoff, a channel that closes once the latest progress report to it has been
     /// sent.
     last_report: HashMap<ReplicaId, oneshot::Receiver<()>>,
+    /// The callers of `Close` that still wait for their reply.
     close_replies: Vec<Reply<()>>,
     is_closing: watch::Sender<bool>,
 }
@@ -252,9 +223,8 @@ impl Actor for Messenger {
 }
 
 impl MessengerState {
-    /// Starts the inbox task unless it is already running.
+    /// Starts the inbox task, unless it was started before or a `Close` is pending.
     fn listen(&mut self) {
-        // No messages are read after closing has begun.
         if self.inbox_task.is_none() && self.close_replies.is_empty() {
             let leases = self.readers.leases.clone();
             self.inbox_task =
@@ -311,6 +281,7 @@ impl MessengerState {
         }
     }
 
+    /// Spawns a task that reads the sharers, sets a barrier if they seem dead, and replies to `callers`.
     fn start_examining(&mut self, name: LeaseName, callers: Vec<Reply<Option<Sharers>>>) {
         self.examining_sharers.insert(name.clone(), Vec::new());
         let me = self.me.clone();
@@ -348,13 +319,15 @@ impl MessengerState {
         }
     }
 
+    /// Sends a message in the background. A failure is logged, but not retried.
     fn send(&mut self, to: ReplicaId, message: Message) {
         let store = self.store.clone();
         let (sent_tx, sent_rx) = oneshot::channel();
-        // The progress reports of a handoff must arrive in order. Other messages are not ordered, because
-        // that would delay the handoff itself.
+        // A handoff's progress reports (kind `NEWS`) should arrive in order, so each waits a limited time for
+        // the previous one. Other messages are not ordered, because that would delay the handoff itself.
         let mut previous = None;
         if &*message.kind == request::NEWS {
+            // Forget the reports that have been sent, whose channels are closed.
             self.last_report.retain(|_, sent_rx| sent_rx.try_recv() == Err(TryRecvError::Empty));
             previous = self.last_report.insert(to.clone(), sent_rx);
         }
@@ -384,6 +357,7 @@ impl MessengerState {
         });
     }
 
+    /// Starts reading the places, or queues the caller for the next read if one is in progress.
     fn read_places(&mut self, places: Arc<[LeaseName]>, done: Reply<PlaceRecords>) {
         match self.reading_places.get_mut(&places) {
             Some(next_callers) => next_callers.push(done),
@@ -423,7 +397,8 @@ impl MessengerState {
     /// Answers `Close` if all requests have ended. Otherwise `Drained` arrives later, and repeats this check.
     fn finish_closing(&mut self) {
         let me = self.me.clone();
-        if self.calls.drain(move || drop(me.cast(MessengerMsg::Drained))) {
+        let is_drained = self.calls.drain(move || drop(me.cast(MessengerMsg::Drained)));
+        if is_drained {
             for done in self.close_replies.drain(..) {
                 done.send(());
             }

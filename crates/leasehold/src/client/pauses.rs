@@ -16,11 +16,11 @@ use tokio::{
 
 /// During an outage, one paused task is woken at least this often, to probe the store on behalf of the
 /// others.
-const PROBE_EVERY: Duration = Duration::from_secs(4);
-/// The longest delay between an answer from the store and the end of a pause. Each task picks a random delay
-/// between half of this value and all of it, so that the tasks do not all retry at once.
-const SPREAD: Duration = Duration::from_secs(1);
-/// The maximum number of times that [`SPREAD`] is doubled for a task that keeps failing.
+const PROBE_INTERVAL: Duration = Duration::from_secs(4);
+/// The initial *spread*. After an answer from the store, a pause goes on for a random time between half of
+/// the spread and all of it, so that the tasks do not all retry at once.
+const INITIAL_SPREAD: Duration = Duration::from_secs(1);
+/// The maximum number of times that [`INITIAL_SPREAD`] is doubled for a task that keeps failing.
 const MAX_SPREAD_DOUBLINGS: u32 = 8;
 
 /// The state that all [`Pauses`] of a node share.
@@ -47,15 +47,15 @@ impl Pauses {
         Self { recovery, backoff: backoff(first, max_delay), early_wakes: Arc::default() }
     }
 
-    /// Returns the next pause. It ends after the backoff delay, soon after an answer, or when this task is to
-    /// probe.
+    /// Returns the next pause, which lasts at most the backoff delay. It ends earlier if the store answers
+    /// another task, or if it is this task's turn to probe the store by retrying.
     pub(crate) fn pause(&mut self) -> impl Future<Output = ()> + use<> {
         let recovery = self.recovery.clone();
         let early_wakes = self.early_wakes.clone();
-        let spread = SPREAD * (1 << early_wakes.load(Relaxed).min(MAX_SPREAD_DOUBLINGS));
+        let spread = INITIAL_SPREAD * (1 << early_wakes.load(Relaxed).min(MAX_SPREAD_DOUBLINGS));
         let max_delay = self.backoff.next_delay();
         let delay_after_answer = spread / 2 + self.jitter(spread / 2);
-        let probe_after = PROBE_EVERY / 2 + self.jitter(PROBE_EVERY / 2);
+        let probe_after = PROBE_INTERVAL / 2 + self.jitter(PROBE_INTERVAL / 2);
 
         async move {
             let probe = async {

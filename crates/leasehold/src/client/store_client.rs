@@ -1,8 +1,8 @@
 //! The store client, an actor that acquires, renews, releases and reads leases for a whole node.
 //!
 //! The actor outlives the holders and candidates that use it. The store may carry out a request whose caller
-//! was killed, and the store client then cleans up. Every call runs in its own task, has the caller's
-//! timeout, and returns exactly one answer.
+//! was killed, and the store client then cleans up. Requests run in separate tasks and have timeouts, so the
+//! actor never waits for the store.
 //!
 //! A *claim* is the store's record that this replica holds a lease, and a *tenure* is the state machine that
 //! schedules its renewals. An *attempt* is one try to acquire a lease, whose request may be repeated under
@@ -43,6 +43,7 @@ use tokio::sync::watch;
 /// The minimum timeout for a waiter's read of a lease. An election lowers it if its ttl is shorter.
 pub(crate) const READ_WITHIN: Duration = Duration::from_secs(5);
 
+/// Requests to the [`StoreClient`], and notifications from its own tasks and timers.
 #[derive(Debug)]
 pub(crate) enum StoreClientMsg {
     /// Acquire a lease. The answer is `None` only for [`AcquireMode::IfNew`].
@@ -52,25 +53,15 @@ pub(crate) enum StoreClientMsg {
         is_repeat: bool,
         done: Reply<Option<Acquired>>,
     },
-    /// The task of an acquire has ended.
-    AcquireDone {
-        attempt: AttemptId,
-        acquired: Option<Acquired>,
-    },
-    /// Cancel an attempt: if it was granted, or is granted later, release it in the background. After an
+    /// An acquire request has been answered, or has timed out.
+    AcquireDone { attempt: AttemptId, acquired: Option<Acquired> },
+    /// Undo an attempt: if it was granted, or is granted later, release its claim in the background. After an
     /// unknown outcome, the store is polled for the claim for 2 s, because the request may arrive late. An
     /// unsent request is dropped.
-    Undo {
-        name: LeaseName,
-        attempt: AttemptId,
-        ttl: Duration,
-    },
+    Undo { name: LeaseName, attempt: AttemptId, ttl: Duration },
     /// Renew a claim until its tenure is over, or until `Forget`. `actions` are the first actions of the
     /// tenure.
-    StartRenewing {
-        job: Box<RenewalJob>,
-        actions: Vec<Action>,
-    },
+    StartRenewing { job: Box<RenewalJob>, actions: Vec<Action> },
     /// Stop renewing a claim.
     Forget(TenureId),
     /// A claim may have been lost: renew it now to find out.
@@ -79,47 +70,37 @@ pub(crate) enum StoreClientMsg {
     Urgent,
     /// Send the due renewals.
     SendRenewals,
+    /// Release a claim. If the store does not confirm that, retry in the background.
     Release(ReleaseRequest),
     /// A resource has refused the fencing token of this claim. Raise the store's counter, in case the claim
     /// is already over and its release cannot do so.
     Outranked(Claim),
     /// Read a record. `within` is the minimum timeout; a slow server gets longer.
-    Inspect {
-        name: LeaseName,
-        within: Duration,
-        done: Reply<Result<LeaseRecord, StoreError>>,
-    },
+    Inspect { name: LeaseName, within: Duration, done: Reply<Result<LeaseRecord, StoreError>> },
     /// Read a record with its sharers, without reusing a request in flight. The read has the timeout of a
     /// release.
-    InspectAnew {
-        name: LeaseName,
-        done: Reply<Result<SharedRecord, StoreError>>,
-    },
+    InspectAnew { name: LeaseName, done: Reply<Result<SharedRecord, StoreError>> },
     /// The answer to `Inspect`.
-    Inspected {
-        name: LeaseName,
-        answer: Result<LeaseRecord, StoreError>,
-    },
+    Inspected { name: LeaseName, answer: Result<LeaseRecord, StoreError> },
     /// The tasks that `Close` waits for have ended.
     Drained,
     /// Begin closing, and reply once all tasks have ended. The reply is `true` if every acquire request has
     /// been answered.
     ///
-    /// * Each cancelled attempt is checked for a late grant once more, at least 250 ms after its
-    ///   cancellation.
+    /// * Each undone attempt is checked for a late grant once more, at least 250 ms after its `Undo`.
     /// * Each unconfirmed release is retried at once, and again while its error is transient and its claim
     ///   has not expired.
-    Close {
-        done: Reply<bool>,
-    },
+    Close { done: Reply<bool> },
 }
 
 #[cfg(feature = "cluster")]
 impl ractor::Message for StoreClientMsg {}
 
+/// The parts of the node that the store client uses.
 #[derive(Clone)]
 pub(crate) struct StoreClientArgs {
     pub(crate) store: StoreHandle,
+    /// The highest known fencing token of each lease.
     pub(crate) floors: Floors,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) events: Events,
@@ -142,17 +123,18 @@ struct Shared {
     traces: Traces,
     /// Retries the releases that are still unconfirmed after their ttl.
     leftover_claims: Leftovers,
-    /// Does the same for cancelled attempts. They have their own limit, because each call during an outage
+    /// Does the same for undone attempts. They have their own limit, because each call during an outage
     /// can add one, which would crowd out the claims.
     leftover_attempts: Leftovers,
     /// The worst outcome so far, which the node's shutdown reports. Tasks update it directly, because a
     /// release can time out during a shutdown long before the store client closes.
     worst_outcome: WorstOutcome,
-    /// Set when closing begins: searches for the claims of undone attempts are cut short, and overdue
-    /// releases are repeated at once.
+    /// Set when closing begins: searches for the claims of undone attempts are cut short, and unconfirmed
+    /// releases are retried at once.
     is_closing: watch::Sender<bool>,
 }
 
+/// The actor that sends a node's lease requests. Its state and handlers are in [`InFlight`].
 pub(crate) struct StoreClient;
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
@@ -178,13 +160,14 @@ impl Actor for StoreClient {
         in_flight.handle_urgent();
         match msg {
             StoreClientMsg::Acquire { call, is_repeat, done } => in_flight.acquire(call, is_repeat, done),
-            StoreClientMsg::AcquireDone { attempt, acquired } => in_flight.acquire_done(attempt, acquired),
+            StoreClientMsg::AcquireDone { attempt, acquired } => in_flight.on_acquire_done(attempt, acquired),
             StoreClientMsg::Undo { name, attempt, ttl } => in_flight.undo(name, attempt, ttl),
             StoreClientMsg::StartRenewing { job, actions } => {
                 in_flight.update_renewals(|renewals| renewals.add(job, actions));
             }
             StoreClientMsg::Forget(id) => in_flight.update_renewals(|renewals| renewals.forget(id)),
             StoreClientMsg::Recheck(id) => in_flight.update_renewals(|renewals| renewals.recheck(id)),
+            // `handle_urgent` above has already done the work.
             StoreClientMsg::Urgent => {}
             StoreClientMsg::SendRenewals => in_flight.send_renewals(),
             StoreClientMsg::Release(request) => in_flight.release(request),

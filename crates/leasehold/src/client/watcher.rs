@@ -20,48 +20,32 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::{collections::HashMap, time::Duration};
 use tokio::time::Instant;
 
+/// Requests to the [`Watcher`], and records from its watches.
 #[derive(Debug)]
 pub(crate) enum WatcherMsg {
     /// Report the states of this lease to this subscriber, beginning with the present one.
-    Subscribe {
-        id: u64,
-        name: LeaseName,
-        subscriber: Callback<LeaseRecord>,
-    },
-    Unsubscribe {
-        id: u64,
-        name: LeaseName,
-    },
+    Subscribe { id: u64, name: LeaseName, subscriber: Callback<LeaseRecord> },
+    /// Remove the subscriber that `Subscribe` has added under this id.
+    Unsubscribe { id: u64, name: LeaseName },
     /// The watch of a subscribed lease has reported a record.
-    Observed {
-        name: LeaseName,
-        record: LeaseRecord,
-    },
+    Observed { name: LeaseName, record: LeaseRecord },
     /// A lease was read by another actor.
     Inspected(LeaseRecord),
-    /// Notify the holder of this claim when a record contradicts the claim. The callback gets `None` if the
-    /// lease was granted to this process again.
-    WatchClaim {
-        claim: Claim,
-        holder: Callback<Option<LeaseRecord>>,
-    },
+    /// Notify the holder when a record contradicts its claim, and so suggests that it has lost the lease. The
+    /// callback gets `None` if the lease was granted to this node again.
+    WatchClaim { claim: Claim, holder: Callback<Option<LeaseRecord>> },
     /// Cancel the notifications that `WatchClaim` has asked for.
-    UnwatchClaim {
-        name: LeaseName,
-        attempt: AttemptId,
-    },
+    UnwatchClaim { name: LeaseName, attempt: AttemptId },
     /// The watch of the held leases has reported a record.
     ObservedHeld(LeaseRecord),
     /// Close all watches.
-    Close {
-        done: Reply<()>,
-    },
+    Close { done: Reply<()> },
 }
 
 #[cfg(feature = "cluster")]
 impl ractor::Message for WatcherMsg {}
 
-/// Reports the states of a lease to a subscriber, until it is dropped.
+/// A guard for one subscriber of a lease. Dropping the guard unsubscribes.
 #[derive(Debug)]
 pub(crate) struct LeaseWatch {
     watcher: ActorRef<WatcherMsg>,
@@ -70,6 +54,7 @@ pub(crate) struct LeaseWatch {
 }
 
 impl LeaseWatch {
+    /// Subscribes to the records of a lease. `subscriber` runs in the watcher, so it must not block.
     pub(crate) fn begin(
         watcher: &ActorRef<WatcherMsg>,
         name: &LeaseName,
@@ -88,6 +73,7 @@ impl Drop for LeaseWatch {
     }
 }
 
+/// The actor that owns a node's watches, and passes their records to subscribers and holders.
 pub(crate) struct Watcher;
 
 /// The state of the [`Watcher`].
@@ -97,6 +83,7 @@ pub(crate) struct Subscriptions {
     holdings: Holdings,
 }
 
+/// The watch of one lease, with its subscribers.
 struct Subscription {
     subscribers: HashMap<u64, Callback<LeaseRecord>>,
     /// The last record and when it was seen. It is replayed to new subscribers, which would otherwise miss

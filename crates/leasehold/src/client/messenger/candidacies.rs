@@ -1,8 +1,8 @@
 //! Schedules the *announcements* that write and refresh this replica's roster entries.
 //!
 //! A *roster* is the store's list of those who wait for a lease. Its entries, the *candidacies*, expire. An
-//! entry is refreshed after a quarter to a half of its life. All entries of a process are refreshed together,
-//! so waiting for a thousand leases costs as many requests as waiting for one.
+//! entry's refresh is due after a quarter to a half of its ttl. Entries that are nearly due are refreshed
+//! early, in the same *batch*, so that one request can serve a thousand leases.
 
 use super::{MessengerMsg, Rank, withdrawal::Withdrawal};
 use crate::{
@@ -32,14 +32,17 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// to 10 s.
 const MAX_JITTER_PER_SECOND: Duration = Duration::from_millis(500);
 
+/// This replica's candidacies, and when to announce each. The messenger sends the requests.
 pub(super) struct Candidacies {
-    me: ActorRef<MessengerMsg>,
+    messenger: ActorRef<MessengerMsg>,
     entries: HashMap<AttemptId, Entry>,
     /// The candidacies to announce now.
     queued: Vec<AttemptId>,
     /// When each candidacy must be refreshed.
     due: BTreeSet<(Instant, AttemptId)>,
+    /// The announcements in flight, by batch number.
     batches: HashMap<u64, Batch>,
+    /// The number of the latest batch.
     last_batch: u64,
     refresh_alarm: Alarm<Instant>,
     /// The candidacies to announce again after a pause, because their entries may be missing.
@@ -74,6 +77,7 @@ pub(crate) enum AfterAnnounce {
     Notify(Callback<()>),
 }
 
+/// A candidacy with its refresh schedule.
 struct Entry {
     candidacy: Candidacy,
     life: EntryLife,
@@ -120,25 +124,25 @@ struct Batch {
 }
 
 impl Candidacies {
-    pub(super) fn new(me: ActorRef<MessengerMsg>, store: &StoreHandle) -> Self {
-        let messenger = me.clone();
+    pub(super) fn new(messenger: ActorRef<MessengerMsg>, store: &StoreHandle) -> Self {
+        let retry_recipient = messenger.clone();
         Self {
-            me: me.clone(),
+            messenger: messenger.clone(),
             entries: HashMap::new(),
             queued: Vec::new(),
             due: BTreeSet::new(),
             batches: HashMap::new(),
             last_batch: 0,
-            refresh_alarm: Alarm::with_callback(move || drop(me.cast(MessengerMsg::Refresh))),
+            refresh_alarm: Alarm::with_callback(move || drop(messenger.cast(MessengerMsg::Refresh))),
             failed: BTreeSet::new(),
-            retry_alarm: Alarm::with_callback(move || drop(messenger.cast(MessengerMsg::Retry))),
+            retry_alarm: Alarm::with_callback(move || drop(retry_recipient.cast(MessengerMsg::Retry))),
             pauses: store.pauses(FIRST_RETRY_DELAY, MAX_RETRY_DELAY),
             min_ttl: store.capabilities().min_ttl,
             latency: Duration::ZERO,
         }
     }
 
-    /// Adds a candidacy. `ttl` is the ttl of the lease.
+    /// Adds a candidacy, and schedules its first announcement. `ttl` is the ttl of the lease.
     pub(super) fn enter(
         &mut self,
         candidacy: Candidacy,
@@ -168,7 +172,7 @@ impl Candidacies {
     /// share one request.
     fn enqueue(&mut self, id: AttemptId) {
         if self.queued.is_empty() {
-            let _ = self.me.cast(MessengerMsg::Announce);
+            let _ = self.messenger.cast(MessengerMsg::Announce);
         }
         self.queued.push(id);
     }
@@ -213,8 +217,9 @@ impl Candidacies {
         })
     }
 
-    /// Returns the number of a new batch, and the queued candidacies with their ttls. The caller sends them,
-    /// and passes the task to [`Self::start_batch`].
+    /// Marks the queued candidacies as being announced, and adapts the short-lived ones to the store's
+    /// latency. Returns the number of the new batch, and the candidacies with their ttls. The caller sends
+    /// them, and passes the task to [`Self::start_batch`].
     pub(super) fn prepare_batch(&mut self) -> (u64, Vec<(Candidacy, Duration)>) {
         self.last_batch += 1;
         let batch = self.last_batch;
@@ -257,7 +262,8 @@ impl Candidacies {
     }
 
     /// Schedules the next refresh after an announcement, successful or not, and a retry if `should_retry` is
-    /// set. Returns the candidacies to withdraw.
+    /// set. Runs the [`AfterAnnounce::Notify`] callbacks, and returns the withdrawals that had to wait for
+    /// this batch.
     pub(super) fn on_announced(&mut self, batch: u64, should_retry: bool) -> Vec<Withdrawal> {
         let Some(Batch { ids, withdrawals, started_at, .. }) = self.batches.remove(&batch) else {
             return Vec::new();
@@ -289,7 +295,8 @@ impl Candidacies {
         withdrawals
     }
 
-    /// Refreshes the candidacies that are due, and those that are due soon.
+    /// If a candidacy is due, queues it together with the following ones that are due within half of their
+    /// interval. Then sets the alarm for the next refresh.
     pub(super) fn refresh(&mut self) {
         self.refresh_alarm.clear();
         let now = Instant::now();

@@ -1,4 +1,7 @@
 //! Sends one acquire request to the store, and records its span and metrics.
+//!
+//! The request may carry the release of the lease's previous holder on this node. A grant that is slow to
+//! arrive is renewed before the caller gets it.
 
 use super::{PendingRelease, Shared, release::ReleaseTask};
 use crate::{
@@ -13,9 +16,10 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 use tracing::{Instrument, Span};
 
-/// A grant is renewed before its work begins if the request took longer than `max(SLOW_GRANT, ttl / 3)`.
+/// A remote store's grant is renewed at once if the request took longer than `max(SLOW_GRANT, ttl / 3)`.
 const SLOW_GRANT: Duration = Duration::from_secs(3);
 
+/// An acquire request, with the settings for sending it.
 #[derive(Debug)]
 pub(crate) struct AcquireCall {
     pub(crate) request: AcquireRequest,
@@ -61,10 +65,11 @@ impl AcquireMode {
     }
 }
 
-/// The answer to an acquire request, and when the request was sent, because a grant's validity is counted
-/// from then.
+/// The outcome of an acquire request.
 #[derive(Debug)]
 pub(crate) struct Acquired {
+    /// The moment from which a grant's validity is counted: when the request was sent, or when the renewal of
+    /// a slow grant was.
     pub(crate) sent: Moment,
     pub(crate) answer: Acquire,
     /// The trace context of the acquire. Everything later in the term belongs or links to it.
@@ -78,6 +83,7 @@ pub(super) async fn run(
     AcquireCall { mut request, mode, unsent, within }: AcquireCall,
     done: impl FnOnce(Option<Acquired>),
 ) {
+    // From here on, the store handle does the counting for admission control.
     drop(unsent);
     let span = match &mode {
         AcquireMode::Candidate { link } => shared.traces.acquire_for_election(&request, link),
@@ -108,6 +114,7 @@ enum Precondition {
     NeverHeld,
 }
 
+/// An acquire request in progress, with its span.
 struct AcquireTask<'a> {
     shared: &'a Shared,
     request: AcquireRequest,
@@ -137,6 +144,7 @@ impl AcquireTask<'_> {
         Some(self.finish(sent, answer).await)
     }
 
+    /// Sends a request for shared access.
     async fn share(self, mode: ShareMode) -> Acquired {
         self.span.record("shared", true);
         let sent = self.shared.clock.now();
@@ -161,6 +169,7 @@ impl AcquireTask<'_> {
             let _ = reported_rx.await;
             done(match answer {
                 Some(answer) => Some(self.finish(sent, answer).await),
+                // The release went alone, so the acquire request is still to be sent.
                 None => self.send(Precondition::None).await,
             });
         };

@@ -32,14 +32,17 @@ use tracing::Instrument;
 /// The largest number of renewals in one request.
 const MAX_BATCH: usize = 512;
 
+/// The store client's requests in progress, and its schedule of renewals.
 pub(crate) struct InFlight {
     me: ActorRef<StoreClientMsg>,
     shared: Arc<Shared>,
     watcher: ActorRef<WatcherMsg>,
+    /// The tasks of the requests.
     calls: Calls,
+    /// The unanswered acquire requests, whether sent or queued.
     acquiring: HashMap<AttemptId, PendingAcquire>,
     /// The acquire requests that wait because too many are in flight, each with the time at which it was
-    /// queued. A request that is no longer in `acquiring` has been cancelled.
+    /// queued. A request that is no longer in `acquiring` has been undone.
     unsent: VecDeque<(AcquireCall, Moment)>,
     /// How many requests of `acquiring` have been sent.
     sent_count: usize,
@@ -62,6 +65,7 @@ struct PendingAcquire {
     recipient: AnswerRecipient,
 }
 
+/// Where the answer to an acquire request goes.
 enum AnswerRecipient {
     Caller(Reply<Option<Acquired>>),
     /// The caller has left. Dropping the sender stops the task that looks in the store for a claim of this
@@ -154,6 +158,7 @@ impl InFlight {
                 call.within = within - waited;
                 return self.send_acquire(call);
             }
+            // The request has timed out or was undone. Only in the first case does a caller still wait.
             if let Some(PendingAcquire { name, recipient: AnswerRecipient::Caller(done), .. }) =
                 self.acquiring.remove(&attempt)
             {
@@ -169,7 +174,9 @@ impl InFlight {
     }
 
     /// Passes the answer of an acquire to its caller, or cleans up if the attempt was undone meanwhile.
-    pub(super) fn acquire_done(&mut self, attempt: AttemptId, acquired: Option<Acquired>) {
+    ///
+    /// Also sends the next queued request, and tells admission control whether the caller was still waiting.
+    pub(super) fn on_acquire_done(&mut self, attempt: AttemptId, acquired: Option<Acquired>) {
         self.sent_count -= 1;
         // Each answer admits one queued request, so that requests which skip the queue cannot starve it.
         self.send_next_unsent();
@@ -193,7 +200,8 @@ impl InFlight {
         self.start_undo(name, attempt, ttl, state);
     }
 
-    /// Cancels an attempt, and releases the lease in the background if the store has granted it.
+    /// Undoes an attempt: drops its request if that is unsent, and otherwise releases any claim in the
+    /// background.
     pub(super) fn undo(&mut self, name: LeaseName, attempt: AttemptId, ttl: Duration) {
         let state = match self.acquiring.get_mut(&attempt) {
             Some(pending) if pending.is_sent => {
@@ -206,6 +214,7 @@ impl InFlight {
                 self.acquiring.remove(&attempt);
                 return;
             }
+            // The request has already ended, so only the store can tell whether it has left a claim.
             None => AttemptState::Unknown,
         };
         self.start_undo(name, attempt, ttl, state);
@@ -216,7 +225,8 @@ impl InFlight {
         self.spawn(async move { undo::run(&shared, &name, attempt, ttl, state).await });
     }
 
-    /// Handles all messages about renewals, which take priority over the mailbox.
+    /// Handles the renewal timer and the answers to renewals, which take priority over the mailbox. Sends the
+    /// renewals that become due as a result.
     pub(super) fn handle_urgent(&mut self) {
         while let Ok(msg) = self.urgent_rx.try_recv() {
             match msg {
@@ -238,6 +248,7 @@ impl InFlight {
         }
     }
 
+    /// Sends the due renewals, in batches of at most [`MAX_BATCH`].
     pub(super) fn send_renewals(&mut self) {
         let mut due = self.renewals.take_due().into_iter();
         while due.len() > 0 {
@@ -280,6 +291,7 @@ impl InFlight {
         self.spawn(async move { settle::raise_counter(&store, &claim, floor).await });
     }
 
+    /// Reads a lease. If such a read is already in flight, shares its answer and its timeout instead.
     pub(super) fn inspect(
         &mut self,
         name: LeaseName,
@@ -301,6 +313,7 @@ impl InFlight {
         });
     }
 
+    /// Reads a lease with its sharers, without reusing a read in flight.
     pub(super) fn inspect_anew(&mut self, name: LeaseName, done: Reply<Result<SharedRecord, StoreError>>) {
         let store = self.shared.short_timeout_store.clone();
         self.spawn(async move { done.send(store.inspect_shared(&name).await) });
@@ -318,8 +331,7 @@ impl InFlight {
     }
 
     fn spawn(&mut self, call: impl Future<Output = ()> + Send + 'static) {
-        // The number of tasks needs no limit: each lease has one request, renewal or release in flight, and
-        // each of them has a timeout.
+        // Tasks are not limited here. Their requests have timeouts, and `acquire` limits new attempts.
         self.calls.start(call);
     }
 
@@ -328,11 +340,13 @@ impl InFlight {
         self.reply_if_closed();
     }
 
-    /// Answers `Close` if all tasks have ended. Otherwise `Drained` arrives later, and repeats this check.
+    /// Sends the due renewals, and answers `Close` if all tasks have ended. Otherwise `Drained` arrives
+    /// later, and repeats this check.
     fn reply_if_closed(&mut self) {
         self.send_renewals();
         let me = self.me.clone();
-        if self.calls.drain(move || drop(me.cast(StoreClientMsg::Drained))) {
+        let is_drained = self.calls.drain(move || drop(me.cast(StoreClientMsg::Drained)));
+        if is_drained {
             // An acquire is left only if its task has panicked.
             let is_settled = self.acquiring.is_empty();
             for done in self.close_replies.drain(..) {
@@ -347,6 +361,7 @@ impl InFlight {
         self.reply_if_closed();
     }
 
+    /// Aborts all tasks, and stops the renewal timer.
     pub(super) fn abort(&mut self) {
         self.calls.abort();
         self.renewals.alarm.clear();

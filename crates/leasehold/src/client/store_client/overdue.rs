@@ -1,8 +1,8 @@
 //! Retries in the background the releases that the store did not confirm within the caller's timeout, so that
 //! other replicas need not wait for the ttl after a short outage.
 //!
-//! This is always safe: a release names its whole claim, so a repeated or late one does not affect a later
-//! holder.
+//! A retry is safe, because a release names the exact *claim* that it ends: the store's record of one grant
+//! to this replica. So a repeated or late release does not affect a later holder.
 
 #[cfg(test)]
 mod tests;
@@ -23,9 +23,10 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// The first and the longest pause between retries. If the store fails, many leases of one node may
-/// be released together, and must not overload it.
+/// The first pause between retries. The pauses grow, so that the releases of many leases do not overload a
+/// failing store.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
+/// The longest pause between retries.
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 
 /// A release that was not confirmed.
@@ -40,6 +41,7 @@ pub(super) struct OverdueRelease {
     pub(super) until: Instant,
 }
 
+/// Why [`OverdueRelease::settle`] has stopped retrying.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum OverdueOutcome {
     /// The store confirmed that the claim is over.
@@ -53,6 +55,8 @@ pub(super) enum OverdueOutcome {
 impl OverdueRelease {
     /// Retries the release until the store confirms that the claim is over, or the claim has expired. When
     /// `is_closing` becomes true, retries immediately, and gives up if the error is not transient.
+    ///
+    /// Emits the `Released` event if the release turns out to have succeeded.
     pub(super) async fn settle(
         &mut self,
         store: &StoreHandle,
@@ -95,11 +99,12 @@ impl OverdueRelease {
         }
     }
 
-    /// Retries the release once. Returns the answer if it is final.
+    /// Retries the release once. Returns the answer if the claim is over. Otherwise logs the error, and keeps
+    /// it in `self.error`.
     async fn retry_once(&mut self, store: &StoreHandle) -> Option<Release> {
         self.error = match store.release(&self.claim, &self.options, self.floor, self.time_left()).await {
             Release::Released => return Some(Release::Released),
-            // An earlier attempt may have released the claim.
+            // An earlier request may have released the claim.
             Release::NotHolder(answer) => {
                 return Some(
                     resolve_lost_release(store, &self.claim, answer, self.error.clone(), self.time_left())
@@ -113,10 +118,11 @@ impl OverdueRelease {
     }
 
     /// Retries the release of a claim that should have expired. Returns `Continue` only after a transient
-    /// error.
+    /// error. If the store confirms that the claim is over, cuts the backoff of the node's other tasks short.
     pub(super) async fn retry_after_ttl(&self, store: &StoreHandle) -> ControlFlow<()> {
         // A successor has stopped waiting by now, so a reservation would only keep the others out.
         let options = ReleaseOptions { successor: None, ..self.options.clone() };
+        // With `Duration::MAX`, only the handle's own timeout applies.
         match store.release(&self.claim, &options, self.floor, Duration::MAX).await {
             Release::Released | Release::NotHolder(_) => store.on_answer(),
             Release::Refused(error) | Release::Unknown(error) => {

@@ -48,6 +48,7 @@ impl ReleaseRequest {
 pub(crate) struct PendingRelease {
     client: ActorRef<StoreClientMsg>,
     store: StoreHandle,
+    /// `None` once the request has been taken, so that `drop` does not send it again.
     request: Option<ReleaseRequest>,
 }
 
@@ -60,12 +61,14 @@ impl PendingRelease {
         Self { client, store, request: Some(request) }
     }
 
+    /// Returns the fencing token of the claim to be released.
     pub(crate) fn fence(&self) -> Option<Fence> {
         self.request.as_ref().map(|request| request.claim.fence)
     }
 
+    /// Takes the request, which the caller must then send.
     pub(super) fn into_request(mut self) -> ReleaseRequest {
-        self.request.take().expect("only this function and the drop take it")
+        self.request.take().expect("the request is present until `self` is consumed")
     }
 }
 
@@ -143,6 +146,9 @@ impl<'a> ReleaseTask<'a> {
 
     /// Answers the holder. Then retries the release if it is unconfirmed, and raises the store's counter to
     /// `floor` once the claim is known to be over.
+    ///
+    /// If the release is still unconfirmed when the ttl ends or the retries are given up, the node's shutdown
+    /// will report it. After a transient error, retries then continue at a lower rate.
     pub(super) async fn finish(self, answer: Release) {
         let Self { shared, request, started_at, floor, span } = self;
         let ReleaseRequest { claim, options, ttl, done, .. } = request;

@@ -1,7 +1,7 @@
 //! Schedules the renewals of all claims of a node with one timer.
 //!
 //! Each claim has a [`Tenure`], which decides when to renew it. Renewals that are due at about the same time
-//! share one request. A successful renewal extends the deadline of its grant right here. Outcomes are
+//! share one request. This module itself extends a grant's deadline after a renewal. Outcomes are
 //! reported to the claim's *renewer*, the actor that supervises the worker.
 //!
 //! A *claim* is the store's record that this replica holds a lease. It is *trusted* for its ttl less a safety
@@ -51,6 +51,7 @@ pub(crate) struct RenewalJob {
     pub(crate) last_seen: LastSeen,
     /// When the last successful request was sent.
     pub(crate) last_renewed_at: Moment,
+    /// Reports to the claim's renewer.
     pub(crate) on_event: Callback<RenewalEvent>,
 }
 
@@ -70,6 +71,7 @@ pub(crate) struct LastSeen {
 }
 
 impl LastSeen {
+    /// Returns the last sign of life of the worker or of its runtime, whichever is older.
     fn at(&self, term: &Term, now: Moment) -> Moment {
         let progress = &term.work.liveness;
         let worker =
@@ -87,8 +89,10 @@ pub(crate) enum RenewalEvent {
     Actions(Vec<Action>),
 }
 
+/// A renewal that is ready to be sent.
 pub(super) struct DueRenewal {
     pub(super) id: TenureId,
+    /// When the tenure asked for the renewal. This counts as the time of sending.
     pub(super) sent: Moment,
     /// How long an answer is useful: until the claim is no longer trusted.
     pub(super) within: Duration,
@@ -111,15 +115,20 @@ pub(super) fn end_of_trust(
         sleep(within).await;
         loop {
             let trust_left = grants.iter().map(Grant::remaining).max().unwrap_or_default();
-            if trust_left.is_zero()
-                || timeout(trust_left, is_closing.wait_for(|is_closing| *is_closing)).await.is_ok()
-            {
+            if trust_left.is_zero() {
+                return;
+            }
+            let has_begun_closing =
+                timeout(trust_left, is_closing.wait_for(|is_closing| *is_closing)).await.is_ok();
+            if has_begun_closing {
                 return;
             }
         }
     }
 }
 
+/// The claims that a node renews, and their schedule. The store client sends what [`Self::take_due`] returns,
+/// and passes the answers to [`Self::on_answers`].
 pub(super) struct Renewals {
     clock: Arc<dyn Clock>,
     /// `None` for a node without meters, which then needs no thread for them.
@@ -177,12 +186,14 @@ impl Renewals {
         self.last_sequence += 1;
         let wake = Wake { at: now, sequence: self.last_sequence };
         let mut entry = TrackedClaim { job, wake, is_in_jeopardy: false };
-        if entry.perform(now, actions, &mut self.agenda).is_continue() {
+        let flow = entry.perform(now, actions, &mut self.agenda);
+        if flow.is_continue() {
             self.claims.insert(id, entry);
         }
         self.set_alarm(now);
     }
 
+    /// Stops scheduling renewals of a claim, without releasing it.
     pub(super) fn forget(&mut self, id: TenureId) {
         if let Some(entry) = self.claims.remove(&id) {
             self.agenda.wakes.remove(&entry.wake);
@@ -192,10 +203,11 @@ impl Renewals {
     /// Renews a claim at once, because it may have been lost.
     pub(super) fn recheck(&mut self, id: TenureId) {
         let now = self.clock.now();
-        if let Some(entry) = self.claims.get_mut(&id)
-            && entry.step(now, Event::Recheck, &mut self.agenda).is_break()
-        {
-            self.forget(id);
+        if let Some(entry) = self.claims.get_mut(&id) {
+            let flow = entry.step(now, Event::Recheck, &mut self.agenda);
+            if flow.is_break() {
+                self.forget(id);
+            }
         }
         self.set_alarm(now);
     }
@@ -237,11 +249,13 @@ impl Renewals {
             return self.forget(id);
         }
         job.tenure.heartbeat(job.last_seen.at(&job.term, now));
-        if entry.step(now, event, &mut self.agenda).is_break() {
+        let flow = entry.step(now, event, &mut self.agenda);
+        if flow.is_break() {
             self.forget(id);
         }
     }
 
+    /// Records the store's answers and passes them to the tenures. Forgets the claims that end as a result.
     pub(super) fn on_answers(&mut self, answers: Vec<RenewalAnswer>) {
         let now = self.clock.now();
         for RenewalAnswer { id, sent, answer } in answers {
@@ -253,7 +267,8 @@ impl Renewals {
                 // Neither a refusal nor an unknown outcome extends trust.
                 Renew::Refused(error) | Renew::Unknown(error) => Answer::Failed(error),
             };
-            if entry.step(now, Event::Answered { sent, answer }, &mut self.agenda).is_break() {
+            let flow = entry.step(now, Event::Answered { sent, answer }, &mut self.agenda);
+            if flow.is_break() {
                 self.forget(id);
             }
         }
@@ -308,6 +323,7 @@ impl TrackedClaim {
                     wake.at = at;
                     agenda.wakes.insert(*wake, id);
                 }
+                // A routine success. The first success after a failure is forwarded by the next arm instead.
                 Action::Announce(Standing::Held { until }) if !*is_in_jeopardy => {
                     job.on_event.call(RenewalEvent::Renewed(until));
                 }
@@ -332,7 +348,8 @@ impl TrackedClaim {
 }
 
 impl RenewalJob {
-    /// Reports a renewal's answer to the traces and the meters, and updates `last_renewed_at`.
+    /// Reports a renewal's answer to the traces and the meters. If it is the newest success, also updates
+    /// `last_renewed_at` and the claim's latency.
     fn record_answer(
         &mut self,
         now: Moment,

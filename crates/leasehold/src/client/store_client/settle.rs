@@ -1,4 +1,5 @@
-//! Determines the outcome of acquires and releases whose answers were lost, and cleans up after them.
+//! Determines the outcome of acquires and releases whose answers were lost, and cleans up after them. Also
+//! retries a release while its holder waits, and raises a fencing counter that has fallen behind.
 //!
 //! A *claim* is the store's record that a replica holds a lease. It carries the id of the *attempt* that
 //! acquired it, so reading the lease shows whether that attempt was granted. The holders of a shared lease
@@ -35,7 +36,7 @@ const CLOSING_SEARCH_PERIOD: Duration = Duration::from_millis(250);
 
 /// What a missing claim proves about its attempt.
 pub(super) enum Absence {
-    /// The attempt has no claim: its request was answered.
+    /// One read without the claim ends the search. That is reliable if the request was answered.
     Conclusive,
     /// The answer was lost, so the claim must stay missing for a while. That time is shorter once the channel
     /// signals that the store client is closing.
@@ -44,8 +45,8 @@ pub(super) enum Absence {
 
 /// Releases any claim that a cancelled attempt has left in the store.
 ///
-/// Polls the lease, and returns `true` once the claim is released or known not to exist. Returns `false` if
-/// neither is confirmed within `ttl`, by which time any claim should have expired.
+/// Polls the lease, and returns `true` once the claim is over, or is missing as `absence` requires. Returns
+/// `false` if neither is confirmed within `ttl`, by which time any claim should have expired.
 pub(super) async fn undo(
     store: &StoreHandle,
     name: &LeaseName,
@@ -82,6 +83,7 @@ pub(super) async fn undo(
                         _ = closing.wait_for(|closing| *closing) => {}
                     }
                 }
+                // The store client is closing, so the shorter search period applies.
                 sleep_until(retry_at.min(started_at + ttl.min(CLOSING_SEARCH_PERIOD))).await;
             }
         }
@@ -90,7 +92,7 @@ pub(super) async fn undo(
 
 /// The result of searching the store once for the claim of an attempt.
 pub(super) enum SearchResult {
-    /// The claim existed, and has been released.
+    /// The claim existed, and has been released or has ended otherwise.
     Released,
     /// The claim does not exist.
     Absent,
@@ -123,6 +125,7 @@ pub(super) async fn find_and_release(
 pub(super) async fn release_unused(store: &StoreHandle, claim: &Claim) -> SearchResult {
     let options = ReleaseOptions { unused: true, ..ReleaseOptions::default() };
     match store.release(claim, &options, None, Duration::MAX).await {
+        // The attempt has no seat. An exclusive claim, in contrast, is known to have existed.
         Release::NotHolder(_) if claim.attempt.is_shared() => SearchResult::Absent,
         Release::Released | Release::NotHolder(_) => SearchResult::Released,
         Release::Refused(error) | Release::Unknown(error) => SearchResult::Unknown(error.retry()),
@@ -143,15 +146,17 @@ pub(super) async fn raise_counter(store: &StoreHandle, outranked: &Claim, floor:
         let request_floor = Fence::new(floor.get() - 1).ok();
         let request =
             AcquireRequest { name, replica, attempt, ttl, floor: request_floor, crash_witness: false, trace };
-        if let Acquire::Granted(_) | Acquire::Unknown(_) = store.acquire(&request, ttl).await {
+        let answer = store.acquire(&request, ttl).await;
+        if matches!(answer, Acquire::Granted(_) | Acquire::Unknown(_)) {
+            // If the request takes effect only after this search, its claim is left to expire.
             undo(store, &request.name, attempt, ttl, Absence::Conclusive).await;
         }
     }
 }
 
 /// Releases a claim, and raises the fencing counter to `floor`, if given. Releases are idempotent, so an
-/// unknown outcome is retried for up to `within`, capped at [`MAX_RETRY_PERIOD`]. `earlier_error` is the
-/// error of an earlier request that may have released the claim.
+/// unknown outcome or a transient refusal is retried for up to `within`, capped at [`MAX_RETRY_PERIOD`].
+/// `earlier_error` is the error of an earlier request that may have released the claim.
 pub(super) async fn release(
     store: &StoreHandle,
     claim: &Claim,
@@ -176,6 +181,7 @@ pub(super) async fn release(
                 telemetry::release_failed(store.incidents(), claim, &error);
                 return Release::Refused(error);
             }
+            // Any other failure, even a refusal, is treated as an unknown outcome.
             Release::Refused(error) | Release::Unknown(error) => error.with_unknown(true),
         };
 
@@ -194,7 +200,7 @@ pub(super) async fn release(
 /// The lease's record describes how the previous term ended, even if another replica holds the lease now.
 /// Returns:
 ///
-/// * `Released` if the claim's term was released or handed off.
+/// * `Released` if the claim's term was released or handed off, or is shared and goes on without it.
 /// * `NotHolder` if that term ended in another way, such as by expiry.
 /// * `Unknown` if the record cannot be read, or no longer describes that term.
 pub(super) async fn resolve_lost_release(

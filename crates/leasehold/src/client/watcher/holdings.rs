@@ -1,4 +1,4 @@
-//! Watches the leases that this node holds, with one subscription for all of them.
+//! Observes the leases that this node holds, with one watch for all of them.
 //!
 //! When the watch suggests that a lease was lost, its holder renews at once to find out. This only speeds up
 //! detection: if an event is missed, the next regular renewal detects the loss.
@@ -9,10 +9,11 @@ use leasehold_core::{AttemptId, Claim, Fence, LeaseName, LeaseRecord, NameSet, S
 use ractor::ActorRef;
 use std::collections::HashMap;
 
+/// This node's *claims*, the store's records that it holds a lease, each with a callback to its holder.
 #[derive(Default)]
 pub(super) struct Holdings {
     held: HashMap<LeaseName, Holding>,
-    /// The keys of `held`, shared with the store's watch.
+    /// The leases that the store's watch covers. Equals the keys of `held` until [`Self::close`].
     names: NameSet,
     /// The task that reads the watch. It starts when the first lease is held.
     listener: Option<AbortOnDrop>,
@@ -23,11 +24,13 @@ pub(super) struct Holdings {
 struct Holding {
     fence: Fence,
     attempt: AttemptId,
-    /// Receives a record that contradicts the claim, or `None` if this process was granted the lease again.
+    /// Receives a record that contradicts the claim, or `None` if this node was granted the lease again.
     on_conflict: Callback<Option<LeaseRecord>>,
 }
 
 impl Holdings {
+    /// Starts watching a claim, and opens the watch if necessary. An earlier claim to the same lease is
+    /// replaced, and its holder notified.
     pub(super) fn add(
         &mut self,
         claim: Claim,
@@ -42,7 +45,7 @@ impl Holdings {
         self.names.insert(name.clone());
         let earlier = self.held.insert(name, Holding { fence, attempt, on_conflict });
         if let Some(earlier) = earlier {
-            // An earlier term of this process, whose lease was granted again.
+            // An earlier term of this node, whose lease was granted again.
             earlier.on_conflict.call(None);
         }
         if self.listener.is_none() {
@@ -51,14 +54,16 @@ impl Holdings {
         }
     }
 
+    /// Stops watching the claim that `attempt` has acquired.
     pub(super) fn remove(&mut self, name: &LeaseName, attempt: AttemptId) {
-        // Compare the attempt, because a later claim of this process may have replaced the entry.
+        // Compare the attempt, because a later claim of this node may have replaced the entry.
         if self.held.get(name).is_some_and(|holding| holding.attempt == attempt) {
             self.held.remove(name);
             self.names.remove(name);
         }
     }
 
+    /// Notifies the lease's holder if `record` contradicts its claim.
     pub(super) fn on_record(&self, record: &LeaseRecord) {
         if let Some(holding) = self.held.get(&record.name)
             && holding.is_contradicted_by(record)
@@ -67,7 +72,7 @@ impl Holdings {
         }
     }
 
-    /// Ends the subscription and all reports.
+    /// Closes the watch, and forgets all claims without notifying their holders.
     pub(super) fn close(&mut self) {
         self.listener = None;
         self.held.clear();
