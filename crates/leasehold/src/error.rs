@@ -1,4 +1,4 @@
-//! The errors of this crate.
+//! The errors of settings ([`ConfigError`]), holds ([`HoldError`]) and nodes ([`StartError`]).
 //!
 //! A *hold* is one use of a lease for one piece of work, from acquisition to release. A *shared* hold is like
 //! a read lock.
@@ -22,7 +22,8 @@ pub enum ConfigError {
     /// `max_silence` is not longer than the time between two renewals, which is how often heartbeats are
     /// checked.
     #[error(
-        "a max_silence of {max_silence:?} is too short: it must be longer than the time between two renewals, {renew_every:?}"
+        "a max_silence of {max_silence:?} is too short: \
+         it must be longer than the time between two renewals, {renew_every:?}"
     )]
     SilenceTooShort {
         /// The requested value.
@@ -64,7 +65,8 @@ pub enum ConfigError {
     },
     /// A shared hold asks for a crash witness.
     #[error(
-        "lease {name} cannot be shared with a crash witness, because one crash would end the term of all sharers: turn the option off"
+        "lease {name} cannot be shared with a crash witness, \
+         because one crash would end the term of all sharers: turn the option off"
     )]
     SharedCrashWitness {
         /// The lease.
@@ -75,7 +77,8 @@ pub enum ConfigError {
     /// This error is returned if either hold is shared, or if the inner hold has several names. Otherwise the
     /// inner hold logs a warning and waits.
     #[error(
-        "this work already holds lease {name}, and a hold cannot be nested, upgraded or downgraded: end the outer hold first"
+        "this work already holds lease {name}, and a hold cannot be nested, upgraded or downgraded: \
+         end the outer hold first"
     )]
     Nested {
         /// The lease.
@@ -143,7 +146,15 @@ pub enum HoldError {
     },
     /// The node was stopped. If [`is_unknown`](Self::is_unknown) returns `true`, the work was cancelled while
     /// it was running. Otherwise it never started.
-    #[error("the work under lease {name} {}", if name.is_unbegun() { NEVER_BEGAN } else { CUT_OFF })]
+    // `name` carries the flag for whether the work had begun: see `with_begun`.
+    #[error(
+        "the work under lease {name} {}",
+        if name.is_unbegun() {
+            "never began, because its node was stopped"
+        } else {
+            "was stopped, because its node was stopped; it may have run in part"
+        }
+    )]
     Stopped {
         /// The lease.
         name: LeaseName,
@@ -152,14 +163,10 @@ pub enum HoldError {
 
 leasehold_core::debug_as_message!(HoldError);
 
-const NEVER_BEGAN: &str = "never began, because its node was stopped";
-const CUT_OFF: &str = "was stopped, because its node was stopped; it may have run in part";
-const MAY_BE_HELD: &str = "; the work did not run, but the lease may be held until its ttl ends";
-
 /// Returns the suffix of the message of [`HoldError::NotAcquired`].
 fn not_acquired_suffix(name: &LeaseName, defeat: &Defeat) -> String {
     if defeat.may_be_held() {
-        return MAY_BE_HELD.to_owned();
+        return "; the work did not run, but the lease may be held until its ttl ends".to_owned();
     }
     name.blockers().map(|blockers| format!("; {blockers}")).unwrap_or_default()
 }

@@ -76,7 +76,7 @@ pub fn set_end_reason(term: &Term, by: &str, reason: &str) {
     }
 }
 
-/// Returns whether the term belongs to an election, and so runs indefinitely.
+/// Returns whether the term belongs to an election.
 #[must_use]
 pub fn is_elected(term: &Term) -> bool {
     term.work.leadership().is_some()
@@ -96,7 +96,8 @@ pub const fn node_of(election: &ElectionBuilder) -> &Node {
     &election.node
 }
 
-/// Returns the store that has granted a term. `None` under a session lock, and when its node has ended.
+/// Returns the store that has granted a term. Returns `None` for a lock that is held by a database session
+/// instead of a store, and once the term's node has ended.
 #[must_use]
 pub fn store_of(term: &Term) -> Option<SharedStore> {
     term.claim.store.as_ref()?.upgrade()
@@ -158,7 +159,8 @@ impl Instruments {
         }
     }
 
-    /// Returns the node's incident log, to pass to [`log_or_count`](crate::log_or_count).
+    /// Returns the node's incident log, with which [`log_or_count`](crate::log_or_count) counts repeated
+    /// problems instead of logging each.
     #[must_use]
     pub fn incidents(&self) -> &Incidents {
         &self.incidents

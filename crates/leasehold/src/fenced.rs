@@ -22,6 +22,8 @@ use tokio::sync::oneshot;
 /// # let node = Node::connect("memory:").await?;
 /// let ledger = node.fenced("ledger", "invoice-run", Vec::new()).await?;
 /// ledger.write(Fence::new(2)?, |lines| lines.push("by the new holder")).await?;
+///
+/// // The former holder wakes up from a pause, and still has the older token.
 /// let late = ledger.write(Fence::new(1)?, |lines| lines.push("by one who woke up too late")).await;
 /// assert!(matches!(late, Err(FencedError::Stale(stale)) if stale.highest == Fence::new(2)?));
 /// # Ok(())
@@ -46,6 +48,7 @@ pub struct Fenced<R> {
 #[error("the resource's actor has ended, because its node was stopped or a write panicked")]
 struct ActorGone;
 
+/// Runs the caller's write if it is given the resource, and sends the result or the error to the caller.
 type Write<R> = Box<dyn FnOnce(Result<&mut R, FencedError>) + Send>;
 
 /// One write: its fencing token, and a function that receives the resource or the error.
@@ -57,6 +60,7 @@ pub(crate) struct FencedMsg<R> {
 #[cfg(feature = "cluster")]
 impl<R: Send + 'static> ractor::Message for FencedMsg<R> {}
 
+/// The actor that owns the resource, and runs its writes one at a time.
 struct FencedActor<R>(PhantomData<fn() -> R>);
 
 /// Where the highest accepted token is kept.
@@ -106,7 +110,9 @@ impl<R: Send + 'static> Actor for FencedActor<R> {
 }
 
 impl<R> FencedState<R> {
-    /// Accepts and remembers a fencing token, unless a higher one was accepted before.
+    /// Accepts and remembers a fencing token, unless a higher one was accepted before. A token below
+    /// `highest` is reported in a span and an event. With a durable mark, the store must accept a new token
+    /// too.
     async fn admit(&mut self, fence: Fence) -> Result<(), FencedError> {
         if let Err(error) = compare(self.highest, fence) {
             if let FencedError::Stale(stale) = error {
@@ -126,7 +132,8 @@ impl<R> FencedState<R> {
         Ok(())
     }
 
-    /// Raises the mark in the store: once per term, because the actor remembers it afterwards.
+    /// Raises the mark in the store. If the store has a higher one, remembers that, so that further stale
+    /// writes are refused without a request.
     async fn raise_stored_mark(&mut self, fence: Fence) -> Result<(), FencedError> {
         match self.ctx.store.admit(&self.mark, fence).await {
             Admit::Accepted => Ok(()),
@@ -147,8 +154,8 @@ impl<R: Send + 'static> Fenced<R> {
     /// Runs `write` if the writer's fencing token is at least as high as every accepted one, and remembers
     /// the token.
     ///
-    /// Writes run one after another, so `write` must not block for long. It runs even if the returned future
-    /// is dropped. If it panics, the resource is lost.
+    /// Writes run one after another, so `write` must not block for long. Once the returned future has been
+    /// polled, dropping it does not cancel the write. If `write` panics, the resource is lost.
     ///
     /// # Errors
     /// Returns a [`FencedError`] if the write was refused or did not complete. The resource is unchanged

@@ -2,6 +2,9 @@
 //!
 //! A *handoff* is a planned change of leader: a successor gets ready, the leader stops its worker, and the
 //! lease passes to the successor.
+//!
+//! Request one with [`Election::hand_off`](crate::Election::hand_off), which returns a [`Handover`] or a
+//! [`HandOffError`].
 
 pub use leasehold_core::handoff::{Ending, HandoffId, Kept, Preference, Refusal, Step, To, Vacated};
 
@@ -88,6 +91,7 @@ pub(crate) enum Progress {
 /// The requester of a handoff, which receives its progress.
 #[derive(Debug, Clone)]
 pub(crate) struct Requester {
+    /// Identifies the request. It also becomes the id of the handoff, if the request begins one.
     pub(crate) id: HandoffId,
     pub(crate) progress: Callback<Progress>,
 }

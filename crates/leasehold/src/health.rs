@@ -1,8 +1,10 @@
 //! Tracks whether this replica is fit to lead, and hands its leases over while it is not.
 //!
 //! A replica is unfit while there is fresh evidence that it cannot do the work. It then lets the others
-//! acquire the lease first, and hands the lease over to a replica that is ready. It never gives the lease up
-//! without a successor, and it declines handoffs, so leadership cannot circle among unfit replicas.
+//! acquire the lease first, and hands the lease over to a replica that is ready. If none is, it keeps
+//! leading. It also declines handoffs, so leadership cannot circle among unfit replicas.
+//!
+//! The evidence comes from *checks*: watch channels that contain `Some` while something is wrong.
 
 mod probes;
 mod witness;
@@ -28,15 +30,16 @@ use tokio::{
 };
 
 /// The minimum timeout for an unfit leader's handoff.
-const HANDOFF_TIMEOUT: Duration = Duration::from_secs(30);
+const MIN_HANDOFF_TIMEOUT: Duration = Duration::from_secs(30);
 /// On a slow store, the handoff may instead take this many times the store's latency. Half of that time is
 /// for finding a successor, which takes twelve requests to the store.
 const HANDOFF_LATENCY_FACTOR: u32 = 32;
 /// How long an unfit leader waits before a handoff. A fault may affect all replicas, and the others can take
 /// this much longer to notice that it has begun or ended.
 const SHARED_FAULT_DELAY: Duration = Duration::from_secs(3);
-/// The range of the back-off between handoffs that find no successor.
+/// The first back-off after a handoff that finds no successor.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
+/// The longest back-off between such handoffs.
 const MAX_BACKOFF: Duration = Duration::from_secs(7);
 /// A handoff that has a successor stops counting towards [`MAX_HANDOFFS`] after this long without progress.
 const STALLED_AFTER: Duration = Duration::from_secs(1);
@@ -54,6 +57,7 @@ type Dial = dyn Fn(&ReplicaId) -> BoxFuture<'static, Result<(), Arc<str>>> + Sen
 #[derive(Clone)]
 pub struct Health(Arc<Checks>);
 
+/// The state that the clones of a [`Health`] share.
 struct Checks {
     /// The checks of the network; `None` unless the election or the group is a service.
     network: Option<Network>,
@@ -65,6 +69,7 @@ struct Checks {
     handoffs: Arc<Semaphore>,
 }
 
+/// The checks of a *service*, an elected actor that other replicas call over the network.
 #[derive(Clone)]
 struct Network {
     /// The check of whether others can call this replica.
@@ -126,7 +131,8 @@ impl Health {
         )
     }
 
-    /// Adds a dependency: from now on, this replica is also unfit while `check` contains `Some`.
+    /// Adds a dependency, unless it is already known: from now on, this replica is also unfit while `check`
+    /// contains `Some`. Also removes the checks whose sender was dropped.
     pub(crate) fn add_dependency(&self, check: Check) {
         self.0.dependencies.send_if_modified(|dependencies| {
             dependencies.retain(is_open);
@@ -167,6 +173,7 @@ impl Health {
         self.witnesses().is_some_and(|witnesses| !witnesses.was_reached())
     }
 
+    /// Returns `false` if it is known that no other replica could take over.
     pub(crate) fn has_successor(&self) -> bool {
         *self.0.has_successor.borrow()
     }
@@ -199,7 +206,8 @@ impl Health {
         }
     }
 
-    /// Calls `on_change` at once, and after each change of this replica's health.
+    /// Calls `on_change` at once, after each change of this replica's health, and when another process first
+    /// connects to it. Never returns.
     pub(crate) async fn follow(self, on_change: impl Fn()) {
         let first_connection = async {
             if let Some(witnesses) = self.witnesses() {
@@ -223,7 +231,7 @@ impl Health {
         if self.has_successor() { Some(reason) } else { None }
     }
 
-    /// Asks for a handoff repeatedly while this replica is unfit.
+    /// Asks for a handoff repeatedly while this replica is unfit and another could take over. Never returns.
     pub(crate) async fn step_aside(
         self,
         store_latency: impl Fn() -> Duration,
@@ -255,7 +263,7 @@ impl Health {
             let (progress_tx, mut progress_rx) = mpsc::unbounded_channel();
             let requester = Requester {
                 id: HandoffId::random(),
-                progress: Callback::new(move |step| drop(progress_tx.send(step))),
+                progress: Callback::new(move |progress| drop(progress_tx.send(progress))),
             };
             hand_off(Box::new(request), requester);
 
@@ -277,6 +285,7 @@ async fn wait_for_handoff(
     let mut is_successor_chosen = false;
     loop {
         match timeout(STALLED_AFTER, progress_rx.recv()).await {
+            // The worker is asked to stop only once a successor is ready.
             Ok(Some(Progress::Step { step, .. })) => is_successor_chosen |= step == Step::Quiescing,
             Ok(_) => break,
             Err(_elapsed) if is_successor_chosen => drop(permit.take()),
@@ -289,7 +298,7 @@ async fn wait_for_handoff(
 fn handoff_request(reason: Arc<str>, latency: Duration) -> Ask {
     Ask {
         to: To::Anyone,
-        within: HANDOFF_TIMEOUT.max(latency * HANDOFF_LATENCY_FACTOR),
+        within: MIN_HANDOFF_TIMEOUT.max(latency * HANDOFF_LATENCY_FACTOR),
         otherwise: Otherwise::LeadOn,
         stay: Duration::ZERO,
         by: "its health check".into(),

@@ -12,6 +12,9 @@
 //! `keep_warm`, a *standby*, which is a candidate that waits for the lease, also warms up in advance, once it
 //! has a permit from the pool. A term that begins during a warm-up *adopts* it: the worker waits for the
 //! result instead of starting cold.
+//!
+//! A warm-up that fails or is discarded returns to `Cold`. If the election is a *shard*, one of a *group* of
+//! elections, the group chooses the standby and sets the [`StandbyMode`].
 
 use super::{
     warm_up::{Observation, WarmUp, WarmUpObserver, WarmUpProgress},
@@ -41,6 +44,7 @@ use tracing::Instrument;
 
 /// The first pause after a standby's warm-up has failed.
 const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The longest pause after repeated failures.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// The initial timeout of a warm-up, so that a hung one frees its permit. The timeout doubles each time it is
 /// reached, so that a slow warm-up eventually succeeds.
@@ -60,6 +64,7 @@ pub(crate) enum StandbyMode {
     Cold,
 }
 
+/// An input for a [`Warmer`]. It arrives through the election's mailbox.
 #[derive(Debug)]
 pub(crate) enum WarmerMsg {
     /// The group has changed this candidate's role.
@@ -111,6 +116,7 @@ pub(super) struct ProposalOutcome {
     pub(super) result: Result<(), Arc<str>>,
 }
 
+/// Runs at most one warm-up at a time for an election, and keeps its result until a term takes it.
 pub(super) struct Warmer {
     ctx: Context,
     name: LeaseName,
@@ -188,8 +194,8 @@ impl Warmer {
         None
     }
 
-    /// Queues the warm-up of a standby, and updates the gauge of cold standbys. Call it after each event of
-    /// the election.
+    /// Queues the warm-up of a standby, or cancels a queued one that is no longer needed. Also updates the
+    /// gauge of cold standbys. Call it after each event of the election.
     pub(super) fn reconcile(&mut self, is_standing_by: bool) {
         self.is_standing_by = is_standing_by;
         let Some(pool) = &self.pool else { return };
@@ -244,6 +250,9 @@ impl Warmer {
 
     /// Moves the result of the warm-up to the term that begins now. The result is used only once, because the
     /// worker may change it.
+    ///
+    /// A running warm-up is [adopted](Self::adopt) if it is worth waiting for, and cancelled otherwise. Any
+    /// open proposal ends.
     pub(super) fn on_term_begun(&mut self) -> Warmth {
         let warmth = match std::mem::replace(&mut self.state, State::Cold) {
             State::Warm(output) => Warmth::Warm(output),
@@ -299,8 +308,8 @@ impl Warmer {
         }
     }
 
-    /// Drops the warm-up result if this replica is standing by. A warm-up that a term is waiting for
-    /// continues.
+    /// Calls [`Self::discard`] if this replica is standing by. A leader is not, so a warm-up that its term is
+    /// waiting for continues.
     pub(super) fn discard_if_standing_by(&mut self) {
         if self.is_standing_by {
             self.discard();
@@ -358,6 +367,8 @@ impl Warmer {
         }
     }
 
+    /// Resets the backoff and the timeout, and reports the duration to the pool. Passes `output` to the term
+    /// that has adopted the warm-up, or else keeps it.
     fn on_success(&mut self, run: Run, output: WarmUpOutput) {
         run.span.end("warm", None);
         self.retry_backoff.reset();
@@ -376,6 +387,7 @@ impl Warmer {
         }
     }
 
+    /// Records the failure, and doubles the timeout if the warm-up has reached it.
     fn on_failure(&mut self, run: Run, why: &Arc<str>) {
         run.span.end("unfit", Some(&Failure::new("unfit", why)));
         if run.started_at.elapsed() >= self.time_limit {
@@ -385,7 +397,15 @@ impl Warmer {
         if self.proposal.is_none() {
             let error = masked(why);
             let error = &*error;
-            log_or_count!(warn, target: "leasehold::election", self.ctx.store.incidents(), &self.name, cause: error, "the warm-up of a standby has failed; until one succeeds, this replica starts cold", error);
+            log_or_count!(
+                warn,
+                target: "leasehold::election",
+                self.ctx.store.incidents(),
+                &self.name,
+                cause: error,
+                "the warm-up of a standby has failed; until one succeeds, this replica starts cold",
+                error
+            );
         }
     }
 

@@ -56,7 +56,7 @@ impl Actor for HandlerActor {
 }
 
 impl Worker for HandlerActor {
-    // The trait requires this method, but notices are delivered through `wanted_notice`.
+    // The trait requires this method, but it is never called, because `wanted_notice` is overridden.
     fn notice(_: Notice) -> Input {
         unreachable!("notices are dropped by `wanted_notice`")
     }
@@ -117,6 +117,8 @@ impl Instruments {
         self.record(&Measurement::EntityBacklog { group, waiting, dead, oldest });
     }
 
+    /// Records [`Measurement::EntityTasks`]. The array has the numbers of running, slow and waiting tasks, in
+    /// that order.
     pub fn entity_tasks(&self, group: &LeaseName, [running, slow, waiting]: [u64; 3], oldest: Duration) {
         self.record(&Measurement::EntityTasks { group, running, slow, waiting, oldest });
     }

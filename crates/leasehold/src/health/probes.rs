@@ -1,6 +1,6 @@
 //! Checks which candidates of a handoff the leader of a service can connect to.
 //!
-//! The candidates are dialled concurrently, so that a silent one delays no other.
+//! A *probe* is one attempt to connect. Probes run concurrently, so that a silent candidate delays no other.
 //!
 //! A leader is *unfit* while one of its own health checks fails. Its network may then be at fault, so a
 //! failed probe does not rule a candidate out.
@@ -60,7 +60,7 @@ impl Probes {
         }))
     }
 
-    /// Returns the probe of a replica, and starts it on the first call.
+    /// Returns the probe of a replica, and starts one if there is none.
     fn probe(&self, replica: &ReplicaId) -> Probe {
         let mut by_replica = lock(&self.by_replica);
         let probe = by_replica.entry(replica.clone()).or_insert_with(|| {
@@ -86,11 +86,15 @@ impl Probes {
         if !self.is_leader_fit {
             return Ok(());
         }
-        self.probe(replica).await.inspect_err(|_| drop(lock(&self.by_replica).remove(replica)))
+        let result = self.probe(replica).await;
+        if result.is_err() {
+            drop(lock(&self.by_replica).remove(replica));
+        }
+        result
     }
 
-    /// Reduces the ranked `candidates` to those that should be asked. An unfit leader keeps all, but puts the
-    /// reachable ones first.
+    /// Probes the ranked `candidates`, waits for the first results, and keeps those that should be asked. An
+    /// unfit leader keeps all, but puts the reachable ones first.
     pub(crate) async fn choose(&self, candidates: &mut Vec<ReplicaId>) {
         let probes: Vec<_> = candidates.iter().map(|replica| self.probe(replica)).collect();
         if self.is_leader_fit && !probes.is_empty() {

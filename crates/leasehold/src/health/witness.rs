@@ -29,9 +29,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(4);
 const REACHABLE_FOR: Duration = Duration::from_secs(12);
 /// How often a replica without a recent incoming connection reads the complaints about itself.
 const COMPLAINT_POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// A replica checks its successors in each ring until this many answer.
+/// A replica checks the peers that follow it in each ring until this many answer.
 const TARGET_HEALTHY_NEIGHBOURS: usize = 2;
-/// The most successors that a replica checks in one ring. If all fail, it may be unable to dial at all.
+/// The most neighbours that a replica checks in one ring. If all fail, it may be unable to dial at all.
 const MAX_NEIGHBOURS: usize = 8;
 /// How long dials to this process's own address must keep failing before it counts as unreachable. This grace
 /// period applies only after one such dial has succeeded.
@@ -55,7 +55,8 @@ struct Shared {
 #[derive(Debug, Clone, PartialEq)]
 struct Peer {
     replica: ReplicaId,
-    /// The id of the peer's roster entry, if that entry lasts as long as its process.
+    /// The id of the peer's entry in the store's list of replicas, if that entry lasts as long as its
+    /// process.
     entry: Option<AttemptId>,
 }
 
@@ -82,15 +83,15 @@ impl Ring {
         // The key sorts the ids above this replica's first, and then wraps around.
         let others: BTreeMap<_, _> =
             members.filter(|(id, _)| *id != me).map(|(id, entry)| ((id < me, id), entry)).collect();
-        let successors: Vec<_> = others
+        let next_peers: Vec<_> = others
             .into_iter()
             .take(MAX_NEIGHBOURS)
             .map(|((_, id), entry)| Peer { replica: id.clone(), entry })
             .collect();
-        self.witnesses
-            .shared
-            .rings
-            .send_if_modified(|rings| rings.insert(self.id, successors.clone()) != Some(successors));
+        self.witnesses.shared.rings.send_if_modified(|rings| {
+            let previous_peers = rings.insert(self.id, next_peers.clone());
+            previous_peers != Some(next_peers)
+        });
     }
 }
 
@@ -145,14 +146,17 @@ impl Witnesses {
         Ring { witnesses: self.clone(), id: seed::fresh() }
     }
 
+    /// Returns whether any ring has another replica.
     pub(crate) fn has_peers(&self) -> bool {
         self.shared.has_peers()
     }
 
+    /// Returns whether another process has ever connected to this one.
     pub(super) fn was_reached(&self) -> bool {
         self.shared.last_connection_at.borrow().is_some()
     }
 
+    /// Waits until [`Self::was_reached`] is true.
     pub(super) async fn until_reached(&self) {
         let _ = self.shared.last_connection_at.subscribe().wait_for(Option::is_some).await;
     }
@@ -258,9 +262,9 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
         let dial = |address: Address| (self.dial)(address.clone()).map(|result| result.map(|()| address));
         let dials: Vec<_> = neighbour.addresses.iter().cloned().map(dial).collect();
         let had_answered = std::mem::take(&mut neighbour.has_answered);
-        if !dials.is_empty()
-            && let Ok((address, _)) = select_ok(dials).await
-        {
+        // `select_ok` panics on an empty list.
+        let first_success = if dials.is_empty() { None } else { select_ok(dials).await.ok() };
+        if let Some((address, _remaining_dials)) = first_success {
             neighbour.addresses = vec![address];
             neighbour.has_answered = true;
         } else if had_answered {
@@ -280,7 +284,8 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
         loop {
             rings.mark_unchanged();
             for replica in self.neighbours(&failing_neighbours) {
-                if being_checked.insert(replica.clone()) {
+                let is_new = being_checked.insert(replica.clone());
+                if is_new {
                     checks.push(self.check(self.new_neighbour(replica)));
                 }
             }
@@ -333,8 +338,8 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
         }
     }
 
-    /// Returns the replicas to check: in each ring, the successors until [`TARGET_HEALTHY_NEIGHBOURS`] of
-    /// them are not failing.
+    /// Returns the replicas to check: in each ring, those that follow this one, until
+    /// [`TARGET_HEALTHY_NEIGHBOURS`] of them are not failing.
     fn neighbours(&self, failing_neighbours: &BTreeMap<ReplicaId, Neighbour>) -> BTreeSet<ReplicaId> {
         let mut neighbours = BTreeSet::new();
         for ring in self.shared.rings.borrow().values() {
@@ -362,6 +367,7 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
             if error.is_none() {
                 grace = SELF_DIAL_GRACE;
             }
+            // Consecutive failures keep the time of the first, so that the grace period does not restart.
             let counts_from = self
                 .self_dial_failure
                 .borrow()
@@ -373,7 +379,7 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
     }
 
     /// Reports this process as reachable after each incoming connection. Without a recent one, reports what
-    /// the complaints show.
+    /// the complaints and the dials to its own address show.
     async fn report_reachability(&self, report: impl Fn(Option<String>)) {
         let mut last_connection_rx = self.shared.last_connection_at.subscribe();
         loop {
@@ -390,6 +396,7 @@ impl<D: Fn(Address) -> BoxFuture<'static, Result<(), String>>> Witness<D> {
                         complaints = stored_complaints;
                         read_at = Instant::now();
                     }
+                    // Complaints that could not be read again for this long may have expired in the store.
                     if read_at.elapsed() >= Complaint::TTL {
                         complaints.clear();
                     }

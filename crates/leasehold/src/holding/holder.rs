@@ -4,7 +4,7 @@
 //!
 //! The holder never waits for I/O: it sends requests to the store client, and receives the answers as
 //! messages. It releases the lease only after the worker and every task of the term have been joined
-//! (invariant I6).
+//! (I6 in `docs/invariants.md`).
 
 mod cold_start;
 mod handoff;
@@ -36,6 +36,7 @@ use leasehold_core::{
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::sync::Arc;
 
+/// An input for a [`HeldTerm`].
 // Large, rare variants are boxed, because every message of an actor is as large as the largest variant.
 #[derive(Debug)]
 pub(crate) enum HolderMsg {
@@ -59,7 +60,7 @@ pub(crate) enum HolderMsg {
     HandOff { ask: Box<Ask>, requester: Requester },
     /// A handoff message from another replica.
     Message { from: ReplicaId, message: Box<HandoffMessage> },
-    /// The result of checking that the candidate of a proposal is in the roster and reachable.
+    /// The result of checking that a candidate that is asked to take over still campaigns, and is reachable.
     Checked { candidate: ReplicaId, proposal: HandoffId, result: Result<(), Arc<str>> },
     /// The candidate will not take over, and may be unable to decline by itself.
     CandidateGone { candidate: ReplicaId, why: Arc<str> },

@@ -1,5 +1,5 @@
-//! Works out from the steps of a handoff why the next term begins without its warm-up, for the warning that
-//! the leader logs.
+//! Works out from the steps of a handoff why the next term may begin *cold*, that is, without the result of
+//! the user's warm-up. The leader logs the explanation as a warning.
 
 use leasehold_core::{
     ReplicaId,
@@ -23,7 +23,7 @@ pub(super) struct ColdStart {
     candidate_count: usize,
     was_worker_asked_to_stop: bool,
     /// Whether the term deliberately ends without a successor, so that no warning is due.
-    is_intended: bool,
+    is_warning_suppressed: bool,
     /// Whether the search for a successor was cut short because the lease was about to be lost.
     is_renewal_overdue: bool,
 }
@@ -31,10 +31,11 @@ pub(super) struct ColdStart {
 impl ColdStart {
     /// Records that the term deliberately ends without a successor, for example because its partition was
     /// removed.
-    pub(super) const fn on_intended(&mut self) {
-        self.is_intended = true;
+    pub(super) const fn suppress_warning(&mut self) {
+        self.is_warning_suppressed = true;
     }
 
+    /// Records that the search for a successor was skipped, because the store is too slow.
     pub(super) const fn on_slow_store(&mut self) {
         self.obstacle = Some("the store is too slow to find a successor in the time of the stop");
     }
@@ -56,6 +57,7 @@ impl ColdStart {
         self.asked_candidates.retain(|candidate, _| candidates.contains(candidate));
     }
 
+    /// Records who was asked, who has declined or is ready, and whether the worker was asked to stop.
     pub(super) fn on_step(&mut self, step: &Step) {
         match step {
             Step::Proposed(candidate) => {
@@ -74,10 +76,13 @@ impl ColdStart {
         }
     }
 
-    /// Returns why the next term begins cold. Returns `None` if it does not, or if the lease was lost, which
-    /// has its own warning.
-    pub(super) fn cause(&self, ending: &Ending) -> Option<String> {
-        if self.is_intended {
+    /// Returns why the next term may begin cold, or `None` if no warning is due:
+    ///
+    /// * This replica keeps leading, or a ready successor has taken over.
+    /// * No successor was wanted, or there seems to be none.
+    /// * The lease was not released in an orderly way. A loss has its own warning.
+    pub(super) fn explain(&self, ending: &Ending) -> Option<String> {
+        if self.is_warning_suppressed {
             return None;
         }
         match (ending, &self.successor) {
@@ -87,14 +92,14 @@ impl ColdStart {
                 _,
             ) => None,
             (Ending::Done { .. }, Some(_)) => None,
-            (Ending::Released(why), Some(successor)) => self.cause_with_successor(successor, why),
-            (_, None) => self.cause_without_successor(),
+            (Ending::Released(why), Some(successor)) => self.explain_with_successor(successor, why),
+            (_, None) => self.explain_without_successor(),
         }
     }
 
     /// Explains why a `successor` that was ready did not take over. Returns `None` if it is no longer a
     /// candidate, or if it declined and there is no other candidate that could start cold.
-    fn cause_with_successor(&self, successor: &ReplicaId, why: &Vacated) -> Option<String> {
+    fn explain_with_successor(&self, successor: &ReplicaId, why: &Vacated) -> Option<String> {
         match self.asked_candidates.get(successor)? {
             Some(_) if self.candidate_count <= 1 => None,
             Some(refusal) => Some(format!("{successor} was ready, and has then declined: {refusal}")),
@@ -103,7 +108,7 @@ impl ColdStart {
     }
 
     /// Explains why no candidate became ready. Returns `None` if there seems to be no candidate.
-    fn cause_without_successor(&self) -> Option<String> {
+    fn explain_without_successor(&self) -> Option<String> {
         if !self.was_worker_asked_to_stop {
             if self.asked_candidates.is_empty() {
                 return None;

@@ -85,11 +85,11 @@ impl HeldTerm {
             _ => Duration::ZERO,
         };
 
-        // Skip a search that cannot finish in time, and record why the next leader may start without its
-        // warm-up.
+        // A departure without a search wants no successor, so it needs no warning of a cold start. Otherwise
+        // skip a search that cannot finish in time, and record that as the reason for the warning.
         if let Some(handoff) = &mut self.observers.handoff {
             if !plan.has_search() {
-                handoff.cold_start.on_intended();
+                handoff.cold_start.suppress_warning();
             } else if is_new_handoff && is_too_slow_to_search(latency, limits.within) {
                 limits.within = Duration::ZERO;
                 handoff.cold_start.on_slow_store();
@@ -153,8 +153,11 @@ impl HeldTerm {
         self.machine.set_prefers_first(prefers_first);
     }
 
-    /// Sets up the state of a new handoff. Returns `false` if a handoff is already under way, or the term is
-    /// already ending.
+    /// Sets up the state of a new handoff, and replaces the term's state machine. Returns `false` instead if
+    /// a handoff is already under way, or the term is already ending.
+    ///
+    /// In either case, `ask.trace` becomes the `stop_trace` if there is none yet. A new handoff also opens
+    /// its span and, if that is traced, replaces `ask.trace` with the span's context.
     fn prepare_handoff(&mut self, id: HandoffId, ask: &mut Ask, end_kind: EndKind) -> bool {
         if self.stop_trace == TraceContext::NONE {
             self.stop_trace = ask.trace.clone();
@@ -189,6 +192,8 @@ impl HeldTerm {
         }
     }
 
+    /// Passes a candidate's message to the state machine. If it is expected, first records whether the
+    /// candidate is ready or starting its worker.
     pub(super) fn on_message(&mut self, from: ReplicaId, message: HandoffMessage) {
         if let Some(handoff) = &mut self.observers.handoff
             && self.machine.expects(&from, &message)
@@ -228,7 +233,8 @@ impl HeldTerm {
         self.step(Event::Candidates(replicas));
     }
 
-    /// Sends the proposal that was held back for this check, or gives the candidate up if the check failed.
+    /// Handles the result of checking that `candidate` is in the roster and reachable. Sends the proposal
+    /// that was held back for the check, or gives the candidate up if it failed.
     pub(super) fn on_checked(
         &mut self,
         candidate: ReplicaId,
@@ -274,6 +280,7 @@ impl HeldTerm {
         let _ = self.ctx.messenger.cast(MessengerMsg::Send { to, message });
     }
 
+    /// Requests the lease's record. The answer arrives as [`HolderMsg::Inspected`].
     pub(super) fn read_record(&self) {
         let me = self.me.clone();
         let done = Reply::new(move |answer: Result<LeaseRecord, StoreError>| {
@@ -284,7 +291,8 @@ impl HeldTerm {
         let _ = self.ctx.store_client.cast(StoreClientMsg::Inspect { name, within, done });
     }
 
-    /// Tells the state machine which replica has acquired the lease according to `record`.
+    /// Tells the state machine which replica has acquired the lease according to `record`. A later term also
+    /// cancels the delayed `Yours`.
     pub(super) fn on_record(&mut self, record: &LeaseRecord) {
         let own_fence = self.claim().fence;
         // The new leader's term may be over already. Then the record names it as the predecessor.
@@ -308,7 +316,8 @@ impl HeldTerm {
         self.step(Event::Observed(holder));
     }
 
-    /// Records a step of the handoff in its spans, and publishes it.
+    /// Records a step of the handoff for its spans and the warning of a cold start, and publishes it. The
+    /// first proposal makes a quiet handoff public, and `Joined` moves `stop_trace` to the commit span.
     pub(super) fn report_step(&mut self, step: &Step) {
         let now = self.ctx.now();
         let Some(handoff) = &mut self.observers.handoff else { return };
@@ -324,11 +333,13 @@ impl HeldTerm {
             _ => {}
         }
 
-        let worker = if *step == Step::Joined { self.worker.end(&self.term) } else { WorkerEnd::RUNNING };
+        // How the worker has ended is known only once it has been joined.
+        let worker_outcome =
+            if *step == Step::Joined { self.worker.end(&self.term) } else { WorkerEnd::RUNNING };
         let Some(handoff) = &mut self.observers.handoff else { return };
         let elapsed = now.since(handoff.begun_at);
         if let Some(spans) = &mut handoff.spans {
-            spans.on_step(step, &worker);
+            spans.on_step(step, &worker_outcome);
         }
         if *step == Step::Joined {
             handoff.joined_at = Some(now);
@@ -345,7 +356,8 @@ impl HeldTerm {
         self.publish_step(step, elapsed);
     }
 
-    /// Sends a step to the requesters and, unless the handoff is quiet, to followers and event subscribers.
+    /// Sends a step to the requesters. Unless the handoff is quiet, also sends it to followers and event
+    /// subscribers, and publishes it as the term's [`Standing`] while the term lasts.
     fn publish_step(&self, step: &Step, elapsed: Duration) {
         let Some(handoff) = &self.observers.handoff else { return };
         let id = handoff.id;
@@ -357,7 +369,8 @@ impl HeldTerm {
             return;
         }
         self.observers.followers.notify(&progress);
-        if self.cause.is_none() {
+        let is_term_over = self.cause.is_some();
+        if !is_term_over {
             let grant = &self.term.claim.grant;
             let standing = Standing::HandingOver { until: grant.trusted_until(), step: step.clone() };
             self.observers.standings.send(grant.fence(), standing);
@@ -365,10 +378,11 @@ impl HeldTerm {
         self.emit(Happening::Handoff { id, step: step.clone(), elapsed, gap: None });
     }
 
-    /// Closes the spans of the handoff, and reports how it ended.
+    /// Closes the spans of the handoff, reports how it ended, and warns if the next leader may start without
+    /// its warm-up. After an aborted handoff, clears its state, so that another can begin.
     pub(super) fn on_handoff_ended(&mut self, ending: Ending) {
         let now = self.ctx.now();
-        let worker = self.worker.end(&self.term);
+        let worker_outcome = self.worker.end(&self.term);
         let Some(handoff) = &mut self.observers.handoff else { return };
         let took = now.since(handoff.begun_at);
         let has_started = matches!(ending, Ending::Done { .. }) && !handoff.is_starting;
@@ -376,15 +390,17 @@ impl HeldTerm {
         // started.
         let gap = if has_started { handoff.joined_at.map(|at| now.since(at)) } else { None };
         if let Some(spans) = handoff.spans.take() {
-            let worker = if handoff.joined_at.is_some() { worker } else { WorkerEnd::RUNNING };
-            spans.end(&ending, gap, &worker);
+            let worker_outcome =
+                if handoff.joined_at.is_some() { worker_outcome } else { WorkerEnd::RUNNING };
+            spans.end(&ending, gap, &worker_outcome);
         }
 
         handoff.ending = Some(ending.clone());
         let id = handoff.id;
         let is_quiet = handoff.is_quiet;
-        let progress = Progress::Ended(Handover { id, ending: ending.clone(), took, gap });
-        let answer = if went_to_another_replica(&handoff.to, &ending) {
+        // Followers learn what happened. Requesters are told of a failure if they named another successor.
+        let follower_report = Progress::Ended(Handover { id, ending: ending.clone(), took, gap });
+        let requester_report = if went_to_another_replica(&handoff.to, &ending) {
             Progress::Ended(Handover {
                 id,
                 ending: Ending::Released(Vacated::TakenByAnother),
@@ -392,18 +408,27 @@ impl HeldTerm {
                 gap: None,
             })
         } else {
-            progress.clone()
+            follower_report.clone()
         };
 
         if self.observers.warns_of_cold_start
-            && let Some(cause) = handoff.cold_start.cause(&ending)
+            && let Some(cause) = handoff.cold_start.explain(&ending)
         {
-            log_or_count!(warn, target: "leasehold::event", self.ctx.store.incidents(), self.term.name(), cause: cause, "the next leader may start without its warm-up", replica = %self.ctx.replica, cause);
+            log_or_count!(
+                warn,
+                target: "leasehold::event",
+                self.ctx.store.incidents(),
+                self.term.name(),
+                cause: cause,
+                "the next leader may start without its warm-up",
+                replica = %self.ctx.replica,
+                cause
+            );
         }
 
-        self.observers.answer_requesters(&answer);
+        self.observers.answer_requesters(&requester_report);
         if !is_quiet {
-            self.observers.followers.notify(&progress);
+            self.observers.followers.notify(&follower_report);
             let step = Step::Ended(ending.clone());
             self.emit(Happening::Handoff { id, step, elapsed: took, gap });
         }

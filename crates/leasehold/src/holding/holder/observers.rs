@@ -1,4 +1,5 @@
-//! The state that a holder keeps in order to report on its term. No decision about the lease depends on it.
+//! The state with which a *holder*, which runs one term of a lease, reports on that term and answers requests
+//! for handoffs.
 
 use super::{TermEvent, cold_start::ColdStart, spans::HandoffSpans};
 use crate::{
@@ -14,7 +15,7 @@ use leasehold_core::{
 
 /// The recipients of a term's reports, and what they have been told.
 pub(super) struct Observers {
-    /// The election that started this holder.
+    /// Sends events to the election or the single job that started this holder.
     pub(super) owner: Callback<TermEvent>,
     /// Publishes the term's *standing*: whether its lease is held, at risk or lost.
     pub(super) standings: StandingFeed,
@@ -26,7 +27,7 @@ pub(super) struct Observers {
     pub(super) warns_of_cold_start: bool,
     /// The latest problem that would explain a loss: a failed renewal, or a forced release.
     pub(super) last_problem: Option<Box<str>>,
-    /// The state of the latest handoff. `None` until one is requested.
+    /// The state of the latest handoff. `None` until one is requested, and after it was aborted.
     pub(super) handoff: Option<Box<HandoffObservers>>,
     /// The requesters that wait for the end of the handoff.
     pub(super) requesters: Vec<Requester>,
@@ -80,6 +81,7 @@ pub(super) struct HandoffObservers {
     pub(super) joined_at: Option<Moment>,
     /// The open spans. They end with the handoff, because the term may last much longer if the worker blocks.
     pub(super) spans: Option<HandoffSpans>,
+    /// The trace context of the span of the whole handoff.
     pub(super) trace: TraceContext,
     /// Whether the successor's last message said that its worker is starting.
     pub(super) is_starting: bool,
@@ -90,6 +92,7 @@ pub(super) struct HandoffObservers {
 }
 
 impl HandoffObservers {
+    /// Creates the state for a handoff that begins now, and opens its span.
     pub(super) fn new(ctx: &Context, claim: &Claim, id: HandoffId, ask: &Ask) -> Self {
         let spans = HandoffSpans::new(&ctx.traces, claim, id, ask);
         Self {
@@ -123,7 +126,8 @@ struct Follower {
 }
 
 impl Followers {
-    /// Adds a follower, and replaces any earlier subscription of the same replica.
+    /// Adds a follower, and replaces any earlier subscription of the same replica. Drops the oldest follower
+    /// if there is no room.
     pub(super) fn add(&mut self, replica: ReplicaId, requester: Requester) {
         self.entries.retain(|follower| follower.replica != replica);
         if self.entries.len() >= MAX_FOLLOWERS {

@@ -27,10 +27,10 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-/// The delay before the first check that a candidate is still in the roster. Most candidates answer sooner,
-/// and cost no further read.
-const FIRST_CHECK_DELAY: Duration = Duration::from_millis(250);
-/// The longest interval between two checks of a candidate, which may take a long time to warm up.
+/// The shortest delay before each check that a candidate is still in the roster. Most candidates answer
+/// before the first check, and cost no further read.
+const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The interval between two checks grows up to this, unless `min_check_interval` is longer.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// The shortest interval between two reads of the roster while waiting for an invited replica.
 const MIN_INVITATION_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -45,6 +45,7 @@ pub(super) struct Proposals {
     ctx: Context,
     holder: Callback<HolderMsg>,
     lease: LeaseName,
+    /// Who may take over: any candidate in the roster, or the members that a group names.
     pub(super) successors: Successors,
     /// The deadline for finding a successor, if the leader is leaving.
     pub(super) search_until: Instant,
@@ -91,7 +92,7 @@ impl Proposals {
             successors: Successors::Candidates,
             search_until: Instant::now(),
             probes,
-            min_check_interval: FIRST_CHECK_DELAY.max(noticed_within),
+            min_check_interval: MIN_CHECK_INTERVAL.max(noticed_within),
             first_check_at: None,
             open: BTreeMap::new(),
             guess_permit: None,
@@ -101,7 +102,9 @@ impl Proposals {
     }
 
     /// Returns the candidates if they are known already. The list is empty if no further member should be
-    /// asked yet. With `None`, the holder receives the candidates in a later message.
+    /// asked yet. With `None`, the holder receives the candidates in a later message: from the read of the
+    /// roster that this starts, or from a group that has yet to name them. In a group, this may also take or
+    /// release the permit to guess.
     ///
     /// `live_candidates` has the candidates that may be warming up, in the order in which they were asked.
     pub(super) fn find_candidates(
@@ -139,6 +142,7 @@ impl Proposals {
         Some(members.iter().filter(is_free).cloned().collect())
     }
 
+    /// Returns how long the proposal to `candidate` has been open, or zero if there is none.
     fn proposal_age(&self, candidate: &ReplicaId) -> Duration {
         self.open.get(candidate).map_or(Duration::ZERO, |open| open.opened_at.elapsed())
     }
@@ -204,7 +208,8 @@ impl Proposals {
         if can_send_now { self.take_unsent(to) } else { None }
     }
 
-    /// Stores a new proposal as unsent, and spawns the check of its candidate.
+    /// Stores a new proposal as unsent, and spawns the check of its candidate. In a group, marks the
+    /// candidate as busy, unless the proposal is a hedge.
     fn add_proposal(&mut self, to: &ReplicaId, proposal: HandoffMessage) {
         let inviter = inviter_of(&self.successors);
         let check = CandidateCheck {
@@ -261,7 +266,8 @@ impl Proposals {
         self.reminder = None;
     }
 
-    /// Keeps the proposals for which `is_open` is true, and cancels the checks of all others.
+    /// Keeps the proposals for which `is_open` is true, and cancels the checks of all others. Releases the
+    /// permit to guess if none is left.
     pub(super) fn retain(&mut self, is_open: impl Fn(&ReplicaId, HandoffId) -> bool) {
         self.open.retain(|candidate, open| is_open(candidate, open.id));
         if self.open.is_empty() {
@@ -299,7 +305,8 @@ struct CandidateCheck {
 }
 
 impl CandidateCheck {
-    /// Reports whether the candidate is reachable, and reports again if it leaves the roster.
+    /// Reports whether the candidate is reachable, and reports again if it leaves the roster. With an
+    /// `inviter`, first waits for the candidate to join the roster, and reports if it does not.
     async fn run(mut self, inviter: Option<Inviter>, probes: Option<Arc<Probes>>) {
         if let Some(inviter) = inviter {
             if !self.wait_for_candidacy(inviter.timeout).await {

@@ -32,7 +32,7 @@ const MIN_ROUND_TRIPS_PER_SEARCH: u32 = 5;
 pub(super) enum EndKind {
     /// The term ends whether or not a successor is found.
     Leave,
-    /// A handoff was requested, and the worker continues if it fails.
+    /// A handoff was requested. The worker continues if no successor is found.
     Handoff,
     /// A handoff was requested while a dependency of the worker is unavailable.
     HandoffOfStuckWorker,
@@ -42,11 +42,11 @@ pub(super) enum EndKind {
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     pub(crate) timing: Timing,
-    /// How long to wait for a killed worker before an overrun is reported.
+    /// How long to wait for a killed worker to end. A worker that takes longer is reported as an *overrun*.
     pub(crate) join_within: Duration,
     /// The timeout of a release.
     pub(crate) release_within: Duration,
-    /// Whether to abort the process on an *overrun*, when a killed worker does not end in time.
+    /// Whether to abort the process on an overrun.
     pub(crate) abort_on_overrun: bool,
     /// How long the worker may go without progress before it counts as stuck. With `None`, it counts as stuck
     /// only if it blocks its thread for a ttl.
@@ -124,7 +124,8 @@ impl Settings {
         self.plan(latency).answer
     }
 
-    /// Returns the longest wait for a successor to take over.
+    /// Returns how long a leader waits for its successor to take over, without any allowance for the latency
+    /// of renewals.
     pub(crate) fn takeover_timeout(&self) -> Duration {
         let plan = self.plan(Duration::ZERO);
         plan.window + plan.answer
@@ -148,6 +149,6 @@ pub(crate) struct HolderArgs {
     pub(crate) sent: Moment,
     /// The remaining ttl that the store reported with the grant.
     pub(crate) remaining: Duration,
-    /// Receives the events of the term: the election or hold that started this holder.
+    /// Sends the events of the term to the election or the single job that started this holder.
     pub(crate) owner: Callback<TermEvent>,
 }

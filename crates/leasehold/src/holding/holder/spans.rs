@@ -27,7 +27,8 @@ pub(super) struct HandoffSpans {
     quiesce: Option<OwnedSpan>,
     /// The span of the whole handoff. Declared after its children, so that it is dropped last.
     pub(super) whole: PendingSpan,
-    /// Whether another replica was named or asked.
+    /// Whether releasing the lease to anyone counts as a failure. Set when another replica is named or asked.
+    /// Cleared if the worker ends by itself, unless a candidate has declined.
     has_candidate: bool,
     /// Whether the successor is ready, and has not withdrawn.
     is_ready: bool,
@@ -36,6 +37,7 @@ pub(super) struct HandoffSpans {
 }
 
 impl HandoffSpans {
+    /// Opens the span of the whole handoff.
     pub(super) fn new(traces: &Traces, claim: &Claim, id: HandoffId, ask: &Ask) -> Self {
         Self {
             proposals: Vec::new(),
@@ -120,7 +122,8 @@ impl HandoffSpans {
         }
     }
 
-    fn open_step_spans(&self) -> impl Iterator<Item = &Span> {
+    /// Returns the child spans that are still open.
+    fn unfinished_spans(&self) -> impl Iterator<Item = &Span> {
         self.proposals.iter().map(|(_, span)| span).chain(&self.step).chain(self.quiesce.as_deref())
     }
 
@@ -134,7 +137,7 @@ impl HandoffSpans {
     /// successor has confirmed its start.
     pub(super) fn end(mut self, ending: &Ending, gap: Option<Duration>, worker: &WorkerEnd) {
         let failure = self.failure(ending, gap);
-        for span in self.open_step_spans() {
+        for span in self.unfinished_spans() {
             span.record("outcome", ending.as_str());
             if let Some(failure) = &failure {
                 failure.record(span);
@@ -172,6 +175,7 @@ impl HandoffSpans {
             )),
             Ending::Aborted(Kept::NobodyReady | Kept::Withdrawn)
             | Ending::Released(Vacated::ToAnyone | Vacated::Withdrawn | Vacated::NotStarted) => {
+                // If the ending is a failure, the last refusal explains it best.
                 Some(failure?.with_message(self.last_refusal.clone()))
             }
             _ => failure,
@@ -183,7 +187,7 @@ impl HandoffSpans {
 /// shutdown timed out.
 impl Drop for HandoffSpans {
     fn drop(&mut self) {
-        for span in self.open_step_spans() {
+        for span in self.unfinished_spans() {
             record_cancelled(span, "the handoff was cut off in this step");
         }
     }
@@ -195,7 +199,8 @@ fn record_late(proposal: &Span, outcome: &str) {
 }
 
 /// Describes a worker's outcome for a span. `reported` is what the worker passed to `Term::work_ended`, for
-/// example from a child process's exit status.
+/// example from a child process's exit status. `is_interrupted` says that the term ended with work
+/// unfinished.
 pub(super) fn worker_end(outcome: &WorkerOutcome, reported: WorkEnd, is_interrupted: bool) -> WorkerEnd {
     const KILLED: &str = "the worker had not stopped when its time was over, and was killed";
     let failed = |name, kind, message: &str| WorkerEnd { name, failure: Some(Failure::new(kind, message)) };
@@ -204,6 +209,7 @@ pub(super) fn worker_end(outcome: &WorkerOutcome, reported: WorkEnd, is_interrup
         (WorkerOutcome::NotStarted(why), _) => failed("not-started", "worker-failed", why),
         (WorkerOutcome::Killed, _) => failed("killed", "worker-killed", KILLED),
         (_, WorkEnd::Killed) if is_interrupted => failed("killed", "worker-killed", KILLED),
+        // Work that was killed with nothing left unfinished has not failed.
         (_, WorkEnd::Killed) => WorkerEnd { name: "terminated", failure: None },
         (_, WorkEnd::Failed) => failed("failed", "worker-failed", "the work was reported as failed"),
         _ if is_interrupted => {
