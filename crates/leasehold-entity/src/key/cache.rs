@@ -11,6 +11,7 @@ use hashlink::LinkedHashMap;
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
+/// Identifies an entity's state within one term.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct CacheKey {
     /// Identifies the term within this process.
@@ -32,6 +33,7 @@ const MIN_BYTES_FOR_VALUE: usize = 1 << 10;
 /// capacity.
 const VALUE_SIZE_FACTOR: usize = 2;
 
+/// The cache. It holds each *state* as JSON, and for large states may also hold the parsed *value*.
 pub(super) struct Cache {
     max_entities: usize,
     max_bytes: usize,
@@ -41,9 +43,11 @@ pub(super) struct Cache {
     max_idle_time: Duration,
     /// The cached states, the least recently used first.
     entries: LinkedHashMap<CacheKey, Entry>,
+    /// The total size of `entries`, by [`entry_bytes`].
     bytes: usize,
     /// The parsed values of some of these states. They are evicted before any state when memory is short.
     values: LinkedHashMap<CacheKey, CachedValue>,
+    /// The total estimated size of `values`.
     value_bytes: usize,
 }
 
@@ -74,13 +78,15 @@ impl Cache {
     }
 
     /// Removes and returns the state of a key that becomes active, with its parsed value if that is cached.
+    /// Also evicts other entries if active keys now need their memory.
     pub(super) fn take(&mut self, key: &CacheKey) -> Option<(IdleKey, Option<Value>)> {
         let taken = self.remove(key);
         self.shrink_to_limits();
         taken
     }
 
-    /// Caches the state of a key that has become idle. The parsed value is kept only for a large state.
+    /// Caches the state of a key that has become idle, and evicts entries as the limits require. The parsed
+    /// value is kept only for a large state.
     pub(super) fn put(&mut self, key: CacheKey, idle: IdleKey, value: Option<Value>) {
         debug_assert!(!self.entries.contains_key(&key), "a key takes its state out before it has another");
         if let Some(value) = value
@@ -137,6 +143,7 @@ impl Cache {
     }
 }
 
+/// Whether the state is large enough for its parsed value to be cached.
 fn may_have_value(idle: &IdleKey) -> bool {
     idle.state.json.len() >= MIN_BYTES_FOR_VALUE
 }

@@ -1,5 +1,5 @@
-//! The resources that all keys of one kind share in a process: the user's code, the cache of idle states, and
-//! the pacers.
+//! The resources that all keys of one kind (a type of entity) share in a process: the user's code, the cache
+//! of idle states, and the [`Pacer`]s, which decide when handlers may be polled.
 
 use super::{
     cache::{Cache, CacheSize},
@@ -23,6 +23,7 @@ use tokio::time::sleep;
 /// How often idle entities are evicted, and the metrics of the cache are updated.
 const CACHE_TRIM_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The shared resources of one kind. Each of its shards in this process holds a reference.
 pub(crate) struct Common {
     pub(super) kind: Arc<Kind>,
     pub(super) runner: Box<dyn Runner>,

@@ -46,9 +46,11 @@ use tracing::{Instrument, Span, field::Empty};
 
 type Work = machine::Work<Box<Call>>;
 
+/// Runs the turns of one key, one at a time. A key has at most one driver.
 pub(super) struct Driver {
     keys: Arc<Keys>,
     lineage: Arc<Lineage>,
+    /// The page whose rows are being handled, if any.
     page: Option<OpenPage>,
     /// The timing of the call that has left the queue, until its turn begins.
     preparing: Option<Timing>,
@@ -81,6 +83,7 @@ impl Driver {
         Self { keys, lineage, page: None, preparing: None, estimates: Mutex::default(), sample: None }
     }
 
+    /// Follows the machine's instructions until it says to stop.
     pub(super) async fn run(&mut self) {
         let mut parked_backoff = None;
         loop {
@@ -108,12 +111,14 @@ impl Driver {
         }
     }
 
+    /// Waits until the commits of all submitted turns have ended.
     async fn await_submissions(&self) {
         // The error needs no handling: the commit's callback tells the machine of a rejection, and any other
         // error ends the term.
         let _ = self.wait(pin!(self.settle()), || None).await;
     }
 
+    /// Waits for the *recovery* after a rejected commit, which records the failure of the responsible row.
     async fn await_recovery(&self) {
         if let Some(mut recovery) = self.update(|active| active.recovery.clone()) {
             // Nothing is ever sent. The channel closes when the recovery ends, so the error is expected.
@@ -139,10 +144,12 @@ impl Driver {
         let suspect = self.count_turn(&work).map(Box::new);
         match self.try_turn(&mut work, suspect.as_deref(), &span).await {
             Ok(Some(turn)) => self.submit(work, turn, suspect.map(|suspect| *suspect), span),
+            // The turn cannot begin yet, so its work is queued again.
             Ok(None) => match work {
                 Work::Call(call) => self.update(|active| active.machine.put_back(call)),
                 Work::Row(row) => self.update(|active| active.machine.put_back_row(&row)),
             },
+            // The turn was given up. A caller is told why, while a row stays due in the database.
             Err(reason) => match work {
                 Work::Call(call) => call.inner.refuse(reason),
                 Work::Row(_) => self.update(|active| active.machine.skip_page()),
@@ -176,6 +183,8 @@ impl Driver {
             Work::Call(call) => call.inner.admit(),
             Work::Row(row) => self.report_delivery(row),
         }
+        // Skip the handler if the ending is already known: a retried call has a stored reply, or a suspect is
+        // to become a dead letter.
         if let Some(ending) = ending {
             let outcome = if matches!(*ending, Ending::Repeated(Ok(_))) { "repeated" } else { "failed" };
             self.report(work, span, outcome, Duration::ZERO);
@@ -200,7 +209,7 @@ impl Driver {
     }
 
     /// Runs the handler. Each poll needs a [`PollPermit`], so that memory is reserved before the handler
-    /// writes. `waits_for_driver` is set while the turn waits for the driver, and not for its own code.
+    /// writes. `waits_for_driver` is set while the driver, and not the user's code, delays the turn.
     async fn run_handler(
         &self,
         work: &Work,
@@ -257,9 +266,11 @@ impl Driver {
         waits_for_driver.store(true, Relaxed);
         if let Ok(outcome) = &mut result
             && outcome.mail.is_some()
-            && let Err(reason) = Box::pin(self.check_mail(outcome, work, span)).await
         {
-            result = Err(reason.into());
+            let prepared = Box::pin(self.prepare_mail(outcome, work, span)).await;
+            if let Err(reason) = prepared {
+                result = Err(reason.into());
+            }
         }
         let ending = self.ending_of(work, result, span)?;
         Ok(FinishedTurn { ending, took: steps.spent, reservation })
@@ -267,6 +278,8 @@ impl Driver {
 
     /// Converts the handler's result into an ending to submit. A failure that the user's code has not caused
     /// is returned as an error instead, so that it is not counted against the work.
+    ///
+    /// On success, this also stamps the turn's history entry with the id of its trace.
     fn ending_of(
         &self,
         work: &Work,
@@ -311,7 +324,7 @@ impl Driver {
     }
 
     /// Checks that the receivers of a turn's messages exist and are not full, and attaches the turn's trace.
-    async fn check_mail(&self, outcome: &mut Outcome, work: &Work, span: &Span) -> Result<(), Reason> {
+    async fn prepare_mail(&self, outcome: &mut Outcome, work: &Work, span: &Span) -> Result<(), Reason> {
         let kind = &self.shard().kind;
         let Some(mail) = &mut outcome.mail else { return Ok(()) };
         kind.backend.check_destinations(&mail.sent).await.map_err(turn_error)?;
@@ -322,13 +335,13 @@ impl Driver {
         }
         if !mail.sent.is_empty() {
             mail.trace = trace_text(&kind.instruments.context_of(span));
+            // A call begins a chain of messages. For a row, the submission replaces this count.
             mail.hops = 1;
         }
         Ok(())
     }
 
-    /// Applies a finished turn, and queues its commit. This is the only caller of
-    /// [`Key::submit`](machine::Key::submit).
+    /// Applies a finished turn with [`Key::submit`](machine::Key::submit), and queues its commit.
     fn submit(&self, work: Work, turn: FinishedTurn, suspect: Option<Suspect>, span: OwnedSpan) {
         let FinishedTurn { ending, took, reservation } = turn;
         let shard = self.shard();
@@ -391,7 +404,8 @@ impl Driver {
         let span = tracing::info_span!(
             target: TARGET, parent: work.call().and_then(|call| call.parent.id()), "entity.turn",
             kind = &*kind.name, lease = %owner.term.name(), trigger = trigger_of(work), outcome = Empty,
-            key = kind.key_for_span(&self.lineage.key), otel.status_code = Empty, otel.status_description = Empty, "error.type" = Empty,
+            key = kind.key_for_span(&self.lineage.key),
+            otel.status_code = Empty, otel.status_description = Empty, "error.type" = Empty,
         );
         match work {
             Work::Row(row) if !row.is_alarm() => kind.continue_trace(span, row, row::continues_trace(row)),
@@ -399,6 +413,7 @@ impl Driver {
         }
     }
 
+    /// Records in the metrics how late a row is delivered, and how often it has failed before.
     fn report_delivery(&self, row: &Message) {
         let instruments = &self.shard().kind.instruments;
         let group = self.shard().kind.layout.name();
@@ -429,8 +444,10 @@ impl Driver {
             Ok(Ending::Failed { error, .. } | Ending::Postponed { error, .. }) => {
                 &Reason::Turn(error.clone())
             }
-            // The turn was dropped, and runs again.
-            Ok(_) | Err(Reason::NotReady | Reason::Database(_)) => return,
+            // These endings skip the handler, and `try_turn` reports them itself.
+            Ok(Ending::Repeated(_) | Ending::SetAside(_)) => return,
+            // A turn that a handoff or the database has interrupted does not count as failed.
+            Err(Reason::NotReady | Reason::Database(_)) => return,
             Err(reason) => reason,
         };
         leasehold::extension::record_error(span, reason.kind(), reason);

@@ -63,6 +63,7 @@ pub(crate) struct Input<'a> {
 /// What has started a turn.
 #[derive(Clone, Copy)]
 pub(crate) enum Trigger<'a> {
+    /// A caller's request, and its id.
     Call(&'a KeyedCall, &'a CallId),
     /// A stored message, timer, task result or alarm.
     Row(&'a Message),
@@ -94,12 +95,13 @@ pub(crate) struct Outcome {
     /// The messages, timers and tasks to add or cancel.
     pub(crate) mail: Option<Box<Mail>>,
     pub(crate) events: Vec<Bytes>,
-    /// The entry for the history. Each turn with an effect has one, and so has each turn of a row.
+    /// The entry for the history. If the kind keeps one, each turn of a row or with an effect has an entry.
     pub(crate) entry: Option<Box<NewEntry>>,
     pub(crate) reply: Bytes,
 }
 
 impl Outcome {
+    /// Whether the turn writes or publishes anything. A history entry counts only if it has recorded values.
     pub(crate) const fn has_effect(&self) -> bool {
         let has_recorded = matches!(&self.entry, Some(entry) if entry.recorded.is_some());
         self.state.is_write()
@@ -118,9 +120,12 @@ pub(crate) struct Failure {
     pub(crate) unreadable: Option<Unreadable>,
 }
 
+/// The input of a turn that this program cannot deserialize.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Unreadable {
+    /// The stored state.
     State,
+    /// The message that has triggered the turn.
     Message,
     /// The program is strict, and would drop a field of the state or of the message.
     Field,
@@ -134,7 +139,7 @@ impl From<Reason> for Failure {
 
 /// One run of a task, ready to be polled.
 pub(crate) struct TaskCode {
-    /// The name of the task in spans and metrics.
+    /// The type of the task, as spans and metrics show it.
     pub(crate) kind: &'static str,
     pub(crate) run: BoxFuture<'static, Result<TaskOutput, TaskError>>,
 }
@@ -146,7 +151,9 @@ pub(crate) struct TaskOutput {
     pub(crate) body: Bytes,
 }
 
+/// Why a run of a task has no result.
 pub(crate) enum TaskError {
+    /// The task has run, and has failed or timed out.
     Failed(String),
     /// The task has not run, because this program lacks its type, or cannot read it.
     Unreadable(String),
@@ -157,6 +164,7 @@ pub(crate) struct RunContext {
     pub(crate) key: Arc<str>,
     /// The idempotency key, which is the same in all runs of the task.
     pub(crate) id: String,
+    /// How many earlier runs have failed.
     pub(crate) failures: i64,
     pub(crate) events: RunEvents,
     /// The retry delay that the task has requested, should this run fail.
@@ -173,7 +181,7 @@ pub(crate) struct RunEvents {
 struct Publisher {
     outlet: Outlet,
     key: Arc<str>,
-    /// The name of the task, until watchers have been told that this run has begun.
+    /// The name of the task, until subscribers have been told that this run has begun.
     name: Option<Arc<str>>,
 }
 

@@ -1,11 +1,15 @@
-//! One key, as a pure state machine. It owns the state, its value, the receipts and the page. It has no
-//! clock, no lock, no randomness and no I/O: all such inputs are passed as arguments.
+//! One key, as a pure state machine. [`Key`] owns the entity's state, the queued calls, their receipts and
+//! the page. It has no clock, no lock, no randomness and no I/O: all such inputs are passed as arguments.
 //!
-//! **Only [`Key::submit`] lets a turn change the state, or have any other effect.** Until then, a turn can be
-//! dropped at any point. Two further transitions write, and both only reschedule or fail the turn's row:
+//! A *turn* is one run of a handler, and a *submission* is its writes on their way to the database. A
+//! *suspect* is a row that may have crashed a process. Its *mark* stores its crash counts, and a *precaution*
+//! postpones it before it runs, in case it crashes again. The [parent module](super) defines rows, pages,
+//! receipts and allowances.
+//!
+//! **A handler's changes take effect only through [`Key::submit`].** Until then, a turn can be dropped at any
+//! point. Two further transitions write, and both only reschedule or fail the turn's row:
 //! [`Key::submit_precaution`] before that turn, and [`Key::submit_recovery`] after its rejection. The other
-//! methods choose the next work, take in what the database has, or forget what can be read again. The [parent
-//! module](super) explains pages and allowances.
+//! methods choose the next work, take in what the database has, or forget what can be read again.
 //!
 //! ```text
 //! a turn       next ─► needed_reads, learn ─┬──────────────────────────────────────┬─► begin ─► submit ─► end
@@ -18,10 +22,6 @@
 //! A turn takes the lower path if its row is a suspect. A rejection takes the lower path if a row's turn
 //! caused it. Calling a method out of this order panics, because the key could otherwise lose a turn, or run
 //! it twice.
-//!
-//! A *turn* is one run of a handler, and a *submission* is its writes on their way to the database. A
-//! *suspect* is a row that may have crashed a process. Its *mark* stores its crash counts, and a *precaution*
-//! postpones it before it runs, in case it crashes again.
 
 mod submission;
 #[cfg(test)]
@@ -118,6 +118,7 @@ enum Stage {
     MustSetAside,
     /// The handler must wait until a precaution is submitted and committed.
     NeedsPrecaution,
+    /// The precaution is submitted, but not yet committed.
     AwaitsPrecaution,
     /// The handler has got the state.
     Begun,
@@ -132,6 +133,7 @@ enum RejectionState {
     Rejected,
     /// The cause was the turn of a row, whose failure is still to be counted.
     NeedsRecovery,
+    /// [`Key::submit_recovery`] has been called, and [`Key::end_recovery`] has not.
     AwaitsRecovery,
     /// The cause has ended, and so has its recovery. Further submissions are rejected only because they
     /// follow it.
@@ -173,8 +175,11 @@ pub(super) enum Work<C> {
 
 /// What the driver is to do.
 pub(super) enum Next<C> {
+    /// The driver runs a turn for this work.
     Turn(Work<C>),
+    /// The driver reads a page, and passes it to [`Key::open`].
     ReadPage,
+    /// The driver releases the finished page, and requests another if work is left over.
     ClosePage(Leftover),
     /// The driver waits until all submissions have ended.
     Settle,
@@ -184,6 +189,7 @@ pub(super) enum Next<C> {
     Restart,
     /// The driver waits a little, because all calls are parked.
     Pause,
+    /// The driver exits, because no work is left.
     Stop,
 }
 
@@ -257,12 +263,12 @@ impl<C: QueuedCall> Key<C> {
         settings: &Settings,
         new_id: impl FnOnce() -> AttemptId,
     ) -> Submission {
-        let stage = match ending {
+        let expected_stage = match ending {
             Ending::Done(_) | Ending::Failed { .. } | Ending::Postponed { .. } => Stage::Begun,
             Ending::Repeated(_) => Stage::Chosen,
             Ending::SetAside(_) => Stage::MustSetAside,
         };
-        self.advance(stage, Stage::NoTurn);
+        self.advance(expected_stage, Stage::NoTurn);
         let origin = match (work, &ending) {
             (Work::Call(_), _) => Origin::Call,
             (Work::Row(_), Ending::SetAside(_)) => Origin::SetAside,
@@ -326,7 +332,7 @@ impl<C: QueuedCall> Key<C> {
     }
 
     /// Discards the page after the turn of a row was dropped, because no later row may overtake it. The
-    /// search finds them again.
+    /// periodic search for due work finds these rows again.
     pub(super) fn skip_page(&mut self) {
         self.drop_turn();
         self.page = Some(Page::empty());
@@ -396,7 +402,7 @@ impl<C: QueuedCall> Key<C> {
     }
 }
 
-/// Probation, for a row that was under way at a crash.
+/// The handling of suspects.
 impl<C: QueuedCall> Key<C> {
     /// Decides from its crash counts whether the chosen row may run, and advances the turn's stage
     /// accordingly.
@@ -497,7 +503,7 @@ impl<C: QueuedCall> Key<C> {
     }
 }
 
-/// The order of the work.
+/// Construction, and the choice of the next work.
 impl<C: QueuedCall> Key<C> {
     pub(super) fn new(name: Arc<str>, keeps_history: bool) -> Self {
         Self {
@@ -570,7 +576,8 @@ impl<C: QueuedCall> Key<C> {
             return Next::Settle;
         }
         let is_page_first = has_page && self.is_page_next;
-        if !is_page_first && let Some(call) = self.take_ready_call(repetitions, is_parked) {
+        let call = if is_page_first { None } else { self.take_ready_call(repetitions, is_parked) };
+        if let Some(call) = call {
             self.is_page_next = true;
             self.stage = Stage::Chosen;
             return Next::Turn(Work::Call(call));
@@ -604,7 +611,8 @@ impl<C: QueuedCall> Key<C> {
     fn close_page(&mut self) -> Option<Leftover> {
         let page = self.page.as_ref()?;
         if self.is_rejected() {
-            // No row may pass the rejected one, not even in the next page. The search finds them again.
+            // No row may overtake the rejected one, so request no next page. The periodic search for due work
+            // finds the rows again.
             self.page = None;
             return Some(Leftover::default());
         }
@@ -614,11 +622,12 @@ impl<C: QueuedCall> Key<C> {
         self.page.take().map(Page::close)
     }
 
+    /// Dequeues the first call that is not parked. If a retry of it has arrived, it is flagged as repeated.
     fn take_ready_call(&mut self, repetitions: &Repetitions, is_parked: impl Fn(&C) -> bool) -> Option<C> {
         let index = self.calls.iter().position(|call| !is_parked(call))?;
         let mut call = self.calls.remove(index)?;
         let header = call.header_mut();
-        // The repetition of this call may have overtaken it, and left a receipt.
+        // The retry may have overtaken this attempt, so its receipt must be looked up.
         if header.attempt == Attempt::First && repetitions.contains(&header.id) {
             header.attempt = Attempt::Repeated;
         }
@@ -678,7 +687,8 @@ impl<C: QueuedCall> Key<C> {
         Some((IdleKey { state, skips_field_check: self.skips_field_check, head }, value))
     }
 
-    /// Returns the reads that a turn still needs, each with its allowance.
+    /// Returns the reads that a turn still needs, each with its allowance. This may update `receipts`:
+    /// see [`receipt_reads`](Self::receipt_reads).
     pub(super) fn needed_reads(&mut self, call: Option<&C>) -> Vec<(Table, usize)> {
         let mut needed_reads = match call {
             Some(call) => self.receipt_reads(call),
@@ -695,6 +705,9 @@ impl<C: QueuedCall> Key<C> {
 
     /// Returns the reads of receipts that a call needs. If the receipt of `call` has to be read, those of all
     /// queued calls are read with it.
+    ///
+    /// Before reading, this forgets the receipts of calls that have left the queue, and copies those that it
+    /// can from uncommitted submissions.
     fn receipt_reads(&mut self, call: &C) -> Vec<(Table, usize)> {
         let current_id = call.id().stored();
         if !may_have_receipt(call) || self.receipts.contains_key(current_id) {
@@ -719,8 +732,8 @@ impl<C: QueuedCall> Key<C> {
         for (stored, id) in unknown {
             let allowance = if stored == current_id { current_allowance } else { SMALL_RECEIPT };
             needed_reads.push((Table::Receipt(stored.clone()), allowance));
-            // Release 0.1.6 may have stored the receipt under another id. That read comes second, so that
-            // `learn` lets its result replace a miss of the first.
+            // Release 0.1.6 may have stored the receipt under a prefixed id (a "marked" one, unrelated to the
+            // marks of suspects). That read comes second, so that in `learn` it replaces a miss of the first.
             if let Some(marked) = id.marked() {
                 needed_reads.push((Table::MarkedReceipt(marked), allowance));
             }

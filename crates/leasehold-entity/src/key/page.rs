@@ -1,5 +1,6 @@
 //! A *page* holds the due *rows* of a key (its messages, timers and alarm) from their read until their
-//! handlers run, and decides their order. It is a part of the key's [machine](super::machine).
+//! *turns* (the runs of their handlers), and decides their order. It is a part of the key's
+//! [machine](super::machine).
 
 use crate::database::messages::{Mail, Message, PAGE_BYTES, PAGE_ROWS, ROW_BYTES, Rows};
 use std::{cmp::Reverse, collections::VecDeque, time::Duration};
@@ -30,6 +31,7 @@ impl Source {
     }
 }
 
+/// The remaining rows of one [`Source`].
 struct Queue {
     rows: VecDeque<Message>,
     /// The time that the handlers of this queue have taken.
@@ -51,6 +53,8 @@ impl Queue {
     }
 }
 
+/// The due rows of one read that have not had their turns yet.
+///
 /// The alarm, the timers and the messages have a queue each. The queues alternate, so that none waits for the
 /// backlog of another.
 pub(super) struct Page {
@@ -69,6 +73,7 @@ pub(super) struct Page {
 pub(super) struct Leftover {
     /// Whether more messages, timers or tasks may be due.
     pub(super) has_rows: bool,
+    /// Whether the alarm is still due.
     pub(super) has_alarm: bool,
     /// The byte limit that the next read needs. It is zero if the last limit was enough.
     pub(super) allowance: usize,
@@ -82,7 +87,7 @@ impl Page {
         let is_full = rows.len() >= PAGE_ROWS as usize || body_bytes >= PAGE_BYTES as usize;
         let mut leftover = Leftover::default();
         if is_full || withheld.is_some() {
-            // More rows are due, and are probably of similar size, so let the next read fit the largest one.
+            // More rows may be due, probably of similar size, so let the next read fit the largest one.
             let largest_body = rows.iter().map(|row| row.body.len()).chain(withheld).max().unwrap_or(0);
             leftover.has_rows = true;
             leftover.allowance = (largest_body + ROW_BYTES).next_power_of_two().max(FULL_ALLOWANCE);
@@ -139,11 +144,13 @@ impl Page {
         self.next_source().is_some()
     }
 
+    /// Takes the next row in round-robin order, skipping queues that have used up their time.
     pub(super) fn pop(&mut self) -> Option<Message> {
         self.last_source = self.next_source()?;
         self.last_queue_mut().rows.pop_front()
     }
 
+    /// Drops the remaining rows, and returns what the next page must read.
     pub(super) fn close(mut self) -> Leftover {
         self.leave_for_next();
         self.leftover

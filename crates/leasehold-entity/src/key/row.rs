@@ -21,7 +21,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// Failing work is tried at least this often, so that it resumes soon after the cause is fixed.
+/// The cap on the backoff of failing work, so that it resumes soon after the cause is fixed.
 const LONGEST_RETRY_PAUSE: Duration = Duration::from_mins(5);
 /// The error of an alarm is kept for much longer than its longest pause, so that a failing alarm always shows
 /// one.
@@ -44,7 +44,9 @@ const HOPS_PER_TRACE: i64 = 32;
 
 /// Whether a *suspect*, which is work that may have crashed a process, may run again.
 pub(super) enum Verdict {
+    /// The work runs as usual.
     Run,
+    /// The work runs as soon as the precaution is committed.
     RunAfter(Precaution),
     /// The work keeps crashing the process. The text is the error of its dead letter.
     SetAside(String),
@@ -58,11 +60,15 @@ pub(super) struct Precaution {
 }
 
 /// Decides from its crash counts whether work that may have crashed the process runs again.
+///
+/// `interruptions` counts all runs that a crash has cut short, and `crashes` only those in which the work's
+/// own code was executing.
 pub(super) fn verdict(counts: CrashCounts) -> Verdict {
     let CrashCounts { crashes, interruptions } = counts;
     if crashes >= MAX_CRASHES {
         return Verdict::SetAside(format!(
-            "its process has ended {crashes} times while its code ran, as by an abort, a stack overflow or a lack of memory"
+            "its process has ended {crashes} times while its code ran, as by an abort, a stack overflow or a \
+            lack of memory"
         ));
     }
     // Discount `MAX_INTERRUPTIONS` interruptions for each crash within the work's own code. Such work will
@@ -89,7 +95,7 @@ pub(super) fn is_last_try(row: &Message, max_failures: u32) -> bool {
     row.is_message() && row.failures.saturating_add(1) >= max_failures.into()
 }
 
-/// Counts a failure. The row pauses, or becomes a dead letter.
+/// Returns the writes that count a failure. They pause the row, or make it a dead letter after its last try.
 pub(super) fn failure(
     key: &str,
     row: &Message,
@@ -103,7 +109,7 @@ pub(super) fn failure(
     failure_with_pause(key, row, error, retry_pause(row.failures), new_id)
 }
 
-/// Counts a failure, and schedules the retry after `pause`.
+/// Returns the writes that count a failure, and schedule the retry after `pause`.
 pub(super) fn failure_with_pause(
     key: &str,
     row: &Message,
@@ -142,7 +148,8 @@ fn age(row: &Message, now: SystemTime) -> Option<Duration> {
     row.sent_at.map(|sent_at| now.duration_since(sent_at).unwrap_or_default())
 }
 
-/// Delays a row by `pause` without counting another failure.
+/// Returns the writes that delay a row by `pause`. Its failure count stays as it is, except that a message or
+/// alarm that has never failed gets a count of one.
 pub(super) fn postpone(
     key: &str,
     row: &Message,
@@ -150,8 +157,7 @@ pub(super) fn postpone(
     pause: Duration,
     new_id: impl FnOnce() -> AttemptId,
 ) -> Writes {
-    // A message or alarm gets a count of at least one. With zero, the message would count as due despite its
-    // pause, and the alarm would not be shown as failing.
+    // With a count of zero, a message would be due despite its pause, and an alarm would not show as failing.
     let min_failures = if row.is_message() || row.is_in_alarm_table() { 1 } else { 0 };
     let failures = row.failures.max(min_failures);
     pause_row(key, row, failures, error, pause, new_id)
@@ -203,7 +209,7 @@ fn pause_row(
     Writes { alarm: RowChange::Set(alarm), receipt: Some(receipt), ..Writes::default() }
 }
 
-/// Changes a row of the table of messages. Without a pause, it becomes a dead letter.
+/// Returns the writes that update a row of the table of messages. Without a pause, it becomes a dead letter.
 fn update_row(row: &Message, failures: i64, error: &str, pause: Option<Duration>) -> Writes {
     let mail = Mail { update: Some(Update::failure(row.id, failures, error, pause)), ..Mail::default() };
     Writes { mail: Some(mail.into()), ..Writes::default() }

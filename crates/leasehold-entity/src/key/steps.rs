@@ -1,8 +1,8 @@
 //! Polls the user's future one *step* (one poll) at a time. Before each step, the caller can reserve memory,
 //! or record that this future is to blame if the process crashes.
 //!
-//! Only the future's own time counts towards its timeout. Time in which the caller holds it back does not,
-//! nor does time in which the process is suspended.
+//! The future's polls, and its waits to be woken, count towards its time limit. Time in which the caller
+//! holds it back does not. Two kinds of wait are discounted: see [`SLICE`] and [`COMMIT_WAIT_CHARGE`].
 
 use futures_util::{future::BoxFuture, task::AtomicWaker};
 use std::{
@@ -19,8 +19,8 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// Waits are timed in slices of at most this length. If the process is suspended, at most one slice therefore
-/// counts towards the time limit. Shorter slices would need more timers.
+/// Waits are timed in slices of at most this length. If the process is suspended during a wait, at most one
+/// slice therefore counts towards the time limit. Shorter slices would need more timers.
 const SLICE: Duration = Duration::from_secs(1);
 /// The maximum time that one slice counts towards the limit while the future waits for a commit. It is not
 /// zero, so that an endless loop of such waits still times out.
@@ -38,7 +38,9 @@ pub(super) struct Steps<'a, T> {
 /// A separate waker for the user's future, because the surrounding task is also woken for other reasons.
 #[derive(Default)]
 struct Signal {
+    /// Whether the future has been woken since its latest step began.
     is_set: AtomicBool,
+    /// The task that waits in [`Steps::until_ready`].
     task: AtomicWaker,
 }
 

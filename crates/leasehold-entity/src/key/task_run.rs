@@ -49,6 +49,7 @@ struct TaskRun {
 struct RunReport<'a> {
     shard: &'a Shard,
     span: &'a Span,
+    /// The task's label in metrics, from [`TaskCode::kind`].
     task: &'static str,
     outcome: &'static str,
     began: Instant,
@@ -115,7 +116,8 @@ impl TaskRun {
                 Verdict::Run => log_suspect(shard, row, counts),
                 Verdict::RunAfter(precaution) => {
                     log_suspect(shard, row, counts);
-                    if self.commit_precaution(&precaution).await.is_err() {
+                    let committed = self.commit_precaution(&precaution).await;
+                    if committed.is_err() {
                         return false;
                     }
                 }
@@ -181,7 +183,7 @@ impl TaskRun {
     }
 
     /// Commits the result, or else the failure. `chosen_pause` is the retry delay that the task asked for, if
-    /// any. Returns `true` if a result was committed.
+    /// any, and `task` is its label in logs. Returns `true` if a result was committed.
     async fn store(
         &self,
         result: Result<TaskOutput, TaskError>,
@@ -206,6 +208,7 @@ impl TaskRun {
                 }
             }
             Err(TaskError::Failed(error)) => error,
+            // Another version of the program may be able to read the task, so no failure is counted.
             Err(TaskError::Unreadable(error)) => {
                 leasehold::extension::record_error(span, "unreadable", &error);
                 log_postponed(&self.keys.shard, row, &error);
@@ -219,7 +222,10 @@ impl TaskRun {
         let failures = row.failures.saturating_add(1);
         leasehold::extension::record_error(span, "failed", &error);
         let cause = format!("{task}: {error}");
-        leasehold::log_or_count!(warn, target: TARGET, kind.instruments.incidents(), lease, cause: cause, "a task has failed, and will run again", task, error, failures);
+        leasehold::log_or_count!(
+            warn, target: TARGET, kind.instruments.incidents(), lease, cause: cause,
+            "a task has failed, and will run again", task, error, failures
+        );
         let failure = || match chosen_pause {
             Some(pause) => row::failure_with_pause(key, row, &error, pause, AttemptId::random),
             None => row::failure(key, row, &error, kind.settings.max_failures, AttemptId::random),
@@ -231,7 +237,8 @@ impl TaskRun {
     /// Commits the delay before the next run. If the commit fails, this sleeps while the run still holds its
     /// [`TaskPlace`], so that the task is not restarted immediately.
     async fn commit_pause(&self, writes: impl Fn() -> Writes) {
-        if self.commit(writes).await.is_err() {
+        let committed = self.commit(writes).await;
+        if committed.is_err() {
             sleep(REJECTED_PAUSE).await;
         }
     }
@@ -255,18 +262,20 @@ impl TaskRun {
         Lineage::new(self.key.clone(), WorkClass::Announced)
     }
 
+    /// Creates the span of this run. It is a child of the turn that stored the task, or only linked to that
+    /// turn if the task has failed before.
     fn span(&self, task: &'static str) -> Span {
         let Shard { kind, owner, .. } = &*self.keys.shard;
         let span = tracing::info_span!(
             target: TARGET, parent: None, "entity.task",
-            kind = &*kind.name, lease = %owner.term.name(), task, key = kind.key_for_span(&self.key), outcome = Empty,
-            otel.status_code = Empty, otel.status_description = Empty, "error.type" = Empty,
+            kind = &*kind.name, lease = %owner.term.name(), task, key = kind.key_for_span(&self.key),
+            outcome = Empty, otel.status_code = Empty, otel.status_description = Empty, "error.type" = Empty,
         );
         kind.continue_trace(span, &self.row, self.row.failures == 0)
     }
 }
 
-/// Polls a task to completion. A crash during a poll is counted against `suspect`.
+/// Polls a task until it completes or exceeds `time_limit`. A crash during a poll counts against `suspect`.
 async fn run_in_steps(
     code: TaskCode,
     time_limit: Duration,
@@ -281,7 +290,8 @@ async fn run_in_steps(
             return result;
         }
         drop(step);
-        steps.until_ready(|| false).await.map_err(TaskError::Failed)?;
+        let waits_for_commit = || false;
+        steps.until_ready(waits_for_commit).await.map_err(TaskError::Failed)?;
     }
 }
 

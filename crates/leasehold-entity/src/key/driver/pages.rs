@@ -43,7 +43,7 @@ pub(super) struct OpenPage {
     /// How long this replica had led the shard just before the read. A row that is overdue by more than that
     /// was already due before this term began.
     term_age: Duration,
-    /// How many turns this page has had, together with the pages just before it.
+    /// The number of turns in this page and in the unbroken series of pages that led to it.
     turns: u32,
 }
 
@@ -64,6 +64,7 @@ impl OpenPage {
         self.suspects.of(&self.ticket.key, row, was_due_before_term && may_have_started)
     }
 
+    /// Takes one of the page's places for this type of task, if any is left.
     fn take_place(&mut self, task: &Message) -> Option<TaskPlace> {
         let index = self.places.iter().position(|place| task.task_kind() == Some(&place.task))?;
         Some(self.places.swap_remove(index))
@@ -71,7 +72,8 @@ impl OpenPage {
 }
 
 impl Driver {
-    /// Uses the key's ticket to read a page, and starts its tasks.
+    /// Uses the key's ticket to read a page, and starts its tasks. If memory is short, this releases the
+    /// key's memory and requests a new ticket instead. If the read fails, no page is opened.
     pub(super) async fn read_page(&mut self) {
         let Some(ticket_and_reservation) = self.update(|active| active.ticket.take()) else { return };
         let (mut ticket, reservation) = *ticket_and_reservation;
@@ -103,13 +105,15 @@ impl Driver {
             turns: request.turns,
         };
         self.start_tasks(&mut page, tasks);
+        // Release the unused places, unless a task that did not fit needs one in the next page.
         if !withholds_task {
             page.places.clear();
         }
         self.page = Some(page);
     }
 
-    /// Starts each task for which the page has a place. The others stay due in the database.
+    /// Starts each task for which the page has a place, unless the key must stop. Tasks that are not started
+    /// stay due in the database.
     fn start_tasks(&self, page: &mut OpenPage, tasks: Vec<Message>) {
         for task in tasks {
             if self.reason_to_stop().is_none()
@@ -121,7 +125,8 @@ impl Driver {
         }
     }
 
-    /// Reads a page, and gives it to the machine.
+    /// Reads a page, along with the state and the head of the history if the machine lacks them. Returns the
+    /// tasks, and gives everything else to the machine.
     async fn fetch(&self, request: &PageRequest) -> Result<PageTasks, Reason> {
         let shard = self.shard();
         let key = &self.lineage.key;
@@ -201,6 +206,7 @@ impl Driver {
         Ok(None)
     }
 
+    /// Postpones a suspect in the database before it runs, and waits for that commit.
     async fn commit_precaution(&self, row: &Message, precaution: &Precaution) -> Result<(), Reason> {
         let owner = &self.shard().owner;
         // A precaution writes no state or body, so it needs no bytes beyond the minimum.

@@ -1,7 +1,7 @@
-//! Prepares a turn before its handler runs: reserves memory for the key, reads its state and
-//! receipts, and gets a permit for each poll of the handler.
+//! Makes room for a turn before its handler runs: reserves memory for the key, reads its state and receipts,
+//! and gets a permit for each poll of the handler.
 //!
-//! Each condition is checked again after a wait, because it may have changed meanwhile.
+//! The functions loop, because waiting for one precondition can invalidate another.
 //!
 //! A *turn* is one run of a handler, and a *receipt* is the stored reply of an earlier attempt of a call. A
 //! call is *parked* while its caller has too many unread replies. A *suspect* is stored work that may have
@@ -47,9 +47,11 @@ pub(super) struct PreparedTurn {
 
 /// What a key still needs for a turn.
 enum Need {
+    /// A reservation of memory, which is not available right now.
     Memory,
     /// The tables to read, each with its byte limit.
     Reads(Vec<(Table, usize)>),
+    /// The key has its memory, and has read all that the turn needs.
     Nothing {
         /// The earlier answer, if this is a retry of a call that has already run.
         repetition: Option<Result<Bytes, Reason>>,
@@ -76,6 +78,8 @@ pub(super) fn is_parked(work: &Work) -> bool {
 impl Driver {
     /// Waits for all that a turn needs before its first step. Returns `None` if the call is parked, or the
     /// memory for a row is not available.
+    ///
+    /// A `suspect` is also [judged](Self::judge), which may commit a later due time for it.
     pub(super) async fn prepare(
         &self,
         work: &Work,
@@ -83,7 +87,7 @@ impl Driver {
     ) -> Result<Option<PreparedTurn>, Reason> {
         let mut ending;
         let state_bytes = loop {
-            match self.update(|active| self.need(active, work)) {
+            match self.update(|active| self.reserve_and_assess(active, work)) {
                 Need::Nothing { repetition, state_bytes } => {
                     ending = repetition.map(|answer| Box::new(Ending::Repeated(answer)));
                     break state_bytes;
@@ -123,12 +127,13 @@ impl Driver {
     }
 
     /// Reserves the memory for a turn if that is free, and says what else the key needs.
-    fn need(&self, active: &mut ActiveKey, work: &Work) -> Need {
+    fn reserve_and_assess(&self, active: &mut ActiveKey, work: &Work) -> Need {
         let class = match (work, &self.page) {
             (Work::Row(_), Some(page)) => page.ticket.class,
             _ => WorkClass::Call,
         };
-        if !self.try_reserve(active, class, 0) {
+        let is_reserved = self.try_reserve(active, class, 0);
+        if !is_reserved {
             return Need::Memory;
         }
         let needed_reads = active.machine.needed_reads(work.call());
@@ -161,8 +166,8 @@ impl Driver {
         }
     }
 
-    /// Reserves memory for the commit, and waits for the pacer. For a `suspect`, it also waits until the step
-    /// is recorded, so that a crash during the step counts against the suspect.
+    /// Reserves memory for the commit, and waits until the pacer's `lane` admits another step. For a
+    /// `suspect`, it also waits until the step is recorded, so that a crash in the step counts against it.
     async fn acquire_permit(&self, state_bytes: usize, lane: &Lane, suspect: Option<&Suspect>) -> PollPermit {
         loop {
             let reservation = self.shard().owner.reserve(self.lineage.class, state_bytes).await;
@@ -223,7 +228,7 @@ impl Driver {
         }))
     }
 
-    /// Waits until all submitted turns have ended.
+    /// Waits until the commits of all submitted turns have ended.
     pub(super) async fn settle(&self) -> Result<(), Reason> {
         self.shard().owner.confirm(&self.lineage).await.map_err(|_| self.failure_reason())
     }
@@ -237,7 +242,8 @@ impl Driver {
         Ok(())
     }
 
-    /// Reads rows of the key, and returns each table with its answer.
+    /// Reads records of the key, and returns each table with its answer. A completed read of the state is
+    /// counted in the cache's metrics.
     pub(super) async fn read(
         &self,
         needed_reads: Vec<(Table, usize)>,
@@ -255,6 +261,7 @@ impl Driver {
 }
 
 impl ActiveKey {
+    /// Replaces the reservation. The key may use the new one for a turn before it must yield to other keys.
     pub(super) fn set_reservation(&mut self, reservation: Reservation) {
         self.reservation = Some(reservation);
         self.has_had_turn = false;

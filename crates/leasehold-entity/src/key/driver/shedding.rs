@@ -28,15 +28,15 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout_at},
 };
 
-/// The minimum interval at which a stalled key checks for cancelled or late calls. Most waits end sooner, and
-/// need no check.
+/// The shortest regular pause between a stalled key's checks for cancelled or late calls. It also precedes
+/// the first check, so most waits end without one.
 const SHORTEST_SHED_PAUSE: Duration = Duration::from_millis(50);
 /// However many keys are stalled, each notices a cancelled call within this time.
 const LONGEST_SHED_PAUSE: Duration = Duration::from_secs(1);
-/// The shortest pause if a call that is about to be late brings the next check forward. Without it, the key
-/// would spin.
+/// A call that is about to be late brings the next check forward, but to no less than this from now, so that
+/// the key does not spin.
 const URGENT_SHED_PAUSE: Duration = Duration::from_millis(5);
-/// The check interval is this times the number of stalled keys, clamped to the shortest and longest pause.
+/// The regular pause is this times the number of stalled keys, clamped to the shortest and longest pause.
 /// For example, 400 stalled keys each check every 200 ms. With a fixed interval, thousands of keys would keep
 /// the threads busy.
 const SHED_PAUSE_PER_KEY: Duration = Duration::from_micros(500);
@@ -147,14 +147,17 @@ impl Driver {
 
     /// Returns the reason to refuse a call, if there is one. A rejected commit is not a reason, because the
     /// call can run once the key has reloaded its state.
+    ///
+    /// A call that is found to be late is also recorded in its variant's estimate.
     fn call_refusal(&self, call: &Call) -> Option<Reason> {
         if let Some(reason) = self.shard().refusal() {
             return Some(reason);
         }
-        if call.inner.is_cancelled() || self.check_lateness(call.timing) {
+        if call.inner.is_cancelled() {
             return Some(self.cause_of_delay());
         }
-        None
+        let is_late = self.check_lateness(call.timing);
+        if is_late { Some(self.cause_of_delay()) } else { None }
     }
 
     /// Returns the `give_up` function for a running turn. `waits_for_driver` is set while the driver, and not
@@ -175,7 +178,7 @@ impl Driver {
                 closed_since = None;
             }
             let call = work.call()?;
-            // A call is given up only while its handler waits for the driver or the database.
+            // Apart from a handoff, a call is given up only while it waits for the driver or the database.
             if !waits_for_driver.load(SeqCst) && !self.lineage.is_awaited() {
                 return None;
             }
@@ -221,6 +224,7 @@ impl Driver {
         timing.arrived + allowed_wait
     }
 
+    /// Applies `change` to the estimated run time of a request variant, which is created on first use.
     pub(super) fn change_estimate(&self, variant: Option<&'static str>, change: impl FnOnce(&mut Estimate)) {
         let estimates = &mut *lock(&self.estimates);
         if let Some((_, estimate)) = estimates.iter_mut().find(|(known, _)| *known == variant) {

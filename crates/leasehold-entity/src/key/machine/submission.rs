@@ -35,16 +35,12 @@ pub(in crate::key) trait QueuedCall {
 
 /// How a turn has ended.
 pub(in crate::key) enum Ending {
+    /// The handler has succeeded.
     Done(Outcome),
-    Failed {
-        error: String,
-        unreadable: Option<Unreadable>,
-    },
+    /// The handler has failed, or has not run because an input was `unreadable`.
+    Failed { error: String, unreadable: Option<Unreadable> },
     /// The handler has not run, and the message waits for a program that can read it and its state.
-    Postponed {
-        error: String,
-        pause: Duration,
-    },
+    Postponed { error: String, pause: Duration },
     /// The handler has not run, because the call has a receipt with this answer.
     Repeated(Result<Bytes, Reason>),
     /// The handler has not run, because the row keeps crashing the process. It becomes a dead letter with
@@ -57,6 +53,7 @@ pub(in crate::key) struct Submission {
     pub(in crate::key) writes: Writes,
     pub(in crate::key) events: Vec<Bytes>,
     /// The answer to a call. An error may reveal uncommitted state, so it too is sent only after the commit.
+    /// For a row, this is an empty reply that is never sent.
     pub(in crate::key) answer: Result<Bytes, Reason>,
     /// Whether the row's *mark*, its stored crash count, must stay until the commit. If not, it is cleared at
     /// once.
@@ -69,6 +66,9 @@ pub(super) fn may_have_receipt(call: &impl QueuedCall) -> bool {
 }
 
 /// Builds the submission of a call. Also returns the parsed value of the new state.
+///
+/// `keep_receipts` is the lifetime of receipts for ids that the user has chosen ([`Attempt::Once`]). Other
+/// receipts, and those of erasures, last for [`KEEP_RECEIPT`].
 pub(super) fn of_call(
     key: &str,
     call: &impl QueuedCall,
@@ -91,7 +91,7 @@ pub(super) fn of_call(
     without_outcome(Writes::default(), answer)
 }
 
-/// Returns the receipt to store for a successful call, or `None` for a first attempt that only reads.
+/// Returns the receipt to store for a successful call, or `None` for an [`Attempt::First`] that only reads.
 fn receipt_of(call: &impl QueuedCall, outcome: &Outcome, keep_receipts: Duration) -> Option<Receipt> {
     // A retry leaves a receipt even if it had no effect. Otherwise the delayed first attempt could still run
     // after it, and have one.
@@ -126,12 +126,13 @@ pub(super) fn of_row(
         Ending::Failed { error, .. } => row::failure(key, row, &error, settings.max_failures, new_id),
         Ending::Postponed { error, pause } => row::postpone(key, row, &error, pause, new_id),
         Ending::SetAside(cause) => row::dead_letter(settings.kind, key, row, &cause),
+        // Only calls have this ending.
         Ending::Repeated(_) => Writes::default(),
     };
     without_outcome(writes, Ok(Bytes::new()))
 }
 
-/// Adds the deletion of the handled row to `outcome`.
+/// Adds the deletion of the handled row to `outcome`, and sets the hop count of the messages that it sends.
 fn remove_row(row: &Message, outcome: &mut Outcome) {
     if row.is_in_alarm_table() {
         // The alarm that has fired is removed, unless the turn has replaced it.
