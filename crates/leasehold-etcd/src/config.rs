@@ -33,6 +33,7 @@ pub struct Config {
     pub(crate) tls: Option<TlsClient>,
     /// The common prefix of all keys of the store.
     pub(crate) prefix: Arc<str>,
+    /// The timeouts of connections and requests.
     pub(crate) limits: Limits,
 }
 
@@ -40,7 +41,8 @@ impl Config {
     /// The schemes of the addresses that [`Self::parse`] reads.
     pub const SCHEMES: &[&str] = &["etcd", "etcds"];
 
-    /// Reads an address; see [the crate](crate#addresses).
+    /// Parses an [address](crate#addresses). Members, TLS settings and a login that it lacks may come from
+    /// the `ETCDCTL_*` environment variables.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {

@@ -43,7 +43,9 @@ const DEFAULT_QUOTA: i64 = 2_048 * MIB;
 /// The size from which compaction is checked. A smaller cluster may be too young for its first compaction.
 const COMPACTION_CHECK_MIN_BYTES: i64 = 8 * MIB;
 
-/// Returns the conditions that endanger leases, the worst first.
+/// Returns the conditions that endanger leases, the worst first. Fails if no member answers.
+///
+/// The checks grant and revoke one etcd lease, and may attempt a login with a dummy user.
 pub(crate) async fn findings(link: &Link, config: &Config) -> Result<Vec<Finding>, Failure> {
     let answers = link.call_each(Status {}).await;
     let is_unreachable =
@@ -75,6 +77,7 @@ pub(crate) fn warn(link: Arc<Link>, config: &Config) {
     });
 }
 
+/// Checks the status of each member. `answers` is in the order of `config.members`.
 fn check_members(config: &Config, answers: &[Result<StatusResponse, Failure>]) -> Vec<Finding> {
     let mut findings: Vec<Finding> = Vec::new();
     for (member, answer) in config.members.iter().zip(answers) {
@@ -84,15 +87,16 @@ fn check_members(config: &Config, answers: &[Result<StatusResponse, Failure>]) -
                 severity: Severity::Info,
                 code: "blind",
                 text: format!(
-                    "{member} shows its state only to administrators, so its alarms and version were not checked."
+                    "{member} shows its state only to administrators, \
+                     so its alarms and version were not checked."
                 ),
             }],
             Err(failure) => vec![Finding {
                 severity: Severity::Warning,
                 code: "unreachable",
                 text: format!(
-                    "{member} does not answer ({failure}). Leases keep working as long as more than half of all \
-                     members do. Start it."
+                    "{member} does not answer ({failure}). \
+                     Leases keep working as long as more than half of all members do. Start it."
                 ),
             }],
         };
@@ -119,14 +123,15 @@ fn check_member(member: &Host, status: &StatusResponse) -> Vec<Finding> {
 
     let has_alarm = |name: &str| status.errors.iter().any(|error| error.contains(name));
     if has_alarm("NOSPACE") {
-        let text = "The cluster has reached its space quota. Holders keep their leases, but no lease can be acquired. \
+        let text = "The cluster has reached its space quota. \
+                    Holders keep their leases, but no lease can be acquired. \
                     A leader that wakes from a freeze can now end leases that are held. \
                     Compact and defragment the cluster, then run `etcdctl alarm disarm`.";
         add(Severity::Danger, "no-space", text.to_owned());
     }
     if has_alarm("CORRUPT") {
-        let text = "The members of the cluster hold different data, so two replicas may hold one lease. Replace the \
-                    damaged member.";
+        let text = "The members of the cluster hold different data, so two replicas may hold one lease. \
+                    Replace the damaged member.";
         add(Severity::Danger, "corrupt", text.to_owned());
     }
 
@@ -159,6 +164,7 @@ async fn check_history(
         .max_by_key(|status| status.db_size)
         .filter(|status| status.db_size >= COMPACTION_CHECK_MIN_BYTES)?;
     let (quota, quota_name) = match largest.db_size_quota {
+        // Before 3.6, etcd does not report its quota.
         ..=0 => (DEFAULT_QUOTA, "default quota"),
         quota => (quota, "quota"),
     };
@@ -173,8 +179,8 @@ async fn check_history(
         return None;
     };
     let text = format!(
-        "The cluster has {} MiB of data, and {problem}. At its space quota, no lease can be acquired. Start the members with \
-         --auto-compaction-retention=1h, and then run `etcdctl defrag`.",
+        "The cluster has {} MiB of data, and {problem}. At its space quota, no lease can be acquired. \
+         Start the members with --auto-compaction-retention=1h, and then run `etcdctl defrag`.",
         largest.db_size / MIB
     );
     Some(Finding { severity: Severity::Warning, code, text })
@@ -190,14 +196,16 @@ async fn check_min_ttl(link: &Link) -> Option<Finding> {
         severity: Severity::Warning,
         code: "long-ttl",
         text: format!(
-            "The shortest lease of this cluster is {min_ttl_secs} s, one and a half times its election timeout. After a \
-             crash, a lease with a shorter ttl also stays held for {min_ttl_secs} s. Use a ttl of {min_ttl_secs} s or more, or \
-             a shorter --election-timeout."
+            "The shortest lease of this cluster is {min_ttl_secs} s, \
+             one and a half times its election timeout. \
+             After a crash, a lease with a shorter ttl also stays held for {min_ttl_secs} s. \
+             Use a ttl of {min_ttl_secs} s or more, or a shorter --election-timeout."
         ),
     })
 }
 
-/// Checks whether the cluster accepts writes without authentication, from other hosts.
+/// Warns if authentication is disabled, which etcd reveals in its answer to a dummy login. The check is
+/// skipped if the client has a certificate, or all members are on loopback addresses.
 async fn check_authentication(link: &Link, config: &Config) -> Option<Finding> {
     let has_certificate = config.tls.as_ref().is_some_and(|tls| tls.files.client.is_some());
     if has_certificate || config.members.iter().all(Host::is_loopback) {
@@ -209,7 +217,8 @@ async fn check_authentication(link: &Link, config: &Config) -> Option<Finding> {
     refusal.message_contains("authentication is not enabled").then(|| Finding {
         severity: Severity::Warning,
         code: "no-authentication",
-        text: "The cluster requires no authentication, so anyone who can reach it can take, end or damage every lease. \
+        text: "The cluster requires no authentication, \
+               so anyone who can reach it can take, end or damage every lease. \
                Run `etcdctl auth enable`, or require client certificates."
             .to_owned(),
     })

@@ -1,13 +1,14 @@
-//! Implements [`Driver`] on etcd. Each change is one transaction, and an entry expires when the cluster ends
-//! its etcd lease.
+//! Implements [`Driver`] on etcd. Each put or delete is one transaction, and an entry expires when the
+//! cluster ends its etcd lease.
 //!
 //! An *entry* is a versioned value with a ttl, stored under [several keys](crate::keys). A *swap* is a
 //! conditional write of one entry, and a *claim* is an entry that records who holds a lock. A write first
 //! gets an etcd lease from [`Leases`], and then attaches the entry to it. An etcd lease from before a raft
 //! election [may be revoked early](crate::epoch), so after an election its entry moves to a new one.
 //!
-//! A *permanent* entry, such as a claim, keeps its value after it has expired. An *attachment* is a blob that
-//! is stored with an entry, such as the note that a holder leaves for the next one.
+//! A *permanent* entry, such as a claim, keeps its value after it has expired: only its *time key* is
+//! attached to the etcd lease. An *attachment* is a blob that is stored with an entry, such as the note that
+//! a holder leaves for the next one. A *spare* is an unused etcd lease that is kept for reuse.
 
 use crate::{
     config::{Config, MIN_TTL},
@@ -40,6 +41,8 @@ use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 const MAX_CONCURRENT_REQUESTS: usize = 128;
 
 /// A [`Driver`] that stores entries in an etcd cluster.
+///
+/// Use it through [`EtcdStore`](crate::EtcdStore).
 pub struct EtcdDriver {
     link: Arc<Link>,
     keys: Keys,
@@ -73,7 +76,7 @@ struct Attempt {
 
 impl EtcdDriver {
     async fn read(&self, key: &Key) -> Found {
-        self.to_entry(key, &self.range(key).await?).await
+        self.resolve_entry(key, &self.range(key).await?).await
     }
 
     /// Reads the keys of an entry linearizably. This is not a transaction, because before 3.4.20 and 3.5.7 a
@@ -90,7 +93,7 @@ impl EtcdDriver {
 
     /// Builds an entry from its keys. If their etcd lease has ended, they are read again, because another
     /// holder of a shared lock may have moved the entry to a new etcd lease in the meantime.
-    async fn to_entry(&self, key: &Key, kvs: &[KeyValue]) -> Found {
+    async fn resolve_entry(&self, key: &Key, kvs: &[KeyValue]) -> Found {
         let lease_in = |kvs: &[KeyValue]| find_key(kvs, &self.keys.time(key)).map(|time| time.lease);
         let mut lease = lease_in(kvs);
         let mut entry = self.parse_with_liveness(key, kvs).await?;
@@ -142,6 +145,7 @@ impl EtcdDriver {
         Ok(swapped)
     }
 
+    /// Carries out the put, delete or extension that a swap asks for.
     async fn change(&self, swap: &Swap) -> Result<Swapped, DriverError> {
         match (&swap.write, &swap.condition, swap.ttl) {
             (Write::Put(text), ..) => self.put(swap, text).await,
@@ -163,12 +167,14 @@ impl EtcdDriver {
             Preparation::Lease(lease, source) => Some((lease, source)),
             Preparation::Conflict(entry) => return Ok(Swapped::Conflict(entry)),
         };
+        // The whole encoded value serves as the version.
         let version = entry::write(text, swap.ttl);
         let mut lease_ttl = swap.ttl;
         loop {
             let (lease, source) = match (prepared.take(), lease_ttl) {
                 (Some(lease), _) => lease,
                 (None, Some(ttl)) => self.leases.lease_for(key, ttl).await.map_err(no_effect_error)?,
+                // A release has no ttl, and needs no etcd lease.
                 (None, None) => (Grant::default(), Source::Unowned),
             };
             let write = self.leases.begin_write(key);
@@ -361,7 +367,8 @@ impl EtcdDriver {
         // A raft election has used up much of the holder's time, so the entry is moved without reading it
         // first.
         if let Some(outdated) = self.leases.outdated(key) {
-            if self.move_to_new_lease(key, version, outdated, ttl).await? {
+            let has_moved = self.move_to_new_lease(key, version, outdated, ttl).await?;
+            if has_moved {
                 return Ok(Swapped::Done(version.clone()));
             }
             extended_lease = self.leases.extend(key, ttl).await?;
@@ -370,11 +377,15 @@ impl EtcdDriver {
         loop {
             let kvs = self.range(key).await.map_err(|error| error.with_unknown(extended_lease.is_some()))?;
             let Some(attached_id) = self.lease_of(key, version, &kvs) else {
-                return self.to_entry(key, &kvs).await.map(Swapped::Conflict);
+                return self.resolve_entry(key, &kvs).await.map(Swapped::Conflict);
             };
             let is_extended =
                 extended_lease.is_some_and(|lease| lease.id == attached_id && self.leases.is_current(lease));
-            if is_extended || self.move_to_new_lease(key, version, attached_id, ttl).await? {
+            if is_extended {
+                return Ok(Swapped::Done(version.clone()));
+            }
+            let has_moved = self.move_to_new_lease(key, version, attached_id, ttl).await?;
+            if has_moved {
                 return Ok(Swapped::Done(version.clone()));
             }
             extended_lease = self.leases.extend(key, ttl).await?;
@@ -384,6 +395,8 @@ impl EtcdDriver {
     /// Attaches the entry to a new etcd lease if it still has this version and the etcd lease `from`, and
     /// returns whether it did. Without the second condition, a late request would attach an older etcd lease,
     /// and shorten a later renewal.
+    ///
+    /// `from` is [retired](Leases::retire) even if the move fails.
     async fn move_to_new_lease(
         &self,
         key: &Key,
@@ -408,7 +421,8 @@ impl EtcdDriver {
     }
 
     /// Applies as much of a change as a full cluster allows: keeps a live entry's etcd lease alive, or ends
-    /// it. `unused_lease` comes from [`Leases::take_unused`].
+    /// it. Returns the original error, `full`, if that is not enough. `unused_lease` comes from
+    /// [`Leases::take_unused`].
     async fn change_when_full(
         &self,
         swap: &Swap,
@@ -431,9 +445,10 @@ impl EtcdDriver {
             // End the entry by deleting only the key that has its etcd lease. The value of a claim stays, so
             // it looks expired instead of released. A change for which that is not enough fails.
             (Write::Put(_), None, Attachment::Keep | Attachment::Delete) | (Write::Delete, ..) => {
-                let keeps_note = swap.attachment == Attachment::Keep && self.attachment(key).await?.is_some();
+                let keeps_attachment =
+                    swap.attachment == Attachment::Keep && self.attachment(key).await?.is_some();
                 let deletes_permanent = swap.write == Write::Delete && key.collection.is_permanent();
-                if keeps_note || deletes_permanent {
+                if keeps_attachment || deletes_permanent {
                     return Err(full);
                 }
                 match self.transact(swap, vec![Operation::delete(self.keys.lease_key(key))]).await {
@@ -459,8 +474,8 @@ impl EtcdDriver {
             .await
     }
 
-    /// Interprets the answer to a transaction that writes `version`. If the outcome is unknown, reads the
-    /// entry to find it out.
+    /// Interprets the answer to a transaction that writes `version`. If a failure other than a timeout leaves
+    /// the outcome unknown, reads the entry to find it out.
     async fn outcome(
         &self,
         swap: &Swap,
@@ -484,13 +499,14 @@ impl EtcdDriver {
             .unwrap_or_else(|| Err(error.with_unknown(!is_refused)))
     }
 
+    /// Builds a conflict from the entry that the failure branch of [`Self::transact`] has read.
     async fn conflict(&self, key: &Key, answer: TxnResponse) -> Result<Swapped, DriverError> {
         let range = answer.responses.into_iter().next().and_then(|response| response.range);
-        self.to_entry(key, &range.unwrap_or_default().kvs).await.map(Swapped::Conflict)
+        self.resolve_entry(key, &range.unwrap_or_default().kvs).await.map(Swapped::Conflict)
     }
 
     /// Groups key-value pairs into entries, in the order of their creation.
-    async fn to_entries(&self, kvs: Vec<KeyValue>) -> Listed {
+    async fn resolve_entries(&self, kvs: Vec<KeyValue>) -> Listed {
         let mut by_entry: HashMap<Key, Vec<KeyValue>> = HashMap::new();
         for kv in kvs {
             if let Some((key, _)) = self.keys.read(&kv.key) {
@@ -501,7 +517,7 @@ impl EtcdDriver {
         let mut by_entry: Vec<_> = by_entry.into_iter().collect();
         by_entry.sort_by_key(|(_, kvs)| created(kvs));
         let found =
-            run_concurrently(by_entry.iter().map(|(key, kvs)| self.to_entry(key, kvs)).collect()).await;
+            run_concurrently(by_entry.iter().map(|(key, kvs)| self.resolve_entry(key, kvs)).collect()).await;
         let keys = by_entry.into_iter().map(|(key, _)| key);
         keys.zip(found).filter_map(|(key, found)| Some((key, found.transpose()?))).collect()
     }
@@ -566,7 +582,7 @@ impl Driver for EtcdDriver {
             .call(self.keys.range_of_selection(collection, selection))
             .await
             .map_err(no_effect_error)?;
-        Ok(self.to_entries(answer.kvs).await)
+        Ok(self.resolve_entries(answer.kvs).await)
     }
 
     fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {
@@ -590,7 +606,7 @@ impl Driver for EtcdDriver {
                 // Appending a zero byte gives the smallest key after the last one of this page.
                 next = Some(Range { key: format!("{}\0", String::from_utf8_lossy(&kvs[last].key)), ..range });
             }
-            Ok((self.to_entries(kvs).await, next))
+            Ok((self.resolve_entries(kvs).await, next))
         })
     }
 

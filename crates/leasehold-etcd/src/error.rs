@@ -17,6 +17,7 @@ pub(crate) struct Failure {
     had_no_effect: bool,
 }
 
+/// How far a failed request got.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reason {
     /// The request was never sent.
@@ -27,7 +28,7 @@ enum Reason {
     Status(Code),
 }
 
-/// Error texts, each with advice for the operator.
+/// Pairs of a substring of an error message, and the advice that is appended to that message.
 const ADVICE: [(&str, &str); 4] = [
     (
         "user name is empty",
@@ -47,6 +48,7 @@ const ADVICE: [(&str, &str); 4] = [
 ];
 
 impl Failure {
+    /// Creates a failure, and infers from its reason and message whether the request may have had an effect.
     fn new(reason: Reason, message: String) -> Self {
         let failure = Self { reason, message, had_no_effect: false };
         let had_no_effect = match reason {
@@ -86,7 +88,7 @@ impl Failure {
         Self::new(Reason::Status(code), reason)
     }
 
-    /// Whether the server's error contains this text.
+    /// Whether the error message contains `text`.
     pub(crate) fn message_contains(&self, text: &str) -> bool {
         self.message.contains(text)
     }
@@ -105,8 +107,8 @@ impl Failure {
         !self.is_timeout() && self.kind() != StoreErrorKind::Unreachable
     }
 
-    /// Whether the server is overloaded. etcd refuses such a request before it proposes it, but with the code
-    /// `Unknown`.
+    /// Whether the server is overloaded, and has refused the request before proposing it. This goes by the
+    /// message, because the code may be just `Unknown`.
     pub(crate) fn is_throttled(&self) -> bool {
         self.message_contains("etcdserver: too many requests")
     }
@@ -120,8 +122,8 @@ impl Failure {
         self.had_no_effect
     }
 
-    /// Overrides whether the request certainly changed nothing, for callers that know that it was not sent,
-    /// or that an earlier attempt may have been carried out.
+    /// Overrides whether the request certainly changed nothing. The caller may know that it changes no entry,
+    /// or that another attempt may have been carried out.
     pub(crate) fn with_no_effect(self, had_no_effect: bool) -> Self {
         Self { had_no_effect, ..self }
     }

@@ -7,8 +7,9 @@
 //! leasehold/attachment/lease/LEASE     the attachment of an entry
 //! ```
 //!
-//! A *permanent* entry keeps its value after it has expired, so its liveness needs a key of its own. An
-//! *attachment* is a blob that is stored with an entry, but read only on request.
+//! An *entry* is a value with a ttl. Its [`Key`] has a collection (such as `lease`), a group (`LEASE`) and an
+//! optional item (`ID`). A *permanent* entry keeps its value after it has expired, so its liveness needs a
+//! key of its own. An *attachment* is a blob that is stored with an entry, but read only on request.
 //!
 //! In names, `/` is written `%2F` and `%` is `%25`.
 
@@ -56,6 +57,7 @@ impl Keys {
         if key.collection.is_permanent() { self.time(key) } else { self.value(key) }
     }
 
+    /// Returns the etcd key that holds an entry's attachment.
     pub(crate) fn attachment(&self, key: &Key) -> String {
         format!("{}attachment/{}", self.prefix, path(key))
     }
@@ -70,6 +72,7 @@ impl Keys {
         range_of_prefix(self.folder(key))
     }
 
+    /// Returns the range of a collection's entries in one group, or in all groups with a prefix.
     pub(crate) fn range_of_selection(&self, collection: Collection, selection: Selection<'_>) -> Range {
         let groups = match selection {
             Selection::Prefix(prefix) => encode(prefix),
@@ -90,13 +93,14 @@ impl Keys {
         })
     }
 
-    /// Builds the request that starts a watch on a topic.
+    /// Builds the request that starts a watch on a topic, which must have a [range](Self::range_of_topic).
     pub(crate) fn watch(&self, topic: &Topic, watch_id: i64) -> Watch {
         let Range { key, range_end, .. } = self.range_of_topic(topic).unwrap_or_default();
         Watch { create: Some(WatchCreate { key, range_end, watch_id }), cancel: None }
     }
 
-    /// Parses an etcd key into its entry and its role there. Returns `None` for any other key.
+    /// Parses a value key or a time key into its entry and role. Returns `None` for any other key, including
+    /// that of an attachment.
     pub(crate) fn read(&self, key: &[u8]) -> Option<(Key, Part)> {
         let relative_key = std::str::from_utf8(key).ok()?.strip_prefix(&*self.prefix)?;
         let mut segments = relative_key.split('/');

@@ -1,8 +1,9 @@
 //! Manages the etcd leases by which entries expire.
 //!
-//! Each entry has its own etcd lease. With a single one for the process, its keep-alives would also renew the
-//! claims of a worker that hangs. An etcd lease that its entry no longer needs becomes a
-//! [spare](crate::spares), which another entry can reuse.
+//! An *entry* (a stored value with a ttl) normally has its own etcd lease. With a single one for the process,
+//! its keep-alives would also renew the locks of a worker that hangs. Only etcd leases that get no
+//! keep-alives are shared: those of messages, and [prefetched](crate::prefetch) ones. An etcd lease that its
+//! entry no longer needs can become a [spare](crate::spares), which another entry can reuse.
 //!
 //! An etcd lease is relied on only while it is *current*: the cluster has held no [election](crate::epoch)
 //! since its grant, and it has not been *retired* by an attempt to move its entry to another etcd lease.
@@ -25,7 +26,7 @@ use std::{
     time::Duration,
 };
 
-/// Expired etcd leases are not pruned until the cache holds at least this many.
+/// Expired etcd leases are not pruned until the cache has at least this size.
 const MIN_PRUNE_THRESHOLD: usize = 1_024;
 /// Messages that are sent within this period share an etcd lease, and so live longer by up to this time.
 const SHARING_PERIOD: Duration = Duration::from_secs(10);
@@ -88,7 +89,8 @@ pub(crate) struct Grant {
 pub(crate) struct CachedLease {
     grant: Grant,
     ttl_secs: i64,
-    /// When the lease ends, unless it was kept alive since.
+    /// When the cache stops offering the etcd lease: at its estimated expiry, or for messages at the end of
+    /// the [`SHARING_PERIOD`].
     expires_at: Moment,
     /// The number of the last write of the entry that has begun since the lease was cached.
     last_write: Option<u64>,
@@ -97,6 +99,7 @@ pub(crate) struct CachedLease {
 /// Identifies one write of an entry, to distinguish it from later writes by this process.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WriteId {
+    /// The id of the entry's cached etcd lease when the write began.
     pub(crate) lease: i64,
     number: u64,
 }
@@ -135,17 +138,20 @@ impl Leases {
         // renewal of a seat that is newer than the backup fails anyway.
         let renews_seat = key.collection == Collection::Lease && is_renewal();
         let may_use = |grant| renews_seat || self.is_reusable(grant);
-        if self.get_cached(key).is_some_and(|lease| may_use(lease.grant))
-            && let Some(grant) = self.extend(key, ttl).await?
-            && may_use(grant)
-        {
-            return Ok((grant, Source::Cached));
+        if self.get_cached(key).is_some_and(|lease| may_use(lease.grant)) {
+            let extended = self.extend(key, ttl).await?;
+            // Check again, because the keep-alive may have caused a reconnection.
+            if let Some(grant) = extended
+                && may_use(grant)
+            {
+                return Ok((grant, Source::Cached));
+            }
         }
         if let Some(grant) = self.take_spare(ttl) {
             match self.keep_alive(grant.id, ttl).await {
                 Ok(true) if self.is_reusable(grant) => return Ok((grant, Source::Spare)),
                 Err(failure) if failure.is_timeout() => return Err(failure),
-                // A spare only saves writes, so its failure must not fail the claim.
+                // A spare is only an optimization, so any other outcome falls back to a new grant.
                 _ => {}
             }
         }
@@ -195,6 +201,7 @@ impl Leases {
         lock(&self.cache).by_entry.remove(key).filter(|lease| lease.last_write.is_none())
     }
 
+    /// Offers an etcd lease for reuse. No entry may be attached to it.
     pub(crate) fn add_spare(&self, lease: CachedLease) {
         lock(&self.cache).spares.add(BootClock.now(), lease.ttl_secs, lease.grant, lease.expires_at);
     }
@@ -205,7 +212,8 @@ impl Leases {
         let Some(lease) = self.get_cached(key).filter(|lease| lease.ttl_secs == ceil_secs(ttl)) else {
             return Ok(None);
         };
-        if !self.keep_alive(lease.grant.id, ttl).await? {
+        let is_alive = self.keep_alive(lease.grant.id, ttl).await?;
+        if !is_alive {
             self.forget(key);
         }
         if !self.is_current(lease.grant) {
@@ -297,6 +305,7 @@ impl Leases {
         }
     }
 
+    /// Removes an entry's etcd lease from the cache, without revoking it.
     pub(crate) fn forget(&self, key: &Key) {
         lock(&self.cache).by_entry.remove(&cache_key(key));
     }
@@ -304,7 +313,8 @@ impl Leases {
     /// Removes an entry's etcd lease from the cache, and revokes it if its id is `id`. Returns whether it was
     /// revoked. The revocation cannot end a later claim, because an uncached lease is never reused.
     pub(crate) async fn revoke_if_cached(&self, key: &Key, id: i64) -> Result<bool, Failure> {
-        if lock(&self.cache).by_entry.remove(key).is_none_or(|lease| lease.grant.id != id) {
+        let removed = lock(&self.cache).by_entry.remove(key);
+        if removed.is_none_or(|lease| lease.grant.id != id) {
             return Ok(false);
         }
         self.link.call(LeaseRevoke { id }).await.map(|()| true)
@@ -323,14 +333,14 @@ impl Leases {
         }
     }
 
-    /// Revokes an etcd lease that no entry uses. If this fails, it expires by itself.
+    /// Revokes an unused etcd lease in the background. If that fails, the lease expires by itself.
     pub(crate) fn revoke(&self, id: i64) {
         let link = self.link.clone();
         tokio::spawn(async move { link.call(LeaseRevoke { id }).await });
     }
 
-    /// Removes the etcd lease that `swap` will detach from the cache, if its ttl is too long for a spare.
-    /// Returns its id, for the caller to revoke. That ends no later claim, because no write can use it again.
+    /// Takes the entry's etcd lease out of the cache, if `swap` will detach it and its ttl is too long for a
+    /// spare. Returns its id, for the caller to revoke. That is safe, because no later write can use it.
     pub(crate) fn take_unused(&self, swap: &Swap) -> Option<i64> {
         let may_detach = matches!(
             (&swap.write, &swap.condition),

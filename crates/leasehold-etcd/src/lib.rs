@@ -1,4 +1,7 @@
-//! Stores leases in etcd.
+//! Stores the leases of leasehold in etcd.
+//!
+//! Open an [`EtcdStore`] from an address, or from a parsed [`Config`]. [`EtcdDriver`] and
+//! [`EtcdSubscription`] implement its requests and its watches.
 //!
 //! ```no_run
 //! # async fn open() -> Result<(), leasehold_core::StoreError> {
@@ -11,20 +14,16 @@
 //! `etcds://USER:PASSWORD@HOST:PORT,HOST:PORT?ca=FILE`.
 //! [`docs/semantics/etcd.md`](https://docs.rs/crate/leasehold-etcd/latest/source/docs/semantics/etcd.md)
 //! describes the parameters, and what the store guarantees.
-//!
-//! # Map
-//! ```text
-//! driver         EtcdDriver: each change is one transaction
-//! keys, entry    the key and the format of an entry
-//! leases, epoch  the etcd leases that expire entries, and the raft elections that make them stale
-//! spares         unused etcd leases, which later entries reuse
-//! prefetch       etcd leases granted in advance, to renew shared leases on a slow cluster
-//! subscription   notifications, by watches
-//! link, rpc      the connection to a member, and etcd's API
-//! diagnose       settings that endanger leases
-//! config, error  the address; failures, and whether a request may have taken effect
-//! ```
 
+// driver         EtcdDriver: each put or delete is one transaction
+// keys, entry    the key and the format of an entry
+// leases, epoch  the etcd leases that expire entries, and the raft elections that make them stale
+// spares         unused etcd leases, which later entries reuse
+// prefetch       etcd leases granted in advance, to renew shared leases on a slow cluster
+// subscription   notifications, by watches
+// link, rpc      the connection to a member, and etcd's API
+// diagnose       settings that endanger leases
+// config, error  the address; failures, and whether a request may have taken effect
 mod config;
 mod diagnose;
 mod driver;

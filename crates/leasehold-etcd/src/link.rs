@@ -1,6 +1,6 @@
 //! Sends requests to the cluster, with login, retries and failover between members.
 //!
-//! Any member can serve the whole cluster, so all requests share a connection to the first one that answers.
+//! Any member can serve the whole cluster, so requests normally share a connection to the first that answers.
 //! A connection that fails or answers late is marked *unhealthy*, and later requests go to the next member.
 //! It becomes healthy again if it answers before another connection has replaced it.
 //!
@@ -55,6 +55,7 @@ const HANDSHAKE_ROUND_TRIPS: u32 = 2;
 /// The client of a cluster. It connects when needed, and again after a failure.
 pub(crate) struct Link {
     config: Config,
+    /// The shared connection, which may be unhealthy. `None` until one has opened.
     connection: watch::Sender<Option<Connection>>,
     // Tokio's mutex, because it is held during a connection attempt. So of many callers, only one connects.
     history: Mutex<ConnectHistory>,
@@ -72,7 +73,7 @@ pub(crate) struct Link {
 struct ConnectHistory {
     /// The sequence number of the next attempt, which also selects the member to try.
     next_number: usize,
-    /// The error of the last attempt.
+    /// The error of the latest round in which no member could be connected.
     last_failure: Option<Failure>,
 }
 
@@ -110,6 +111,7 @@ impl Link {
         &self.config.limits
     }
 
+    /// Returns the current epoch, which changes when an answer reveals a raft election.
     pub(crate) fn epoch(&self) -> Epoch {
         self.epoch.get()
     }
@@ -125,13 +127,14 @@ impl Link {
         self.call_with_failover(request, None).await
     }
 
-    /// Sends a request as [`Self::call`] does, and marks the connection unhealthy if no answer comes
-    /// within `failover_after`.
+    /// Like [`Self::call`], but `failover_after` sets how long the connection may be silent before it is
+    /// marked unhealthy. The default is [`Limits::patience`].
     pub(crate) async fn call_with_failover<R: Request>(
         &self,
         request: R,
         failover_after: Option<Duration>,
     ) -> Result<R::Response, Failure> {
+        // `is_renewal` tells whether the calling task is renewing a lease.
         if is_renewal()
             && request.is_repeatable()
             && let Some(unhealthy_connection) = self.unhealthy_connection()
@@ -187,7 +190,8 @@ impl Link {
     }
 
     /// Sends a request until it succeeds or must not be repeated. A throttled request is retried with
-    /// backoff. Other failures are retried at most once per member, after a failover or a new login.
+    /// backoff. Other failures are retried after a failover or a new login, at most as many times as there
+    /// are members.
     async fn call_with_retries<R: Request>(
         &self,
         request: R,
@@ -225,8 +229,8 @@ impl Link {
             let limits = self.limits();
             let was_hedged = sent_at.elapsed() > limits.request() / 2 && limits.patience() < limits.request();
             let may_repeat = attempt_had_no_effect || (request.is_repeatable() && !was_hedged);
-            let can_recover = self.try_recover(&connection, &token.ok().flatten(), &failure);
-            if !can_recover || !may_repeat || retries_left == 0 {
+            let can_retry_help = self.prepare_retry(&connection, &token.ok().flatten(), &failure);
+            if !can_retry_help || !may_repeat || retries_left == 0 {
                 return Err(failure.with_no_effect(had_no_effect));
             }
             retries_left -= 1;
@@ -251,12 +255,14 @@ impl Link {
                 let connection = match first_connection {
                     Some(connection) => connection,
                     None => {
+                        // This is a hedge. Give up the first connection, so that `connect` opens another.
                         self.mark_unhealthy(first);
                         self.connect().await?
                     }
                 };
                 let answer = unary(&connection.channel, request, token.clone());
                 let delay = failover_after.unwrap_or_else(|| limits.patience());
+                // Mark the connection unhealthy after `delay`, but keep waiting for its answer.
                 or_doubt(Some(delay), answer, || self.mark_unhealthy(&connection))
                     .await
                     .inspect(|_| self.restore_health(&connection))
@@ -267,7 +273,8 @@ impl Link {
         answer.unwrap_or_else(|| Err(Failure::timeout(limits.request())))
     }
 
-    /// Asks each member separately: the connected one over the shared connection, the others over new ones.
+    /// Asks each member separately, and returns the answers in the configured order. Uses a new connection
+    /// for each, unless the member answers on the shared one.
     pub(crate) async fn call_each<R: Request>(&self, request: R) -> Vec<Result<R::Response, Failure>> {
         let members = &self.config.members;
         let latest = self.healthy_connection();
@@ -308,7 +315,7 @@ impl Link {
         };
         let answer = self.with_request_timeout(opening).await;
         if let Err(failure) = &answer {
-            self.try_recover(connection, &token, failure);
+            self.prepare_retry(connection, &token, failure);
         }
         answer
     }
@@ -407,14 +414,14 @@ impl Link {
         });
     }
 
-    /// Whether requests still use this connection.
+    /// Whether this connection is not marked unhealthy.
     pub(crate) fn is_healthy(&self, connection: &Connection) -> bool {
         connection.number >= self.min_healthy_number.load(Ordering::Relaxed)
     }
 
     /// Prepares a retry: marks the connection unhealthy after a member failure, or discards a refused auth
     /// token. Returns whether a retry can help.
-    fn try_recover(&self, connection: &Connection, token: &Token, failure: &Failure) -> bool {
+    fn prepare_retry(&self, connection: &Connection, token: &Token, failure: &Failure) -> bool {
         if failure.is_member_failure() {
             self.mark_unhealthy(connection);
             return true;

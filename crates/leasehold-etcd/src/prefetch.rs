@@ -40,11 +40,13 @@ impl Prefetch {
         Self { leases, by_ttl: watch::Sender::default() }
     }
 
-    /// Requests an etcd lease for the next renewals, unless one was requested recently. If the grant arrives
-    /// quickly, the cluster has recovered: the lease is discarded, which ends prefetching.
+    /// Requests an etcd lease for the next renewals in the background, unless one was requested recently. If
+    /// the grant arrives quickly, the cluster has recovered: the etcd lease is left to expire, which ends
+    /// prefetching.
     pub(crate) fn request(&self, ttl: Duration) {
         let requested_at = BootClock.now();
-        if !self.try_record_request(ttl, requested_at) {
+        let is_recorded = self.try_record_request(ttl, requested_at);
+        if !is_recorded {
             return;
         }
 
@@ -55,6 +57,7 @@ impl Prefetch {
             // With a ttl of 10 s, the grant lasts 15 s and is handed out for the first 4 s. It then still has
             // 11 s left: the ttl, plus 10% for clock drift.
             let lease = LongLease { grant, usable_until: requested_at.after(ttl * 2 / 5) };
+            // `renewal_patience` is the time after which the answer to a renewal counts as late.
             let is_slow = BootClock.now().since(requested_at) > renewal_patience(ttl);
             by_ttl.send_modify(|by_ttl| by_ttl.entry(ttl).or_default().lease = is_slow.then_some(lease));
         });
@@ -75,6 +78,8 @@ impl Prefetch {
     }
 
     /// Waits for a [current](Leases::is_current) etcd lease that lives for at least `ttl` from now on.
+    ///
+    /// This requests nothing, and so may never return. Race it against another way to get an etcd lease.
     pub(crate) async fn wait(&self, ttl: Duration) -> Grant {
         let mut by_ttl = self.by_ttl.subscribe();
         loop {

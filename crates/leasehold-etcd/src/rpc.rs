@@ -1,6 +1,6 @@
 //! The parts of etcd's API that are used here, with the field numbers of its `rpc.proto` and `kv.proto`. They
-//! are written by hand, so that a build does not need `protoc`. Unused fields are left out, and the fields of
-//! a `oneof` are optional ones.
+//! are not generated, so a build does not need `protoc`. Most unused fields are left out, and each variant of
+//! a `oneof` is an optional field, which has the same wire format.
 
 use prost::Message;
 
@@ -10,6 +10,7 @@ pub(crate) const NO_LEASE: i64 = 0;
 /// The request of a unary RPC.
 pub(crate) trait Request: Message + Clone + 'static {
     type Response: Message + Default + 'static;
+    /// The gRPC path of the method.
     const PATH: &'static str;
 
     /// Whether the request may be sent again although an earlier attempt may have been carried out.
@@ -89,13 +90,14 @@ pub(crate) struct KeyValue {
     pub(crate) lease: i64,
 }
 
-/// The keys from `key` (inclusive) to `range_end` (exclusive).
+/// Reads the keys from `key` (inclusive) to `range_end` (exclusive), or only `key` if `range_end` is empty.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Range {
     #[prost(string, tag = "1")]
     pub(crate) key: String,
     #[prost(bytes = "vec", tag = "2")]
     pub(crate) range_end: Vec<u8>,
+    /// The maximum number of keys; 0 for no limit.
     #[prost(int64, tag = "3")]
     pub(crate) limit: i64,
     /// The revision to read; 0 for the latest.
@@ -156,6 +158,7 @@ impl Operation {
     }
 }
 
+/// A condition of a transaction.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Compare {
     /// The operator, a value of etcd's `CompareResult`.
@@ -210,6 +213,7 @@ impl Compare {
     }
 }
 
+/// A transaction. It runs `success` if all conditions in `compare` hold, and otherwise `failure`.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Txn {
     #[prost(message, repeated, tag = "1")]
@@ -309,6 +313,7 @@ pub(crate) struct StatusResponse {
     pub(crate) errors: Vec<String>,
 }
 
+/// A login. Neither it nor its response implements `Debug`, because both contain secrets.
 #[derive(Clone, PartialEq, Message)]
 #[prost(skip_debug)]
 pub(crate) struct Authenticate {

@@ -1,4 +1,7 @@
-//! Receives changes: one stream with several watches, which moves to another member when it is lost.
+//! Receives the changes of entries (stored values with a ttl) through etcd watches.
+//!
+//! Each subscribed [`Topic`] has a watch, and all watches share one stream. A lost stream is opened again,
+//! possibly at another member. Changes in between are not replayed: the subscriber gets [`Event::Missed`].
 
 use crate::{
     entry,
@@ -49,13 +52,15 @@ impl EtcdSubscription {
         Self { link, keys, topics, last_watch_id: 0, stream: None, has_unreported_gap: false, events }
     }
 
-    /// Starts the watches that are not running. If the future is dropped, the next call does it.
+    /// Starts the watches that are not running, and queues [`Event::Missed`] once a lost stream is replaced.
+    /// If the future is dropped, the next call continues its work.
     async fn start(&mut self) -> Result<(), DriverError> {
         if self.stream.is_none() && !self.topics.is_empty() {
             self.open().await?;
         }
         self.wait_until_started().await?;
-        if self.stream.is_some() && std::mem::take(&mut self.has_unreported_gap) {
+        if self.stream.is_some() && self.has_unreported_gap {
+            self.has_unreported_gap = false;
             self.events.push_back(Event::Missed);
         }
         Ok(())
@@ -74,8 +79,8 @@ impl EtcdSubscription {
         Ok(())
     }
 
-    /// Waits until etcd has confirmed all watches. If the stream ends or times out first, drops it and marks
-    /// the connection unhealthy.
+    /// Waits until etcd has confirmed all watches. If the stream ends or times out first, drops it, marks the
+    /// connection unhealthy, and in both cases returns a timeout.
     async fn wait_until_started(&mut self) -> Result<(), DriverError> {
         let limit = self.link.limits().request();
         while let Some(stream) = self.stream.as_ref().filter(|stream| !stream.pending.is_empty()) {
@@ -97,8 +102,10 @@ impl EtcdSubscription {
         self.has_unreported_gap = true;
     }
 
-    /// Reads the next response. Returns whether there was one; if not, the stream is lost. This is cancel
-    /// safe.
+    /// Reads the next response, queues its events, and returns whether there was one. This is cancel safe.
+    ///
+    /// Drops the stream if it has ended, or if etcd has aborted a watch. An ended stream also marks the
+    /// connection unhealthy. A refused watch discards the auth token, and is an error.
     async fn receive(&mut self) -> Result<bool, DriverError> {
         let Some(stream) = &mut self.stream else { return Ok(false) };
         let Ok(Some(response)) = stream.responses.message().await else {
@@ -125,7 +132,8 @@ impl EtcdSubscription {
     /// Converts and queues the events of one response. The events of a transaction always arrive together.
     ///
     /// A written value becomes [`Event::Changed`]. An expiry, a removal or an unparsable value becomes
-    /// [`Event::Touched`], after which the subscriber must read the entry itself.
+    /// [`Event::Touched`], after which the subscriber must read the entry itself. The removal or expiry of a
+    /// message is not reported.
     fn queue_events(&mut self, events: Vec<WatchEvent>) {
         let mut removed_keys = Vec::new();
         let mut last_write = None;
@@ -174,7 +182,7 @@ impl Subscription for EtcdSubscription {
 
         let had_stream = self.stream.is_some();
         let mut result = self.start().await;
-        // The member was restarted, or no longer accepts the token. A new stream solves both.
+        // The member may have restarted, or may no longer accept the token. A new stream solves both.
         let should_retry = |error: &DriverError| had_stream || *error.kind() == StoreErrorKind::Denied;
         if self.stream.is_none() && result.as_ref().is_err_and(should_retry) {
             result = self.start().await;

@@ -20,10 +20,14 @@
 //! # }
 //! ```
 //!
-//! All functions block their thread. In the work of a term, call them with `Term::spawn_blocking`, so that
-//! the release of the lease waits for them: `term.spawn_blocking(move |_| ledger.append(&grant, line))`. Pass
-//! a clone of `term.grant()` as the writer, which limits the wait for the file lock to the rest of the term.
-//! Reads, and writes with a plain [`Fence`], wait for up to 30 s. Scripts use `leasehold fence check`.
+//! Each write takes a [`Writer`], which presents the fencing token: a term's grant, or a plain [`Fence`]. A
+//! clone of `term.grant()` limits the wait for the file lock to the rest of the term. Reads, and writes with
+//! a plain `Fence`, wait for up to 30 s.
+//!
+//! All I/O blocks the thread. During a term, use `Term::spawn_blocking`, so that the release of the lease
+//! waits for the write: `term.spawn_blocking(move |_| ledger.append(&grant, line))`.
+//!
+//! Shell scripts can check tokens with the command `leasehold fence check`.
 //!
 //! # What is guaranteed
 //! * After a write under one fencing token, no write under a lower token is made, by any process on any host
@@ -75,8 +79,8 @@ const TEMP_MARK_SUFFIX: &str = ".fence.new";
 pub struct Fenced {
     path: PathBuf,
     pub(crate) mark: Mark,
-    /// Orders the writes of asynchronous callers. A write holds this mutex until it finishes, even if its
-    /// caller is cancelled, so it cannot overwrite a later write.
+    /// Orders asynchronous writes. The methods of this type do not lock it: an asynchronous caller holds it
+    /// until its blocking write ends, even if cancelled, so that write cannot overwrite a later one.
     #[cfg_attr(
         not(feature = "idempotent"),
         expect(dead_code, reason = "only a journal calls asynchronously")
@@ -107,8 +111,8 @@ impl Fenced {
     /// Replaces the content of the file. The new file has the same permissions, but may have another owner.
     ///
     /// # Errors
-    /// Returns a [`FencedError`] if the writer is refused or an I/O operation fails. After `Unknown`, the
-    /// file has either the old or the new content.
+    /// Returns a [`FencedError`] if the writer is refused or an I/O operation fails. After
+    /// [`FencedError::Unknown`], the file has either the old or the new content.
     pub fn replace(&self, writer: &impl Writer, content: impl AsRef<[u8]>) -> Result<(), FencedError> {
         let Admission { lock, fence, last_record } = self.admit(writer)?;
 
@@ -119,6 +123,7 @@ impl Fenced {
         });
         write_result.map_err(FencedError::failed)?;
 
+        // The writer's term may have ended during the wait for the lock or the disk.
         lock.check_writer(writer)?;
         // The mark is saved first: if the process is killed in between, nothing was written, and older
         // writers are already refused.
@@ -134,8 +139,9 @@ impl Fenced {
     /// Appends to the file, and creates it if it is missing.
     ///
     /// # Errors
-    /// [`FencedError`]. After `Unknown`, for example on a full disk, the next write or [`read`](Self::read)
-    /// first completes this append.
+    /// Returns a [`FencedError`] if the writer is refused or an I/O operation fails. After
+    /// [`FencedError::Unknown`], for example on a full disk, the next write or [`read`](Self::read) first
+    /// completes this append.
     pub fn append(&self, writer: &impl Writer, content: impl AsRef<[u8]>) -> Result<(), FencedError> {
         let Admission { lock, fence, last_record } = self.admit(writer)?;
         let content = content.as_ref();
@@ -146,8 +152,8 @@ impl Fenced {
         };
 
         lock.check_writer(writer)?;
-        // From here on, the append is accepted. Its content is stored with the mark, so the next process
-        // completes it if this one does not.
+        // The append is accepted once the mark is saved. Its content is stored with the mark, so the next
+        // process completes it if this one does not.
         let append = PendingAppend { at: offset, bytes: content.len() as u64 };
         let record = Record::new(&self.mark, fence, Some(append), last_record);
         self.save(&record, content)?;
@@ -162,7 +168,8 @@ impl Fenced {
     /// completes an interrupted append.
     ///
     /// # Errors
-    /// * [`FencedError::Failed`] if the file is missing or cannot be read.
+    /// * [`FencedError::Failed`] if the file is missing or cannot be read, the lock cannot be acquired, or an
+    ///   append cannot be completed.
     /// * [`FencedError::Unreadable`] if the stored mark cannot be read or is invalid.
     pub fn read(&self) -> Result<Vec<u8>, FencedError> {
         let _lock = Lock::acquire(&self.sibling_path(LOCK_SUFFIX), None)?;
@@ -211,7 +218,7 @@ impl Fenced {
         Ok(Some(record))
     }
 
-    /// Replaces the record, and stores the content of an append with it.
+    /// Atomically replaces the stored mark with `record`, followed by the `content` of its append, if any.
     fn save(&self, record: &Record, content: &[u8]) -> Result<(), FencedError> {
         let mark_path = self.sibling_path(MARK_SUFFIX);
         let temp_path = self.sibling_path(TEMP_MARK_SUFFIX);
@@ -236,6 +243,7 @@ impl Fenced {
         Ok(file)
     }
 
+    /// Returns the path of the main file with `suffix` appended.
     fn sibling_path(&self, suffix: &str) -> PathBuf {
         let mut path = OsString::from(&self.path);
         path.push(suffix);

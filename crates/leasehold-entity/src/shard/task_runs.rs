@@ -1,6 +1,9 @@
 //! Lets operators see and cancel the tasks that run on this replica. A background loop publishes the running
 //! tasks in the database, updates their metrics, and cancels those whose rows an operator has removed.
 //! Nothing else depends on it, so a failure is only logged.
+//!
+//! Each *kind* (entity type) with tasks has its own loop. A task is a row in the database, and a *run* is one
+//! attempt to execute it.
 
 use super::{Kind, RunningTask};
 use crate::{
@@ -13,13 +16,13 @@ use crate::{
 use std::{sync::Weak, time::Duration};
 use tokio::time::sleep;
 
-/// How often the running tasks are published. A run whose row an operator has removed goes on for up to this
-/// time.
+/// The pause between two rounds of the loop. While the database answers, a run outlives the removal of its
+/// row by about this time at most.
 const PUBLISH_EVERY: Duration = Duration::from_secs(2);
 /// The waiting tasks are counted only once in this many rounds, because a count reads up to 10,000 rows.
 const ROUNDS_PER_COUNT: u32 = 3;
 
-/// Periodically cancels the removed tasks, and lists and counts the others, until the kind is dropped.
+/// Periodically cancels the removed tasks, and counts and publishes the others, until the kind is dropped.
 pub(super) async fn follow(kind: Weak<Kind>) {
     let mut has_stored_list = false;
     let mut has_failed = false;
@@ -29,7 +32,7 @@ pub(super) async fn follow(kind: Weak<Kind>) {
         let update = async {
             kind.cancel_removed_tasks().await?;
             if round == 0 {
-                kind.count_tasks().await?;
+                kind.update_task_gauges().await?;
             }
             kind.publish_runs(&mut has_stored_list).await
         };
@@ -43,6 +46,7 @@ pub(super) async fn follow(kind: Weak<Kind>) {
 }
 
 impl Kind {
+    /// Returns the row ids of the running tasks.
     fn running_rows(&self) -> Vec<i64> {
         self.places.visit(|running| running.row)
     }
@@ -63,7 +67,7 @@ impl Kind {
 
     /// Updates the gauges of running, slow and waiting tasks. A task is slow once it has used half of its
     /// timeout.
-    async fn count_tasks(&self) -> Result<(), Fault> {
+    async fn update_task_gauges(&self) -> Result<(), Fault> {
         let led_shards = self.led_shards();
         let shards: Vec<_> = led_shards
             .into_iter()

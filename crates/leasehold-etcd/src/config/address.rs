@@ -13,8 +13,7 @@ const MAX_PREFIX_BYTES: usize = 100;
 
 /// Parses `etcd[s]://[USER:PASSWORD@][HOST:PORT,…][?PARAMETERS]`, and completes it from the environment.
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
-    // Errors never show anything after the scheme, because a malformed address may contain a password
-    // anywhere.
+    // Errors must not quote the address, because a malformed one may contain a password anywhere.
     let address = normalize(address)?;
     let Some((scheme, rest)) = address.split_once("://") else {
         return refuse("this is not the address of an etcd store: write etcd://HOST:PORT");
@@ -106,9 +105,9 @@ mod tests {
             ("etcd://u:12?canary@h", "as %3F"),
             ("etcd://h?ca=/x", "etcds://"),
         ] {
-            let problem = parse(address).expect_err(address).to_string();
-            assert!(problem.contains(reason), "{address}: {problem}");
-            assert!(!problem.contains("canary"), "{address}: {problem}");
+            let message = parse(address).expect_err(address).to_string();
+            assert!(message.contains(reason), "{address}: {message}");
+            assert!(!message.contains("canary"), "{address}: {message}");
         }
         // An unescaped slash in a password is unusual, but unambiguous, because it is before the last `@`.
         assert_eq!(parse("etcd://u:can/ary@h").unwrap().address(), "etcd://h:2379");

@@ -10,7 +10,8 @@ use leasehold_core::{
 const TLS_FILE_VARIABLES: [(&str, &str); 3] =
     [("ca", "ETCDCTL_CACERT"), ("cert", "ETCDCTL_CERT"), ("key", "ETCDCTL_KEY")];
 
-/// Reads the members from `ETCDCTL_ENDPOINTS`. If none has a scheme, other variables can ask for TLS.
+/// Reads the members from `ETCDCTL_ENDPOINTS`. If none has a scheme, [`asks_for_tls`] decides whether TLS is
+/// used.
 pub(super) fn endpoints() -> Result<Endpoints, StoreErrorKind> {
     if variable("ETCDCTL_DISCOVERY_SRV").is_some() {
         return refuse("ETCDCTL_DISCOVERY_SRV is not supported: write etcd://HOST:PORT,HOST:PORT");
@@ -49,8 +50,11 @@ pub(super) fn fill(members: &[Host], is_encrypted: bool, parameters: &mut Parame
     fill_login(login);
 }
 
-/// Whether the variables are meant for the cluster with these members. This check keeps their password from
-/// being sent to another cluster, or in plain text to one for which they require TLS.
+/// Whether the variables are meant for the cluster with these members.
+///
+/// If `ETCDCTL_ENDPOINTS` is set, it must name at least one of them, and must not require TLS unless the
+/// address uses it. That keeps the password from being sent to an unrelated cluster, or without the required
+/// encryption.
 fn env_applies_to(members: &[Host], is_encrypted: bool) -> bool {
     if variable("ETCDCTL_ENDPOINTS").is_none() {
         // The variables are not tied to any cluster.
@@ -63,6 +67,7 @@ fn env_applies_to(members: &[Host], is_encrypted: bool) -> bool {
     from_env.members.iter().any(|env_member| members.iter().any(|member| member.is_same(env_member)))
 }
 
+/// Adds the TLS parameters that the address lacks.
 fn fill_tls(parameters: &mut Parameters) {
     let address_has_ca = parameters.has("ca");
     for (parameter, variable_name) in TLS_FILE_VARIABLES {
