@@ -42,7 +42,8 @@ pub(crate) struct Backend {
     pub(crate) server_started_at: SystemTime,
 }
 
-/// A connection. Requests are answered in order. It closes when this is dropped.
+/// A connection, which answers requests in order. Dropping it closes the socket, without waiting for
+/// outstanding answers.
 pub(crate) struct Connection {
     client: Client,
     task: AbortHandle,
@@ -123,12 +124,13 @@ impl Connection {
         !self.client.is_closed() && !self.is_retired.load(Ordering::Relaxed)
     }
 
-    /// Whether a request has timed out since the last answer. The backend may be waiting for something.
+    /// Whether a request has timed out since the last successful answer. The backend may be waiting for
+    /// something.
     pub(crate) fn has_timed_out(&self) -> bool {
         self.has_timed_out.load(Ordering::Relaxed)
     }
 
-    /// Takes the connection out of use. It closes after its last answer.
+    /// Takes the connection out of use. Requests in progress continue, and it closes when it is dropped.
     pub(crate) fn retire(&self) {
         self.is_retired.store(true, Ordering::Relaxed);
     }
@@ -281,7 +283,9 @@ impl Drop for PendingGuard {
     }
 }
 
-/// Drives a connection until it ends, or until too many notifications are unread.
+/// Drives a connection until it ends, or until a notification finds its channel full or closed.
+///
+/// Also counts the warnings about unreplicated commits, and logs those with the code [`OPERATOR_WARNING`].
 async fn drive(
     mut connection: tokio_postgres::Connection<Socket, Stream>,
     notifications: Option<mpsc::Sender<Notification>>,
@@ -290,9 +294,10 @@ async fn drive(
     while let Some(message) = poll_fn(|cx| connection.poll_message(cx)).await {
         match message {
             Ok(AsyncMessage::Notification(notification)) => {
-                if let Some(notifications_tx) = &notifications
-                    && notifications_tx.try_send(notification).is_err()
-                {
+                let Some(notifications_tx) = &notifications else { continue };
+                let send_result = notifications_tx.try_send(notification);
+                if send_result.is_err() {
+                    // Ending the connection tells the subscriber that it may have missed a change.
                     return;
                 }
             }

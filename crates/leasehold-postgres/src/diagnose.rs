@@ -44,7 +44,7 @@ const MIN_IDLE_TIMEOUT_MS: i64 = 2_000;
 /// The warning threshold for the share of the server's connections that are in use.
 const CONNECTIONS_WARNING_PERCENT: i64 = 90;
 
-/// The server's settings and state by name, as the queries above return them.
+/// The server's settings and state by name, as the query in [`diagnose`] returns them.
 type Facts = HashMap<String, String>;
 
 /// Returns the settings and conditions that endanger leases, the worst first.
@@ -61,7 +61,7 @@ pub(crate) async fn diagnose(pool: &Pool) -> Result<Vec<Finding>, DriverError> {
     }
 
     let mut findings = check_facts(&facts);
-    match is_pooled(pool).await {
+    match has_transaction_pooler(pool).await {
         Ok(false) => {}
         Ok(true) => findings.push(Finding {
             severity: Severity::Warning,
@@ -71,6 +71,7 @@ pub(crate) async fn diagnose(pool: &Pool) -> Result<Vec<Finding>, DriverError> {
         // The check needs further connections. Its failure must not hide the other findings, which may show
         // that the server has none left.
         Err(error) => {
+            // The code `blind` marks a check that could not be made.
             let text = format!("The mode of the pooler was not checked: {}.", error.kind());
             findings.push(Finding { severity: Severity::Info, code: "blind", text });
         }
@@ -79,8 +80,9 @@ pub(crate) async fn diagnose(pool: &Pool) -> Result<Vec<Finding>, DriverError> {
     Ok(findings)
 }
 
-/// Whether a pooler switches sessions between transactions.
-async fn is_pooled(pool: &Pool) -> Result<bool, DriverError> {
+/// Whether a pooler switches sessions between transactions. Unless the connection is direct, this opens up to
+/// two more, and records a detected pooler in `pool.server`.
+async fn has_transaction_pooler(pool: &Pool) -> Result<bool, DriverError> {
     let connection = pool.renewal_slot().connection(&pool.server).await?;
     if connection.is_direct() {
         return Ok(false);
@@ -118,7 +120,8 @@ fn check_facts(facts: &Facts) -> Vec<Finding> {
 
 fn check_writable(facts: &Facts, findings: &mut Vec<Finding>) {
     if fact(facts, "recovery") == Some("true") {
-        let text = "This server is a standby, which accepts no writes. Use the address of the primary, or list all hosts in one address.";
+        let text = "This server is a standby, which accepts no writes. Use the address of the primary, or \
+                    list all hosts in one address.";
         findings.push(Finding { severity: Severity::Danger, code: "standby", text: text.to_owned() });
     }
     if fact(facts, "default_transaction_read_only") == Some("on") {

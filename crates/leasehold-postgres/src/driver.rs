@@ -1,5 +1,8 @@
 //! Implements [`Driver`] with one table row for each entry. This file reads and lists entries; `swap` changes
 //! them.
+//!
+//! In a *permanent* collection, such as that of leases, an entry still exists after it has expired. In the
+//! others, it then counts as missing, and a *sweep* eventually deletes its row.
 
 use crate::{
     PostgresSubscription,
@@ -32,7 +35,7 @@ use std::{
     time::Duration,
 };
 
-/// How often expired entries are removed.
+/// The minimum time between the background sweeps that writes start.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The expected time until a subscriber is notified of a change: about a millisecond on one host, plus an
@@ -72,11 +75,12 @@ pub struct PostgresDriver {
     pub(crate) session: Session,
     address: Arc<str>,
     capabilities: Capabilities,
-    /// When the last sweep of expired entries started, in nanoseconds of [`BootClock`].
+    /// When the last background sweep started, in nanoseconds of [`BootClock`].
     last_sweep: AtomicU64,
 }
 
 impl PostgresDriver {
+    /// Runs a read on the renewal connection, which it may share because it waits for no row lock.
     async fn query_rows(
         &self,
         statement: &Statement,
@@ -85,7 +89,8 @@ impl PostgresDriver {
         Ok(self.pool.query(self.pool.renewal_slot(), statement, values).await?.rows)
     }
 
-    /// Reads entries as they are stored, with one answer for each, in order.
+    /// Reads entries, with one result for each key, in order. The read of a single key may join a batch with
+    /// those of other callers.
     pub(crate) async fn read(&self, keys: &[Key]) -> Vec<Result<Option<StoredEntry>, DriverError>> {
         let mut results: Vec<_> = keys.iter().map(|_| Ok(None)).collect();
         let sent_at = BootClock.now();
@@ -126,6 +131,8 @@ impl PostgresDriver {
         self.parse_entries(collection, &self.query_rows(statement, values).await?, sent_at)
     }
 
+    /// Lists the entries of one group, oldest first. The request may join a batch with those of other
+    /// callers.
     async fn list_group(&self, collection: Collection, group: &str) -> Result<Listed, DriverError> {
         let sent_at = BootClock.now();
         let caller = self.pool.batchers.lists.enter();
@@ -174,8 +181,8 @@ impl PostgresDriver {
         if collection.is_permanent() || stored.entry.liveness.is_live() { Ok(Some(stored)) } else { Ok(None) }
     }
 
-    /// Applies swaps that all have the same kind of [`Write`]. Extensions and removals share one statement,
-    /// and puts run concurrently.
+    /// Applies swaps that all have the same kind of [`Write`]. A chunk of extensions or of removals is sent
+    /// as one statement, whereas puts are separate, concurrent requests.
     async fn swap_chunk(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
         let statements = &self.pool.server.statements;
         let statement = match swaps {
@@ -294,6 +301,7 @@ impl Driver for PostgresDriver {
     }
 
     fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {
+        // The cursor is the last key of the previous page, or `None` for the first page.
         pages_by_cursor(None, move |last: Option<Key>| async move {
             let (name, item) = last.as_ref().map_or((prefix, None), |last| (&*last.group, Some(&*last.item)));
             let statement = &self.pool.server.statements.page;

@@ -9,6 +9,7 @@ use std::time::SystemTime;
 use tokio_postgres::Row;
 
 // The columns of every statement that returns entries.
+/// In a statement for several requests, the position of the request that the row answers.
 const POSITION_COLUMN: usize = 0;
 pub(crate) const VERSION_COLUMN: usize = 1;
 pub(crate) const VALUE_COLUMN: usize = 2;
@@ -44,7 +45,7 @@ pub(crate) struct StoredEntry {
     pub(crate) entry: Entry,
     /// The server's clock at the time of reading.
     pub(crate) now: SystemTime,
-    /// The expiry, in milliseconds since 1970.
+    /// The expiry, in milliseconds since the Unix epoch. `None` if the row has none, or one before the epoch.
     pub(crate) expires_at_ms: Option<u64>,
 }
 

@@ -11,7 +11,8 @@ use relayed::PermanentError;
 use std::{error::Error, fmt::Write, time::Duration};
 use tokio_postgres::error::{DbError, Severity, SqlState};
 
-/// How long a request waits for a row that another transaction has locked. Other locks get at least as long.
+/// How long a single write waits for a row that another transaction has locked. It is also the minimum of the
+/// `lock_timeout` that is sent with the login.
 pub(crate) const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The SQLSTATE with which a read fails if row security may hide rows from it: see
@@ -132,7 +133,9 @@ impl Fault {
 /// field is left out, because it may contain stored data.
 pub(crate) fn describe_error(error: &tokio_postgres::Error) -> String {
     if error.code() == Some(&HIDDEN) {
-        return "row security could hide leases from this role; give the role a policy with USING (true) on the store's tables, and no restrictive one".to_owned();
+        return "row security could hide leases from this role; give the role a policy with USING (true) on \
+                the store's tables, and no restrictive one"
+            .to_owned();
     }
     if let Some(error) = error.as_db_error() {
         let mut message = format!("{}: {} ({})", error.severity(), error.message(), error.code().code());
@@ -149,15 +152,17 @@ pub(crate) fn describe_error(error: &tokio_postgres::Error) -> String {
 /// The text by which `tokio_postgres` reports a host that accepts no writes.
 const READ_ONLY_MESSAGE: &str = "does not allow writes";
 
-/// Errors of the client itself, and their explanation.
+/// Fragments of the client's own error messages, each with the explanation that replaces the message.
 const CLIENT_ERROR_ADVICE: [(&str, &str); 2] = [
     (
         "password missing",
-        "the server requires a password; put it in the address, in PGPASSWORD, or in a line of ~/.pgpass for this host, port, database and user",
+        "the server requires a password; put it in the address, in PGPASSWORD, or in a line of ~/.pgpass \
+         for this host, port, database and user",
     ),
     (READ_ONLY_MESSAGE, STANDBY_ADVICE),
 ];
-const STANDBY_ADVICE: &str = "it is a standby, or default_transaction_read_only is on: use the address of the primary, or list all hosts";
+const STANDBY_ADVICE: &str = "it is a standby, or default_transaction_read_only is on: use the address of \
+                              the primary, or list all hosts";
 
 fn describe_client_error(error: &tokio_postgres::Error) -> String {
     let mut message = error.to_string();
@@ -177,7 +182,8 @@ fn advice(code: &SqlState) -> Option<&'static str> {
              use a pooler"
         }
         SqlState::INVALID_PASSWORD => {
-            "check the user and the password, which comes from the address or its password_file, else from the service file, PGPASSWORD or ~/.pgpass"
+            "check the user and the password, which comes from the address or its password_file, else from \
+             the service file, PGPASSWORD or ~/.pgpass"
         }
         SqlState::INVALID_AUTHORIZATION_SPECIFICATION => {
             "check the user, its LOGIN privilege, and pg_hba.conf, which may require sslmode=require"
@@ -243,6 +249,7 @@ fn classify_db_error(error: &DbError) -> StoreErrorKind {
         _ => {}
     }
 
+    // The remaining errors are judged by their SQLSTATE class, or by whether a pooler sent them.
     match error.code().code().get(..2) {
         Some(CONNECTION_EXCEPTION | INSUFFICIENT_RESOURCES) => StoreErrorKind::Unreachable,
         _ if relayed::is_relayed(error) => StoreErrorKind::Unreachable,

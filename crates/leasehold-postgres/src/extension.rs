@@ -33,6 +33,7 @@ pub struct Query {
 /// Why a statement failed.
 #[derive(Debug)]
 pub struct Failure {
+    /// The classified error. Its verb is [`Verb::Connect`], whatever the statement does.
     pub error: StoreError,
     /// Whether the statement may have been carried out, or may still be.
     pub is_unknown: bool,
@@ -45,6 +46,9 @@ impl Query {
     ///
     /// `place` is the query's index in the connection's cache of prepared statements. It must be less than
     /// 16, and unique within the session. Pass `None` to run the query without preparing it.
+    ///
+    /// Neither rule is checked here. With a larger index, [`Session::query`] may panic; with a duplicate, it
+    /// may run the other query.
     #[must_use]
     pub fn new(sql: String, types: &[Type], place: Option<usize>) -> Self {
         Self {
@@ -56,6 +60,9 @@ impl Query {
 impl Session {
     /// Creates a session on the current tokio runtime, without connecting. Fails if a certificate or key
     /// cannot be used.
+    ///
+    /// # Panics
+    /// If called outside a tokio runtime.
     pub fn new(config: &Config) -> Result<Self, StoreError> {
         let server =
             Server::new(config).map_err(|kind| StoreError::new(kind, Verb::Connect, config.address()))?;

@@ -18,7 +18,7 @@ use leasehold_fence::postgres::{Identifier, marks_sql};
 use std::{cmp::Ordering, sync::Arc};
 use tokio_postgres::types::Type;
 
-const LAYOUT: &str = include_str!("layout.sql");
+const TABLES_TEMPLATE: &str = include_str!("layout.sql");
 
 /// The layout version that this program supports.
 pub const LAYOUT_VERSION: i32 = 2;
@@ -43,7 +43,7 @@ pub fn layout_sql(schema: &Schema) -> String {
 }
 
 fn tables_sql(schema: &Schema) -> String {
-    LAYOUT.replace("@schema@", &schema.quoted())
+    TABLES_TEMPLATE.replace("@schema@", &schema.quoted())
 }
 
 fn identifier(schema: &Schema) -> Result<Identifier, StoreErrorKind> {
@@ -76,6 +76,9 @@ pub fn grants_sql(schema: &Schema, role: &str) -> Result<String, StoreErrorKind>
 }
 
 /// Creates the store's schema, or upgrades an older one to the current layout.
+///
+/// If the layout is already current, this only advances the sequence that orders entries, in case logical
+/// replication has left it behind its table.
 ///
 /// An upgrade preserves:
 ///
@@ -133,8 +136,8 @@ pub(crate) async fn lay_out(server: &Arc<Server>) -> Result<(), DriverError> {
 
 /// Creates or converts the tables in one transaction, which the caller must roll back on failure.
 async fn migrate_in_transaction(connection: &Arc<Connection>, schema: &Schema) -> Result<(), DriverError> {
-    // Every pooler keeps a transaction on one session. The lock ends with the transaction, and allows one
-    // migration at a time.
+    // Every pooler keeps a transaction on one session. The two advisory locks end with the transaction, and
+    // serialize changes to the layout and to the tables of marks.
     let lock_sql = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '30s'; SET LOCAL synchronous_commit = on; \
                 SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('leasehold layout', 0)); \
                 SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('leasehold marks', 0))";
@@ -168,7 +171,8 @@ pub(crate) fn lagging_sequence(schema: &Schema) -> String {
     )
 }
 
-/// Checks that the schema has the tables of a store. It can be used if [`check_version`] then succeeds too.
+/// Checks that the schema has the tables of a store. The store is usable if [`check_version`] then succeeds
+/// too.
 pub(crate) async fn check_tables(pool: &Pool) -> Result<(), DriverError> {
     let connection = pool.renewal_slot().connection(&pool.server).await?;
     let schema = pool.server.config.schema();
@@ -224,7 +228,11 @@ impl SchemaContent {
                 }
             },
             Self::Foreign => Err(StoreErrorKind::Foreign {
-                found: format!("schema {schema} contains tables of another program; if schema= is meant for that program, as in Prisma, leave it out").into(),
+                found: format!(
+                    "schema {schema} contains tables of another program; if schema= is meant for that \
+                     program, as in Prisma, leave it out"
+                )
+                .into(),
             }),
         }
     }
@@ -257,6 +265,7 @@ async fn read_catalog(connection: &Arc<Connection>, schema: &Schema) -> Result<O
         return Ok(Some(SchemaContent::Missing));
     }
 
+    // For a schema without tables, the outer join yields one row with a null name.
     let mut names = Vec::new();
     for row in &rows {
         names.extend(row.try_get::<_, Option<&str>>(0)?);

@@ -14,9 +14,9 @@ pub(super) const NO_SETTINGS: &str = "startup parameter";
 pub(super) enum PermanentError {
     /// The error is equivalent to this SQLSTATE of the server.
     Equivalent(SqlState),
-    /// Access is denied, and the message says why.
+    /// Access is denied, and the pooler's own message says why.
     Denied,
-    /// The provider has stopped the database.
+    /// The provider has stopped the database, for the given reason.
     Stopped(&'static str),
     /// The store's address is misconfigured, for the given reason.
     Config(&'static str),
@@ -83,7 +83,8 @@ static PERMANENT_ERRORS: &[(&[&str], PermanentError)] = &[
     ),
 ];
 
-/// Whether the error's code is one that poolers and proxies use for everything.
+/// Whether the error appears to come from a pooler or proxy: it has one of their catch-all codes, and is not
+/// a rollback by the server.
 pub(super) fn is_relayed(error: &DbError) -> bool {
     [SqlState::PROTOCOL_VIOLATION, SqlState::INTERNAL_ERROR].contains(error.code()) && !is_rollback(error)
 }

@@ -11,6 +11,7 @@ use leasehold_fence::postgres as fences;
 use tokio_postgres::{Client, Row};
 
 /// Switches to the owner of the old tables, so that it owns the new ones even if an administrator migrates.
+/// Also pins the search path and lifts the statement timeout, until the transaction ends.
 const PREPARE_TRANSACTION: &str = "SET LOCAL search_path = pg_catalog, pg_temp; \
     SET LOCAL statement_timeout = 0; \
     SELECT set_config('role', pg_get_userbyid(relowner), true) FROM pg_class WHERE oid = '@schema@.lease'::regclass";
@@ -45,7 +46,8 @@ pub(super) async fn convert(client: &Client, schema: &Schema) -> Result<(), Faul
         return Err(DriverError::corrupt(format!("table lease, row {name:?}"), problem).into());
     }
 
-    // The first check runs without the table lock, which would block the renewals of a holder.
+    // The first check runs without the table lock, which would block the renewals of a holder. The second
+    // finds what was acquired before the lock was granted.
     check_nothing_held(client, &in_schema(FIND_HELD)).await?;
     client.batch_execute(&in_schema("LOCK TABLE @schema@.lease")).await?;
     check_nothing_held(client, &in_schema(FIND_HELD)).await?;
@@ -56,7 +58,7 @@ pub(super) async fn convert(client: &Client, schema: &Schema) -> Result<(), Faul
     sql += &fences::marks_sql(&schema_identifier);
 
     // Each role gets the privileges that correspond to the old functions it could call: `acquire` stands for
-    // write access, `look` for read access, and the others for fenced writes.
+    // write access, `look` for read access, and `guard` and `fenced` for fenced writes.
     for (function, role) in query_pairs(client, &in_schema(LIST_GRANTS)).await? {
         let to_role = format!("TO \"{}\";\n", role.replace('"', "\"\""));
         match &*function {
