@@ -15,13 +15,16 @@ type Settings = HashMap<String, String>;
 
 /// The state and settings of one server.
 struct Server {
-    /// The server's address, if there are several servers.
+    /// The server's address, if it is a node of a Cluster.
     address: Option<String>,
+    /// The answer to `INFO`.
     info: Result<Settings, DriverError>,
+    /// The answer to `CONFIG GET *`.
     settings: Result<Settings, DriverError>,
 }
 
-/// Returns the settings and conditions of all primaries that endanger leases, the worst first.
+/// Checks the settings of all primaries, pub/sub, the sentinels and the verification of certificates. Returns
+/// the findings, the worst first.
 pub(crate) async fn findings(client: &Client, store: &str) -> Result<Vec<Finding>, DriverError> {
     let servers = inspect_servers(client).await?;
     // If the only server does not answer, the diagnosis fails. In a Cluster, such a server becomes a finding
@@ -51,6 +54,7 @@ async fn check_pubsub(client: &Client) -> Option<Finding> {
         listener.subscribe(&channel).await.map_err(|error| failure(&error))?;
         client.execute(redis::cmd("PUBLISH").arg(&channel).arg("")).await?;
         let message = tokio::time::timeout(ECHO_TIMEOUT, listener.on_message().next()).await;
+        // A message that does not arrive is taken to mean that the subscription was refused.
         message.ok().flatten().ok_or(DriverError::refused(StoreErrorKind::Denied))
     };
     let numsub_test = async { client.execute(redis::cmd("PUBSUB").arg("NUMSUB").arg(&channel)).await };
@@ -120,6 +124,7 @@ async fn inspect_servers(client: &Client) -> Result<Vec<Server>, DriverError> {
     Ok(servers)
 }
 
+/// Returns the findings of all servers, the worst first. In a Cluster, each begins with its server's address.
 fn collect_findings(servers: &[Server], store: &str) -> Vec<Finding> {
     let mut findings: Vec<Finding> = Vec::new();
     for server in servers {

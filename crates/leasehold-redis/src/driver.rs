@@ -37,7 +37,7 @@ use leasehold_core::{
 use redis::{Cmd, FromRedisValue, RedisError, Value};
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
-/// The number of entries in one script. The server does nothing else while a script runs.
+/// The maximum number of entries in one script call. The server does nothing else while a script runs.
 const MAX_ENTRIES_PER_SCRIPT: usize = 250;
 /// How many keys a server checks in one step of a scan.
 const SCAN_COUNT: usize = 1_000;
@@ -51,9 +51,10 @@ const NOT_MIGRATED: i64 = 0;
 
 /// The driver that stores entries in Redis or Valkey: on a single server, with Sentinel, or in a Cluster.
 ///
-/// The driver opens one connection that all requests share, and further connections:
+/// The driver opens a shared connection for ordinary requests, and further connections:
 ///
 /// - for writes that wait for replicas;
+/// - for scans and diagnosis;
 /// - for its session, by which other processes detect that this one has died;
 /// - for each subscription.
 ///
@@ -172,9 +173,11 @@ impl RedisDriver {
         if self.client.is_one_server() { MAX_ENTRIES_PER_SCRIPT } else { 1 }
     }
 
-    /// Whether the connection must be probed for shards before these entries share a request. The entries of
-    /// a single lease are too few to justify a probe and are sent one by one, unless an earlier connection
-    /// was probed.
+    /// Whether the connection must be probed for shards before these entries share a request.
+    ///
+    /// Entries of several leases need a probe. Those of a single lease are too few to justify one, and are
+    /// sent one by one. But if an earlier probe found a single server, they share a request too, so that
+    /// result must hold for the current connection.
     fn needs_probe<'a>(&self, keys: impl IntoIterator<Item = &'a Key>) -> bool {
         let mut keys = keys.into_iter();
         let Some(first) = keys.next() else { return false };
@@ -188,6 +191,9 @@ impl RedisDriver {
     /// Whether a refused entry should be retried alone, because other keys of its script may have caused the
     /// refusal. That is so if the server has just turned out to have hash slots, or if the user may not
     /// access one of the keys.
+    ///
+    /// `entry_count` is the number of entries requested together, and `had_slots` is what the client knew
+    /// before the request.
     fn may_succeed_alone<T>(
         &self,
         answer: &Result<T, DriverError>,
@@ -215,6 +221,8 @@ impl RedisDriver {
             .collect()
     }
 
+    /// Applies swaps of any kind, and returns the results in their order. Adjacent swaps share a script call
+    /// where possible.
     async fn swap_all(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
         // The fast path of every acquire and release avoids the lists and joined futures of a batch.
         if let [swap] = swaps
@@ -285,6 +293,7 @@ impl RedisDriver {
         selection: Selection<'_>,
     ) -> Result<Listed, DriverError> {
         let keys = match selection {
+            // A group has one Redis key, except for fence marks, which have one for each resource.
             Selection::Group(group) if collection != Collection::FenceMark => {
                 vec![Key::new(collection, group, "")]
             }
@@ -297,6 +306,7 @@ impl RedisDriver {
         }
     }
 
+    /// Reads permanent entries, and leaves out those that do not exist.
     async fn list_strings(&self, keys: Vec<Key>) -> Listed {
         let results = self.get(&keys).await;
         keys.into_iter().zip(results).filter_map(|(key, result)| Some((key, result.transpose()?))).collect()
@@ -312,6 +322,7 @@ impl RedisDriver {
         matches!(self.query(redis::cmd("EXISTS").arg(names)).await, Ok(0_u64))
     }
 
+    /// Reads the expiring entries of `groups`.
     async fn list_hashes(&self, groups: &[Key]) -> Result<Listed, DriverError> {
         self.probe_shards_if_needed(groups).await?;
         loop {
@@ -624,6 +635,7 @@ fn may_share_script(a: &Swap, b: &Swap) -> bool {
     }
 }
 
+/// Runs a cursor command to its end on one server. Skips names that are not UTF-8.
 async fn scan_server(
     mut connection: Connection,
     command: &Cmd,

@@ -19,6 +19,8 @@ pub(crate) fn failure(error: &RedisError) -> DriverError {
 /// Whether a script may have written something before this error. Redis does not roll back a failed script,
 /// and a proxy's own failures look like error replies of the server. An error reply therefore rules out a
 /// write only if it is known to occur before the script's first write.
+///
+/// Only error replies are judged here. For other errors this returns `false`, and [`failure`] decides.
 pub(crate) fn may_have_written(error: &RedisError) -> bool {
     match error.code() {
         Some(PARTIAL) => true,
@@ -50,6 +52,7 @@ const NOT_ANSWERED: [&str; 6] = [
     "ERR Broken pipe",
 ];
 
+/// Whether a proxy reports that it forwarded the request, but got no answer.
 fn is_lost_by_proxy(error: &RedisError) -> bool {
     NOT_ANSWERED.iter().any(|text| server_message(error).starts_with(text))
 }
@@ -140,8 +143,9 @@ fn describe_error(error: &RedisError) -> String {
         return "for Redis, this applies to the client's certificate too".to_owned();
     }
     if is_wrong_login(error) {
-        return "the user or the password is wrong, or the server expects none; without one in the address, REDISCLI_AUTH is used, \
-                and sentinels get sentinel_password".to_owned();
+        return "the user or the password is wrong, or the server expects none; without one in the address, \
+                REDISCLI_AUTH is used, and sentinels get sentinel_password"
+            .to_owned();
     }
 
     match ADVICE.iter().find(|(code, _)| effective_code(error) == Some(code) || message.contains(code)) {
@@ -229,6 +233,7 @@ fn config_error(problem: &str) -> StoreErrorKind {
     StoreErrorKind::Config(problem.into())
 }
 
+/// Classifies an error by its code, or else by its text.
 fn classify(error: &RedisError) -> StoreErrorKind {
     let message = server_message(error);
     match effective_code(error) {

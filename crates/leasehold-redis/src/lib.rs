@@ -1,5 +1,8 @@
 //! Stores leases in Redis and Valkey: on one server, behind Sentinel, or in a Cluster.
 //!
+//! Start with [`RedisStore`]. [`Config`] is a parsed address, and [`migrate`] converts the keys that earlier
+//! versions of leasehold wrote.
+//!
 //! ```no_run
 //! # async fn open() -> Result<(), leasehold_core::StoreError> {
 //! let store = leasehold_redis::RedisStore::open("redis://127.0.0.1/0").await?;
@@ -7,22 +10,16 @@
 //! ```
 //!
 //! # Addresses
-//! `redis://` and `rediss://` for one server, `redis+unix://` for its socket, `redis+sentinel://` and
-//! `rediss+sentinel://` for the primary that the sentinels name, `redis+cluster://` and `rediss+cluster://`
-//! for a Cluster.
+//!
+//! | Deployment | Scheme | With TLS |
+//! |---|---|---|
+//! | One server | `redis://` | `rediss://` |
+//! | One server, by its Unix socket | `redis+unix://` | |
+//! | The primary that the sentinels name | `redis+sentinel://` | `rediss+sentinel://` |
+//! | A Cluster | `redis+cluster://` | `rediss+cluster://` |
+//!
 //! [`docs/semantics/redis.md`](https://docs.rs/crate/leasehold-redis/latest/source/docs/semantics/redis.md)
 //! describes the parameters, and what the store guarantees.
-//!
-//! # Map
-//! ```text
-//! driver, script  RedisDriver: each request is one of scripts/*.lua
-//! names, entry    the keys and channels, and the format of an entry
-//! session         crash detection: a subscription that ends with this process
-//! subscription    notifications, by publish and subscribe
-//! client          finds the primaries, and sends requests to them
-//! diagnose        settings that endanger leases
-//! config, error   the address; failures, and whether a request may have taken effect
-//! ```
 
 mod client;
 #[doc(hidden)]

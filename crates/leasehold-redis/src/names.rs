@@ -20,7 +20,8 @@
 //! leasehold:{ID}:echo                channel  test messages that a subscription sends to itself
 //! ```
 //!
-//! The key of a lease is also the channel on which its changes are published. The same holds for messages.
+//! Changes of a lease, and messages, are published on a channel that is named like their key. In a database
+//! other than 0, these channels and `ended` have the suffix `:DATABASE`.
 
 use leasehold_core::driver::{Collection, Key};
 use percent_encoding::{AsciiSet, percent_decode_str, utf8_percent_encode};
@@ -187,6 +188,7 @@ pub(crate) struct IndexKeys {
 pub(crate) enum ChannelSubject {
     /// An entry of this group was written.
     Entry(Key),
+    /// The session with this id has ended.
     SessionEnded(Arc<str>),
 }
 

@@ -28,7 +28,7 @@ script!(LIST, "scripts/list.lua", Some(4));
 script!(EXTEND, "scripts/extend.lua", None);
 script!(MIGRATE, "scripts/migrate.lua", None);
 
-/// The script that runs a batch. It contains the other scripts as functions, whose order must match their
+/// The script that runs a batch. It contains the batchable scripts as functions, whose order must match their
 /// `batch_index`. The Lua constant `FIELD` must equal the `batch_index` of [`FIELD`].
 static BATCH: LazyLock<Script> = LazyLock::new(|| {
     let text = concat!(
@@ -92,7 +92,7 @@ pub(crate) struct Request {
 }
 
 impl From<&mut Cmd> for Request {
-    /// Wraps a command that was built with `redis::cmd(…).arg(…)`.
+    /// Takes a command that was built with `redis::cmd(…).arg(…)`, and leaves an empty one in its place.
     fn from(cmd: &mut Cmd) -> Self {
         Self { cmd: std::mem::take(cmd), script: None, key_count: 0, deletes: false, doubt_after: None }
     }
@@ -132,7 +132,8 @@ impl Request {
             && self.words().map(<[u8]>::len).sum::<usize>() <= MAX_BATCHED_BYTES
     }
 
-    /// Combines `calls` into one call, whose answer is the list of their answers.
+    /// Combines `calls` into one call, whose answer is the list of their answers. Each must [fit a
+    /// batch](Self::fits_a_batch).
     #[expect(clippy::cast_possible_truncation, reason = "a call that fits a batch has few words")]
     pub(crate) fn batch<'a>(calls: impl Iterator<Item = &'a Self> + Clone) -> Self {
         let keys: Vec<_> = calls.clone().flat_map(|call| call.words().take(call.key_count)).collect();
@@ -150,7 +151,7 @@ impl Request {
         batch
     }
 
-    /// Whether the request calls a script. All reads and changes of entries do.
+    /// Whether the request calls a [`Script`].
     pub(crate) const fn is_script(&self) -> bool {
         self.script.is_some()
     }

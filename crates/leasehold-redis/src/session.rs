@@ -46,6 +46,8 @@ use tokio::{
 /// How often the connections are checked, because a network failure may cause no error on the socket.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A handle to this process's session. It connects at the first call of [`Self::open`], and a background task
+/// then keeps it subscribed.
 pub(crate) struct Session {
     client: Client,
     id: SessionId,
@@ -117,19 +119,25 @@ async fn keep_subscribed(client: Client, channel: String, attempted_at: Arc<watc
                         must_replace_all = false;
                     }
                     Err(error) => {
-                        tracing::debug!(error = %error.kind(), "a server has lost the session of this process");
+                        tracing::debug!(
+                            error = %error.kind(),
+                            "a server has lost the session of this process"
+                        );
                         retry.failed();
                     }
                 }
                 attempted_at.send_replace(Some(BootClock.now()));
             }
             () = connections.wait_for_loss() => schedule_reconnect(&mut retry),
+            // `on_reported_missing` clears `attempted_at` to ask for new connections.
             () = async { drop(attempted_at_rx.wait_for(Option::is_none).await) }, if !must_replace_all => {
                 must_replace_all = true;
                 schedule_reconnect(&mut retry);
             }
             _ = checks.tick() => {
-                if connections.check(&client).await {
+                let is_healthy = connections.check(&client).await;
+                if is_healthy {
+                    // The connections have proved stable, so reset the back-off.
                     retry.lasted();
                 } else {
                     schedule_reconnect(&mut retry);
@@ -198,7 +206,7 @@ impl Connections {
             match connect_result {
                 // The old connection is closed only after the new one has subscribed, so the channel never
                 // lacks a subscriber in between.
-                Ok((node, connection)) => drop(self.by_node.insert(node, connection)),
+                Ok((node, subscriber)) => drop(self.by_node.insert(node, subscriber)),
                 Err(error) => result = Err(error),
             }
         }
@@ -212,8 +220,8 @@ impl Connections {
         result
     }
 
-    /// Whether all connections answer, and lead to current primaries, as far as this is known. Removes those
-    /// that do not.
+    /// Pings the connections, and removes those that fail or whose server the sentinels have replaced.
+    /// Returns `true` if none was removed and, in a Cluster, each primary has a connection.
     async fn check(&mut self, client: &Client) -> bool {
         let response_timeout = client.config().limits.response();
         let pings = self.by_node.iter_mut().map(async |(node, Subscriber { connection, sentinel_host })| {

@@ -68,7 +68,11 @@ impl RedisSubscription {
             Ok(()) => subscription.echo_channel = Some(echo),
             Err(error) if error.is_unknown() => return Err(error),
             Err(error) => {
-                tracing::debug!(error = %error.kind(), "cannot subscribe to the test message; if the server stops publishing, this process will not notice");
+                tracing::debug!(
+                    error = %error.kind(),
+                    "cannot subscribe to the test message; if the server stops publishing, this process \
+                     will not notice"
+                );
             }
         }
         Ok(subscription)
@@ -144,7 +148,8 @@ impl RedisSubscription {
     async fn read_echo(&mut self) -> Result<(), DriverError> {
         loop {
             let message = self.stream.next().await.ok_or(StoreErrorKind::Unreachable)?;
-            if self.on_message(&message) {
+            let is_echo = self.on_message(&message);
+            if is_echo {
                 return Ok(());
             }
         }
@@ -216,15 +221,16 @@ impl Subscription for RedisSubscription {
             self.events.push_back(Event::Missed);
         }
 
-        if let Some(echo) = &self.echo_channel
+        if let Some(echo) = &self.echo_channel {
             // `PUBLISH` uses another connection. If it fails, this one is tested by the ping below.
-            && self.client.execute(redis::cmd("PUBLISH").arg(echo).arg("")).await.is_ok()
-        {
-            let response_timeout = self.response_timeout();
-            return match timeout(response_timeout, self.read_echo()).await {
-                Ok(result) => result,
-                Err(_) => Err(response_timeout_error(response_timeout)),
-            };
+            let is_published = self.client.execute(redis::cmd("PUBLISH").arg(echo).arg("")).await.is_ok();
+            if is_published {
+                let response_timeout = self.response_timeout();
+                return match timeout(response_timeout, self.read_echo()).await {
+                    Ok(result) => result,
+                    Err(_) => Err(response_timeout_error(response_timeout)),
+                };
+            }
         }
         with_timeout(self.response_timeout(), async { self.sink.ping::<Value>().await.map(drop) }).await
     }
@@ -240,6 +246,8 @@ fn sessions_of(topics: &[Topic]) -> Vec<SessionId> {
         .collect()
 }
 
+/// Awaits a request for at most `limit`. A timeout has an unknown outcome, so that callers do not mistake it
+/// for a refusal.
 async fn with_timeout(
     limit: Duration,
     request: impl Future<Output = Result<(), RedisError>>,

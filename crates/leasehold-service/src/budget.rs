@@ -100,8 +100,8 @@ impl Drop for Charge {
 ///
 /// The first call of a key is always admitted. A further call must pass two checks:
 ///
-/// - Calls: the key may have as many calls as the shard has free, so a single key gets 50 of 100. It may
-///   always have 16, or half of the limit if that is less.
+/// - Calls: the key may have as many calls as the shard has free, so a single key gets 50 of 100. Its first
+///   16 calls, or half of the limit if that is less, pass this check in any case.
 /// - Memory: if the key stays within [`GUARANTEED_BYTES`], the shard must still have room for a quarter of
 ///   the whole budget. Otherwise it must have room for half, plus the bytes that the key already holds.
 ///

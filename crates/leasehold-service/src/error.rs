@@ -113,8 +113,8 @@ pub enum Reason {
     /// The leader's actor admits no calls at present.
     #[error("the leader's actor is starting or stopping, or is not served through a `Network`")]
     NotReady,
-    /// The actor is too busy to answer in time, or the caller or the leader has reached its limit on the
-    /// number or total size of calls.
+    /// The actor is too busy to answer in time, the caller or the leader has reached its limit on the number
+    /// or total size of calls, or the call sends to an entity that has too many messages waiting.
     #[error("too many calls are waiting, or too many messages for an entity that this call sends to")]
     Overloaded,
     /// A message exceeds [`max_message_bytes`](crate::NetworkBuilder::max_message_bytes), at the caller or at
@@ -143,7 +143,7 @@ pub enum Reason {
     /// The leader did not answer within the timeout.
     #[error("the leader did not answer within the timeout")]
     Timeout,
-    /// The term ended before the answer came.
+    /// The leader's term (its tenure of the lease) ended before the answer came.
     #[error("the leader's term ended before it answered")]
     LeaderLost,
     /// The [`Reply`](crate::Reply) was dropped.

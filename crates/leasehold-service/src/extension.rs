@@ -63,14 +63,14 @@ pub fn entities<P: Protocol>(network: &Network, name: &str, count: u32) -> Resul
     Ok(Sharded::of_entities(&network.client, Layout::new(name, count)?, network.limits.validate()?))
 }
 
-/// Returns a clone of `proxy` that calls only the lease whose events `subscription` reads, even if the
-/// entities move to another group.
+/// Returns a clone of `proxy` that is pinned to the shard whose events `subscription` currently reads. Its
+/// calls are not redirected if the entities move to another group.
 #[must_use]
 pub fn beside<P: Protocol>(proxy: &Proxy<P>, subscription: &Subscription<P::Event>) -> Proxy<P> {
     proxy.beside(subscription)
 }
 
-/// Makes a keyed call, and repeats it while its outcome is unknown.
+/// Makes a keyed call, and repeats it while its outcome is unknown, within the proxy's timeout.
 pub async fn call<P: Protocol, T: DeserializeOwned>(
     proxy: &Proxy<P>,
     request: P::Request,
@@ -79,7 +79,8 @@ pub async fn call<P: Protocol, T: DeserializeOwned>(
     let decode_reply = |json: &[u8]| {
         decode(json).map_err(|reason| match reason {
             Reason::Malformed(why) => Reason::Malformed(format!(
-                "the reply is committed, but is {why}; its call id may have been used for another request"
+                "the reply is committed, but cannot be decoded ({why}); its call id may have been used for \
+                 another request"
             )),
             other => other,
         })
@@ -96,8 +97,10 @@ pub async fn call_with_position<P: Protocol, T: DeserializeOwned>(
     proxy.send(request, RequestKind::Keyed(header), Position::split).await
 }
 
-/// Like [`Subscription::recv`], but also yields the text of each [mark](Outlet::mark) of the key, as an
-/// `Err`.
+/// Like [`Subscription::recv`], but also yields the key's [marks](Outlet::mark), which are internal control
+/// messages among its events.
+///
+/// The value of the [`Event`] is `Ok(event)` for an ordinary event, and `Err(text)` for a mark.
 pub async fn recv_with_marks<T: DeserializeOwned + Send + 'static>(
     subscription: &mut Subscription<T>,
 ) -> Result<Event<Result<T, String>>, Gap> {

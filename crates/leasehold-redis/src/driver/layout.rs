@@ -4,16 +4,21 @@
 //! The two layouts are therefore kept apart by the scripts, which check the old key of each lease and mark
 //! that they use.
 //!
-//! ```text
-//! leasehold:{LEASE}:fence    the last two terms, and a note   ──► :lease, :note; a tombstone
-//! leasehold:{LEASE}:gate:R   a fence mark                     ──► :fence:R
-//! leasehold:{LEASE}:claim    the holder, or a successor; expires, as do candidates and messages
-//! leasehold:{LEASE}:door:R   a closed gate; expires
-//! ```
-//!
 //! A *mark* is the highest fencing token that a resource has accepted, a *gate* is a lock on a resource, and
-//! a *note* is the data that one holder of a lease leaves for the next. The tombstone locks programs of
-//! layout 1 out of a migrated lease.
+//! a *note* is the data that one holder of a lease leaves for the next.
+//!
+//! The keys below begin with `leasehold:{LEASE}`, and `R` is a resource. The suffixes `:fence` and `:gate`
+//! mean different things in the two layouts.
+//!
+//! | Key in layout 1 | Content | Migrated to |
+//! |---|---|---|
+//! | `:fence` | the *record*: the last two terms, and a note | `:lease` and `:note` |
+//! | `:gate:R` | a mark | `:fence:R` |
+//! | `:claim` | the holder, or a successor | nothing: it is deleted |
+//! | `:door:R` | a held gate | nothing: it blocks the migration until it is gone |
+//!
+//! Candidates and messages are left to expire. Each record is replaced with a *tombstone*, which locks
+//! programs of layout 1 out of the lease.
 
 use super::{MAX_ENTRIES_PER_SCRIPT, RedisDriver, swap::new_version};
 use crate::{
@@ -66,8 +71,10 @@ pub async fn migrate(config: &Config) -> Result<(), StoreError> {
 }
 
 impl RedisDriver {
-    /// Fails if the store has another layout. If no layout version is stored under the prefix yet, writes the
-    /// current one. Returns whether the store was migrated from layout 1.
+    /// Checks the store's layout, and returns whether it is known to have been migrated from layout 1. If no
+    /// layout version is stored yet, scans for layout 1, and then tries to write the current version.
+    ///
+    /// Fails if another layout is found or, outside a Cluster, if the server does not answer.
     pub(super) async fn check_layout(&self) -> Result<bool, DriverError> {
         let limit = self.client.config().limits.connect(1);
         let layout = timeout(limit, self.read_layout_version()).await;
@@ -162,7 +169,8 @@ impl RedisDriver {
         Ok(None)
     }
 
-    /// Scans for the marks and gates of layout 1, and the leases of both layouts, which all get a tombstone.
+    /// Scans for the marks and gates of layout 1, and for leases. Leases that only layout 2 has are included,
+    /// because they need a tombstone too.
     async fn keys_to_migrate(&self) -> Result<Vec<Key>, DriverError> {
         let names = self.client.names();
         let parse_key = |name: &String| {
@@ -195,33 +203,12 @@ impl RedisDriver {
         // The record is read before the claim, because a later grant changes the record, which the script
         // compares.
         let stored = self.get_bytes(&name).await?;
-        let corrupt_error = || DriverError::corrupt(&*name, "it is no record of layout 1");
-        let mut old = OldEntry { name: name.clone(), stored, fence: None, value: String::new(), note: None };
-
+        let old = OldEntry { name, stored, fence: None, value: String::new(), note: None };
         if key.collection == Collection::FenceMark {
-            if old.stored.is_empty() {
-                return Ok(None);
-            }
-            old.value = String::from_utf8_lossy(&old.stored).into_owned();
-            old.fence = Some(parse_fence(&old.value).ok_or_else(corrupt_error)?);
-            return Ok(Some(old));
+            return old.parse_mark();
         }
-
         let has_crashed = self.has_holder_crashed(key).await?;
-        // A record has a line for the last term and one for the term before it, and then the note.
-        let mut lines = old.stored.splitn(3, |byte| *byte == b'\n');
-        let (Some(last), Some(_), note) = (lines.next(), lines.next(), lines.next()) else {
-            // A value of one line is a tombstone, or was not written by leasehold.
-            return Ok(if old.stored.is_empty() { Some(old) } else { None });
-        };
-        let lease = from_utf8(last)
-            .ok()
-            .and_then(|last| parse_old_lease(last, has_crashed))
-            .ok_or_else(corrupt_error)?;
-        if lease.note.is_some() {
-            old.note = Some(note.ok_or_else(corrupt_error)?.to_vec());
-        }
-        Ok(Some(OldEntry { fence: lease.fence, value: lease.to_text().to_string(), ..old }))
+        old.parse_record(has_crashed)
     }
 
     /// Returns `true` if the holder of a lease has crashed, which shows in its `witness` channel having no
@@ -251,16 +238,19 @@ impl RedisDriver {
         Ok(())
     }
 
-    /// Moves one lease or mark to layout 2. Repeats if either of its keys changes between the read and the
-    /// script.
+    /// Moves one lease or mark to layout 2. A lease is also indexed, and gets a tombstone. Repeats if the
+    /// script finds that a value has changed since it was read.
     async fn convert(&self, key: &Key) -> Result<(), DriverError> {
         let names = self.client.names();
         // The index is written first, so that no interruption leaves a lease that is not listed.
         if let Some(IndexKeys { set, hash }) = names.index(key.collection)
             && !self.client.has_slots()
-            && self.client.execute(redis::cmd("SADD").arg(set).arg(&*key.group)).await.is_err()
         {
-            self.client.execute(redis::cmd("HSET").arg(hash).arg(&*key.group).arg("")).await?;
+            let set_result = self.client.execute(redis::cmd("SADD").arg(set).arg(&*key.group)).await;
+            if set_result.is_err() {
+                // The hash is the fallback for users who may not write sets.
+                self.client.execute(redis::cmd("HSET").arg(hash).arg(&*key.group).arg("")).await?;
+            }
         }
 
         while let Some(old) = self.read_old(key).await? {
@@ -322,8 +312,49 @@ struct OldEntry {
     note: Option<Vec<u8>>,
 }
 
-/// Parses the first line of a record: `[END [note=12] [issued=14]] fence=12 attempt=5f… replica=web-1
-/// [note=11] [trace=…]`.
+impl OldEntry {
+    /// Fills in the converted fields from a stored mark. Returns `None` if the mark no longer exists.
+    fn parse_mark(self) -> Result<Option<Self>, DriverError> {
+        if self.stored.is_empty() {
+            return Ok(None);
+        }
+        let value = String::from_utf8_lossy(&self.stored).into_owned();
+        let fence = parse_fence(&value).ok_or_else(|| self.corrupt_error())?;
+        Ok(Some(Self { fence: Some(fence), value, ..self }))
+    }
+
+    /// Fills in the converted fields from a lease's record. Returns `None` if the key must stay as it is.
+    fn parse_record(mut self, has_crashed: bool) -> Result<Option<Self>, DriverError> {
+        if self.stored.is_empty() {
+            // There is no record to convert, but the script must still write the tombstone.
+            return Ok(Some(self));
+        }
+        // A record has a line for the last term and one for the term before it, and then the note.
+        let mut lines = self.stored.splitn(3, |byte| *byte == b'\n');
+        let (Some(last), Some(_), note) = (lines.next(), lines.next(), lines.next()) else {
+            // A value of one line is a tombstone, or was not written by leasehold.
+            return Ok(None);
+        };
+        let lease = from_utf8(last)
+            .ok()
+            .and_then(|last| parse_old_lease(last, has_crashed))
+            .ok_or_else(|| self.corrupt_error())?;
+        if lease.note.is_some() {
+            self.note = Some(note.ok_or_else(|| self.corrupt_error())?.to_vec());
+        }
+        Ok(Some(Self { fence: lease.fence, value: lease.to_text().to_string(), ..self }))
+    }
+
+    fn corrupt_error(&self) -> DriverError {
+        DriverError::corrupt(&*self.name, "it is not a valid value of layout 1")
+    }
+}
+
+/// Parses the first line of a record:
+///
+/// ```text
+/// [END [note=12] [issued=14]] fence=12 attempt=5f… replica=web-1 [note=11] [trace=…]
+/// ```
 ///
 /// `END` says how the last term ended. If the line starts with `fence` instead, no end was recorded, so the
 /// holder has crashed or its lease has expired.

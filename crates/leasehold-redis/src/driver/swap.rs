@@ -44,6 +44,9 @@ const APPLIED: i64 = 1;
 impl RedisDriver {
     /// Writes or deletes one permanent entry. Extensions go through [`Self::extend`].
     ///
+    /// Opens the session first if the entry is ephemeral. A write that waits for replicas is published only
+    /// after they have confirmed it.
+    ///
     /// The futures for sessions and replicas are boxed, to keep this future small: every acquire and release
     /// creates one.
     pub(super) async fn swap(&self, swap: &Swap) -> Result<Swapped, DriverError> {
@@ -57,7 +60,7 @@ impl RedisDriver {
             request.doubt_after = Some(self.client.config().limits.renewal_patience());
         }
 
-        let sent_at = BootClock.now();
+        let sent_at = BootClock.server_time_ms();
         let (Answer { value, is_repeated }, replication_failure) = self.execute(request, wait).await?;
 
         // The script answers `unseen` if the server does not see this process's session.
@@ -114,8 +117,8 @@ impl RedisDriver {
         };
         let is_indexed = index.is_some();
 
-        // A grant, which is a confirmed write, checks the key of layout 1. A release must succeed whatever an
-        // old program has written.
+        // The key of layout 1 is checked when a lease is granted (a confirmed write), created or deleted. A
+        // release skips the check, because it must succeed whatever an old program has written.
         let checks_old_key =
             swap.key.collection == Collection::Lease && (swap.confirmed || creates_or_deletes);
         let old_key = if checks_old_key { names.layout_1_key(&swap.key) } else { None };
@@ -192,7 +195,7 @@ impl RedisDriver {
         let Some(first) = swaps.first() else { return Vec::new() };
         let versions: Vec<Version> = swaps.iter().map(|_| new_version()).collect();
         let request = self.field_request(&first.key, swaps, &versions);
-        let sent_at = BootClock.now();
+        let sent_at = BootClock.server_time_ms();
         let wait = if first.confirmed { self.client.config().wait } else { None };
         let (Answer { value, is_repeated }, replication_failure) = match self.execute(request, wait).await {
             Ok(answer) => answer,
@@ -234,7 +237,7 @@ impl RedisDriver {
         for swap in swaps {
             request.arg(&*expected_version(swap));
         }
-        let sent_at = BootClock.now();
+        let sent_at = BootClock.server_time_ms();
         let answer = self.client.execute(request).await;
         let is_repeated = answer.as_ref().is_ok_and(|answer| answer.is_repeated);
         let (server_time, replies) = match answer.and_then(|answer| self.split_time(answer.value, sent_at)) {
@@ -258,11 +261,12 @@ impl RedisDriver {
         results.collect()
     }
 
-    /// Announces a change that is now final. Processes that miss the message find the change when they poll.
-    async fn publish(&self, swap: &Swap, version: &str, session: &str, now: u64) {
+    /// Publishes a write that replicas have confirmed. `server_time_ms` is when the script made it. A failure
+    /// is ignored, because processes that miss the message find the change when they poll.
+    async fn publish(&self, swap: &Swap, version: &str, session: &str, server_time_ms: u64) {
         let Write::Put(value) = &swap.write else { return };
         // This is the expiry as the script computes it, with one extra millisecond.
-        let expires_at_ms = swap.ttl.map_or(0, |ttl| now + ceil_millis(ttl) + 1);
+        let expires_at_ms = swap.ttl.map_or(0, |ttl| server_time_ms + ceil_millis(ttl) + 1);
         let names = self.client.names();
         let channel = names.channel(&swap.key).unwrap_or_else(|| names.key(&swap.key));
         let text = entry::encode(version, expires_at_ms, session, value);

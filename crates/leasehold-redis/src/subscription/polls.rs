@@ -30,11 +30,13 @@ const MAX_PAUSE_FACTOR: u32 = 100;
 /// The pause after a failed poll.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
+/// Polls the sessions that one subscription watches. It makes progress only while [`Self::next`] is awaited.
 pub(super) struct Polls {
     client: Client,
     own_session: SessionId,
     sessions: BTreeSet<SessionId>,
     pauses: Pauses,
+    /// When the next poll starts.
     due: Instant,
     /// The request in progress. It is kept here, because the caller may stop waiting for the next event and
     /// do something else.
@@ -54,13 +56,16 @@ impl Polls {
         Self { client, own_session, sessions: BTreeSet::new(), pauses, due: now(), in_flight: None }
     }
 
+    /// Changes the set of watched sessions. This process's own session is never added.
     pub(super) fn update(&mut self, add: Vec<SessionId>, remove: &[SessionId]) {
         self.sessions.extend(add.into_iter().filter(|session| *session != self.own_session));
         self.sessions.retain(|session| !remove.contains(session));
     }
 
-    /// Waits for the next poll, and returns the sessions that have ended. If the poll fails in a Cluster,
-    /// returns all watched sessions, so that their leases are read again. This is cancel safe.
+    /// Waits for the next poll, and publishes and returns the sessions that have ended. Waits forever if none
+    /// is watched. This is cancel safe.
+    ///
+    /// A failed poll returns no sessions, except in a Cluster, where it returns all watched ones.
     pub(super) async fn next(&mut self) -> Vec<SessionId> {
         if self.sessions.is_empty() {
             return std::future::pending().await;
