@@ -17,11 +17,11 @@
 //! use leasehold_fence::{file, idempotent::Journal};
 //!
 //! let mark = Mark::new("payments", "invoice-run")?;
-//! // Where the next holder finds it: a file of this host, or an object (`object::Fenced`).
+//! // The next holder must be able to read the journal. If it may run on another host, use `object::Fenced`.
 //! let storage = file::Fenced::new(dir.path().join("payments.json"), mark.clone())?;
 //! let mut journal = Journal::<_, String>::open(storage, mark, &term).await?;
 //!
-//! // First what the last holder left, then what is new.
+//! // Repeat the requests that the previous holder left unfinished, before sending new ones.
 //! for (key, invoice) in journal.unfinished() {
 //!     pay(key.as_str(), &invoice).await?;
 //!     journal.finish(&term, &key).await?;
@@ -67,12 +67,12 @@ use serde_json::{Map, Value};
 pub struct Journal<S, T> {
     storage: S,
     mark: Mark,
-    state: Pages<T>,
+    state: JournalState<T>,
 }
 
 /// The stored content of a journal.
 #[derive(Debug, Serialize, Deserialize)]
-struct Pages<T> {
+struct JournalState<T> {
     /// The sequence number of the next request. Numbers are never reused, not even under another fencing
     /// token.
     next: u64,
@@ -112,7 +112,7 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
             Some(content) if !content.is_empty() => serde_json::from_slice(&content).map_err(|error| {
                 FencedError::unreadable(&mark, format!("the journal cannot be read: {error}"))
             })?,
-            _ => Pages { next: 0, unfinished: Vec::new(), unknown: Map::new() },
+            _ => JournalState { next: 0, unfinished: Vec::new(), unknown: Map::new() },
         };
         Ok(Self { storage, mark, state })
     }
@@ -151,6 +151,8 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
     /// # Errors
     /// Returns a [`FencedError`] if the writer is refused or the journal cannot be written. The next holder
     /// may then send the request again, which is harmless because it uses the same key.
+    /// After a failed write, [`Self::unfinished`] no longer lists the request, although it may still be
+    /// stored.
     pub async fn finish(&mut self, writer: &impl Writer, key: &Key) -> Result<(), FencedError> {
         present_exclusive(&self.mark, writer)?;
         self.state.unfinished.retain(|entry| entry.key(&self.mark) != *key);

@@ -3,8 +3,11 @@
 //!
 //! * **Fencing**: the resource remembers the highest fencing token of a lease that it has accepted, and
 //!   refuses lower ones. So a holder whose lease is over cannot change it, however late its write arrives.
-//! * **Exactly once**: a database remembers which slots of a schedule have taken effect. So a job that runs
-//!   again changes nothing.
+//! * **Exactly once**: a database remembers which *slots* (due times) of a schedule have taken effect. So a
+//!   job that runs again changes nothing.
+//!
+//! Name your resource with a [`Mark`], and write to it as a [`Writer`] through the [module for that kind of
+//! resource](#resources).
 //!
 //! # Examples
 //! ```
@@ -34,22 +37,24 @@
 //! # Fenced writes
 //!
 //! Fenced writes work in the same way for all resources. The highest token that a resource has accepted is
-//! its *mark*. A [`Mark`] identifies it by the resource, and by the lease whose terms write to that resource.
-//! A [`Writer`] is a term, or a fencing token that was received from another process. The write is accepted,
-//! or the result is a [`FencedError`]:
+//! its *mark*, which a [`Mark`] identifies by resource and lease. A *term* is the time for which one holder
+//! has the lease, under one token. A [`Writer`] is a term, or a bare token ([`Fence`]) that was received from
+//! another process. The write is accepted, or the result is a [`FencedError`]:
 //!
 //! | error | meaning | what to do |
 //! |---|---|---|
-//! | `Stale` | a later term has written | call `Term::outranked`: this term ends, and the next one's fence is higher than all accepted ones |
+//! | `Stale` | a later term has written | call `Term::outranked`: this term ends, and the next one's token is higher than all accepted ones |
 //! | `Lost` | the writer's term is over | stop |
-//! | `Stray`, `Unreadable` | the fence or the mark is damaged | find out which; no write is accepted by mistake |
+//! | `Stray` | the token is implausibly far above the mark | check where the token is from |
+//! | `Unreadable` | the mark is damaged | inspect and repair it |
 //! | `Failed` | the resource refused, or cannot be reached | nothing was written: try again |
 //! | `Unknown` | the answer was lost | write again, if the write may be repeated |
 //!
-//! Every error of a write has the method `is_unknown`. If it is false, nothing was written. The outcome of a
-//! dropped future is unknown. The exception is work on PostgreSQL that sends `COMMIT` itself and then loses
-//! its connection: that commit cannot be noticed.
+//! Every error of a write has the method `is_unknown`. If it returns `false`, nothing was written, with one
+//! exception: if your work on PostgreSQL sends `COMMIT` itself and then loses its connection, that commit
+//! cannot be noticed. If the future of a write is dropped, its outcome is unknown.
 //!
+//! # Resources
 //! Each kind of resource has its own module, and a feature of the same name.
 //!
 //! | feature | resource | fence check | exactly once |
@@ -60,7 +65,7 @@
 //! | `sqlite` | rows of a SQLite file | in the transaction that writes them | in the same transaction |
 //! | `file` | a file | under a lock that all writers acquire | |
 //! | `object` | an object in S3, Google Cloud Storage or Azure | in the conditional put that replaces it | |
-//! | `http` | a service of your own | before its handlers, which wait for handlers under lower fences | |
+//! | `http` | a service of your own | before its handlers, which wait for handlers under lower tokens | |
 //! | `idempotent` | an external service that supports idempotency keys | | with the same key for each repetition |
 //!
 //! A term or a permit of another lease is refused (`OtherLease`); a plain [`Fence`] does not identify its
@@ -70,6 +75,7 @@
 //! `Retirement`.
 //!
 //! # If a lease is deleted by hand
+//! Fencing needs tokens that keep rising, but deleting a lease from its store also deletes its last token.
 //! SQLite and etcd issue the next token above the marks that the store has for the lease, or restart at 1 if
 //! there are none. The other stores derive it from their clock. Consul, Kubernetes and S3 report whole
 //! seconds, so there a token can repeat if the last one is less than two seconds old and the hosts' clocks

@@ -30,10 +30,10 @@
 //! # What is guaranteed
 //! * Each write replaces exactly the version that was compared, or fails (`If-Match`, `If-None-Match`). So no
 //!   write is made under a lower fencing token than an accepted one.
-//! * A write that was applied is reported as successful, even if the store refused its retry, or if other
-//!   writes followed. The writer recognises its write by the id in the object's first line. The object
-//!   keeps the ids of its last 16 writes. If the store returns an error, and 16 other writes follow before
-//!   the writer can look for its id, the result is [`FencedError::Unknown`].
+//! * A write that was applied is never reported as refused. After an error from the store, the writer looks
+//!   for the id of its write among the last 16, which the object's first line lists, and reports success if
+//!   the id is there. If it cannot tell, for example because 16 other writes have followed, the result is
+//!   [`FencedError::Unknown`].
 //!
 //! # What is not guaranteed
 //! * Two objects cannot be written in one step. Write one object last, and let it list which other objects
@@ -146,6 +146,7 @@ impl Fenced {
         Ok(self.read(ReadScope::Whole).await?.map(|object| object.content))
     }
 
+    /// Writes under the writer's token, and gives up when its lease can no longer be trusted.
     async fn write(
         &self,
         writer: &impl Writer,
@@ -185,6 +186,7 @@ impl Fenced {
             };
             match header.outcome(current.as_ref().map(|current| &current.header)) {
                 WriteOutcome::Applied => return Ok(()),
+                // Another writer came first. Start again from its version.
                 WriteOutcome::Conflict => {}
                 // The bucket does not exist, so the write cannot still arrive.
                 WriteOutcome::Pending if matches!(error, StoreError::NotFound { .. }) => {
@@ -217,7 +219,8 @@ impl Fenced {
     }
 }
 
-/// Checks that `store` refuses a write whose condition cannot hold.
+/// Checks that `store` refuses a write whose condition cannot hold. This may leave an empty object at
+/// `{path}.probe`.
 async fn check_conditional_writes(store: &Arc<dyn ObjectStore>, path: &Path) -> Result<(), FencedError> {
     let probe = Path::from(format!("{path}.probe"));
     // No object has this ETag or this version. Each store compares the one that it supports.
@@ -234,8 +237,8 @@ async fn check_conditional_writes(store: &Arc<dyn ObjectStore>, path: &Path) -> 
     match result {
         Err(StoreError::Precondition { .. } | StoreError::NotFound { .. }) => Ok(()),
         Err(StoreError::NotImplemented { implementer, .. }) => Err(FencedError::failed(format!(
-            "{implementer} has no conditional writes, so fence tokens cannot be checked there: for files, use \
-             `leasehold_fence::file`"
+            "{implementer} has no conditional writes, so fence tokens cannot be checked there: for files, \
+             use `leasehold_fence::file`"
         ))),
         Err(error) => Err(FencedError::failed(error)),
         Ok(_) => {

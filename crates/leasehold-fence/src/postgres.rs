@@ -10,7 +10,11 @@
 //!  old holder, fence 7                                                      BEGIN ── accept(7) ✗ stale, nothing is written
 //! ```
 //! [`write()`] runs a whole transaction, [`accept`] adds the check to your own transaction, and
-//! [`FenceTrigger`] makes a table check every write. The lease may be kept in any store.
+//! [`FenceTrigger`] makes a table check every write. Other programs check a token with the SQL function
+//! `fenced`, which [`install_marks`] creates. The lease may be kept in any store.
+//!
+//! [`FenceColumn`] keeps a token in each row instead, and [`exactly_once`] commits the effect of a scheduled
+//! job once.
 //!
 //! # What is guaranteed
 //! * No transaction commits under a lower fencing token than an earlier committed one, at every isolation
@@ -19,9 +23,7 @@
 //! * A transaction with a higher fencing token waits for those with lower tokens; transactions with the same
 //!   token run concurrently. Later ones queue behind a waiting one, so a former holder cannot keep the new
 //!   one out.
-//! * After 5 s, the waiting transaction terminates the sessions with lower fencing tokens, if its role has
-//!   the privilege. After 30 s, or after its own `lock_timeout`, it fails with SQLSTATE `55P03`, and the
-//!   error lists the blocking sessions.
+//! * That wait is [limited](#if-the-old-holder-is-in-the-way).
 //! * The server ends the transaction of a paused writer when it has been idle for as long as the writer's
 //!   lease could be trusted.
 //!
@@ -36,7 +38,7 @@
 //! # If the old holder is in the way
 //! | after | the new holder |
 //! |---|---|
-//! | 5 s | ends the sessions of those transactions, in whatever state they are. The role may end its own sessions, and with `pg_signal_backend` those of other roles. |
+//! | 5 s | terminates the sessions whose transactions have lower tokens, in whatever state they are. The role may terminate its own sessions, and with `pg_signal_backend` those of other roles. |
 //! | 30 s | fails with SQLSTATE `55P03`. The error names the process, user, application and state of each session in its way, or the prepared transaction. The state of another role's session needs `pg_read_all_stats`. |
 //!
 //! The session's settings change these two times:
@@ -51,8 +53,8 @@
 //! an operator who has locked the mark's row, are only listed in the error.
 //!
 //! In triggers, and if the SQL function `fenced` is called without casting the resource to `varchar`,
-//! sessions are ended with the rights of the functions' owner instead of the caller's. Schemas of release
-//! 0.1.3 and earlier wait without a limit until you run `leasehold doctor --migrate` again.
+//! sessions are terminated with the rights of the functions' owner instead of the caller's. Schemas of
+//! release 0.1.3 and earlier wait without a limit until you run `leasehold doctor --migrate` again.
 //!
 //! # Isolation, and other programs
 //! Above `READ COMMITTED`, a transaction fails with a serialization failure if the mark was raised since its
@@ -65,7 +67,7 @@
 //! calling `fenced` first. But its first write and the reads before it can then miss the old holder's last
 //! commit. If that write has to wait for the old holder, it fails with a serialization failure (`40001`).
 //!
-//! What `is_unknown` says about a transaction is described in [`leasehold_postgres_locks`].
+//! [`leasehold_postgres_locks`] describes when the outcome of a transaction is unknown.
 
 mod column;
 pub(crate) mod holders;

@@ -1,7 +1,7 @@
 //! Fenced writes to Redis or Valkey. A single script checks the fencing token and performs the write.
 //!
 //! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] identifies one
-//! by resource and lease.
+//! by resource and lease. The lease may be kept in any store.
 //!
 //! ```no_run
 //! # async fn example(term: leasehold_core::Grant) -> Result<(), Box<dyn std::error::Error>> {
@@ -9,7 +9,8 @@
 //!
 //! let connection = ::redis::Client::open("redis://127.0.0.1")?.get_multiplexed_async_connection().await?;
 //! let prices = Fenced::new(connection, Mark::new("prices", "price-feed")?);
-//! prices.set(&term, "{prices}:all", "…").await?; // Err(FencedError::Stale(_)) after a successor has written
+//! // This fails with `FencedError::Stale` if a later holder has written.
+//! prices.set(&term, "{prices}:all", "…").await?;
 //! # Ok(())
 //! # }
 //! ```
@@ -23,8 +24,6 @@
 //! * Protection after the mark was lost: by `FLUSHALL`, by eviction, or by a failover to a replica without
 //!   it. The next write is then accepted under any fencing token, and sets the mark again.
 //! * Atomicity of your own scripts: if a script fails half-way, Redis does not roll it back.
-//!
-//! The lease may be kept in any store.
 
 mod answer;
 mod error;
@@ -42,7 +41,8 @@ use std::time::Duration;
 /// Data in Redis that is written under one lease.
 ///
 /// `C` is your own connection: a `MultiplexedConnection`, a `ConnectionManager` or a `ClusterConnection`.
-/// Each method uses it for one command. Cloning is as cheap as cloning the connection.
+/// Each write sends one command, or two if the server has not cached the script. Cloning is as cheap as
+/// cloning the connection.
 ///
 /// See the [module documentation](self) for an example.
 #[derive(Debug, Clone)]

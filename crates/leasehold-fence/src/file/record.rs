@@ -13,11 +13,12 @@ use std::{
     path::Path,
 };
 
-/// The first line of `NAME.fence`: the highest accepted token, its lease, and the latest append.
+/// The first line of the mark's file, `NAME.fence`: the highest accepted token, and its lease.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Record {
     lease: LeaseName,
     pub(super) fence: Fence,
+    /// The append for which this record was written, if any. The field remains after the append is complete.
     #[serde(skip_serializing_if = "Option::is_none")]
     appending: Option<PendingAppend>,
     /// Fields that a newer release has written. They are preserved.
@@ -90,14 +91,17 @@ impl Record {
 
     /// Writes `content` to the data file at `path`, overwriting any partial append, and then removes the
     /// content from the mark's file. This can be repeated after any interruption.
+    ///
+    /// Fails without writing if the length of the data file shows that another program has changed it.
     pub(super) fn complete_append(&self, path: &Path, mark_path: &Path, content: &[u8]) -> io::Result<()> {
         let Some(PendingAppend { at, bytes }) = self.appending else { return Ok(()) };
         let mut file = File::options().create(true).truncate(false).write(true).open(path)?;
         let length = file.metadata()?.len();
         if !(at..=at + bytes).contains(&length) {
             return Err(io::Error::other(format!(
-                "{} has {length} bytes, which does not fit the interrupted append of {bytes} bytes at {at}, so another \
-                 program has changed it: save the data after the first line of {}, then remove that data there",
+                "{} has {length} bytes, which does not fit the interrupted append of {bytes} bytes at {at}, \
+                 so another program has changed it: save the data after the first line of {}, then delete it \
+                 from that file",
                 path.display(),
                 mark_path.display()
             )));

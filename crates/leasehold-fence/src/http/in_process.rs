@@ -12,7 +12,8 @@ use std::{
 };
 use tokio::sync::{Notify, watch};
 
-/// Marks in the memory of this process. Clones share them.
+/// The highest accepted fencing tokens, in the memory of this process. Clones share them, and they are lost
+/// when the process ends.
 #[derive(Debug, Clone, Default)]
 pub struct InProcess(Arc<Shared>);
 
@@ -53,8 +54,9 @@ impl Shared {
 
 impl Gate {
     /// Raises the mark to `fence`, counts the request as running, and returns a receiver for the mark.
-    /// Returns `None` without counting it while requests with lower tokens are running. Fails if `fence` is
-    /// stale. Lower tokens are refused from now on, even if this request has to wait.
+    ///
+    /// While requests with lower tokens are running, this only raises the mark, and returns `None`. It fails
+    /// if `fence` is below the mark, or implausibly far above it.
     fn enter(&mut self, fence: Fence) -> Result<Option<watch::Receiver<Fence>>, FencedError> {
         let highest = self.highest.get_or_insert_with(|| watch::Sender::new(fence));
         compare(Some(*highest.borrow()), fence)?;
@@ -72,6 +74,7 @@ impl Gate {
         Ok(Some(highest.subscribe()))
     }
 
+    /// Stops counting one request under `fence` as running.
     fn leave(&mut self, fence: Fence) {
         if let Some(count) = self.running.get_mut(&fence) {
             *count -= 1;
@@ -96,6 +99,7 @@ impl Marks for InProcess {
                         let request = RequestGuard { shared: shared.clone(), mark: mark.clone(), fence };
                         return Ok(GateGuard::new(request).with_highest(highest));
                     }
+                    // Requests with lower tokens are running. Try again when one has ended.
                     Ok(None) => {}
                     Err(FencedError::Stale(stale)) => {
                         return Err(FencedError::Stale(stale.logged(&mark.resource)));

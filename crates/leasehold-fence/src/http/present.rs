@@ -32,7 +32,7 @@ pub struct PresentLayer<W> {
     writer: W,
 }
 
-/// A client that sends a token with each request.
+/// A client that sends a fencing token with each request. Created by [`PresentLayer`].
 #[derive(Debug, Clone)]
 pub struct Present<W, S> {
     layer: PresentLayer<W>,
@@ -68,9 +68,9 @@ pub struct Present<W, S> {
 pub fn headers(lease: &LeaseName, writer: &impl Writer) -> Result<(HeaderMap, Option<Duration>), Lost> {
     let (fence, trusted_for) = writer.present()?;
     let mut headers = HeaderMap::with_capacity(2);
-    let lease = writer.issuer().unwrap_or(lease);
-    fence_headers::write(&mut headers, lease, fence);
-    if !writer.is_of(lease) {
+    let issuer = writer.issuer().unwrap_or(lease);
+    fence_headers::write(&mut headers, issuer, fence);
+    if !writer.is_of(issuer) {
         // The token is from another lease, whose name the writer does not know. Send it without a lease, so
         // that the service refuses it.
         headers.remove(LEASE);
@@ -91,7 +91,8 @@ pub fn stale(status: StatusCode, headers: &HeaderMap) -> Option<Stale> {
     if is_stale { Some(Stale { presented, highest }) } else { None }
 }
 
-/// Returns whether the request's outcome is unknown, because the service cancelled its handler midway.
+/// Returns whether the request's outcome is unknown, because the service dropped its running handler or
+/// interrupted its upload.
 ///
 /// Such a response has the header `Fence-Outcome: unknown`, and may also be [`stale`]. Services built with
 /// release 0.1.3 do not send this header.

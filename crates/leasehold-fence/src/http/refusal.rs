@@ -1,4 +1,4 @@
-//! Error responses for requests that were refused, or whose handler was interrupted.
+//! Error responses for requests that were refused, or that were stopped after their handler had started.
 
 use super::{HIGHEST, OUTCOME, TOKEN};
 use ::http::{
@@ -11,14 +11,14 @@ use leasehold_core::{Fence, FencedError, GateGuard, Stale};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::json;
 
-/// gRPC status codes, because gRPC clients ignore the HTTP status.
+// gRPC status codes, which are needed because gRPC clients ignore the HTTP status.
 const INVALID_ARGUMENT: u16 = 3;
 const FAILED_PRECONDITION: u16 = 9;
 const UNAVAILABLE: u16 = 14;
 /// The characters that gRPC requires to be encoded in a message.
 const GRPC_MESSAGE_ENCODE_SET: &AsciiSet = &CONTROLS.add(b'%');
 
-/// Why a request was refused or interrupted, in a form that can be sent to an HTTP or a gRPC client.
+/// Why a request was refused or stopped, in a form that can be sent to an HTTP or a gRPC client.
 #[derive(Debug)]
 pub(super) struct ErrorResponse {
     status: StatusCode,
@@ -39,8 +39,8 @@ impl ErrorResponse {
 
     /// Returns the response to a request that needs a fencing token, and has none.
     pub(super) fn missing_token() -> Self {
-        let detail = "this request changes a resource that a lease protects: send the fence token of your term in the \
-                      headers Fence-Lease and Fence-Token";
+        let detail = "this request changes a resource that a lease protects: send the fence token of your \
+                      term in the headers Fence-Lease and Fence-Token";
         Self::new(StatusCode::PRECONDITION_REQUIRED, INVALID_ARGUMENT, detail.to_owned())
     }
 
@@ -57,13 +57,13 @@ impl ErrorResponse {
     pub(super) fn gate_lost(guard: &GateGuard) -> Self {
         let cause = if guard.is_removed() { "has lost the gate" } else { "was not reached in time" };
         let detail = format!(
-            "the store of the fence marks {cause}, so a newer holder may write now: the request was stopped, and may \
-             have been carried out in part"
+            "the store of the fence marks {cause}, so a newer holder may write now: the request was stopped, \
+             and may have been carried out in part"
         );
         Self { is_outcome_unknown: true, ..Self::unavailable(detail) }
     }
 
-    /// Returns the response to a request whose body was cut off, because a newer holder waits.
+    /// Returns the response to a request whose upload was interrupted, because a newer holder waits.
     pub(super) fn interrupted(stale: Stale) -> Self {
         let detail =
             format!("{stale}; the upload was interrupted, and the handler has seen only its beginning");

@@ -58,7 +58,7 @@ pub struct FenceLayer {
     is_optional: bool,
 }
 
-/// A service with fence checks.
+/// A service that checks the fencing token of a request before it calls `S`. Created by [`FenceLayer`].
 #[derive(Debug, Clone)]
 pub struct Fenced<S> {
     layer: FenceLayer,
@@ -87,8 +87,11 @@ impl FenceLayer {
         Self { is_optional: true, ..self }
     }
 
-    /// Checks whether a request may be handled. Returns its token and a guard to keep until the handler ends,
-    /// or `None` if the request has no token and needs none.
+    /// Checks the request's token, raises the mark, waits for the handlers under lower tokens, and adds the
+    /// token to the request's extensions.
+    ///
+    /// Returns the token and a guard to keep until the handler ends, or `None` if the request has no token
+    /// and needs none.
     async fn admit<B>(&self, request: &mut Request<B>) -> Result<Option<(Fence, GateGuard)>, ErrorResponse> {
         let Some((lease, fence)) =
             fence_headers::read(request.headers()).map_err(ErrorResponse::bad_request)?
@@ -106,8 +109,8 @@ impl FenceLayer {
 
         let guard = timeout(MAX_ADMISSION_WAIT, self.marks.admit(&self.mark, fence)).await.map_err(|_| {
             FencedError::failed(format!(
-                "fence {fence} was not accepted within {MAX_ADMISSION_WAIT:?}: a handler of {resource} under a lower fence is still \
-                 running, or the store of the marks is slow"
+                "fence {fence} was not accepted within {MAX_ADMISSION_WAIT:?}: a handler of {resource} under \
+                 a lower fence is still running, or the store of the marks is slow"
             ))
         })??;
         request.extensions_mut().insert::<Fence>(fence);
@@ -154,8 +157,8 @@ where
 
             // Make the request body fail if it stalls while a higher token waits.
             let upload = guard.highest().map(|highest| Upload::attach(&mut request, fence, highest));
-            // Run the handler to completion. If a disconnect dropped it, the guard would be released while a
-            // statement that the handler has sent may still be running.
+            // Keep the handler running if the client disconnects. Otherwise the guard would be released while
+            // a statement that the handler has sent may still be running.
             Uncancellable::new(async move {
                 let outcome = while_trusted(&guard, async move { inner.call(request).await }).await;
                 let interruption = upload.and_then(|upload| upload.interruption());

@@ -20,6 +20,9 @@ type BoxError = Box<dyn Error + Send + Sync>;
 
 /// Makes the body of an admitted request fail when its client stalls while a higher fencing token waits.
 ///
+/// There is no grace period: once a higher token waits, the first read that has to wait for data fails with
+/// [`Stale`].
+///
 /// [`FenceLayer`](super::FenceLayer) does this automatically for axum and tonic bodies. It cannot replace
 /// a body of another type, such as hyper's `Incoming`. There, call this between the layer and the handler:
 /// `ServiceBuilder::new().layer(fence).map_request(interruptible)`.

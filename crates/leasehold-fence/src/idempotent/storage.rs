@@ -10,15 +10,17 @@ pub trait Storage: Send + Sync {
     /// Raises the mark to the writer's fencing token, and then reads the value, which writers with lower
     /// tokens can no longer change. A value that was never written is returned as `None` or as empty.
     ///
+    /// # Errors
     /// Fails with [`FencedError`] if the fencing token is refused, or if the value cannot be read.
     fn take_over(
         &self,
         writer: &impl Writer,
     ) -> impl Future<Output = Result<Option<Vec<u8>>, FencedError>> + Send;
 
-    /// Replaces the value if the writer's fencing token is still the highest.
+    /// Replaces the value, unless a higher fencing token than the writer's was accepted.
     ///
-    /// Fails with [`FencedError`] if it is not, or if the value may not have been written.
+    /// # Errors
+    /// Fails with [`FencedError`] if the fencing token is refused, or if the value may not have been written.
     fn replace(
         &self,
         writer: &impl Writer,

@@ -14,9 +14,12 @@ pub(super) const MAX_LINE_BYTES: u64 = 2048;
 /// checks.
 const MAX_WRITE_IDS: usize = 16;
 
+/// The line of JSON that precedes an object's content.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Header {
+    /// The lease whose tokens the object accepts.
     lease: LeaseName,
+    /// The highest accepted fencing token.
     pub(super) fence: Fence,
     /// The ids of the latest writes, the newest first.
     writes: Vec<AttemptId>,
@@ -34,7 +37,7 @@ pub(super) enum WriteOutcome {
     Conflict,
     /// The compared version is still there. The write may be in progress.
     Pending,
-    /// Too many writes have followed to know.
+    /// The ids no longer tell: too many writes have followed, or the object was deleted.
     Unknown,
 }
 
@@ -60,9 +63,11 @@ impl Header {
         let end = body.iter().take(MAX_LINE_BYTES as usize).position(|byte| *byte == b'\n');
         let header = end.and_then(|end| serde_json::from_slice::<Self>(&body[..end]).ok());
         let (Some(end), Some(header)) = (end, header) else {
-            return Err("the object does not begin with a fence token, so it was written by another program: copy it, \
-                        delete it, and write it again through leasehold"
-                .to_owned());
+            return Err(
+                "the object does not begin with a fence token, so it was written by another program: \
+                        copy it, delete it, and write it again through leasehold"
+                    .to_owned(),
+            );
         };
 
         if header.lease != mark.lease {

@@ -48,14 +48,16 @@ impl FenceColumn {
             "UPDATE {table} SET {fence} = $3 WHERE {key} = $2 \
              AND ({fence} IS NULL OR {fence} BETWEEN greatest(1, $3 - {MAX_JUMP}) AND $3)"
         );
-        // Errors name all writers of the table. Finding the one that has locked the row would work only for a
-        // plain table, and only for a role that may read all its columns.
+        // Errors name the sessions that write to the table. Finding the one that has locked the row would
+        // work only for a plain table, and only for a role that may read all its columns.
         let is_table_writer = format!(
-            "l.relation = '{table}'::regclass AND l.mode <> 'AccessShareLock' AND coalesce(a.datname, p.database) = current_database()"
+            "l.relation = '{table}'::regclass AND l.mode <> 'AccessShareLock' AND coalesce(a.datname, \
+             p.database) = current_database()"
         );
         Self {
             try_raise_sql: format!(
-                "{raise} AND EXISTS (SELECT FROM {table} WHERE {key} = $2 FOR NO KEY UPDATE SKIP LOCKED) RETURNING {SET_IDLE_TIMEOUT}"
+                "{raise} AND EXISTS (SELECT FROM {table} WHERE {key} = $2 FOR NO KEY UPDATE SKIP LOCKED) \
+                 RETURNING {SET_IDLE_TIMEOUT}"
             ),
             raise_sql: format!(
                 "{raise} AND (SELECT {}) RETURNING {RESTORE_WAIT}, {SET_IDLE_TIMEOUT}",
@@ -71,6 +73,9 @@ impl FenceColumn {
     ///
     /// Call this in your own transaction, before its writes. Until the transaction ends, no other token is
     /// accepted for this row.
+    ///
+    /// On success, this also limits the transaction's idle time to the time for which the writer's lease can
+    /// be trusted, unless the writer is a bare token.
     ///
     /// If another transaction has locked the row, this waits for up to 30 s, or for the session's own
     /// `lock_timeout`. The timeout error lists the oldest transactions that are writing to the table.
@@ -102,6 +107,7 @@ impl FenceColumn {
 
         let mut updated_rows = tx.query_typed(&self.try_raise_sql, &params).await.map_err(refused)?;
         if updated_rows.is_empty() {
+            // The row may have been skipped because it is locked.
             updated_rows = self.wait_and_raise(tx, &params).await?;
         }
         if !updated_rows.is_empty() {

@@ -3,8 +3,8 @@
 //! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] identifies one
 //! by resource and lease. A *term* is the time for which one holder has the lease, under one token.
 //!
-//! `transaction::begin` sets a savepoint, by which `transaction::finish` detects work that has ended the
-//! transaction itself.
+//! [`Marks::write`] sets a savepoint when it begins. If that is gone at the end, the user's work has ended
+//! the transaction itself.
 
 use super::{
     HAS_RAISED_COLUMN, Identifier, SCHEMA,
@@ -168,8 +168,8 @@ impl Marks {
         Ok(())
     }
 
-    /// Runs `work` without waiting for the result of the fence check. The server handles statements in the
-    /// order in which they are first polled.
+    /// Checks the token and runs `work` concurrently, and succeeds only if both do. The check is polled
+    /// first, because the server handles statements in the order in which they are first polled.
     async fn accept_pipelined<T, E, F>(
         &self,
         tx: &Transaction<'_>,
@@ -202,11 +202,13 @@ impl Marks {
     /// Checks the writer's fencing token against the mark, and raises the mark if the token is higher. Call
     /// this in your own transaction, before its writes.
     ///
-    /// Earlier writes in the same transaction are covered too, but are rolled back if this fails.
+    /// The call waits for transactions with lower tokens. Unless the writer is a bare token, it also limits
+    /// the transaction's idle time to the time for which the lease can be trusted. Earlier writes in the same
+    /// transaction are fenced too: they are rolled back if the token is refused.
     ///
-    /// At the start of a term, first call this on the client, outside of a transaction. That raises the mark
-    /// at once. Otherwise, the transaction that raises it keeps all others waiting until it ends. At
-    /// REPEATABLE READ and above, it also would not see what a former holder commits while this call waits.
+    /// At the start of a term, also call this once on the client, outside of a transaction. That raises the
+    /// mark at once. Otherwise, the transaction that raises it keeps all others waiting until it ends. Above
+    /// `READ COMMITTED`, it also would not see what a former holder commits while this call waits.
     ///
     /// # Errors
     /// [`FencedError`]. The transaction can then only be rolled back.

@@ -127,8 +127,8 @@ impl SlotTransaction {
     /// Each call first tries to delete the expired marks of all schedules, in a separate transaction.
     ///
     /// # What is guaranteed
-    /// * `effect` is committed once per slot, however often and wherever this is called, at every isolation
-    ///   level.
+    /// * While the mark is [kept](Self::keep_for), `effect` is committed at most once per slot, however often
+    ///   and wherever this is called, at every isolation level.
     /// * Of two concurrent calls, the later one waits until the earlier one's transaction has ended. Then it
     ///   finds the mark, or does the work. After six minutes, or after the session's own `lock_timeout`, it
     ///   fails with [`OnceError::Busy`].
@@ -170,6 +170,8 @@ impl SlotTransaction {
                 return Ok(Committed::earlier(self.id));
             }
             Err(error) => {
+                // Roll back first, because the blocking session cannot be looked up in an aborted
+                // transaction.
                 let _ = tx.rollback().await;
                 return Err(match error.code() {
                     Some(&SqlState::LOCK_NOT_AVAILABLE) => {
@@ -244,7 +246,8 @@ pub(crate) fn expire_sql(schema: &str) -> String {
 const RUN_LOCK_KEY: &str = "pg_catalog.hashtextextended($1, $2)";
 
 /// Returns the statement that marks the slot of schedule `$1` at the Unix time `$2`, for `$3` seconds. The
-/// statement yields a row if the mark is new.
+/// statement yields a row if the mark is new. It then also limits the transaction's idle time, and takes the
+/// lock of [`RUN_LOCK_KEY`].
 pub(crate) fn mark_sql(schema: &str) -> String {
     // The wait outlasts the five minutes for which a paused run may be idle.
     let set_lock_timeout = limit_wait("6min");

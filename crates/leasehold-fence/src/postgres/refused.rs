@@ -21,15 +21,18 @@ pub(crate) const NO_MARKS: [SqlState; 3] =
 /// A PostgreSQL error, with advice appended to its message. The wrapped error is not a `source()`, because it
 /// would repeat the same text.
 #[derive(Debug, thiserror::Error)]
-#[error("{}{}", describe_error(.0), .1)]
-struct ErrorWithAdvice(tokio_postgres::Error, String);
+#[error("{}{advice}", describe_error(.cause))]
+struct ErrorWithAdvice {
+    cause: tokio_postgres::Error,
+    advice: String,
+}
 
 /// Returns the SQLSTATE of a [`FencedError::Failed`] that came from the server, for example to retry a
 /// transaction after a serialization failure.
 #[must_use]
 pub fn sql_state(error: &FencedError) -> Option<&SqlState> {
     let FencedError::Failed(error) = error else { return None };
-    let ErrorWithAdvice(cause, _) = error.downcast_ref::<ErrorWithAdvice>()?;
+    let ErrorWithAdvice { cause, .. } = error.downcast_ref::<ErrorWithAdvice>()?;
     cause.code()
 }
 
@@ -38,8 +41,9 @@ pub fn sql_state(error: &FencedError) -> Option<&SqlState> {
 /// Use it for writes to a table with a [`FenceTrigger`](super::FenceTrigger), where the statement itself
 /// fails if the token is refused.
 ///
-/// Errors that are not from the server become [`FencedError::Failed`]. So do not pass it the error of a
-/// commit, which may have succeeded: use [`commit`].
+/// A `FencedError` is returned unchanged. Any other error that is not a refusal of the token becomes
+/// [`FencedError::Failed`], even a lost connection. So do not pass it the error of a commit, which may have
+/// succeeded: use [`commit`].
 pub fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> FencedError {
     let error = match error.into().downcast::<tokio_postgres::Error>() {
         Ok(error) => *error,
@@ -59,7 +63,7 @@ pub fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> FencedError {
 
 /// Wraps an error as [`FencedError::Failed`], with `advice` appended to its message.
 pub(super) fn refused_with(error: tokio_postgres::Error, advice: String) -> FencedError {
-    FencedError::failed(ErrorWithAdvice(error, advice))
+    FencedError::failed(ErrorWithAdvice { cause: error, advice })
 }
 
 /// Commits your own transaction.
@@ -84,7 +88,7 @@ pub(super) fn not_committed(error: CommitError) -> FencedError {
 }
 
 /// Parses an error with which our SQL functions refuse a token, or returns `None` for any other error. Its
-/// detail has four lines: the resource, the lease, the writer's token and the mark.
+/// detail has four lines: the resource, the lease, the writer's token and the mark. A stale token is logged.
 pub(crate) fn parse_fence_refusal(code: &str, detail: &str) -> Option<FencedError> {
     let mut lines = detail.split('\n');
     let resource = ResourceName::from_stored(lines.next()?).ok()?;
@@ -109,14 +113,15 @@ pub(crate) fn advice(code: Option<&SqlState>) -> &'static str {
     let Some(code) = code else { return "" };
     let is_any_of = |codes: &[SqlState]| codes.contains(code);
     if is_any_of(&[SqlState::T_R_SERIALIZATION_FAILURE, SqlState::T_R_DEADLOCK_DETECTED]) {
-        "; it conflicted with another fenced transaction: repeat it, and it is either accepted or refused as stale"
+        "; it conflicted with another fenced transaction: repeat it, and it is either accepted or refused as \
+         stale"
     } else if is_any_of(&[
         SqlState::INVALID_SCHEMA_NAME,
         SqlState::UNDEFINED_FUNCTION,
         SqlState::INSUFFICIENT_PRIVILEGE,
     ]) {
-        "; if this is about the fence marks, install them in the database of the data (`leasehold doctor --migrate`), \
-         and grant this role the privileges that `leasehold doctor --print-sql --role` prints"
+        "; if this is about the fence marks, install them in the database of the data (`leasehold doctor \
+         --migrate`), and grant this role the privileges that `leasehold doctor --print-sql --role` prints"
     } else if code.code() == MISSING_TOKEN {
         "; present the fence token first"
     } else {
@@ -128,7 +133,8 @@ pub(crate) fn advice(code: Option<&SqlState>) -> &'static str {
 /// marks.
 pub(crate) fn retire_advice(code: Option<&SqlState>) -> &'static str {
     if code == Some(&SqlState::INSUFFICIENT_PRIVILEGE) {
-        "; the owner of the marks can allow this with GRANT EXECUTE ON FUNCTION leasehold.retire_marks TO this role"
+        "; the owner of the marks can allow this with GRANT EXECUTE ON FUNCTION leasehold.retire_marks TO \
+         this role"
     } else {
         advice(code)
     }

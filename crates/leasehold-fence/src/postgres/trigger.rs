@@ -26,7 +26,8 @@ const SET_FENCE: &str = "pg_catalog.set_config('leasehold.fence', $2::pg_catalog
 /// raised the mark ([`HAS_RAISED_SQL`]), and applies [`SET_FENCE`] and [`SET_IDLE_TIMEOUT`].
 pub(crate) fn present_sql(schema: &str) -> String {
     format!(
-        "SELECT {schema}.fenced($4::pg_catalog.varchar, $5, $2), {HAS_RAISED_SQL}, {SET_FENCE}, {SET_IDLE_TIMEOUT}"
+        "SELECT {schema}.fenced($4::pg_catalog.varchar, $5, $2), {HAS_RAISED_SQL}, {SET_FENCE}, \
+         {SET_IDLE_TIMEOUT}"
     )
 }
 
@@ -54,6 +55,7 @@ pub(crate) fn present_sql(schema: &str) -> String {
 #[derive(Debug, Clone)]
 pub struct FenceTrigger {
     table: TableName,
+    /// The quoted name of the schema of the marks.
     schema: String,
     mark: Mark,
 }
@@ -73,9 +75,12 @@ impl FenceTrigger {
         self
     }
 
-    /// Accepts the writer's fencing token, and lets this transaction write to the guarded tables of its
-    /// lease. Call it first in the transaction: it waits for the transactions of former holders, so at
-    /// `READ COMMITTED` the next statement sees all that they wrote.
+    /// Accepts the writer's fencing token, and lets this transaction write to all tables that have such
+    /// triggers for its lease.
+    ///
+    /// Call it first in the transaction: it waits for the transactions of former holders, so at `READ
+    /// COMMITTED` the next statement sees all that they wrote. Like [`Marks::accept`](super::Marks::accept),
+    /// it also limits the transaction's idle time.
     ///
     /// In SQL:
     /// `SELECT leasehold.fenced('invoices'::varchar, 'invoice-run', 7), set_config('leasehold.fence', '7', true)`.
@@ -132,8 +137,8 @@ fn quote_literal(text: &str) -> String {
     format!("E'{}'", text.replace('\\', r"\\").replace('\'', "''"))
 }
 
-/// Sets the writer's fencing token for the guarded tables that this transaction will write. It is valid until
-/// the transaction ends.
+/// Sets the writer's fencing token for this transaction's writes to tables with a [`FenceTrigger`], and
+/// limits the transaction's idle time as [`FenceTrigger::present`] does.
 ///
 /// The mark is not raised until the first write, so earlier reads may miss a former holder's last commits. If
 /// the first write has to wait for a former holder, it fails with a serialization failure.

@@ -10,14 +10,15 @@ use leasehold_core::FencedError;
 pub(super) struct ServerError {
     /// The server's message, without the position in the script.
     message: String,
+    /// Empty, or a suffix that begins with `; `.
     advice: &'static str,
 }
 
 /// Missing permissions inside a script have no error code. These are the texts of Redis up to 7.0, and of
 /// later versions and Valkey.
 const DENIED_IN_SCRIPT: [&str; 2] = ["The user executing the script", "ACL failure in script"];
-const DENIED_ADVICE: &str = "; grant the user +eval +evalsha +get +set, the command of the write, and access to the keys of \
-                      the mark and of the data";
+const DENIED_ADVICE: &str = "; grant the user +eval +evalsha +get +set, the command of the write, and access \
+                             to the keys of the mark and of the data";
 
 /// Errors that occur before there is a connection, so that nothing was sent.
 const NEVER_SENT: [ErrorKind; 7] = [
@@ -30,9 +31,11 @@ const NEVER_SENT: [ErrorKind; 7] = [
     ErrorKind::RESP3NotSupported,
 ];
 
-/// The prefixes of errors with which the server refuses a script before it runs. All other errors leave the
-/// outcome unknown, because proxies report their own failures in the same form, even after the script has
-/// run. The last entry is an error of Envoy.
+/// The prefixes of errors with which the server refuses a script before it runs. The last entry is an error
+/// of Envoy.
+///
+/// Apart from these and [`DENIED_IN_SCRIPT`], an error reply leaves the outcome unknown, because proxies
+/// report their own failures in the same form, even after the script has run.
 const NEVER_RUN: [&str; 24] = [
     "ASK ",
     "BUSY ",
@@ -70,7 +73,8 @@ impl ServerError {
                 "; the server accepts no writes now: find its primary, or repair it, then write again"
             }
             "CROSSSLOT" => {
-                "; the mark and the data need the same hash tag: store the data of resource prices at keys such as {prices}:all"
+                "; the mark and the data need the same hash tag: store the data of resource prices at keys \
+                 such as {prices}:all"
             }
             _ if is_access_denied(message) => DENIED_ADVICE,
             _ => "",

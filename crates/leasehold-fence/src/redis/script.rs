@@ -5,15 +5,22 @@ use std::sync::LazyLock;
 
 /// The text before the user's script, which wraps it in a function with its own `KEYS` and `ARGV`.
 const HEAD: &str = "local function work(KEYS, ARGV)\n";
-/// The text after the user's script, which checks the token and then calls that function.
+/// The text after the user's script, which checks the token, raises the mark, and then calls that function.
 ///
 /// * `KEYS[1]` stores the *mark*, the highest token accepted so far. If there is none, the token is compared
 ///   with the *floors*, which are the highest removed marks for each prefix of lease names.
 /// * `ARGV[1]` is the writer's token, at most 2^53 - 1, so that Lua's numbers represent it exactly.
 /// * `ARGV[2]` is how far a token may exceed the mark before it is refused as `stray`.
 ///
-/// The remaining keys and arguments are the user's. The reply is a status word, followed by the result or a
-/// detail.
+/// The remaining keys and arguments are the user's. The reply begins with a status word:
+///
+/// | status | meaning | followed by |
+/// |---|---|---|
+/// | `done` | the user's script succeeded | its result |
+/// | `work` | the user's script failed | its error |
+/// | `stale`, `stray` | the token is too low, or too high | the token that it was compared with |
+/// | `mark` | reading or raising the mark failed | the server's error |
+/// | `unreadable`, `floor` | the mark, or the list of floors, is malformed | nothing |
 const TAIL: &str = "
 end
 local mark = redis.pcall('GET', KEYS[1])
@@ -60,7 +67,9 @@ return {'done', answer}
 /// ```
 #[derive(Debug, Clone)]
 pub struct FencedScript {
+    /// The whole script, including the fence check.
     text: String,
+    /// The SHA-1 of `text`, for `EVALSHA`.
     sha: String,
 }
 

@@ -49,6 +49,7 @@ where
             Ok(output)
         }
         Outcome::Open(Err(error)) => Err(map_work_error(error.into())),
+        // The transaction ended during `work`, so some of its writes may have been committed.
         Outcome::Ended(Ok(_)) => Err(FencedError::unknown(ENDED_MESSAGE)),
         Outcome::Ended(Err(error)) => {
             let error: Box<dyn Error + Send + Sync> = error.into();
@@ -65,6 +66,7 @@ fn map_work_error(error: Box<dyn Error + Send + Sync>) -> FencedError {
     }
 }
 
+/// Commits, and reports a failure as `Unknown` if the commit may have taken effect.
 fn commit(tx: Transaction<'_>) -> Result<(), FencedError> {
     tx.commit().map_err(|error| {
         if work::is_unknown(&error) { FencedError::unknown(error) } else { map_sqlite_error(error) }
@@ -142,7 +144,8 @@ pub fn accept(tx: &Transaction<'_>, mark: &Mark, writer: impl Writer) -> Result<
 
     // The mark is written even if it is unchanged, so that a transaction that began as a reader fails now if
     // it cannot write, not after its work.
-    let raise_sql = "INSERT INTO main.leasehold_fence_mark VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET fence = excluded.fence";
+    let raise_sql = "INSERT INTO main.leasehold_fence_mark VALUES (?1, ?2, ?3) \
+        ON CONFLICT DO UPDATE SET fence = excluded.fence";
     let mut raise = tx.prepare_cached(raise_sql).map_err(map_sqlite_error)?;
     let Err(error) = raise.execute((resource, lease, i64::from(presented))) else { return Ok(()) };
 
@@ -173,10 +176,12 @@ fn parse_mark(mark: &Mark, value: &Value) -> Result<Fence, FencedError> {
     })
 }
 
+/// Wraps an error as [`FencedError::Failed`], with advice if the database is locked.
 fn map_sqlite_error(source: rusqlite::Error) -> FencedError {
     let advice = match source.sqlite_error_code() {
         Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => {
-            "; another connection is writing: try again, raise `busy_timeout`, and start with `BEGIN IMMEDIATE`"
+            "; another connection is writing: try again, raise `busy_timeout`, and start with `BEGIN \
+             IMMEDIATE`"
         }
         _ => "",
     };
