@@ -1,7 +1,7 @@
 //! Gauges for the waiting messages and tasks of entities. Each reports its last sample for a limited time.
 //!
-//! An entity is a virtual actor whose messages and tasks are queued in a database. They are counted for each
-//! group of shards.
+//! An entity is a virtual actor whose messages and tasks are queued in a database. The queued work is counted
+//! for each group of shards.
 
 use leasehold::{
     LeaseName,
@@ -77,6 +77,7 @@ impl<const N: usize> Backlogs<N> {
     }
 }
 
+/// The gauges for the queued messages of a whole group.
 pub(crate) const MESSAGES: [Gauge; 3] = [
     Gauge { name: "leasehold.entity.backlog", unit: "", description: "The waiting messages of all shards." },
     Gauge { name: "leasehold.entity.dead_letters", unit: "", description: "The dead letters of all shards." },
@@ -87,6 +88,7 @@ pub(crate) const MESSAGES: [Gauge; 3] = [
     },
 ];
 
+/// The gauges for the tasks of the shards that this replica leads.
 pub(crate) const TASKS: [Gauge; 4] = [
     Gauge {
         name: "leasehold.entity.tasks.running",

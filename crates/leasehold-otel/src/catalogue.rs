@@ -1,6 +1,10 @@
 //! Registers the metrics of leasehold. `docs/telemetry.md` explains them.
 //!
 //! Names contain no units, because Prometheus appends them (`leasehold_renewal_duration_seconds`).
+//!
+//! A *term* is one unbroken period of leadership, and its *fence* is its fencing token. A holder *trusts* its
+//! lease until shortly before it would expire at the store. An *entity* is a virtual actor, and a *turn* is
+//! one run of its handler. A *slot* is one due time of a schedule.
 
 mod listeners;
 
@@ -32,7 +36,7 @@ pub(crate) const SCOPE: &str = "leasehold";
 const DURATION_BUCKETS: [f64; 16] =
     [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0];
 
-/// Bucket boundaries for the number of entity turns (handler runs) that are committed together.
+/// Bucket boundaries for the number of entity turns that are committed together.
 const BATCH_SIZE_BUCKETS: [f64; 6] = [1.0, 4.0, 16.0, 64.0, 256.0, 1024.0];
 
 /// Whether the last reload of a crontab has failed. Unset in a process without one.
@@ -70,7 +74,7 @@ pub(crate) struct Catalogue {
     pub(crate) entity_retries: Counter<u64>,
     pub(crate) entity_mismatches: Counter<u64>,
     pub(crate) entity_disk_full: Counter<u64>,
-    pub(crate) backlogs: Arc<Backlogs<{ backlogs::MESSAGES.len() }>>,
+    pub(crate) messages: Arc<Backlogs<{ backlogs::MESSAGES.len() }>>,
     pub(crate) tasks: Arc<Backlogs<{ backlogs::TASKS.len() }>>,
     pub(crate) unserved: Arc<Backlogs<{ backlogs::UNSERVED.len() }>>,
     pub(crate) slot_runs: Counter<u64>,
@@ -84,10 +88,10 @@ pub(crate) struct Catalogue {
 impl Catalogue {
     /// Registers all instruments. `positions` holds the per-lease state that the lease gauges report.
     pub(crate) fn new(meter: &Meter, positions: &Arc<Positions>, clock: Arc<dyn Clock>) -> Self {
-        let groups = observe_groups(meter);
-        let listeners = observe_certificates(meter);
-        observe_leases(meter, positions, &groups);
-        observe_faults(meter, positions, &groups, &listeners);
+        let groups = register_group_gauges(meter);
+        let listeners = register_certificate_gauges(meter);
+        register_lease_gauges(meter, positions, &groups);
+        register_fault_gauges(meter, positions, &groups, &listeners);
         let seconds = |name, description| {
             let histogram = meter.f64_histogram(name).with_unit("s").with_description(description);
             histogram.with_boundaries(DURATION_BUCKETS.to_vec()).build()
@@ -213,14 +217,14 @@ impl Catalogue {
                 "{commit}",
                 "Commits that the database has refused, because its disk is full.",
             ),
-            backlogs: Backlogs::register(meter, clock.clone(), backlogs::MESSAGES),
+            messages: Backlogs::register(meter, clock.clone(), backlogs::MESSAGES),
             tasks: Backlogs::register(meter, clock.clone(), backlogs::TASKS),
             unserved: Backlogs::register(meter, clock, backlogs::UNSERVED),
-            shared_holds: observe_shared_holds(meter),
-            schedules: observe_schedules(meter),
+            shared_holds: register_shared_hold_gauge(meter),
+            schedules: register_schedule_gauges(meter),
             groups,
             listeners,
-            reload_failed: observe_reloads(meter),
+            reload_failed: register_reload_gauge(meter),
             slot_runs: counter(
                 "leasehold.slot.runs",
                 "{run}",
@@ -230,11 +234,9 @@ impl Catalogue {
     }
 }
 
-/// Registers the gauges of individual leases. Leases beyond the label limit are not reported.
-///
-/// A holder *trusts* its lease until shortly before it would expire at the store. A *fence* is a fencing
-/// token.
-fn observe_leases(meter: &Meter, positions: &Arc<Positions>, groups: &Groups) {
+/// Registers the gauges of leases. A group of shards reports its remaining trust and its ttl as one lease.
+/// Leases beyond [`Setup::lease_names`](crate::Setup::lease_names) are not reported.
+fn register_lease_gauges(meter: &Meter, positions: &Arc<Positions>, groups: &Groups) {
     let observed = positions.clone();
     meter
         .u64_observable_gauge("leasehold.leader")
@@ -291,7 +293,8 @@ fn observe_leases(meter: &Meter, positions: &Arc<Positions>, groups: &Groups) {
         .build();
 }
 
-fn observe_shared_holds(meter: &Meter) -> SharedHolds {
+/// Registers the gauge of leases that are held in shared mode, and returns the state that it reads.
+fn register_shared_hold_gauge(meter: &Meter) -> SharedHolds {
     let holds = SharedHolds::default();
     let observed = holds.clone();
     meter
@@ -303,7 +306,7 @@ fn observe_shared_holds(meter: &Meter) -> SharedHolds {
 }
 
 /// Registers the gauges of schedules, and returns the state that they read.
-fn observe_schedules(meter: &Meter) -> Schedules {
+fn register_schedule_gauges(meter: &Meter) -> Schedules {
     let schedules = Schedules::default();
     let register = |name, unit, description, value_of: fn(&ScheduleGauges) -> Option<i64>| {
         let schedules = schedules.clone();
@@ -335,7 +338,8 @@ fn observe_schedules(meter: &Meter) -> Schedules {
     schedules
 }
 
-fn observe_reloads(meter: &Meter) -> ReloadFailed {
+/// Registers the gauge of failed crontab reloads, and returns the state that it reads.
+fn register_reload_gauge(meter: &Meter) -> ReloadFailed {
     let state = ReloadFailed::default();
     let observed = state.clone();
     meter
@@ -351,7 +355,7 @@ fn observe_reloads(meter: &Meter) -> ReloadFailed {
 }
 
 /// Registers the gauges of shard groups, and returns the state that they read.
-fn observe_groups(meter: &Meter) -> Groups {
+fn register_group_gauges(meter: &Meter) -> Groups {
     let groups = Groups::default();
     let register = |name, description, value_of: fn(&GroupGauges) -> usize| {
         let groups = groups.clone();
@@ -405,7 +409,7 @@ fn observe_groups(meter: &Meter) -> Groups {
 }
 
 /// Registers the gauges of the listeners' certificates, and returns the state that they read.
-fn observe_certificates(meter: &Meter) -> Listeners {
+fn register_certificate_gauges(meter: &Meter) -> Listeners {
     let listeners = Listeners::default();
     let register = |name, unit, description, value_of: fn(&Listener) -> Option<u64>| {
         let listeners = listeners.clone();
@@ -430,7 +434,7 @@ fn observe_certificates(meter: &Meter) -> Listeners {
 }
 
 /// Registers the gauges that show why a replica should not lead, or cannot campaign.
-fn observe_faults(meter: &Meter, positions: &Arc<Positions>, groups: &Groups, listeners: &Listeners) {
+fn register_fault_gauges(meter: &Meter, positions: &Arc<Positions>, groups: &Groups, listeners: &Listeners) {
     let groups = groups.clone();
     let listeners = listeners.clone();
     meter

@@ -1,5 +1,5 @@
-//! Reads the standard `OTEL_*` environment variables that the SDK ignores or misreads. An empty variable
-//! counts as unset.
+//! Reads `LEASEHOLD_KEEP_LEADER_CHANGES`, and the standard `OTEL_*` environment variables that the SDK
+//! ignores or misreads. An empty variable counts as unset.
 //!
 //! Most OTLP settings have a variable for each signal, such as `OTEL_EXPORTER_OTLP_TRACES_TIMEOUT`, which
 //! overrides the general one, `OTEL_EXPORTER_OTLP_TIMEOUT`.
@@ -135,7 +135,7 @@ impl Environment {
         variables.by_precedence().into_iter().find_map(|name| Some((name, self.get(name)?)))
     }
 
-    /// Whether telemetry is disabled completely.
+    /// Whether `OTEL_SDK_DISABLED` turns the built-in exporters off.
     pub(crate) fn is_disabled(&self) -> bool {
         self.get("OTEL_SDK_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
@@ -152,6 +152,7 @@ impl Environment {
         attributes
     }
 
+    /// Returns the headers of a signal's requests, still percent-encoded. Skips those with an empty value.
     fn headers(&self, signal: Signal) -> HashMap<String, String> {
         let (_, list) = self.first_set(variables!(signal, "HEADERS")).unwrap_or_default();
         let headers = parse_pairs(&list).filter(|(_, value)| !value.is_empty());
@@ -258,7 +259,7 @@ impl Environment {
 
     /// Warns if compression is requested. This crate enables no compression feature of `opentelemetry-otlp`,
     /// so the setting works only if another crate in the build does.
-    pub(crate) fn check_compression(&self, signal: Signal, warnings: &mut Warnings) {
+    pub(crate) fn warn_of_compression(&self, signal: Signal, warnings: &mut Warnings) {
         if let Some((name, value)) = self.first_set(variables!(signal, "COMPRESSION"))
             && !value.eq_ignore_ascii_case("none")
         {
@@ -405,7 +406,7 @@ fn is_https(url: &str) -> bool {
     url.split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case("https"))
 }
 
-/// Parses the items of a list like `a=1, b=2`.
+/// Parses the items of a list like `a=1, b=2`. Skips those without `=`.
 fn parse_pairs(list: &str) -> impl Iterator<Item = (&str, &str)> {
     list.split(',').filter_map(|pair| pair.split_once('=')).map(|(key, value)| (key.trim(), value.trim()))
 }

@@ -1,5 +1,7 @@
-//! OTLP exporters for gRPC and HTTP, on this crate's own runtime, because the application's may be busy,
-//! single-threaded or shutting down.
+//! OTLP exporters for gRPC and HTTP.
+//!
+//! They run on this crate's own runtime, because the application's may be busy, single-threaded or shutting
+//! down.
 
 mod delivery;
 mod http;
@@ -77,6 +79,7 @@ fn metadata(headers: &HashMap<String, String>) -> MetadataMap {
     MetadataMap::from_headers(valid_headers.collect())
 }
 
+/// Builds tonic's TLS configuration. A custom CA replaces the default roots.
 fn grpc_tls_config(tls: &Tls) -> ClientTlsConfig {
     let config = match &tls.ca {
         Some(ca) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&*ca.reveal())),

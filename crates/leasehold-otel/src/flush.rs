@@ -60,6 +60,8 @@ impl Drop for ExportRuntime {
 impl Flush {
     /// Shuts the providers down and then flushes the log, blocking for at most `within` in total. A shutdown
     /// that hangs is left running on its thread.
+    ///
+    /// If both signals fail, a timeout is reported in preference to another error.
     pub(crate) fn perform(self, within: Duration) -> Result<(), Undelivered> {
         let deadline = BootClock.now().after(within);
         let (result_tx, result_rx) = mpsc::channel();
@@ -80,6 +82,7 @@ impl Flush {
             let Ok((delivery, result)) = result_rx.recv_timeout(deadline.since(BootClock.now())) else {
                 break;
             };
+            // A failure of the last export takes precedence over the result of the shutdown.
             let failure = match (delivery.failure(), result) {
                 (Some(reason), _) => Some(reason),
                 (None, Ok(()) | Err(OTelSdkError::AlreadyShutdown)) => None,

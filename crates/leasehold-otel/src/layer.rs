@@ -30,7 +30,7 @@ where
     let excluded = EXCLUDED_TARGETS.map(|target| (target, LevelFilter::OFF));
     tracing_opentelemetry::layer()
         .with_tracer(tracer)
-        // Readers of a trace look for leases, not for source lines and threads.
+        // Omit the attributes that describe the code and its threads, which would clutter every span.
         .with_location(false)
         .with_target(false)
         .with_threads(false)
@@ -38,7 +38,8 @@ where
         .with_filter(Targets::new().with_default(level).with_targets(excluded))
 }
 
-/// Returns a layer that counts refused writes by their log events. This covers refusals that no node sees.
+/// Returns a layer that counts refused writes by their log events. It serves resources that check fencing
+/// tokens without a leasehold node, which would otherwise report the refusal.
 pub(crate) fn refusals<S>(meter: Arc<Meter>) -> impl Layer<S> + Send + Sync
 where
     S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
@@ -49,7 +50,7 @@ where
 
 /// Returns a no-op layer. It has a filter where possible, because an unfiltered layer would enable every span
 /// and event that the other layers reject.
-pub(crate) fn idle<S>() -> Box<dyn Layer<S> + Send + Sync>
+pub(crate) fn no_op<S>() -> Box<dyn Layer<S> + Send + Sync>
 where
     S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
 {

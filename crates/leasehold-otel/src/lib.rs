@@ -14,8 +14,9 @@
 //! let store = leasehold::connect("sqlite:leases.db").await?;
 //! let node = telemetry.observe(Node::builder(store)).start().await?;
 //! // … work …
-//! let _ = node.shutdown(Duration::from_secs(10)).await; // leases first,
-//! telemetry.shutdown(Duration::from_secs(2)).await?; // telemetry second
+//! // Stop the node first, so that the spans of its shutdown are exported too.
+//! let _ = node.shutdown(Duration::from_secs(10)).await;
+//! telemetry.shutdown(Duration::from_secs(2)).await?;
 //! # Ok(())
 //! # }
 //! ```
@@ -28,24 +29,22 @@
 //! [`Processor`], and wrap your sampler in [`KeepLeaderChanges`].
 //!
 //! # Collectors cannot affect leases
-//! Spans and metrics are passed to this crate's threads through bounded queues, which drop what does not fit.
-//! A collector that is down, rejects data or hangs only causes telemetry to be lost, and delays exit by at
-//! most the timeout passed to [`shutdown`](Telemetry::shutdown).
+//! Exports run on background threads. Spans reach them through a bounded queue, which drops what does not
+//! fit, and metrics are aggregated in memory. A collector that is down, rejects data or hangs only causes
+//! telemetry to be lost, and delays exit by at most the timeout passed to [`shutdown`](Telemetry::shutdown).
 //!
-//! # Modules
-//! * [`Setup`]: what is exported, and where to. [`Telemetry`]: the guard that keeps telemetry running, and
-//!   flushes it.
-//! * `catalogue`: all metrics. `meter`: updates them from events and measurements; `shared_holds`: counts
-//!   shared holds; `positions`: which replicas lead, computed at collection. `labels`: limits label
-//!   cardinality.
-//! * `install`: a subscriber with both layers and a log (feature `install`, on by default). `stderr`: the
-//!   writer of that log.
-//! * `propagator`: traces across processes. `layer`: spans for the exporter, refusals for a counter.
-//! * `sampler`, `processor`: components for a tracer provider, whether built in or external.
-//! * `page`: the HTTP endpoint for Prometheus. `exporters`: OTLP over gRPC and HTTP. `flush`: the final
-//!   flush.
-//! * [`opentelemetry`], [`opentelemetry_sdk`]: re-exported, so that your own spans and metrics use the same
-//!   versions.
+//! # Entry points
+//! * [`Setup`] configures what is exported, and where to.
+//! * [`Telemetry`] is the guard that keeps the exporters running, and flushes them.
+//! * [`Telemetry::observe`] connects a node to the exporters.
+//! * [`Telemetry::layer`] returns a layer for your own `tracing` subscriber.
+//! * [`context_of`] and [`trace_of`] convert between the trace contexts of leasehold and OpenTelemetry.
+//! * [`opentelemetry`] and [`opentelemetry_sdk`] are re-exported, so that your own spans and metrics can use
+//!   the same versions.
+//!
+//! # Features
+//! `install` (on by default) adds `Telemetry::install`, which sets a global subscriber that exports spans and
+//! logs to standard error.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

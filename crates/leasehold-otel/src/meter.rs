@@ -3,6 +3,9 @@
 //!
 //! To bound the number of time series, only a limited number of leases get a dedicated label. The others
 //! share one label in counters and histograms, and have no gauges.
+//!
+//! A *term* is one unbroken period of leadership, and its *fence* is its fencing token. A *group* is a set of
+//! shards, each of which is a lease.
 
 use crate::{
     catalogue::{Catalogue, Listener, ReloadFailed},
@@ -23,8 +26,8 @@ use std::{sync::Arc, time::Duration};
 
 /// The number of resources with their own label.
 const MAX_RESOURCE_LABELS: usize = 100;
-/// The number of consecutive failures from which an entity's retries are labelled `long`. It is reached after
-/// about nine minutes.
+/// The number of consecutive failures from which an entity's retries have the label `streak="long"`. It is
+/// reached after about nine minutes.
 const LONG_STREAK: u64 = 9;
 
 /// Records the events and measurements of nodes in the metrics of the catalogue.
@@ -57,6 +60,7 @@ impl Meter {
         &self.catalogue.reload_failed
     }
 
+    /// Updates the metrics of an event, and the record of who leads, which the probes also read.
     pub(crate) fn record_event(&self, event: &Event) {
         let lease = self.label(&event.lease);
         let catalogue = &self.catalogue;
@@ -110,6 +114,7 @@ impl Meter {
         self.update_group_metrics(measurement);
     }
 
+    /// Records the measurements of leases, of the workers that they elect, and of runtime lag.
     fn update_lease_metrics(&self, measurement: &Measurement<'_>) {
         let catalogue = &self.catalogue;
         match measurement {
@@ -140,6 +145,7 @@ impl Meter {
         }
     }
 
+    /// Sets or removes the gauges of a schedule.
     fn update_schedule_metrics(&self, measurement: &Measurement<'_>) {
         let catalogue = &self.catalogue;
         match *measurement {
@@ -268,7 +274,7 @@ impl Meter {
         match *measurement {
             Measurement::EntityBacklog { group, waiting, dead, oldest, .. } => {
                 let Some(label) = self.lease_labels.dedicated(group.as_str()) else { return };
-                catalogue.backlogs.set(group, label, [waiting as f64, dead as f64, oldest.as_secs_f64()]);
+                catalogue.messages.set(group, label, [waiting as f64, dead as f64, oldest.as_secs_f64()]);
             }
             Measurement::EntityTasks { group, running, slow, waiting, oldest, .. } => {
                 let Some(label) = self.lease_labels.dedicated(group.as_str()) else { return };
@@ -286,6 +292,7 @@ impl Meter {
         }
     }
 
+    /// Sets or removes the gauges of a group of shards.
     fn update_group_metrics(&self, measurement: &Measurement<'_>) {
         let catalogue = &self.catalogue;
         match *measurement {
@@ -306,8 +313,12 @@ impl Meter {
             } => {
                 let Some(label) = self.lease_labels.dedicated(group.as_str()) else { return };
                 let labels = [label, KeyValue::new("replica", replica.to_string())];
-                let keys = paused.iter().filter_map(|lease| lease.as_str().strip_prefix(prefix));
-                let paused = keys.take(MAX_PAUSED_SERIES).map(str::to_owned).collect();
+                let paused_keys = paused
+                    .iter()
+                    .filter_map(|lease| lease.as_str().strip_prefix(prefix))
+                    .take(MAX_PAUSED_SERIES)
+                    .map(str::to_owned)
+                    .collect();
                 catalogue.groups.set(
                     group,
                     replica,
@@ -322,7 +333,7 @@ impl Meter {
                         lacks_database,
                         fails_warm_ups,
                         load,
-                        paused,
+                        paused: paused_keys,
                     },
                 );
             }
@@ -333,7 +344,8 @@ impl Meter {
         }
     }
 
-    /// Records a renewal. `gap` is the time since the previous successful one, if this one succeeded.
+    /// Records a renewal and the lease's ttl. `gap` is the time since the previous successful renewal, if
+    /// this one succeeded.
     fn record_renewal(
         &self,
         lease: &LeaseName,
@@ -344,8 +356,8 @@ impl Meter {
     ) {
         let catalogue = &self.catalogue;
         let outcome = KeyValue::new("outcome", outcome);
-        // Only the duration is recorded for a shared lease: its holders may have different TTLs, and the
-        // alerts assume one TTL per lease.
+        // Only the duration is recorded for a shared lease: its holders may have different ttls, and the
+        // alerts assume one ttl per lease.
         if catalogue.shared_holds.contains(lease) {
             catalogue.renewal_duration.record(took.as_secs_f64(), &[self.label(lease), outcome]);
             return;
@@ -400,7 +412,8 @@ impl Meter {
                 self.positions.set_term(key, fence.get(), trusted_for);
             }
             (Some(label), None) => self.positions.join(key, label),
-            (None, Some(fence)) => self.positions.lead_unlabelled(key, fence.get(), trusted_for),
+            // Without a dedicated label, only leaders are tracked.
+            (None, Some(fence)) => self.positions.set_unlabelled_term(key, fence.get(), trusted_for),
             (None, None) => {}
         }
     }

@@ -27,6 +27,7 @@ pub(crate) struct Page {
     pub(crate) registry: Registry,
     /// The leases that this process leads or campaigns for.
     pub(crate) positions: Arc<Positions>,
+    /// Whether the `leasehold` command has failed to reload its crontab, which `/healthz` reports.
     pub(crate) reload_failed: ReloadFailed,
     /// The application's readiness check, which `/readyz` calls.
     pub(crate) ready: Box<dyn Fn() -> bool + Send + Sync>,
@@ -71,6 +72,7 @@ fn may_clear_on_restart(obstacle: &Obstacle) -> bool {
 }
 
 impl Page {
+    /// Answers `/metrics` in Prometheus's text format.
     fn metrics(&self) -> impl IntoResponse + use<> {
         let mut text = Vec::new();
         match TextEncoder::new().encode(&self.registry.gather(), &mut text) {
@@ -83,7 +85,7 @@ impl Page {
     }
 
     /// Answers `/healthz` with the leases for which this process cannot campaign. The probe fails only if a
-    /// restart may help and this process holds no lease. Otherwise, an outage of the store would restart
+    /// restart may help and this process leads no lease, so that an outage of the store does not restart
     /// every replica.
     fn health(&self) -> (StatusCode, String) {
         let mut text = String::new();

@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-/// A lease, and the replica that holds or wants it.
+/// A lease, and the replica that leads or campaigns for it.
 type Key = (LeaseName, ReplicaId);
 
 /// The leases that the replicas of this process hold or want. It stores deadlines, not states, so a process
@@ -46,6 +46,7 @@ struct Term {
     until: Moment,
 }
 
+/// A replica that leads or campaigns for a lease with a metric label of its own.
 #[derive(Debug)]
 struct Candidate {
     /// The labels `lease` and `replica`.
@@ -91,7 +92,8 @@ impl Positions {
     }
 
     /// Records that a candidate leads under a fencing token for the next `trusted_for`. Zero means that it no
-    /// longer leads. Late reports of earlier terms are ignored.
+    /// longer leads, and also ends a term that [`Self::set_unlabelled_term`] has recorded. Late reports of
+    /// earlier terms are ignored.
     pub(crate) fn set_term(
         &self,
         (lease, replica): (&LeaseName, &ReplicaId),
@@ -113,8 +115,9 @@ impl Positions {
         }
     }
 
-    /// Records a leader whose lease has no metric label of its own, so that `/leader` still reports it.
-    pub(crate) fn lead_unlabelled(
+    /// Records a leader whose lease has no metric label of its own, for [`Self::held_leases`] and
+    /// [`Self::least_trust`].
+    pub(crate) fn set_unlabelled_term(
         &self,
         (lease, replica): (&LeaseName, &ReplicaId),
         fence: u64,
@@ -158,7 +161,7 @@ impl Positions {
         leases
     }
 
-    /// Removes a candidate that no longer wants a lease. A candidate that still leads is kept, because
+    /// Removes a candidate that has left an election. A candidate that still leads is kept, because
     /// another task of this process then holds the lease.
     pub(crate) fn leave(&self, (lease, replica): (&LeaseName, &ReplicaId)) {
         let now = self.clock.now();
@@ -222,6 +225,7 @@ impl Positions {
         minimums
     }
 
+    /// Records the ttl of a lease or group. The label of the first call is kept.
     pub(crate) fn set_ttl(&self, lease: &LeaseName, label: KeyValue, ttl: Duration) {
         let mut state = lock(&self.state);
         match state.ttls.get_mut(lease) {
@@ -232,7 +236,7 @@ impl Positions {
         }
     }
 
-    /// Returns all positions at this moment.
+    /// Returns the current positions for the leases that have a metric label of their own.
     pub(crate) fn snapshot(&self) -> Vec<Position> {
         let now = self.clock.now();
         let position = |candidate: &Candidate| Position {
@@ -243,6 +247,7 @@ impl Positions {
         lock(&self.state).candidates.values().map(position).collect()
     }
 
+    /// Returns the metric label and the last reported ttl of each lease or group.
     pub(crate) fn ttls(&self) -> Vec<(KeyValue, Duration)> {
         lock(&self.state).ttls.values().cloned().collect()
     }

@@ -18,7 +18,7 @@ use std::{borrow::Cow, time::Duration};
 
 /// Wraps the exporting span processor when you build your own tracer provider.
 ///
-/// * It links the traces that begin in a worker to the start of its term, its period of leadership.
+/// * It links each trace that begins in an elected worker to the start of that worker's leadership.
 /// * It truncates each string in leasehold's span events to 1,024 bytes. Your own events are unchanged.
 /// * With [`KeepLeaderChanges`](crate::KeepLeaderChanges), it exports a change of leader as the root of its
 ///   trace if its parent was not sampled. It drops the spans of unsuccessful acquire requests, unless they
@@ -49,6 +49,7 @@ impl<P: SpanProcessor> Processor<P> {
 
 impl<P: SpanProcessor> SpanProcessor for Processor<P> {
     fn on_start(&self, span: &mut SdkSpan, parent: &Context) {
+        // Only a root span is linked, because its descendants are reachable from it.
         if let Some(LinkTo(other)) = parent.get()
             && !parent.has_active_span()
         {
@@ -94,6 +95,7 @@ fn is_forced_root(span: &SpanData) -> bool {
         && find_attribute(&span.attributes, FORCED_ROOT).is_some()
 }
 
+/// Whether a span is an acquire request that was not granted, or that ended without an outcome.
 fn is_failed_acquire(span: &SpanData) -> bool {
     let outcome = find_attribute(&span.attributes, "outcome");
     span.name == "lease.acquire" && outcome.is_none_or(|outcome| outcome.as_str() != "granted")

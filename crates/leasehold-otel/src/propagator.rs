@@ -44,7 +44,7 @@ pub fn trace_of(context: &SpanContext) -> TraceContext {
         .with_tracestate(&context.trace_state().header())
 }
 
-/// The propagator for nodes.
+/// Propagates the traces of nodes in the W3C Trace Context format.
 ///
 /// Telemetry must never make a node lose a lease. So panics of the OpenTelemetry layer are caught, and a span
 /// that is disabled, closed or not exported yields an empty context.
@@ -54,8 +54,10 @@ pub(crate) struct W3c {
     pub(crate) should_warn: AtomicBool,
 }
 
-const SPANS_MISSING: &str = "the spans of leasehold are not exported: a filter must let `leasehold=info` reach the layer of \
-                             OpenTelemetry, which must be `Telemetry::layer` or that of tracing-opentelemetry 0.34";
+/// The warning for a subscriber that does not pass leasehold's spans on to OpenTelemetry.
+const SPANS_MISSING: &str = "the spans of leasehold are not exported: a filter must let `leasehold=info` \
+                             reach the layer of OpenTelemetry, which must be `Telemetry::layer` or that of \
+                             tracing-opentelemetry 0.34";
 
 impl Propagator for W3c {
     fn inject(&self, span: &Span) -> TraceContext {

@@ -50,12 +50,12 @@ impl KeepLeaderChanges {
     }
 }
 
-/// Whether a span with this `tracestate` belongs to a change of leader.
+/// Whether a span with this `tracestate` belongs to a leader change.
 pub(crate) fn is_leader_change(state: &TraceState) -> bool {
     state.get(STATE_KEY) == Some(STATE_VALUE)
 }
 
-/// Whether a span is one of leasehold's steps in a change of leader. Their number is bounded, so they do not
+/// Whether a span is one of leasehold's steps in a leader change. Their number is bounded, so they do not
 /// count against the budget.
 fn is_leader_change_step(name: &str) -> bool {
     name.starts_with("handoff.")
@@ -90,7 +90,9 @@ impl ShouldSample for KeepLeaderChanges {
                 Some(state) if is_leader_change(state) => state,
                 _ => return delegate(parent, trace),
             };
-            if !is_leader_change_step(name) && !lock(&self.budgets).try_spend(trace) {
+            // Each of the user's spans spends one unit of the trace's budget.
+            let is_within_budget = is_leader_change_step(name) || lock(&self.budgets).try_spend(trace);
+            if !is_within_budget {
                 // The budget is spent. Ratio samplers decide by trace ID, so pass a random ID: the real one
                 // would keep either all further spans or none.
                 let as_root = delegate(None, RandomIdGenerator::default().new_trace_id());
@@ -101,7 +103,7 @@ impl ShouldSample for KeepLeaderChanges {
             }
         }
 
-        // The span belongs to a change of leader, so it is sampled whatever the wrapped sampler decides.
+        // The span belongs to a leader change, so it is sampled whatever the inner sampler decides.
         let mut result = delegate(parent, trace);
         if result.decision != SamplingDecision::RecordAndSample && sampled_parent.is_none() {
             result.attributes.push(KeyValue::new(FORCED_ROOT, true));

@@ -48,7 +48,7 @@ pub enum Protocol {
 pub struct Setup {
     pub(crate) service: String,
     pub(crate) attributes: Vec<KeyValue>,
-    /// Whether `OTEL_SDK_DISABLED` turns all exports off.
+    /// Whether `OTEL_SDK_DISABLED` turns the built-in exporters off.
     pub(crate) disabled: bool,
     /// Whether traces are sent to a collector.
     pub(crate) traces: bool,
@@ -67,6 +67,7 @@ pub struct Setup {
     pub(crate) clock: Arc<dyn Clock>,
     /// The check behind `/readyz`.
     pub(crate) ready: Box<dyn Fn() -> bool + Send + Sync>,
+    /// Warnings about ignored settings, which [`Telemetry::observe`] logs later.
     pub(crate) warnings: Warnings,
 }
 
@@ -146,7 +147,8 @@ impl Setup {
     ///
     /// * `/metrics` serves the metrics for Prometheus.
     /// * `/healthz` and `/readyz` are the liveness and readiness probes.
-    /// * `/leader` and `/leader/LEASE` return 200 only while this process is the leader.
+    /// * `/leader` returns 200 while this process leads any lease, and `/leader/LEASE` while it leads that
+    ///   one. Otherwise they return 503.
     ///
     /// With port 0, the system chooses a free port, which [`Telemetry::metrics_address`] returns. With
     /// `OTEL_SDK_DISABLED=true`, `/metrics` is empty, but the probes still work.
@@ -231,7 +233,7 @@ impl Setup {
         self
     }
 
-    /// Starts telemetry. If there is nothing to export, this starts no threads.
+    /// Starts telemetry. If there is nothing to export or serve, this starts no threads.
     ///
     /// # Errors
     /// [`SetupError`] for an invalid setting, or if the address for Prometheus cannot be used. An unreachable
@@ -240,7 +242,8 @@ impl Setup {
         Telemetry::start(self)
     }
 
-    /// Returns where and how a signal is exported. Explicit settings override the environment.
+    /// Returns where and how a signal is exported, and adds ignored values to `self.warnings`. Explicit
+    /// settings override the environment.
     pub(crate) fn route(&mut self, signal: Signal) -> Result<Route, SetupError> {
         Environment::of_process().route(signal, self.endpoint.as_deref(), self.protocol, &mut self.warnings)
     }

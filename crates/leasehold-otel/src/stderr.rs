@@ -31,6 +31,7 @@ static LINE_QUEUED: Condvar = Condvar::new();
 /// Wakes the callers that wait for their lines.
 static LINE_WRITTEN: Condvar = Condvar::new();
 
+/// The lines that wait for the writer thread, and that thread's progress.
 struct Queue {
     lines: VecDeque<Vec<u8>>,
     /// The total size of `lines`.
@@ -76,7 +77,8 @@ impl Write for Stderr {
         let spawn_writer =
             || thread::Builder::new().name("leasehold-log".to_owned()).spawn(write_lines).is_ok();
         // The first line starts the writer thread. If that fails, all lines are written directly.
-        if !HAS_THREAD.get_or_init(spawn_writer) {
+        let has_thread = *HAS_THREAD.get_or_init(spawn_writer);
+        if !has_thread {
             return io::stderr().write(line);
         }
 
@@ -91,6 +93,7 @@ impl Write for Stderr {
     }
 
     fn flush(&mut self) -> io::Result<()> {
+        // `write` has already waited for as long as a caller may be delayed.
         Ok(())
     }
 }

@@ -91,7 +91,7 @@ pub struct Telemetry {
     minor_warnings: Warnings,
     log_warnings_once: Once,
     /// The additional readiness check that `require_ready` sets.
-    replica_ready: Arc<OnceLock<ReadyCheck>>,
+    extra_ready_check: Arc<OnceLock<ReadyCheck>>,
     is_stopping: watch::Sender<bool>,
 }
 
@@ -109,6 +109,7 @@ impl Telemetry {
         Setup::new(service)
     }
 
+    /// Implements [`Setup::start`].
     pub(crate) fn start(mut setup: Setup) -> Result<Self, SetupError> {
         let mut telemetry = Self {
             tracer: None,
@@ -124,7 +125,7 @@ impl Telemetry {
             warnings: std::mem::take(&mut setup.warnings),
             minor_warnings: Warnings::new(),
             log_warnings_once: Once::new(),
-            replica_ready: Arc::default(),
+            extra_ready_check: Arc::default(),
             is_stopping: watch::Sender::new(false),
         };
 
@@ -136,7 +137,8 @@ impl Telemetry {
             telemetry.propagator = Some(Arc::new(W3c { should_warn: expects_spans.into() }));
         }
         if setup.has_external_traces && telemetry.keeps_leader_changes(&setup) {
-            let text = "the setting to keep changes of leader has no effect on your own provider; wrap its sampler in `KeepLeaderChanges`";
+            let text = "the setting to keep changes of leader has no effect on your own provider; \
+                        wrap its sampler in `KeepLeaderChanges`";
             telemetry.warnings.push(text.to_owned());
         }
 
@@ -207,7 +209,7 @@ impl Telemetry {
     fn route(&mut self, setup: &mut Setup, signal: Signal) -> Result<Route, SetupError> {
         let route = setup.route(signal);
         self.warnings.append(&mut setup.warnings);
-        Environment::of_process().check_compression(signal, &mut self.minor_warnings);
+        Environment::of_process().warn_of_compression(signal, &mut self.minor_warnings);
         // Both signals read the general variables, and so may report the same value.
         self.warnings.dedup();
         self.minor_warnings.sort();
@@ -276,9 +278,9 @@ impl Telemetry {
     /// Builds the check behind `/readyz`: the process must not be stopping, and all checks must pass.
     fn ready_check(&self, user_check: ReadyCheck) -> ReadyCheck {
         let is_stopping = self.is_stopping.clone();
-        let replica_ready = self.replica_ready.clone();
+        let extra_ready_check = self.extra_ready_check.clone();
         Box::new(move || {
-            !*is_stopping.borrow() && user_check() && replica_ready.get().is_none_or(|check| check())
+            !*is_stopping.borrow() && user_check() && extra_ready_check.get().is_none_or(|check| check())
         })
     }
 
@@ -312,7 +314,9 @@ impl Telemetry {
 
     /// Returns a layer for your own `tracing` subscriber.
     ///
-    /// The layer exports all spans, including yours, and counts refused writes that happen outside of a node.
+    /// The layer exports the spans of [`Setup::level`] and above, including yours. It also counts the writes
+    /// that are refused outside of a node for a stale fencing token.
+    ///
     /// If your subscriber already has an OpenTelemetry layer, set [`Setup::external_traces`], so that this
     /// layer only counts. Two OpenTelemetry layers in one subscriber panic at the first span.
     ///
@@ -329,14 +333,14 @@ impl Telemetry {
             (Some(spans), Some(refusals)) => Box::new(spans.and_then(refusals)),
             (Some(spans), None) => Box::new(spans),
             (None, Some(refusals)) => Box::new(refusals),
-            (None, None) => layer::idle(),
+            (None, None) => layer::no_op(),
         }
     }
 
-    /// Adds a condition to `/readyz`, for `Replica`. Only the first call has an effect.
+    /// Adds a condition to `/readyz`, besides that of [`Setup::ready`]. Only the first call has an effect.
     #[doc(hidden)]
     pub fn require_ready(&self, is_ready: impl Fn() -> bool + Send + Sync + 'static) {
-        self.replica_ready.get_or_init(|| Box::new(is_ready));
+        self.extra_ready_check.get_or_init(|| Box::new(is_ready));
     }
 
     /// Shows in a metric and at `/healthz` whether the `leasehold` command could reload its crontab.
@@ -354,13 +358,13 @@ impl Telemetry {
     }
 
     /// Returns a tracer for your own spans that `tracing` cannot create, such as one that began in the past.
-    /// `None` if traces are not exported.
+    /// `None` unless the built-in exporter sends traces.
     #[must_use]
     pub const fn tracer(&self) -> Option<&SdkTracer> {
         self.tracer.as_ref()
     }
 
-    /// Returns the provider for your own metrics. `None` if metrics are not exported.
+    /// Returns the provider for your own metrics. `None` unless a built-in exporter sends or serves metrics.
     #[must_use]
     pub fn meter_provider(&self) -> Option<&SdkMeterProvider> {
         self.flush.metrics.as_ref().map(|pipeline| &pipeline.provider)
@@ -384,9 +388,9 @@ impl Telemetry {
     /// Returns the output of `work`, or `None` if a signal came first. If `work` panicked, the panic is
     /// resumed after the flush.
     ///
-    /// If `work` awaits [`stopping`](Self::stopping), it has up to `within` after a signal to finish, and its
-    /// requests can still take locks. Otherwise `work` is dropped with its open requests as soon as the node
-    /// has stopped.
+    /// If a future from [`stopping`](Self::stopping) is alive at a signal, `work` has up to `within` to
+    /// finish, and its requests can still take locks. Otherwise `work` is polled only until the node has
+    /// stopped, and is dropped with its open requests when this method returns.
     ///
     /// # Errors
     /// Fails if the signal handlers cannot be installed. The node is then shut down without running `work`.
@@ -449,6 +453,8 @@ impl Telemetry {
     /// Flushes the remaining telemetry and stops the exporters. This takes at most `within`, whatever the
     /// collector does, and does not block the runtime. Call it after the node's shutdown, because later spans
     /// and metrics are not exported.
+    ///
+    /// The flush runs on a new thread. If none can be spawned, the flush is skipped and this returns `Ok`.
     ///
     /// # Errors
     /// Returns [`Undelivered`] if the collector did not accept everything. Only telemetry is lost, so logging

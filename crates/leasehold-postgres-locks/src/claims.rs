@@ -42,14 +42,14 @@ pub struct RowClaim<K> {
     pub reclaimed: bool,
     /// The time on [`BootClock`] until which the claim can be trusted.
     ///
-    /// This is 90% of the ttl after the claim or its last renewal was sent, such as 54 s for a ttl of 60 s.
-    /// The rest allows for clock drift.
+    /// Trust lasts for 90% of the ttl, counted from when the claim or renewal was sent. The rest allows for
+    /// clock drift. A renewal never moves this time back.
     pub trusted_until: Moment,
 }
 
 impl<K> RowClaim<K> {
-    /// Returns how long the claim can be trusted without a renewal. Zero does not mean that it is lost: only
-    /// [`finish`](ClaimTable::finish) can tell.
+    /// Returns how long the claim can be trusted without a renewal. Zero does not mean that it is lost:
+    /// [`renew`](ClaimTable::renew) and [`finish`](ClaimTable::finish) find that out.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.trusted_until.since(BootClock.now())
@@ -68,7 +68,7 @@ pub struct Renewed<K> {
 impl<K: RowKey> ClaimTable<K> {
     /// Claims up to `at_most` rows that are ready and have no unexpired claim.
     ///
-    /// The claims last for `ttl` on the database's clock, which must be between 1 ms and [`MAX_CLAIM_TTL`].
+    /// The claims last for `ttl` on the database's clock. `ttl` must be between 1 ms and [`MAX_CLAIM_TTL`].
     /// `by` identifies the worker, and is stored in the `claimed_by` column.
     ///
     /// Skips rows that other workers are claiming at this moment, and does not wait for them. If the
@@ -76,7 +76,7 @@ impl<K: RowKey> ClaimTable<K> {
     /// has passed.
     ///
     /// # Errors
-    /// [`ClaimError`] if the ttl is out of range, or if the server failed.
+    /// [`ClaimError`] if the ttl or a row's fencing token is out of range, or if the request fails.
     pub async fn claim<C>(
         &self,
         client: &C,
@@ -162,17 +162,19 @@ impl<K: RowKey> ClaimTable<K> {
     /// Marks a claim as finished. Call this in the transaction that writes the row's result.
     ///
     /// # What is guaranteed
-    /// Only one claim of a row is ever finished. If this claim was taken over, it is refused here, and its
-    /// result is rolled back with the transaction. An expired claim that was not taken over can still be
-    /// finished. If this process is paused before its commit, the server ends the transaction after five
-    /// minutes, or after the session's own `idle_in_transaction_session_timeout`.
+    /// Only the latest claim of a row can be finished, and only once. If this claim was taken over, it is
+    /// refused here, and rolling the transaction back discards its result. An expired claim that was not
+    /// taken over can still be finished.
+    ///
+    /// Unless the session has its own `idle_in_transaction_session_timeout`, this sets one of five minutes
+    /// for the transaction, so that a process that is paused before its commit cannot keep the row locked.
     ///
     /// # What is not guaranteed
-    /// Effects outside of this transaction are not rolled back. Make them idempotent, with a key made of the
-    /// row and the fencing token.
+    /// Effects outside of this transaction are not rolled back, and the next claim may repeat them. Make them
+    /// idempotent by the row's key, and pass the fencing token to resources that can refuse a stale one.
     ///
     /// # Errors
-    /// [`ClaimError`] if the claim was taken over, if the row is no longer claimed, or if the server failed.
+    /// [`ClaimError`] if the claim was taken over, if the row is no longer claimed, or if the request fails.
     /// Roll the transaction back.
     pub async fn finish<C>(&self, tx: &C, claim: &RowClaim<K>) -> Result<(), ClaimError>
     where
@@ -203,7 +205,7 @@ impl<K: RowKey> ClaimTable<K> {
     /// no longer held are ignored. Returns how many were given back.
     ///
     /// # Errors
-    /// [`ClaimError`] if the server failed. The claims then expire.
+    /// [`ClaimError`] if the request fails. The claims then expire.
     pub async fn give_back<C>(&self, client: &C, claims: &[RowClaim<K>]) -> Result<u64, ClaimError>
     where
         C: GenericClient + Sync,

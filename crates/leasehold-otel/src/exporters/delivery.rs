@@ -30,7 +30,7 @@ impl Delivery {
         self.signal
     }
 
-    /// Returns why the last export failed; `None` if it succeeded.
+    /// Returns why the last export failed; `None` if it succeeded, or if there has been none yet.
     pub(crate) fn failure(&self) -> Option<String> {
         lock(&self.failure).clone()
     }
@@ -50,7 +50,7 @@ impl Delivery {
     }
 }
 
-/// An exporter whose results are tracked.
+/// An exporter that records the result of each export in a [`Delivery`].
 #[derive(Debug)]
 pub(crate) struct TrackedExporter<E> {
     pub(crate) exporter: E,
