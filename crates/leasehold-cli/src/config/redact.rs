@@ -43,14 +43,23 @@ fn mask_secret_parameters(text: Cow<'_, str>) -> Cow<'_, str> {
     if !query.split(['&', '#']).any(is_secret) {
         return text;
     }
-    let pairs: Vec<_> = query
-        .split('&')
-        .map(|pair| match pair.split_once('=') {
-            Some((name, _)) if is_secret(pair) => format!("{name}=***").into(),
-            _ => Cow::Borrowed(pair),
-        })
-        .collect();
+    let pairs: Vec<_> = query.split('&').map(mask_pair).collect();
     format!("{head}?{}", pairs.join("&")).into()
+}
+
+/// Masks a secret in a `name=value` pair, or in the fragment after it. A `#` may also be part of the secret, so
+/// the mask extends to the end.
+fn mask_pair(pair: &str) -> Cow<'_, str> {
+    let fragment_starts = pair.match_indices('#').map(|(at, _)| at + 1);
+    for start in std::iter::once(0).chain(fragment_starts) {
+        let (before, rest) = pair.split_at(start);
+        if is_secret(rest)
+            && let Some((name, _)) = rest.split_once('=')
+        {
+            return format!("{before}{name}=***").into();
+        }
+    }
+    pair.into()
 }
 
 /// Masks the password in a connection string such as `host=db password=secret`. Each client has its own rules
@@ -106,6 +115,7 @@ mod tests {
             ("postgres://host/db?SSLPassword=hunter2", "postgres://host/db?SSLPassword=***"),
             ("user=u password='hun ter2' host=::1", "user=u password=***"),
             ("Server=h:1;Password=hunter2;", "Server=h:1;Password=***"),
+            ("x://h?key=a#b&c=d#token=hun#ter2", "x://h?key=***&c=d#token=***"),
             ("x://u:p@ss@h?auth_token=hunter2", "x://u:***@h?auth_token=***"),
         ] {
             assert_eq!(redacted(url), shown);
