@@ -54,7 +54,7 @@ const NOT_MIGRATED: i64 = 0;
 /// The driver opens a shared connection for ordinary requests, and further connections:
 ///
 /// - for writes that wait for replicas;
-/// - for scans and diagnosis;
+/// - in a Cluster, for scans and diagnosis;
 /// - for its session, by which other processes detect that this one has died;
 /// - for each subscription.
 ///

@@ -21,6 +21,13 @@
 //! [`docs/semantics/redis.md`](https://docs.rs/crate/leasehold-redis/latest/source/docs/semantics/redis.md)
 //! describes the parameters, and what the store guarantees.
 
+// driver, script  `RedisDriver`, and the Lua scripts that read and change entries
+// names, entry    the keys and channels, and the format of an entry
+// session         crash detection: a subscription that ends with this process
+// subscription    notifications, by publish and subscribe
+// client          finds the primaries, and sends requests to them
+// diagnose        settings that endanger leases
+// config, error   the address; failures, and whether a request may have taken effect
 mod client;
 #[doc(hidden)]
 mod compat;

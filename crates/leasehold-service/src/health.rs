@@ -118,6 +118,7 @@ impl Monitor {
         while let Some(certificate) = self.transport.check_certificate().await {
             // Skip the expiry warning if callers already refuse the certificate, because `update_findings`
             // warns about that.
+            // `expires_in`, and so the time `left`, is set only if the expiry is near.
             let left = if certificate.refusal.is_none() { certificate.expires_in } else { None };
             self.update_findings(|findings| {
                 findings.certificate = certificate.refusal;
@@ -128,7 +129,11 @@ impl Monitor {
                 Some(_) if warned_at.is_some_and(|at| at.elapsed() < EXPIRY_WARNING_INTERVAL) => {}
                 Some(left) => {
                     warned_at = Some(Instant::now());
-                    tracing::warn!(target: TARGET, ?left, "the certificate expires soon; replace its files with renewed ones");
+                    tracing::warn!(
+                        target: TARGET,
+                        ?left,
+                        "the certificate expires soon; replace its files with renewed ones"
+                    );
                 }
             }
             // Check again right after the expiry. Replicas often share a certificate, and one that noticed
@@ -141,9 +146,8 @@ impl Monitor {
     async fn repeat_unfit_warning(&self) {
         let mut unfit = self.unfit.subscribe();
         while unfit.wait_for(Option::is_some).await.is_ok() {
-            if timeout(REMIND_EVERY, unfit.changed()).await.is_err()
-                && let Some(Unfit { why, .. }) = &*unfit.borrow()
-            {
+            let is_unchanged = timeout(REMIND_EVERY, unfit.changed()).await.is_err();
+            if is_unchanged && let Some(Unfit { why, .. }) = &*unfit.borrow() {
                 tracing::warn!(target: TARGET, why = &**why, "{UNFIT_WARNING}");
             }
         }

@@ -1,13 +1,15 @@
 //! Calls and events that are addressed to one key of a shard. Entities are built on them.
 //!
-//! A *keyed* call is the JSON of the request, a line feed, and a header. A keyed event is the key as a JSON
-//! string, and then the JSON of the event. A *mark* is an event whose key ends with a NUL, which an entity's
-//! key cannot contain. The reply to a watch is followed by a line feed and a [`Position`]. Replicas of
-//! different releases exchange these formats, so changes must be backward compatible.
-//!
 //! An *entity* is a virtual actor, and a *turn* is one run of its handler. A *receipt* is the stored reply to
 //! a call, which is returned if the call is repeated. A *watch* is a call whose caller then reads exactly the
-//! events that follow the reply.
+//! events that follow the reply. A *mark* is an internal control message among the events.
+//!
+//! Replicas of different releases exchange the following formats, so changes must be backward compatible:
+//!
+//! - A keyed call is the JSON of the request, a line feed, and a [`Header`].
+//! - A keyed event is the key as a JSON string, and then the JSON of the event.
+//! - A mark is an event whose key ends with a NUL, which an entity's key cannot contain.
+//! - The reply to a watch is followed by a line feed and a [`Position`].
 
 use crate::{
     CallError, Event, Protocol, Reason,
@@ -148,6 +150,7 @@ impl Position {
         (event.fence, event.sequence) >= (self.fence, self.next_event)
     }
 
+    /// Encodes the answer to a watch: `reply`, followed by this position.
     pub(crate) fn append_to(self, reply: &[u8]) -> Bytes {
         [reply, b"\n", &serde_json::to_vec(&self).unwrap_or_default()].concat().into()
     }
@@ -300,7 +303,8 @@ impl KeyedCall {
         self.port.answer(|_| Ok(json));
     }
 
-    /// Tells the caller that the call has had no effect.
+    /// Tells the caller that the call has had no effect. Unless the call was already admitted, also records
+    /// the refusal in the metrics.
     pub fn refuse(mut self, reason: Reason) {
         self.end_wait(Some(if self.is_cancelled() { crate::CANCELLED } else { reason.kind() }));
         self.port.refuse(reason);

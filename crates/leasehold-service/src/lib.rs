@@ -1,4 +1,4 @@
-//! Call the actor that [`leasehold`] has elected from any replica, and subscribe to its events.
+//! From any replica, call the actor that [`leasehold`] has elected, and subscribe to its events.
 //!
 //! A call is answered, [not delivered](CallError::NotDelivered), or its outcome is
 //! [unknown](CallError::Unknown). Calls wait while the leader changes, and a planned handoff loses none.
@@ -45,13 +45,15 @@
 //! ```
 //!
 //! # Map
-//! * [`Replica`]: starts one process of a service, and shuts it down gracefully. [`prelude`]: what most
-//!   programs import.
+//! * [`prelude`]: what most programs import.
+//! * [`Replica`]: starts one process of a service, and shuts it down gracefully.
 //! * [`protocol!`] and [`Protocol`]: the types that callers and the actor share.
-//! * [`Network`]: a node's connections, and its listener. [`Transport`]: how they are secured.
+//! * [`Network`]: a node's connections, and its listener.
+//! * [`Transport`]: how those connections are secured.
 //! * [`Reply`], [`Peer`], [`Publisher`] and [`ServiceMessage`]: what the actor uses.
 //! * [`call!`], [`Proxy`], [`Sharded`] and [`Subscription`]: what its callers use.
 //!
+//! # Features
 //! The feature `tls`, which is on by default, adds mutual TLS. `sqlite` and `postgres` add those stores, and
 //! `telemetry` adds traces, metrics, health probes and logging to [`Replica::from_env`].
 

@@ -62,7 +62,7 @@ fn check_range(name: &str, value: usize, allowed: RangeInclusive<usize>) -> Resu
     Err(NetworkError::Config(format!("`{name}` is {value}, but must be from {min} to {max}")))
 }
 
-/// Gives each limit two setters: one for a network's default, and one for single services.
+/// Gives each per-service limit two setters: one for a network's default, and one for single services.
 macro_rules! service_limits {
     ($($(#[$doc:meta])* $name:ident($value:ident: $type:ty) => $field:ident = $stored:expr;)*) => {
         /// The defaults of all services and proxies of the network.
@@ -105,6 +105,8 @@ service_limits! {
     ///
     /// - A key must leave as many slots free as it uses. With the default, a single busy key gets 512.
     /// - Even if the limit is reached, each key may have 16 calls in flight, or `calls / 2` if that is less.
+    ///
+    /// The [memory budget](crate::NetworkBuilder::max_buffered_bytes) applies in addition.
     max_pending_calls(calls: usize) => pending_calls = calls;
 
     /// Sets how many admitted requests may be queued for one actor.
@@ -123,7 +125,7 @@ service_limits! {
     /// Defaults to 1,024. The maximum is 16,384.
     ///
     /// Replies that the actor has stored or passed to another task count against the limit. Long polls do not
-    /// count, and an abandoned call stops counting after one second.
+    /// count, and a call whose caller has given up stops counting after one second.
     ///
     /// For entities, the keys of a shard share the limit as described at
     /// [`max_pending_calls`](Self::max_pending_calls), and further calls are refused instead of waiting.

@@ -11,6 +11,7 @@ use std::fmt;
 /// A type-erased description of a [`Protocol`].
 #[derive(Clone, Copy)]
 pub(crate) struct Descriptor {
+    /// [`Protocol::NAME`], or `None` if that is empty.
     pub(crate) name: Option<&'static str>,
     pub(crate) version: u32,
     /// Returns whether the leader serves callers of the given version.
@@ -100,7 +101,7 @@ impl<'de> Deserializer<'de> for VariantRecorder<'_> {
     }
 
     forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option unit unit_struct
-        newtype_struct seq tuple tuple_struct map struct identifier ignored_any
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option unit
+        unit_struct newtype_struct seq tuple tuple_struct map struct identifier ignored_any
     }
 }

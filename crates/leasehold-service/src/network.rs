@@ -24,7 +24,7 @@ struct PreparedService<B> {
     settings: Arc<ServiceSettings>,
 }
 
-/// The parts that only a listening network has.
+/// The parts that a network needs to serve. It has them if it listens, or uses the in-process transport.
 pub(crate) struct ServingParts {
     pub(crate) server: Arc<Server>,
     /// Whether other replicas can call the server.
@@ -62,7 +62,7 @@ const ADDRESS_TTL: Duration = Duration::from_secs(30);
 pub struct Network {
     pub(crate) client: Arc<Client>,
     local_addr: Option<SocketAddr>,
-    /// The health of the listener, if there is one.
+    /// The health of the server, if this network can serve.
     health: Option<Health>,
     pub(crate) limits: Limits,
 }
@@ -139,8 +139,8 @@ impl Network {
     /// ```
     ///
     /// # Errors
-    /// [`NetworkError`] if the network does not listen, if a limit is out of range, or if the election
-    /// belongs to another node or cannot be started.
+    /// [`NetworkError`] if the network neither listens nor uses the in-process transport, if a limit is out
+    /// of range, or if the election belongs to another replica or cannot be started.
     pub async fn serve_actor<A, F>(
         &self,
         election: ElectionBuilder,
@@ -333,15 +333,15 @@ impl Network {
             // The future that `and` also returns does nothing, and exists only for earlier releases.
             (health, _) = health.and(unfit);
         }
-        // An invalid name is ignored here, because `lead_actor` refuses it later.
+        // An invalid name is ignored here, because the builder refuses it when the group is started.
         let group =
             LeaseName::new(shards.group()).ok().map(|name| ServedGroup { name, shards: shards.count() });
         let settings = server.settings::<P>(adapter, self.limits.validate()?, group);
         Ok(PreparedService { builder: shards.health(health), server, settings })
     }
 
-    /// Returns the server and its health. Fails if this network does not listen, or if it and `node` belong
-    /// to different replicas.
+    /// Returns the server and its health. Fails if this network has no server, or if it and `node` belong to
+    /// different replicas.
     pub(crate) fn serving_parts(&self, node: &Node) -> Result<ServingParts, NetworkError> {
         let (Some(server), Some(health)) = (self.client.local.clone(), self.health.clone()) else {
             let why = "this network cannot serve, because it does not listen: call `listen` on its builder";
@@ -349,7 +349,8 @@ impl Network {
         };
         if server.replica != *node.replica() {
             return Err(NetworkError::Config(format!(
-                "this network is of replica {}, so callers would not find an actor of replica {}: use one node for both",
+                "this network is of replica {}, so callers would not find an actor of replica {}: \
+                 use one node for both",
                 server.replica,
                 node.replica()
             )));
@@ -364,7 +365,7 @@ fn as_worker<A: Actor>((actor, arguments): (A, A::Arguments)) -> (ServiceWorker<
 
 impl NetworkBuilder {
     /// Listens on `HOST:PORT`. With port 0, the operating system picks a free port. By default, the network
-    /// does not listen.
+    /// does not listen. The [in-process](Transport::in_process) transport ignores this setting.
     pub fn listen(mut self, address: impl ToString) -> Self {
         self.listen = Some(address.to_string().trim().into());
         self
@@ -427,8 +428,8 @@ impl NetworkBuilder {
     /// Starts the network. If it listens, its address is in the store when this returns.
     ///
     /// # Errors
-    /// [`NetworkError`] for a limit of zero or above its maximum, or an address that cannot be bound,
-    /// advertised or stored.
+    /// [`NetworkError`] for a limit that is out of range, for `advertise` without `listen`, or for an address
+    /// that cannot be bound, advertised or stored.
     pub async fn start(self) -> Result<Network, NetworkError> {
         self.start_boxed().await
     }
@@ -482,7 +483,8 @@ impl NetworkBuilder {
 }
 
 /// Spawns the task that keeps the address `entry` in the store and runs the health `monitor` until the node
-/// stops. The task then closes the listener, and withdraws the address.
+/// stops. The task then waits for subscribers if the shutdown is graceful, closes the listener, and withdraws
+/// the address.
 fn spawn_supervisor(
     node: &Node,
     server: Arc<Server>,

@@ -16,7 +16,8 @@ use serde::{Serialize, de::DeserializeOwned};
 pub trait Protocol: 'static {
     /// What callers send: usually an enum.
     type Request: Serialize + DeserializeOwned + Send + 'static;
-    /// What the actor answers. Make it a `Result` for the errors of your application.
+    /// What a [`Service`] answers. Make it a `Result` for the errors of your application.
+    /// [`protocol!`](macro@crate::protocol) sets it to `()`, because each request then has its own [`Reply`].
     type Reply: Serialize + DeserializeOwned + Send + 'static;
     /// What the actor publishes; `()` if nothing.
     type Event: Serialize + DeserializeOwned + Send + 'static;
@@ -59,10 +60,18 @@ pub trait Protocol: 'static {
 /// `()`, the version is 1, and only callers of the same version are accepted.
 #[macro_export]
 macro_rules! protocol {
-    ($requests:ty, name = $name:expr $(, event = $event:ty)? $(, version = $version:expr)? $(, accepts = $accepts:expr)? $(,)?) => {
+    (
+        $requests:ty,
+        name = $name:expr
+        $(, event = $event:ty)?
+        $(, version = $version:expr)?
+        $(, accepts = $accepts:expr)?
+        $(,)?
+    ) => {
         impl $crate::Protocol for $requests {
             type Request = Self;
             type Reply = ();
+            // The parentheses yield `()` if no event type is given.
             #[allow(unused_parens)]
             type Event = ($($event)?);
             const NAME: &'static str = $name;
@@ -171,7 +180,8 @@ pub trait Service: Worker {
     /// The protocol of the actor. This may be `Self`, if callers know the actor's type.
     type Protocol: Protocol;
 
-    /// Converts a call or a cast into the actor's own message type. For a cast, nobody waits for `reply`.
+    /// Converts a request into the actor's own message type. If it was sent with
+    /// [`tell`](crate::Proxy::tell), nobody waits for `reply`.
     fn request(
         request: <Self::Protocol as Protocol>::Request,
         reply: Reply<<Self::Protocol as Protocol>::Reply>,

@@ -84,6 +84,7 @@ use tracing::{Instrument, Span, field::Empty};
 /// # }
 /// ```
 pub struct Proxy<P> {
+    /// The state that clones share for the lease, including its [`Target`].
     hub: Arc<Hub>,
     timeout: Duration,
     is_idempotent: bool,
@@ -237,7 +238,8 @@ impl<P: Protocol> Proxy<P> {
         let span = tracing::info_span!(
             target: TARGET, "service.call",
             lease = %target.name, outcome = Empty,
-            otel.kind = "client", otel.name = method.span_name(), rpc.system.name = "leasehold", rpc.method = %method,
+            otel.kind = "client", otel.name = method.span_name(),
+            rpc.system.name = "leasehold", rpc.method = %method,
             server.address = Empty, server.port = Empty,
             otel.status_code = Empty, otel.status_description = Empty, "error.type" = Empty,
         );
@@ -319,8 +321,13 @@ async fn deliver(
         let route_result = timeout_at(deadline, locator.hub().target.route_for_call()).await;
         let route = match route_result {
             Ok(Ok(route)) if Instant::now() < deadline => route,
-            Ok(Err(reason)) if locator.follow(&reason, deadline).await => continue,
-            Ok(Err(reason)) => break reason,
+            Ok(Err(reason)) => {
+                let is_redirected = locator.follow(&reason, deadline).await;
+                if is_redirected {
+                    continue;
+                }
+                break reason;
+            }
             // The deadline has passed before the request could be sent.
             _ => break locator.hub().target.wait_reason(),
         };
@@ -351,7 +358,8 @@ async fn deliver(
         } else if key.is_some() && matches!(reason, Reason::Timeout) {
             target.on_keyed_timeout();
         }
-        if locator.follow(reason, deadline).await {
+        let is_redirected = locator.follow(reason, deadline).await;
+        if is_redirected {
             continue;
         }
         if !reason.is_transient() || unknown_outcomes > max_repeats {

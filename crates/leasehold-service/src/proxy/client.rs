@@ -1,4 +1,4 @@
-//! Finds the process of a replica, and keeps one connection to each process.
+//! Finds the process of a replica, and caches a [`Connection`] to each process.
 //!
 //! A lease names only the replica that holds it. After a restart, the store may list several processes for
 //! that replica, so [`Client::find`] *probes* them all: it asks each whether it serves the lease's *term*,
@@ -44,7 +44,7 @@ const LONG_PROBE_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The state that all proxies of a network share: the store, the request budget, and the connections.
 pub(crate) struct Client {
-    /// The server of this network, if it listens. Calls to it need no socket.
+    /// The server of this network, if it has one. Calls to it need no socket.
     pub(crate) local: Option<Arc<Server>>,
     pub(crate) readiness: Readiness,
     pub(super) store: StoreHandle,
@@ -185,7 +185,7 @@ impl Client {
         Address::read(&self.store, replica).await.map_err(|error| Reason::Store(error.to_string()))
     }
 
-    /// Returns the cache entry of `replica`, which is created if necessary.
+    /// Returns the cache entry of `replica`. Creating one evicts those that are neither in use nor connected.
     fn processes(&self, replica: &ReplicaId) -> Arc<AsyncMutex<Processes>> {
         let mut replicas = lock(&self.replicas);
         if !replicas.contains_key(replica) {
@@ -236,6 +236,7 @@ impl Client {
         result.unwrap_or_else(|_| Err(endpoint.timeout_error()))
     }
 
+    /// Asks `endpoint` whether it serves the term, and returns a link that uses the features that it reports.
     async fn probe(&self, endpoint: &Endpoint, search: Search<'_>) -> Result<(Link, TermInfo), Reason> {
         let Search { lease, leader, protocol, mode, .. } = search;
         let to = Recipient {

@@ -96,6 +96,7 @@ impl Receiver {
         batches.boxed()
     }
 
+    /// Takes the next batch from the queue, and wakes the request body if a progress report is due.
     fn poll_batch(&self, cx: &Context<'_>) -> Poll<Option<Batch>> {
         let mut state = lock(&self.shared.state);
         let Some(batch) = state.batches.pop_front() else {
@@ -119,7 +120,7 @@ impl Drop for Receiver {
 
 impl Shared {
     /// Handles a message from the leader. Returns false if the leader has overrun the flow-control window.
-    /// The caller must then stop reading, to keep memory bounded.
+    /// The reader task must then stop, to keep memory bounded.
     fn on_message(&self, mut message: Bytes) -> bool {
         let mut state = lock(&self.state);
         while let Some(Item { tag, number, body }) = stream::next_item(&mut message) {

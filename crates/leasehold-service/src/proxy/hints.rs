@@ -71,7 +71,8 @@ impl Hints {
         Self { client, groups: Arc::default() }
     }
 
-    /// Sends each key to the replica that leads its shard. This never waits.
+    /// Queues each key for the replica that leads its shard, and returns at once. Background tasks send the
+    /// hints. The first use of a group starts a watch of its leases.
     pub fn send(&self, group: &Layout, keys: Vec<Arc<str>>) {
         let queue = self.queue_for(group);
         for key in keys {
@@ -99,6 +100,8 @@ impl Hints {
     /// Calls `wake` with the keys of each hint for `group`, and a flag that is true if keys were omitted
     /// because the hint was full. `wake` must not block. The keys are not validated, and may belong to shards
     /// that this replica does not lead.
+    ///
+    /// `wake` is never called on a network that cannot serve.
     pub fn listen(
         &self,
         group: &LeaseName,
@@ -149,7 +152,7 @@ impl HintQueue {
     }
 
     /// Sends the hints for `destination` until none is left. Keys with an unknown destination are queued
-    /// again once their leader is known.
+    /// again once their leader is known, or dropped after [`LEADER_TIMEOUT`].
     async fn deliver(self: Arc<Self>, destination: Destination) {
         let group = self.layout.name();
         let mut has_failed = false;

@@ -155,7 +155,12 @@ impl Leases {
         if warned_at.is_none_or(|at| at.elapsed() >= REMIND_EVERY) {
             *warned_at = Some(Instant::now());
             drop(warned_at);
-            tracing::warn!(target: TARGET, %lease, %reason, "no leader has been reached for a while; calls and subscriptions wait for one");
+            tracing::warn!(
+                target: TARGET,
+                %lease,
+                %reason,
+                "no leader has been reached for a while; calls and subscriptions wait for one"
+            );
         }
     }
 
@@ -164,6 +169,7 @@ impl Leases {
         self.views[name].subscribe()
     }
 
+    /// Returns the last known holder of a lease. Panics if `name` is not one of the watched leases.
     pub(super) fn leader(&self, name: &LeaseName) -> Option<ReplicaId> {
         self.views[name].borrow().leader.as_ref().map(|leader| leader.replica.clone())
     }
@@ -181,6 +187,7 @@ impl Leases {
     }
 
     /// Fails if another group has taken over these entities, which explains a vacant or unreachable shard.
+    /// Also fails if the store cannot be read. A successful lookup is cached for [`SUCCESSOR_CACHE_TTL`].
     pub(super) async fn check_successor(&self) -> Result<(), Reason> {
         let Some(successor_cache) = &self.successor_cache else { return Ok(()) };
         let Some(layout) = &self.layout else { return Ok(()) };

@@ -132,6 +132,7 @@ impl Link {
     }
 
     /// Asks the leader for the state of the term, and for the features that its process supports.
+    /// Turns on the connection's congestion control if the leader supports it.
     pub(super) async fn probe(&self, mode: ProbeMode) -> Result<TermInfo, Reason> {
         match &self.connection {
             Connection::Local(server, _) => server.probe(&self.to, mode).await,
@@ -160,6 +161,7 @@ impl Link {
             Connection::Local(server, _) => server.hint(&self.to, hint),
             Connection::Remote(pool) => {
                 let json = wire::encode(hint, usize::MAX)?;
+                // One permit for each byte bounds the total size of the hints in flight.
                 let _hint_permit =
                     pool.hint_permits.acquire_many(json.len().min(wire::HINT_BYTES) as u32).await;
                 let request = self.request(unary_body(Payload::new(json)));
@@ -345,6 +347,8 @@ struct Reader {
 }
 
 impl Reader {
+    /// Sends `request`, and reads answers until the stream ends. After [`MAX_STREAM_AGE`], the stream is
+    /// retired: it takes no new calls, but the remaining answers are still read.
     async fn run(self, permit: Arc<StreamPermit>, request: Request<Body>) {
         let read = async { self.calls.read(send(&self.origin, &permit, wire::CALLS, request).await?).await };
         let retire = async {
@@ -382,7 +386,7 @@ async fn send_unary(
     request: Request<Body>,
 ) -> Result<Bytes, Status> {
     let body = send(origin, permit, method, request).await?;
-    // The response has begun, so the request was accepted. Any error from here on is reported as unknown.
+    // The response has begun, so the request was accepted, and no later error may look like a refusal.
     let read = unary::read(body, wire::LARGEST_MESSAGE, Duration::MAX).await;
     read.ok().and_then(|read| read.message).ok_or_else(|| Status::unknown("the answer broke off"))
 }

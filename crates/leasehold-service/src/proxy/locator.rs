@@ -35,6 +35,7 @@ impl<'a> KeyLocator<'a> {
         locator
     }
 
+    /// Looks up the key's hub in the origin's `follower`, which remembers the redirects of the whole group.
     fn update_successor(&mut self) {
         if let Some(follower) = &self.origin.follower
             && let Some(key) = self.key
@@ -76,7 +77,8 @@ impl<'a> KeyLocator<'a> {
                 Ok(Err(reason)) => reason,
                 Err(_) => return Err(self.hub().target.wait_reason()),
             };
-            if !self.follow(&reason, deadline).await {
+            let is_redirected = self.follow(&reason, deadline).await;
+            if !is_redirected {
                 return Err(reason);
             }
         }
