@@ -349,7 +349,7 @@ impl Network {
         };
         if server.replica != *node.replica() {
             return Err(NetworkError::Config(format!(
-                "this network is of replica {}, so callers would not find an actor of replica {}: \
+                "this network belongs to replica {}, so callers would not find an actor of replica {}: \
                  use one node for both",
                 server.replica,
                 node.replica()

@@ -60,7 +60,7 @@ impl RedisDriver {
             request.doubt_after = Some(self.client.config().limits.renewal_patience());
         }
 
-        let sent_at = BootClock.server_time_ms();
+        let sent_at = BootClock.now();
         let (Answer { value, is_repeated }, replication_failure) = self.execute(request, wait).await?;
 
         // The script answers `unseen` if the server does not see this process's session.
@@ -195,7 +195,7 @@ impl RedisDriver {
         let Some(first) = swaps.first() else { return Vec::new() };
         let versions: Vec<Version> = swaps.iter().map(|_| new_version()).collect();
         let request = self.field_request(&first.key, swaps, &versions);
-        let sent_at = BootClock.server_time_ms();
+        let sent_at = BootClock.now();
         let wait = if first.confirmed { self.client.config().wait } else { None };
         let (Answer { value, is_repeated }, replication_failure) = match self.execute(request, wait).await {
             Ok(answer) => answer,
@@ -237,7 +237,7 @@ impl RedisDriver {
         for swap in swaps {
             request.arg(&*expected_version(swap));
         }
-        let sent_at = BootClock.server_time_ms();
+        let sent_at = BootClock.now();
         let answer = self.client.execute(request).await;
         let is_repeated = answer.as_ref().is_ok_and(|answer| answer.is_repeated);
         let (server_time, replies) = match answer.and_then(|answer| self.split_time(answer.value, sent_at)) {
