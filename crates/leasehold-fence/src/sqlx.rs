@@ -1,5 +1,8 @@
 //! Fenced, exactly-once and locked transactions on PostgreSQL, through a pool of sqlx.
 //!
+//! Wrap your pool in a [`Database`] (`db` below), and call [`write`](Database::write),
+//! [`exactly_once`](Database::exactly_once) or [`exclusive`](Database::exclusive).
+//!
 //! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] identifies one
 //! by resource and lease. A *term* is the time for which one holder has the lease, under one token.
 //!
@@ -11,14 +14,15 @@
 //! | a fence in your own transaction | `db.accept(&mut tx, &mark, &term)`, as its first statement |
 //! | a table with a `FenceTrigger` | `write` or `accept`: both present the token to it |
 //! | a shared lock, or a timeout other than 30 s | `db.locked(&TransactionLock::shared(key).within(wait), work)` |
-//! | another schema, or how long slots stay marked | `.in_schema(…)`, `.keep_for(…)` |
+//! | another schema, or how long `exactly_once` remembers a run | [`Database::in_schema`], [`Database::keep_for`] |
 //!
-//! - `write` fails with `FencedError`, and `exactly_once`, `exclusive` and `locked` with
-//!   `TransactionError<E>`.
+//! - `write` fails with [`FencedError`]. `exactly_once`, `exclusive` and `locked` fail with
+//!   [`TransactionError`].
 //! - Before the commit, one extra round trip checks that the work has not ended or aborted the transaction.
 //! - Dropping the future of a call closes its connection, so no open transaction returns to the pool.
-//! - If the dropped call was waiting for the lock of `exclusive`, a second connection cancels the wait. Any
-//!   other statement keeps running, and counts against the pool's size until it ends, for at most a minute.
+//! - If the dropped call was waiting for the lock of `exclusive` or `locked`, a second connection cancels the
+//!   wait. Any other statement keeps running, and counts against the pool's size until it ends, for at most a
+//!   minute.
 //! - The calls work behind PgBouncer in transaction mode. sqlx itself needs
 //!   `ignore_startup_parameters = extra_float_digits` there.
 //! - The feature also builds tokio-postgres. Fence columns, session locks and row claims need that client.
@@ -83,8 +87,8 @@ impl Database {
         self
     }
 
-    /// Creates the schema, and the tables of fence marks and slot marks, unless they exist. Any number of
-    /// processes may call this at once.
+    /// Creates the schema, tables and functions that [`Self::write`] and [`Self::exactly_once`] need, unless
+    /// they exist, and replaces outdated functions. Any number of processes may call this at once.
     ///
     /// If everything is already installed, this call needs only the privileges that
     /// [`grants_sql`](crate::postgres::grants_sql) grants. A role with only those privileges does not upgrade
@@ -131,7 +135,8 @@ impl Database {
 
         // IF NOT EXISTS would need the right to create schemas, even if this one is there.
         let is_missing_query = statement("SELECT pg_catalog.to_regnamespace($1) IS NULL").bind(schema);
-        if tx.fetch_one(is_missing_query).await?.try_get(0)? {
+        let is_missing: bool = tx.fetch_one(is_missing_query).await?.try_get(0)?;
+        if is_missing {
             tx.execute(AssertSqlSafe(format!("CREATE SCHEMA {schema}"))).await?;
         }
 
@@ -139,7 +144,8 @@ impl Database {
             .bind(schema)
             .bind(install::bodies(&sql))
             .bind(install::legacy_bodies(&sql));
-        if !tx.fetch_one(are_current_query).await?.try_get::<bool, _>(0)? {
+        let are_current: bool = tx.fetch_one(are_current_query).await?.try_get(0)?;
+        if !are_current {
             tx.execute(AssertSqlSafe(sql)).await?;
         }
         Ok(())
@@ -184,7 +190,8 @@ impl Database {
     /// Checks the writer's fencing token against the mark, and raises the mark if the token is higher.
     ///
     /// Call this first in your own transaction. The transaction may then also write to tables that have a
-    /// [`FenceTrigger`](crate::postgres::FenceTrigger) for this lease.
+    /// [`FenceTrigger`](crate::postgres::FenceTrigger) for this lease. Unless the writer is a bare token, the
+    /// transaction's idle time is limited to the time for which the lease can be trusted.
     ///
     /// At the start of a term, also call this once outside of a transaction. Otherwise, the transaction that
     /// raises the mark blocks all others until it ends. See

@@ -1,4 +1,5 @@
-//! Receives changes through a Kubernetes watch. Each process uses a single watch for all of its topics.
+//! Receives changes through a Kubernetes watch. A subscription uses a single watch for all of its *topics*,
+//! the sets of entries that it follows, and filters the events itself.
 
 use crate::{
     error::failure,
@@ -35,12 +36,14 @@ pub struct KubernetesChanges {
     topics: BTreeSet<Topic>,
     /// The resource version up to which all changes were reported. `None`: some changes were missed.
     version: Option<String>,
+    /// The running watch; `None` until the next one has started.
     watch: Option<Watch>,
     /// At most one task, which starts the next watch. A plain future would make no progress while the caller
     /// does other work, and could time out because of that.
     next_watch: JoinSet<Result<Watch, DriverError>>,
 }
 
+/// One watch request, and its stream of events.
 struct Watch {
     /// The resource version from which the watch reports changes.
     version: String,
@@ -103,6 +106,7 @@ impl fmt::Debug for KubernetesChanges {
 }
 
 impl KubernetesChanges {
+    /// Starts watching from the current resource version, with no topics yet.
     pub(crate) async fn begin(link: Arc<Link>) -> Result<Self, DriverError> {
         let watch = Watch::begin(link.clone(), None).await?;
         let version = Some(watch.version.clone());
@@ -115,8 +119,8 @@ impl KubernetesChanges {
         let (key, document) = object::read(object);
         let change = match document {
             Ok(document) if kind == EventKind::Written => Change::Written(key.clone(), document),
-            // If the object cannot be read, report it as removed. The caller then reads it, and gets the
-            // error.
+            // An object that cannot be parsed is reported like a deleted one. The caller then reads it, and
+            // gets the error.
             _ => Change::Removed(key.clone()),
         };
         let is_subscribed = self.topics.iter().any(|topic| topic.covers(&key));
@@ -151,6 +155,7 @@ impl Changes for KubernetesChanges {
                     return Err(StoreErrorKind::Unreachable.into());
                 };
                 let watch = self.watch.insert(result?);
+                // Without a version to resume from, the new watch has skipped the changes before its start.
                 if self.version.is_none() {
                     self.version = Some(watch.version.clone());
                     return Ok(Change::Missed);
@@ -183,6 +188,7 @@ impl Changes for KubernetesChanges {
                     self.watch = None;
                     None
                 }
+                // The watch ended at once. Fail, rather than restart it in a tight loop.
                 None => return Err(StoreErrorKind::Unreachable.into()),
             };
             if let Some(change) = change {

@@ -1,8 +1,8 @@
 //! Builds the HTTP client.
 //!
-//! kube's own client would look up names in tokio's blocking pool. It also speaks only HTTP/1, so a lease
-//! renewal that overlaps another request would need a new connection, which can take too long on a slow
-//! network.
+//! kube's own client is not used, because it would resolve host names in tokio's blocking pool. It also
+//! speaks only HTTP/1, so a lease renewal that overlaps another request would need a new connection, which
+//! can take too long on a slow network.
 
 use crate::time::clock_layer;
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -81,6 +81,7 @@ fn direct_connector() -> Direct {
     Direct(tcp)
 }
 
+/// Builds a connector that opens `CONNECT` tunnels through `proxy`, with the credentials in its URL.
 fn proxy_tunnel(config: &Config, proxy: &Uri) -> kube::Result<Tunnel<HttpsConnector<Direct>>> {
     let tunnel =
         Tunnel::new(proxy.clone(), config.rustls_https_connector_with_connector(direct_connector())?);
@@ -97,6 +98,8 @@ fn proxy_auth_header(proxy: &Uri) -> Option<HeaderValue> {
     format!("Basic {}", STANDARD.encode(credentials)).parse().ok()
 }
 
+/// Selects the name that the server's certificate must match: the kubeconfig's `tls-server-name`, or else the
+/// host of the URL.
 fn server_name_resolver(config: &Config) -> kube::Result<Arc<dyn ResolveServerName + Send + Sync>> {
     let Some(name) = config.tls_server_name.clone() else {
         return Ok(Arc::new(DefaultServerNameResolver::default()));

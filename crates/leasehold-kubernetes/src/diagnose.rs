@@ -31,6 +31,7 @@ pub(crate) async fn findings(link: &Arc<Link>) -> Result<Vec<Finding>, DriverErr
 
     findings.extend(missing_rights(link).await?);
 
+    // Ask the server for its version. If that fails, this check is skipped.
     if let Ok(client) = link.client().await
         && let Ok(version) = client.apiserver_version().await
         && is_old(&version.major, &version.minor)
@@ -67,7 +68,8 @@ pub(crate) async fn check_namespace(link: &Arc<Link>) -> Result<(), DriverError>
     }
 }
 
-/// Logs the missing rights, in the background. Without `delete`, handoffs would fail with no other sign.
+/// Logs the missing rights, in the background. Without `delete`, handing a lease over to a successor would
+/// fail with no other sign.
 pub(crate) fn warn_of_missing_rights(link: Arc<Link>, address: String) {
     spawn(async move {
         if let Ok(Ok(Some(finding))) = timeout(link.limits().operation(), missing_rights(&link)).await {
@@ -83,7 +85,8 @@ async fn missing_rights(link: &Arc<Link>) -> Result<Option<Finding>, DriverError
         return Ok(None);
     }
     let text = format!(
-        "This user may not {} leases in namespace {}, so some requests are refused. Give the user a Role with the verbs {}.",
+        "This user may not {} leases in namespace {}, so some requests are refused. Give the user a Role \
+         with the verbs {}.",
         missing.join(", "),
         link.client_config().default_namespace,
         REQUIRED_VERBS.join(", "),

@@ -1,4 +1,5 @@
-//! Implements [`Documents`] on Kubernetes, with one `Lease` object for each entry.
+//! Implements [`Documents`] on Kubernetes, with one `Lease` object for each *entry*: a lease, a schedule, or
+//! any other value that the store keeps under a [`Key`].
 //!
 //! A change is one request that replaces the object. The server refuses it if the object has changed since it
 //! was read. All objects are `Lease`s, so one RBAC rule covers them all.
@@ -170,6 +171,7 @@ impl Documents for KubernetesDocuments {
         });
         let result = request.await;
 
+        // Check the permissions after the first write that the server has answered, even with an error.
         if matches!(result, Ok(_) | Err(Error::Api(_))) {
             self.rights_check
                 .call_once(|| diagnose::warn_of_missing_rights(self.link.clone(), self.address.clone()));
@@ -184,6 +186,7 @@ impl Documents for KubernetesDocuments {
                     document.map_err(|problem| self.corrupt_error(key, problem).with_unknown(true));
                 Ok(Some(document?.revision))
             }
+            // Another writer has created or changed the object. `None` reports that the condition failed.
             Err(Error::Api(status)) if status.code == CONFLICT => Ok(None),
             // The object was removed in the meantime.
             Err(Error::Api(status)) if status.code == NOT_FOUND && revision.is_some() => Ok(None),
@@ -240,8 +243,8 @@ fn too_large_error(content: &Content, excess: usize) -> StoreErrorKind {
     };
     StoreErrorKind::Config(
         format!(
-            "{what} is too large by {excess} bytes: Kubernetes allows 256 KiB of annotations on an object; a note of up \
-             to {} KiB always fits",
+            "{what} is too large by {excess} bytes: Kubernetes allows 256 KiB of annotations on an object; a \
+             note of up to {} KiB always fits",
             MAX_NOTE_BYTES / 1024
         )
         .into(),

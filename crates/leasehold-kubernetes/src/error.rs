@@ -7,6 +7,7 @@ use leasehold_core::{
 };
 use std::time::Duration;
 
+/// No response arrived within this time.
 #[derive(Debug, thiserror::Error)]
 #[error("timed out")]
 struct TimedOut(Duration);
@@ -40,8 +41,8 @@ pub(crate) fn failure(error: &Error) -> DriverError {
              for version 3"
                 .into(),
         ),
-        // The kind is not `Config`, which would end an election: the files may be in the middle of being
-        // replaced.
+        // The files may be in the middle of being replaced, so a retry can succeed. `StoreErrorKind::Config`
+        // would make an election give up instead.
         Error::InferKubeconfig(_) | Error::RustlsTls(_) => {
             denied(format!("a certificate or key of the kubeconfig cannot be used{}", causes("", error)))
         }
@@ -85,12 +86,14 @@ fn status_error(status: &Status) -> DriverError {
         }
         403 => (
             refused(StoreErrorKind::Denied),
-            "give the user a Role with get, list, watch, create, update and delete on leases in coordination.k8s.io",
+            "give the user a Role with get, list, watch, create, update and delete on leases in \
+             coordination.k8s.io",
         ),
         404 if message.starts_with("namespaces") => {
             let name = status.details.as_ref().map_or("", |details| &details.name);
             let why = format!(
-                "namespace {name} does not exist in the cluster; check the address, or run `kubectl create namespace {name}`"
+                "namespace {name} does not exist in the cluster; check the address, or run `kubectl create \
+                 namespace {name}`"
             );
             (refused(StoreErrorKind::NotLaidOut(why.into())), "")
         }
@@ -99,6 +102,7 @@ fn status_error(status: &Status) -> DriverError {
             "the server does not support leases: it is not a Kubernetes API server, or is older than 1.14",
         ),
         429 => (refused(StoreErrorKind::Unreachable), "the server has too many requests"),
+        // Statuses such as 408 and 502 do not prove that the request had no effect.
         code if !is_refusal(code) => (
             DriverError::unknown(StoreErrorKind::Unreachable),
             "the server, its etcd or a gateway has failed",
@@ -109,10 +113,20 @@ fn status_error(status: &Status) -> DriverError {
     error.because(message)
 }
 
-#[test]
-fn gateway_errors_have_unknown_outcome() {
-    for (code, is_unknown) in [(408, true), (499, true), (502, true), (504, true), (422, false), (429, false)]
-    {
-        assert_eq!(status_error(&Status { code, ..Status::default() }).is_unknown(), is_unknown, "{code}");
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn gateway_errors_have_unknown_outcome() {
+        for (code, is_unknown) in
+            [(408, true), (499, true), (502, true), (504, true), (422, false), (429, false)]
+        {
+            assert_eq!(
+                status_error(&Status { code, ..Status::default() }).is_unknown(),
+                is_unknown,
+                "{code}"
+            );
+        }
     }
 }

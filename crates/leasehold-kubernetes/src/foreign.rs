@@ -71,7 +71,8 @@ pub(crate) fn read(
     let version = leasehold_write.map_or("", |write| &*write.content.version);
     Ok(Content {
         value: lease.to_text(),
-        // The version stays the same as long as the other client holds the lease.
+        // The version stays the same as long as the other client holds the lease. `last_renewal_time`
+        // recognises it by the slashes.
         version: format!("{version}/{transitions}/{acquired_at_micros}/{holder}").into(),
         ttl: (!holder.is_empty()).then(|| Duration::from_secs(duration_secs)),
         writes: 0,
@@ -109,8 +110,8 @@ pub(crate) fn last_write_time(object: &Object) -> Option<u64> {
     u64::try_from((latest_second + 1) * 1_000).ok()
 }
 
-/// Returns when the holder last renewed a lease, in milliseconds since 1970. For another client, this is the
-/// earlier of the server's time of the write and the client's `renewTime`, whose clock may be wrong.
+/// Returns when the holder last renewed a lease, in milliseconds since 1970. For another client, this is its
+/// `renewTime`, capped at the server's time of the write, because the client's clock may be wrong.
 pub(crate) fn last_renewal_time(document: &Document) -> Option<u64> {
     let Content { version, written, .. } = &document.content;
     // Only the versions that `read` derives for other clients contain a slash.
@@ -123,16 +124,15 @@ pub(crate) fn last_renewal_time(document: &Document) -> Option<u64> {
     Some(written.map_or(renew_time, |written| written.min(renew_time)))
 }
 
-/// Converts a holder identity, which may be any text, to a valid replica id. The identity is empty after a
-/// release.
+/// Converts a holder identity, which may be any text, to a valid replica id. Returns a placeholder if no
+/// valid id remains, as for the empty identity after a release.
 fn to_replica_id(identity: &str) -> ReplicaId {
     let mut name: String = identity.chars().filter(|c| !c.is_control()).collect();
     name.truncate(name.floor_char_boundary(MAX_NAME_BYTES));
     ReplicaId::new(name).unwrap_or_else(|_| ReplicaId::new("another client").expect("a name"))
 }
 
-/// Derives an attempt id that stays the same during another client's term, and differs from all ids of
-/// leasehold.
+/// Derives the id of another client's acquisition. It stays the same throughout that client's term.
 fn derive_attempt_id(transitions: i32, acquired_at_micros: i64) -> AttemptId {
     // The layout is four zero bytes, the number of transitions, and the time of the acquisition.
     let mut bytes = [0; 16];

@@ -1,5 +1,8 @@
 //! Stores leases as `Lease` objects of a Kubernetes cluster.
 //!
+//! Open a [`KubernetesStore`] with an address, whose settings [`Config`] holds. [`KubernetesDocuments`] and
+//! [`KubernetesChanges`] are the parts of its driver that access and watch the objects.
+//!
 //! ```no_run
 //! # async fn open() -> Result<(), leasehold_core::StoreError> {
 //! let store = leasehold_kubernetes::KubernetesStore::open("kubernetes:my-namespace").await?;
@@ -10,18 +13,17 @@
 //! `kubernetes:NAMESPACE?context=…&kubeconfig=…`.
 //! [`docs/semantics/kubernetes.md`](https://docs.rs/crate/leasehold-kubernetes/latest/source/docs/semantics/kubernetes.md)
 //! describes the parameters, the permissions that the store needs, and what it guarantees.
-//!
-//! # Modules
-//! ```text
-//! documents           KubernetesDocuments: one Lease object for each entry
-//! names, object       the name and the format of an object
-//! spec, foreign       the fields that other clients read and write
-//! changes             notifications, by a watch
-//! link, plugin, time  requests to the API server, credential plugins, and the server's clock
-//! client              connections, by HTTP/2 if the server offers it
-//! diagnose            settings that endanger leases
-//! config, error       the address; failures, and whether a request may have taken effect
-//! ```
+
+// Private modules:
+//
+// documents           KubernetesDocuments: one Lease object for each entry
+// names, object       the name and the format of an object
+// spec, foreign       the fields that other clients read and write
+// changes             notifications, by a watch
+// link, plugin, time  requests to the API server, credential plugins, and the server's clock
+// client              connections, by HTTP/2 if the server offers it
+// diagnose            settings that endanger leases
+// config, error       the address; failures, and whether a request may have taken effect
 
 mod changes;
 mod client;

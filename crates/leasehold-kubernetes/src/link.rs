@@ -144,13 +144,13 @@ impl Link {
         };
 
         loop {
-            let login = self.login().await?;
+            let login = self.current_login().await?;
             // A renewal abandons an unresponsive connection early, because the holder's next attempt would
             // otherwise reuse it. Other requests wait longer, because handshakes add to the load of a busy
             // server.
-            let hedge_delay = if is_renewal() { limits.renewal_patience() } else { limits.patience() };
+            let retire_after = if is_renewal() { limits.renewal_patience() } else { limits.patience() };
             let pending =
-                login.pool.send(limits, hedge_delay, is_repeatable, || self.connect(&login), &attempt);
+                login.pool.send(limits, retire_after, is_repeatable, || self.connect(&login), &attempt);
             let response = pending.await.unwrap_or_else(|| Err(error::timed_out(limits.request())))?;
             if response.status() != StatusCode::UNAUTHORIZED.as_u16() {
                 self.login.accepted();
@@ -168,15 +168,17 @@ impl Link {
 
     /// Returns a client for resources other than leases.
     pub(crate) async fn client(&self) -> kube::Result<Client> {
-        let login = self.login().await?;
+        let login = self.current_login().await?;
         login.pool.get(|| self.connect(&login)).map(Arc::unwrap_or_clone)
     }
 
-    async fn login(&self) -> kube::Result<Arc<Login>> {
+    /// Returns the cached credentials, and loads new ones when needed.
+    async fn current_login(&self) -> kube::Result<Arc<Login>> {
         let load = || log_in(self.config.clone(), self.client_config.clone(), self.generation() == 0);
         self.login.get(load).await.map_err(|error| Error::Service(error.into()))
     }
 
+    /// Builds an HTTP client, which connects at its first request, and increments the generation.
     fn connect(&self, login: &Login) -> kube::Result<Client> {
         let client = client::build(&login.client_config, self.clock.clone())?;
         self.generation.fetch_add(1, Ordering::Relaxed);

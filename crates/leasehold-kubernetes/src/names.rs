@@ -1,4 +1,7 @@
-//! Maps entries to the names of `Lease` objects.
+//! Maps the keys of the store's entries to the names of `Lease` objects.
+//!
+//! A [`Key`] consists of a *collection* (the kind of entry), a *group* (such as the name of a lease), and an
+//! *item* within that group, which is empty for a lease.
 //!
 //! A lease whose name is valid in Kubernetes keeps it: `kubectl get lease feed` shows the lease `feed`. All
 //! other objects are named `leasehold.COLLECTION.…`, with a hash of the full name. A lease whose own name
@@ -50,7 +53,8 @@ pub(crate) fn group_label(group: &str) -> String {
 fn digest(parts: &[&str]) -> String {
     let mut hasher = Sha256::new();
     for part in parts {
-        // The length has the width of `usize`. A fixed width would rename what 32-bit builds have stored.
+        // The length has the width of `usize`, so 32-bit and 64-bit builds derive different names, and must
+        // not be mixed. A fixed width would rename what 32-bit builds have stored.
         hasher.update(part.len().to_be_bytes());
         hasher.update(part);
     }

@@ -25,7 +25,7 @@ const VALUE: &str = "leasehold/value";
 const STATE: &str = "leasehold/state";
 /// The annotation with the spec as leasehold wrote it.
 const SPEC: &str = "leasehold/spec";
-/// The annotation with the name of the entry, if the object has another name.
+/// The annotation with the group of the entry's key, such as a lease's name, if the object has another name.
 const NAME: &str = "leasehold/name";
 /// The annotation with the item of the entry's key, which is written together with [`NAME`].
 const ITEM: &str = "leasehold/item";
@@ -34,8 +34,8 @@ const ANNOTATIONS: [&str; 5] = [VALUE, STATE, SPEC, NAME, ITEM];
 /// The size limit of all annotations of an object, including their names.
 const MAX_ANNOTATION_BYTES: usize = 256 * 1024;
 
-/// Creates the object for a document. Labels and annotations of other programs are kept, as is everything
-/// else in `revision`, the JSON of the existing object (see [`read`]).
+/// Creates the object for a document, starting from `revision`, the JSON of the existing object (see
+/// [`read`]). This sets leasehold's labels and annotations, and the spec of a lease. The rest is kept.
 ///
 /// # Errors
 /// The number of bytes by which the annotations exceed the limit.
@@ -119,6 +119,7 @@ fn parse_content(key: &Key, annotations: &BTreeMap<&str, String>, object: &Lease
     if key.collection != Collection::Lease {
         return stored_content.ok_or_else(|| format!("it has no annotation {VALUE}"));
     }
+    // The value is parsed only to validate it, so that an error can name the annotation.
     if let Some(content) = &stored_content {
         lease::Lease::from_text(&content.value)
             .map_err(|problem| format!("its annotation {VALUE}: {problem}"))?;

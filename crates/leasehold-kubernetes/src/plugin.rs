@@ -22,11 +22,13 @@ const MAX_OUTPUT_BYTES: u64 = 1 << 20;
 /// How often a running plugin is checked for its exit.
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
+/// The output of a plugin, as defined by `client.authentication.k8s.io`.
 #[derive(Deserialize)]
 struct ExecCredential {
     status: Status,
 }
 
+/// A bearer token, a PEM certificate with its key, or both, and their expiry in RFC 3339 format.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Status {
@@ -38,6 +40,8 @@ struct Status {
 
 /// Runs the `exec` plugin of a kubeconfig user, and replaces it with the credentials that it prints. If the
 /// user already has a token or password, the plugin is removed without being run.
+///
+/// The plugin may read from the terminal only if `is_first_login` is set.
 ///
 /// Returns the lifetime of the credentials, which is `Duration::MAX` if they do not expire. Returns `None` if
 /// the lifetime is unknown, because no plugin was run or the expiry is in the past.
@@ -75,6 +79,7 @@ pub(crate) async fn resolve(user: &mut AuthInfo, is_first_login: bool) -> Result
     Ok(expiry.duration_since(Timestamp::now()).try_into().ok())
 }
 
+/// Builds the plugin's command, which receives its request in `KUBERNETES_EXEC_INFO`.
 fn build_command(program: &str, exec: &ExecConfig, is_first_login: bool) -> Command {
     let may_interact = exec.interactive_mode != Some(ExecInteractiveMode::Never);
     // Only the first login may prompt. Later, the application uses the terminal.

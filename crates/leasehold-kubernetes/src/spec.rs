@@ -26,6 +26,7 @@ pub(crate) fn build(content: &Content, previous: Option<&LeaseSpec>) -> LeaseSpe
         Owner::Successor(successor) => (successor.as_str(), None),
         Owner::Nobody => ("", None),
     };
+    // The ttl is padded and rounded up, so that client-go does not consider the lease expired too early.
     let duration_secs = match content.ttl {
         Some(ttl) if !holder.is_empty() => (ttl + RENEW_TIME_RESOLUTION).as_nanos().div_ceil(1_000_000_000),
         _ => RELEASED_DURATION_SECS,
@@ -40,7 +41,7 @@ pub(crate) fn build(content: &Content, previous: Option<&LeaseSpec>) -> LeaseSpe
     let mut earliest = earliest_renew_time(last_renew_time, content.ttl);
 
     // The holders of a shared lease write far more often than a single holder, and would push `renewTime`
-    // ever further ahead of the clock. Once it leads by more than a TTL, it is reset: client-go takes any
+    // ever further ahead of the clock. Once it leads by more than a ttl, it is reset: client-go takes any
     // change for a renewal, even a step back.
     let is_shared = lease.holder().is_some_and(|holder| holder.replica.is_shared());
     if is_shared
@@ -55,7 +56,7 @@ pub(crate) fn build(content: &Content, previous: Option<&LeaseSpec>) -> LeaseSpe
         lease_duration_seconds: Some(i32::try_from(duration_secs).unwrap_or(i32::MAX)),
         acquire_time: since.or(content.written).and_then(micro_time),
         // `written` is an estimate of the server's time, and can step back. Take the maximum, so that
-        // `renewTime` is not before the acquisition or the previous renewal.
+        // `renewTime` is before neither the acquisition nor `earliest`.
         renew_time: content.written.max(since).max(earliest).and_then(micro_time),
         lease_transitions: Some(transitions.saturating_add(is_new_holder.into())),
         ..LeaseSpec::default()

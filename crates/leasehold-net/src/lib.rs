@@ -1,10 +1,9 @@
 //! TLS and proxies for the drivers of leasehold.
 //!
-//! # Modules
-//! * `tls`: TLS client settings.
-//! * `verifier`: server certificate verification.
-//! * `proxy`: TCP through the proxy configured in the environment (feature `http`).
-//! * `direct`: TCP without a proxy (feature `http`).
+//! * [`TlsClient`] reads the TLS settings of a store's address, and builds a rustls configuration from them.
+//! * [`Verify`] selects how much of the server's certificate is checked.
+//! * `connector` (feature `http`) builds a hyper connector that uses those settings, and the proxy that the
+//!   environment names.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

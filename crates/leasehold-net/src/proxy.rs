@@ -32,7 +32,7 @@ use std::{
 use tokio::{net::TcpStream, time::timeout};
 use tower_service::Service;
 
-/// Connects to `http://` and `https://`.
+/// A hyper connector for `http://` and `https://` URLs. Created by [`connector`].
 pub type Connector = HttpsConnector<Proxied>;
 
 /// How long the proxy is tried before a direct connection is tried too. A proxy that cannot reach a server
@@ -76,7 +76,7 @@ fn proxies_from_env() -> Matcher {
 }
 
 /// A TCP connector that opens `CONNECT` tunnels according to `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
-/// Loopback and link-local addresses are never proxied.
+/// Loopback and link-local addresses are never proxied. Only `http://` proxies are supported.
 ///
 /// If the proxy fails or does not connect within 750 ms, a direct connection is tried, and a warning is
 /// logged if it is used. This fallback exists because releases up to 0.1.1 ignored proxies, so existing
@@ -88,6 +88,7 @@ pub struct Proxied {
 }
 
 impl Proxied {
+    /// Connects through the proxy for `server`, if there is one, with a direct connection as the fallback.
     async fn connect(mut self, server: Uri) -> ConnectResult {
         let proxy = if is_local(&server) { None } else { self.proxies.intercept(&server) };
         let Some(proxy) = proxy else {
@@ -108,7 +109,9 @@ impl Proxied {
             Ok(Err(error)) => (timeout(HEAD_START, direct).await.ok().flatten(), root_cause(&*error)),
             // The proxy is slow, so race it against a direct connection.
             Err(_) => tokio::select! {
-                result = tunnel => return result.map_err(|error| describe_failure(&root_cause(&*error)).into()),
+                result = tunnel => {
+                    return result.map_err(|error| describe_failure(&root_cause(&*error)).into());
+                }
                 Some(stream) = &mut direct => (Some(stream), "no answer".to_owned()),
             },
         };

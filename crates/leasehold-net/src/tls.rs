@@ -21,7 +21,7 @@ pub enum Verify {
     Nothing,
     /// The certificate must be signed by a trusted authority.
     Authority,
-    /// The certificate must also match the server's name.
+    /// The certificate must be signed by a trusted authority, and match the server's name.
     #[default]
     Full,
 }
@@ -91,6 +91,8 @@ impl TlsClient {
 
     /// Builds a rustls configuration from the current contents of the files.
     ///
+    /// The configuration does not contain [`Self::server_name`]: pass that to rustls when you connect.
+    ///
     /// # Errors
     /// [`StoreErrorKind::Config`] if a certificate or the key cannot be used. The error omits their contents.
     pub fn config(&self) -> Result<ClientConfig, StoreErrorKind> {
@@ -145,11 +147,11 @@ impl TlsClient {
 #[doc(hidden)]
 pub fn ensure_provider() -> &'static Arc<CryptoProvider> {
     if CryptoProvider::get_default().is_none() {
-        // Another thread may have installed another one already, which works as well.
+        // This fails only if another thread has just installed a provider, which works as well.
         #[allow(deprecated, reason = "ring has no post-quantum key exchange, but is quick to build")]
         ring::default_provider().install_default().ok();
     }
-    CryptoProvider::get_default().expect("one is installed")
+    CryptoProvider::get_default().expect("a crypto provider was installed above")
 }
 
 /// Loads the client's certificate and key, and checks that they match. The check is made here, because rustls

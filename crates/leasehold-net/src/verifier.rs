@@ -17,7 +17,7 @@ use x509_cert::{
     der::{Decode, Encode},
 };
 
-/// A certificate verifier for each level of [`Verify`].
+/// A certificate verifier for each level of [`Verify`]. It does not check for revocation.
 ///
 /// The signature of the handshake is always checked, which proves that the server has the key of its
 /// certificate. With [`Verify::Nothing`], the certificate only carries that key, and may have X.509
@@ -46,7 +46,7 @@ fn system_roots() -> Result<&'static RootCertStore, Error> {
     Ok(ROOTS.get_or_init(|| roots))
 }
 
-/// Returns the public key in a certificate of any version.
+/// Returns the public key in a certificate of any X.509 version, or `None` if it cannot be parsed.
 pub(crate) fn parse_public_key(certificate: &CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'static>> {
     let parsed = Certificate::from_der(certificate).ok()?;
     let key = parsed.tbs_certificate.subject_public_key_info.to_der().ok()?;
@@ -121,6 +121,7 @@ impl ServerCertVerifier for Verifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        // An unverified certificate may have a version that rustls cannot parse, so only its key is passed.
         let raw_key = if self.verify == Verify::Nothing { parse_public_key(cert) } else { None };
         match raw_key {
             Some(key) => crypto::verify_tls13_signature_with_raw_key(message, &key, dss, &self.algorithms),

@@ -65,7 +65,7 @@ impl Header {
         let (Some(end), Some(header)) = (end, header) else {
             return Err(
                 "the object does not begin with a fence token, so it was written by another program: \
-                        copy it, delete it, and write it again through leasehold"
+                 copy it, delete it, and write it again through leasehold"
                     .to_owned(),
             );
         };

@@ -51,8 +51,8 @@ impl FenceColumn {
         // Errors name the sessions that write to the table. Finding the one that has locked the row would
         // work only for a plain table, and only for a role that may read all its columns.
         let is_table_writer = format!(
-            "l.relation = '{table}'::regclass AND l.mode <> 'AccessShareLock' AND coalesce(a.datname, \
-             p.database) = current_database()"
+            "l.relation = '{table}'::regclass AND l.mode <> 'AccessShareLock' \
+             AND coalesce(a.datname, p.database) = current_database()"
         );
         Self {
             try_raise_sql: format!(

@@ -180,8 +180,8 @@ fn parse_mark(mark: &Mark, value: &Value) -> Result<Fence, FencedError> {
 fn map_sqlite_error(source: rusqlite::Error) -> FencedError {
     let advice = match source.sqlite_error_code() {
         Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => {
-            "; another connection is writing: try again, raise `busy_timeout`, and start with `BEGIN \
-             IMMEDIATE`"
+            "; another connection is writing: try again, raise `busy_timeout`, and start with \
+             `BEGIN IMMEDIATE`"
         }
         _ => "",
     };

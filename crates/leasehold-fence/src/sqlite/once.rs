@@ -105,7 +105,8 @@ impl SlotTransaction {
     /// expired marks. If the slot is already marked, `effect` is not called, and nothing changes.
     ///
     /// # What is guaranteed
-    /// * `effect` is committed once per slot, however often and by whichever process this is called.
+    /// * While the mark is [kept](Self::keep_for), `effect` is committed at most once per slot, however often
+    ///   and by whichever process this is called.
     /// * `Ok` means committed, as durably as the connection's `synchronous` setting allows.
     ///
     /// # What is not guaranteed
@@ -146,9 +147,14 @@ impl SlotTransaction {
     fn mark(&self, tx: &Transaction<'_>) -> rusqlite::Result<bool> {
         tx.execute_batch(include_str!("slot_mark.sql"))?;
         let inserted_rows = tx.execute(
-            "INSERT INTO main.leasehold_slot_mark (schedule, slot, expires_at) VALUES (?1, ?2, datetime('now', ?3))
+            "INSERT INTO main.leasehold_slot_mark (schedule, slot, expires_at) \
+             VALUES (?1, ?2, datetime('now', ?3))
              ON CONFLICT DO NOTHING",
-            (self.id.schedule.as_str(), self.id.slot.to_string(), format!("+{} seconds", self.retention.as_secs())),
+            (
+                self.id.schedule.as_str(),
+                self.id.slot.to_string(),
+                format!("+{} seconds", self.retention.as_secs()),
+            ),
         )?;
         Ok(inserted_rows == 1)
     }

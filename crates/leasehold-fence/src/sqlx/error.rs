@@ -12,7 +12,7 @@ use tokio_postgres::error::SqlState;
 
 /// The error of an exactly-once or locked transaction.
 ///
-/// Nothing was written, unless the variant is `Unknown` or `Ended`.
+/// [`Self::is_unknown`] tells whether anything may have been written.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransactionError<E> {
@@ -21,7 +21,8 @@ pub enum TransactionError<E> {
     Work(E),
     /// Another session held the lock for the entire wait. The work was not started.
     #[error(
-        "{key} is locked by another session (waited {waited:?}); the work was not started: try again later, or wait longer"
+        "{key} is locked by another session (waited {waited:?}); the work was not started: try again later, \
+         or wait longer"
     )]
     Busy {
         /// The lock.
@@ -38,8 +39,8 @@ pub enum TransactionError<E> {
     Ended,
     /// The table of the slots' marks is missing, or this role may not use it.
     #[error(
-        "the slot cannot be marked ({}); nothing was written: call `Database::install`, and grant this role the privileges \
-         that `leasehold doctor --print-sql --role` prints",
+        "the slot cannot be marked ({}); nothing was written: call `Database::install`, and grant this role \
+         the privileges that `leasehold doctor --print-sql --role` prints",
         describe_error(.0)
     )]
     NoMarks(sqlx::Error),
@@ -48,11 +49,15 @@ pub enum TransactionError<E> {
     Postgres(sqlx::Error),
     /// The connection was lost during the commit. The transaction may have been committed or rolled back, or
     /// the commit may still be in progress.
-    #[error("the connection was lost during the commit ({}); it is unknown whether the transaction was committed", describe_error(.0))]
+    #[error(
+        "the connection was lost during the commit ({}); it is unknown whether the transaction was committed",
+        describe_error(.0)
+    )]
     Unknown(sqlx::Error),
     /// This run timed out waiting for another run of the same slot. It wrote nothing.
     #[error(
-        "the slot is still being run by {by}; nothing was written: run it again later, or end that transaction"
+        "the slot is still being run by {by}; nothing was written: run it again later, or end that \
+         transaction"
     )]
     #[non_exhaustive]
     SlotBusy {
@@ -62,10 +67,10 @@ pub enum TransactionError<E> {
 }
 
 impl<E> TransactionError<E> {
-    /// Returns whether the work may have written something. `false` guarantees that it wrote nothing.
+    /// Returns whether the work may have written something, which is the case for `Unknown` and `Ended`.
     ///
-    /// The exception is work that sends `COMMIT` itself and then loses its connection: that commit cannot be
-    /// noticed.
+    /// After other errors, nothing was written, with one exception: if the work sends `COMMIT` itself and
+    /// then loses its connection, that commit cannot be noticed.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
         matches!(self, Self::Unknown(_) | Self::Ended)
@@ -108,14 +113,14 @@ pub fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> FencedError {
     match error.into().downcast::<sqlx::Error>() {
         Ok(error) => {
             let refusal = server_error(&error).and_then(|db| parse_fence_refusal(db.code(), db.detail()?));
-            let advice = advice(code(&error).as_ref());
-            refusal.unwrap_or_else(|| FencedError::failed(ErrorWithAdvice { cause: *error, advice }))
+            let suffix = advice(code(&error).as_ref());
+            refusal.unwrap_or_else(|| FencedError::failed(ErrorWithAdvice { cause: *error, advice: suffix }))
         }
         Err(other) => crate::postgres::refused(other),
     }
 }
 
-/// Converts the error of the statement that retires marks, which needs a privilege of its own.
+/// Converts the error of [`Database::retire`](super::Database::retire), which needs a privilege of its own.
 pub(super) fn retire_refused(cause: sqlx::Error) -> FencedError {
     let advice = retire_advice(code(&cause).as_ref());
     FencedError::failed(ErrorWithAdvice { cause, advice })

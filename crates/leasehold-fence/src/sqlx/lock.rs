@@ -62,16 +62,17 @@ async fn acquire_lock<E>(
     }
 
     let busy = |waited| TransactionError::Busy { key: lock.key().clone(), waited };
-    let (sql, wait) = lock.wait_sql().ok_or_else(|| busy(Duration::ZERO))?;
+    let (wait_sql, max_wait) = lock.wait_sql().ok_or_else(|| busy(Duration::ZERO))?;
 
+    // Prepare the cancellation first, because this connection cannot be queried while it waits.
     let row = tx.fetch_one(BUILD_CANCEL_SQL).await.map_err(TransactionError::Postgres)?;
     let cancel_sql: String = row.try_get(0).map_err(TransactionError::Postgres)?;
     let mut cancel_guard = CancelOnDrop { pool, cancel_sql: Some(cancel_sql) };
-    let wait_result = tx.execute(AssertSqlSafe(sql)).await;
+    let wait_result = tx.execute(AssertSqlSafe(wait_sql)).await;
     cancel_guard.disarm();
 
     wait_result.map(drop).map_err(|error| match code(&error) {
-        Some(SqlState::LOCK_NOT_AVAILABLE) => busy(wait),
+        Some(SqlState::LOCK_NOT_AVAILABLE) => busy(max_wait),
         _ => TransactionError::Postgres(error),
     })
 }

@@ -65,7 +65,8 @@ impl Database {
         if let Err(TransactionError::SlotBusy { by }) = &mut result {
             let query =
                 statement(AssertSqlSafe(holder_sql())).bind(id.schedule.as_str()).bind(id.slot.unix());
-            if let Ok(holder) = guard.connection().fetch_one(query).await.and_then(|row| row.try_get(0)) {
+            let lookup = guard.connection().fetch_one(query).await.and_then(|row| row.try_get(0));
+            if let Ok(holder) = lookup {
                 *by = holder;
             }
         }
@@ -89,7 +90,8 @@ impl Database {
     }
 }
 
-/// Classifies a failure to insert the mark of a slot.
+/// Classifies a failure to insert the mark of a slot. `SlotBusy` gets a placeholder for the blocking session,
+/// which the caller looks up later.
 fn map_mark_error<E>(error: sqlx::Error) -> TransactionError<E> {
     match code(&error) {
         Some(state) if NO_MARKS.contains(&state) => TransactionError::NoMarks(error),

@@ -13,6 +13,7 @@ use std::time::Duration;
 use tokio::{runtime::Handle, time::timeout};
 use tokio_postgres::error::SqlState;
 
+/// The statement that begins a `READ COMMITTED` transaction, for [`ConnectionGuard::begin`].
 pub(super) const READ_COMMITTED: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
 
 /// Builds an unnamed statement, because a pooler may give the next transaction another session.
@@ -37,7 +38,7 @@ impl ConnectionGuard {
     }
 
     pub(super) fn connection(&mut self) -> &mut PgConnection {
-        self.connection.as_mut().expect("taken only by value")
+        self.connection.as_mut().expect("the guard has its connection until it is consumed")
     }
 
     /// Begins a transaction with the statement `begin`, and sets the savepoint.
@@ -65,6 +66,9 @@ impl Drop for ConnectionGuard {
 }
 
 /// Commits if the work has succeeded, and rolls back otherwise.
+///
+/// If the work has ended the transaction itself, [`TransactionError::Ended`] replaces its result, even an
+/// error.
 pub(super) async fn finish<T, E>(
     mut tx: PgTransaction<'_>,
     work_result: Result<T, TransactionError<E>>,
@@ -84,8 +88,8 @@ pub(super) async fn finish<T, E>(
     };
 
     // If the savepoint is gone, the work has ended the transaction itself, and may have committed.
-    let is_ended =
-        tx.execute(ROLLBACK_TO).await.is_err_and(|error| code(&error).is_some_and(|state| is_gone(&state)));
+    let rollback_result = tx.execute(ROLLBACK_TO).await;
+    let is_ended = rollback_result.is_err_and(|error| code(&error).is_some_and(|state| is_gone(&state)));
     let _ = tx.rollback().await;
     Err(if is_ended { TransactionError::Ended } else { error })
 }

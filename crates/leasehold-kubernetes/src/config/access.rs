@@ -89,11 +89,13 @@ fn check_file_sizes(kubeconfig: &Kubeconfig, context: &Context) -> Result<(), St
     }
 }
 
+/// Builds the client configuration from the pod's service account. If the address names no namespace,
+/// `POD_NAMESPACE` overrides that of the account, with a warning.
 fn from_service_account(config: &Config) -> Result<kube::Config, StoreErrorKind> {
     let mut client_config = kube::Config::incluster().or_else(|error| {
         refuse(format!(
-            "this pod has no service account token for its cluster: {error}; check automountServiceAccountToken in \
-             its manifest"
+            "this pod has no service account token for its cluster: {error}; check \
+             automountServiceAccountToken in its manifest"
         ))
     })?;
 
@@ -102,8 +104,8 @@ fn from_service_account(config: &Config) -> Result<kube::Config, StoreErrorKind>
         && namespace != client_config.default_namespace
     {
         warn_changed(
-            "POD_NAMESPACE names the namespace, as it does for kubectl; earlier versions used that of the service account. \
-             Write kubernetes:NAMESPACE",
+            "POD_NAMESPACE names the namespace, as it does for kubectl; earlier versions used that of the \
+             service account. Write kubernetes:NAMESPACE",
         );
         client_config.default_namespace = namespace;
     }
@@ -112,6 +114,10 @@ fn from_service_account(config: &Config) -> Result<kube::Config, StoreErrorKind>
 
 /// Builds the client configuration from the kubeconfig's context `name`, and corrects it where kube differs
 /// from `kubectl`.
+///
+/// `allow_in_cluster` means that this process runs in a pod, and that the address names neither a kubeconfig
+/// nor a context. The context or the address must then name a namespace, and a warning says that the
+/// kubeconfig has taken precedence over the service account.
 async fn from_context(
     config: &Config,
     kubeconfig: Kubeconfig,
@@ -131,7 +137,8 @@ async fn from_context(
     // `kubectl` refuses this combination too.
     if client_config.accept_invalid_certs && client_config.root_cert.is_some() {
         return refuse(
-            "the kubeconfig has insecure-skip-tls-verify beside a certificate authority, which would not be used: remove one",
+            "the kubeconfig has insecure-skip-tls-verify beside a certificate authority, which would not be \
+             used: remove one",
         );
     }
 
@@ -140,13 +147,13 @@ async fn from_context(
     if allow_in_cluster {
         if config.namespace.is_none() && context.namespace.is_none_or(|namespace| namespace.is_empty()) {
             return refuse(
-                "the context of the kubeconfig names no namespace, so it means the pod's here, and `default` elsewhere: \
-                 write kubernetes:NAMESPACE",
+                "the context of the kubeconfig names no namespace, so a pod would use its own namespace, and \
+                 other hosts `default`: write kubernetes:NAMESPACE",
             );
         }
         warn_changed(
-            "the kubeconfig names the cluster and the namespace, as it does for kubectl; earlier versions used those of \
-             this pod. Add ?kubeconfig=FILE to the address",
+            "the kubeconfig names the cluster and the namespace, as it does for kubectl; earlier versions \
+             used those of this pod. Add ?kubeconfig=FILE to the address",
         );
     }
 
@@ -204,9 +211,13 @@ fn refuse_kubeconfig<T>(error: KubeconfigError) -> Result<T, StoreErrorKind> {
 /// Describes an error without quoting the kubeconfig, which contains secrets.
 fn describe_error(error: &KubeconfigError) -> String {
     match error {
-        KubeconfigError::Parse(_) => "it is not a valid kubeconfig in YAML; `kubectl config view` shows the error".into(),
+        KubeconfigError::Parse(_) => {
+            "it is not a valid kubeconfig in YAML; `kubectl config view` shows the error".into()
+        }
         KubeconfigError::CurrentContextNotSet => {
-            "it has no current context; name one with ?context=… in the address (`kubectl config get-contexts` lists them)".into()
+            "it has no current context; name one with ?context=… in the address (`kubectl config \
+             get-contexts` lists them)"
+                .into()
         }
         KubeconfigError::LoadContext(context) => {
             format!("it has no context {context:?}; `kubectl config get-contexts` lists them")
