@@ -1,5 +1,8 @@
 //! Stores leases in PostgreSQL.
 //!
+//! Open a [`PostgresStore`] from an address or a [`Config`]. Its schema must exist: create it with
+//! [`migrate()`], or let an administrator run the output of [`layout_sql`] and [`grants_sql`].
+//!
 //! ```no_run
 //! # async fn open() -> Result<(), leasehold_core::StoreError> {
 //! let config = leasehold_postgres::Config::parse("postgres://app@db.example/app?sslmode=verify-full")
@@ -9,7 +12,8 @@
 //! # Ok(()) }
 //! ```
 //!
-//! # Addresses `postgres://USER:PASSWORD@HOST:PORT,HOST:PORT/DATABASE?PARAMETERS`
+//! # Addresses
+//! `postgres://USER:PASSWORD@HOST:PORT,HOST:PORT/DATABASE?PARAMETERS`
 //!
 //! The parameters and `PG…` environment variables are those of libpq. This crate adds the parameters
 //! `schema`, `connections`, `response_timeout`, `session_poll`, `migrate`, `allow_read_only`, `password_env`
@@ -21,6 +25,8 @@
 //! see [`leasehold-fence`].
 //!
 //! # Map
+//! For contributors, these are the main private modules:
+//!
 //! ```text
 //! driver, swap               PostgresDriver: one row for each entry, and one statement for each change
 //! batch                      the requests of many callers in one statement

@@ -60,6 +60,7 @@ pub(crate) async fn log_in(
     };
     let head_start = HEAD_START.min(connect_timeout / 4);
 
+    // `first_ok` returns only one error, so this records whether any host was rejected as read-only.
     let was_read_only = AtomicBool::new(false);
     let log_in_writable = async |config| {
         let result = connect(config).await;
@@ -91,6 +92,7 @@ pub(crate) async fn log_in(
 
     match login {
         Some(result) => result.map_err(|fault| classify_failure(settings, fault)),
+        // There was no address to try.
         None => Err(StoreErrorKind::Unreachable.into()),
     }
 }
@@ -123,6 +125,7 @@ async fn resolve_configs(settings: &Config) -> io::Result<Vec<Config>> {
         let host = hosts.get(index);
         let port = port_of_host(settings, index);
         match (host, addresses.get(index)) {
+            // An explicit `hostaddr` takes the place of the lookup.
             (host, Some(address)) => configs.push(config_for_address(settings, host, Some(*address), port)),
             (Some(Host::Tcp(name)), None) => match lookup(name, port).await {
                 Ok(socket_addresses) => {
@@ -134,6 +137,7 @@ async fn resolve_configs(settings: &Config) -> io::Result<Vec<Config>> {
                 }
                 Err(error) => lookup_error = Some(error),
             },
+            // A Unix socket has no IP address.
             (host, None) => configs.push(config_for_address(settings, host, None, port)),
         }
     }

@@ -9,11 +9,14 @@
 //! - The *write slots* run writes, which may wait for up to [`LOCK_TIMEOUT`]. If there are several, the pool
 //!   tries to keep one unblocked for batches, which skip locked rows.
 //!
-//! Writes use the renewal slot instead in three cases:
+//! The pool moves a write to the renewal slot in these cases:
 //!
 //! - There is no write slot.
 //! - No lease has been renewed yet, no write slot is open, and few requests are queued.
 //! - A write slot is slow to log in. Writes then borrow the renewal slot one at a time.
+//! - The write is batched, and is itself part of a renewal.
+//!
+//! Callers may also choose the renewal slot themselves, for a statement that waits briefly or not at all.
 //!
 //! # Late answers
 //! A connection whose answer is late is marked as *doubted*: it may be dead, or the server may only be slow.
@@ -191,8 +194,8 @@ impl Pool {
             && self.write_slots.iter().filter(|slot| !slot.may_be_blocked()).count() <= 1
     }
 
-    /// Reserves a slot for a write whose row may be locked. Returns `None` if that could leave no slot
-    /// unblocked.
+    /// Reserves a slot for a write whose row may be locked. Returns `None` if the write needs one of several
+    /// write slots, and at most one of them is unblocked.
     pub(crate) fn try_reserve(&self) -> Option<Reservation<'_>> {
         let _guard = lock(&self.reservation_lock);
         if !self.may_share_renewal_slot(1) && self.is_short_of_unblocked_slots() {
@@ -291,8 +294,8 @@ impl Pool {
         }
     }
 
-    /// Runs one statement. If the connection ends, the statement is sent once more, unless that could carry
-    /// it out twice.
+    /// Runs one statement, with the retries of [`Self::query_with_retries`]. A renewal on a doubted
+    /// connection is also hedged.
     pub(crate) async fn query(
         &self,
         slot: &Slot,
@@ -303,7 +306,8 @@ impl Pool {
     }
 
     /// Runs one statement as [`Self::query`] does. Renewals pass `doubt_after`, the time after which the
-    /// connection is doubted if it has not answered.
+    /// connection is doubted if it has not answered. The first renewal also ends the
+    /// [sharing](Self::may_share_renewal_slot) of the renewal slot.
     pub(crate) async fn query_or_doubt(
         &self,
         slot: &Slot,
@@ -338,7 +342,7 @@ impl Pool {
     }
 
     /// Runs a statement, and repeats it after transaction conflicts, and at most once after a lost
-    /// connection.
+    /// connection. An [`Effect::Once`] statement is not repeated if it may have been committed.
     async fn query_with_retries(
         &self,
         slot: &Slot,
@@ -347,7 +351,7 @@ impl Pool {
         doubt_after: Option<Duration>,
     ) -> Result<Answer, DriverError> {
         let mut earlier_error: Option<DriverError> = None;
-        let mut is_retry = false;
+        let mut has_reconnected = false;
         let mut conflicts = 0;
         let may_write = statement.effect != Effect::None;
         loop {
@@ -369,7 +373,7 @@ impl Pool {
             // A connection that the server closed while it was idle fails only at the next request, so one
             // retry is worthwhile. A timeout is not retried, because it has used up the caller's time.
             let is_timeout = matches!(fault, Fault::Timeout(_));
-            let may_retry = fault.ends_connection() && !is_timeout && !is_retry;
+            let may_retry = fault.ends_connection() && !is_timeout && !has_reconnected;
             if is_timeout {
                 self.on_timeout(slot);
             } else if fault.ends_connection() {
@@ -384,7 +388,7 @@ impl Pool {
             if !may_retry || (statement.effect == Effect::Once && may_have_written) {
                 return Err(error);
             }
-            is_retry = true;
+            has_reconnected = true;
             if may_have_written {
                 earlier_error = Some(error);
             }

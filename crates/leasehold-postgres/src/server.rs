@@ -48,7 +48,8 @@ const HOST_LOGIN_ROUND_TRIPS: u32 = 6;
 /// that another host's refusal can be reported instead of a timeout.
 const OVERALL_LOGIN_ROUND_TRIPS: u32 = HOST_LOGIN_ROUND_TRIPS + 1;
 
-/// The server of a store.
+/// Opens a store's connections, and holds what they share: settings, statements, and what is known about the
+/// server.
 pub(crate) struct Server {
     pub(crate) config: Config,
     pub(crate) limits: Arc<Limits>,
@@ -64,10 +65,11 @@ pub(crate) struct Server {
     pub(crate) clock: ServerClock,
 }
 
-/// A connection that receives notifications.
+/// A connection, and the channel for its notifications, if it receives any.
 pub(crate) struct Listener {
     pub(crate) connection: Arc<Connection>,
-    /// The received notifications. The channel closes when the connection ends.
+    /// The received notifications. The channel closes when the connection ends, except in a listener from
+    /// [`Self::without_notifications`].
     pub(crate) notifications: mpsc::Receiver<Notification>,
     /// Whether the connection is a single server session, which notifications and session locks need.
     pub(crate) is_session: bool,
@@ -115,15 +117,21 @@ impl Server {
     /// up. The request is sent on `connection`, and only if that does not go through a pooler.
     pub(crate) async fn terminate_backend(&self, connection: &Arc<Connection>, backend: Backend) {
         let Backend { pid, seen_at, server_started_at } = backend;
+        if !connection.is_direct() {
+            return;
+        }
+        let statement = &self.statements.terminate_backend;
+        let result = connection.query(statement, &[&pid, &seen_at, &server_started_at]).await;
         // A failure is only logged: the role may lack the permission, and the new connection works
         // regardless.
-        if connection.is_direct()
-            && let Err(fault) = connection
-                .query(&self.statements.terminate_backend, &[&pid, &seen_at, &server_started_at])
-                .await
-        {
+        if let Err(fault) = result {
             let code = fault.code().map(SqlState::code);
-            tracing::warn!(store = %self.config.address(), pid, code, "could not end a session that does not answer");
+            tracing::warn!(
+                store = %self.config.address(),
+                pid,
+                code,
+                "could not end a session that does not answer"
+            );
         }
     }
 

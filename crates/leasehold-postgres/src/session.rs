@@ -61,7 +61,10 @@ impl Session {
         session.parse() == Ok(self.key)
     }
 
-    /// Waits until the server has granted the session's lock, and returns its key.
+    /// Returns the key of the session's lock. If the session is not running, starts it and waits for its
+    /// first attempt to take the lock.
+    ///
+    /// Fails if the latest attempt has failed. Success does not prove that the lock is still held.
     pub(crate) async fn wait_for_key(&self) -> Result<i64, DriverError> {
         let mut status_rx = self.watch_status();
         let status = match status_rx.wait_for(Option::is_some).await {
@@ -126,7 +129,8 @@ async fn keep_connected(
             Err(error) => {
                 // Writes that wait for the session have not been sent yet, so their outcome is certain.
                 status_tx.send_replace(Some(Err(error.with_unknown(false))));
-                if previous.is_none() {
+                let has_ever_connected = previous.is_some();
+                if !has_ever_connected {
                     return;
                 }
                 sleep(backoff.next_delay()).await;
@@ -167,7 +171,8 @@ async fn connect(pool: &Pool, key: i64) -> Result<Listener, DriverError> {
     Ok(listener)
 }
 
-/// Returns when the session has ended, or its server is no longer the primary.
+/// Returns when the connection has ended or fails a check, for example because its server is no longer the
+/// primary.
 async fn wait_for_end(
     pool: &Pool,
     Listener { connection, notifications, .. }: &mut Listener,

@@ -1,5 +1,5 @@
-//! All statements of the store. Each is its own transaction, and has the same meaning under every
-//! `search_path`, because functions, operators and tables are written with their schema.
+//! The statements for entries, notifications and sessions. Each is its own transaction, and has the same
+//! meaning under every `search_path`, because functions, operators and tables are written with their schema.
 //!
 //! An entry is *live* if it has not expired and its session, if it has one, has not ended. A *session* is an
 //! advisory lock that the writing process holds for as long as it runs.
@@ -154,8 +154,8 @@ pub(crate) struct Statements {
     /// is permanent, so that an expired entry still exists. The other parameters and the result are those of
     /// `replace`.
     pub(crate) create: Statement,
-    /// Writes a message, as `create` does. It is never repeated, because the message may have been read and
-    /// removed already.
+    /// Writes a message, as `create` does. It is not repeated after an unknown outcome, because the message
+    /// may have been read and removed already.
     pub(crate) send: Statement,
     /// Writes many entries; see [`Put`](crate::batch::Put) for the parameters. It returns:
     ///
@@ -166,9 +166,10 @@ pub(crate) struct Statements {
     /// Concurrent executions cannot deadlock. Each first inserts, in the order of the keys, and then updates
     /// the rows that are not locked.
     pub(crate) put_all: Statement,
-    /// Extends entries. Skips those that another transaction has locked.
+    /// Extends entries; see [`change_types`] for the parameters. Skips those that another transaction has
+    /// locked. Returns the position and version of each entry that it has changed.
     pub(crate) extend: Statement,
-    /// Removes entries. Skips those that another transaction has locked.
+    /// Removes entries. The parameters, the skipped rows and the result are as for `extend`.
     pub(crate) delete: Statement,
     /// Confirms an earlier write by rewriting its entry unchanged, if the entry has the stamp `$4`. Standbys
     /// receive commits in order, so once they have acknowledged this one, they have the earlier write too.
@@ -178,10 +179,10 @@ pub(crate) struct Statements {
     /// Reads how full the notification queue is, from 0 to 1. Like all reads of entries, it fails on a former
     /// primary.
     pub(crate) check: Statement,
-    /// Reads which of these sessions have ended. Do not use the connection that holds one of them: a session
-    /// never conflicts with its own locks.
+    /// Reads which of the sessions in the array `$1` have ended. Do not use the connection that holds one of
+    /// them: a session never conflicts with its own locks.
     pub(crate) ended_sessions: Statement,
-    /// Removes expired entries.
+    /// Removes the expired entries of the collections in the array `$1`, except for locked rows.
     pub(crate) sweep: Statement,
     /// The first query of a connection. Reads the backend's pid, the server's time, the `leasehold.session`
     /// marker of the login, and the server's start time.
@@ -209,6 +210,7 @@ impl Statements {
             list_prefix: prepared(builder.list_prefix()),
             page: builder.page(),
             replace: prepared(builder.replace()),
+            // The SQL is the same, so the two share one prepared statement.
             send: Statement { effect: Effect::Once, ..create.clone() },
             create,
             put_all: prepared(builder.put_all()),
@@ -425,6 +427,9 @@ impl Builder {
 
     fn put_all(&self) -> Statement {
         let Self { table, class, live, enable_warnings, columns, .. } = self;
+        // `a` holds the requests. `inserted` creates the missing entries, `free` locks the existing ones
+        // whose condition holds, and `updated` overwrites those.
+        //
         // `OFFSET 0` makes the planner look up each key, even if it planned for an empty table.
         //
         // If a channel's lock cannot be taken exclusively, either a listener holds it in shared mode, or a

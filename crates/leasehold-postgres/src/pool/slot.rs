@@ -1,7 +1,8 @@
 //! One connection of the pool, and its replacement.
 //!
 //! A slow server and a dead connection look alike. So a *doubted* connection, whose answer is late, is kept
-//! while the next one logs in, and stays in use if it answers first.
+//! while the next one logs in, and is used again if it answers meanwhile. Once the login succeeds, the new
+//! connection replaces it.
 
 use crate::{
     connection::{Backend, Connection},
@@ -35,7 +36,7 @@ type ConnectResult = Result<Arc<Connection>, DriverError>;
 /// An attempt to connect, and its result. It continues even if no caller waits for it.
 type Connecting = Shared<BoxFuture<'static, ConnectResult>>;
 
-/// A slot for one connection.
+/// Holds one connection, which is opened on first use and replaced when it is no longer usable.
 pub(crate) struct Slot {
     // A std mutex, because it is never held across an await.
     state: Arc<Mutex<State>>,
@@ -86,6 +87,7 @@ impl Slot {
         lock(&self.state).connection.clone()
     }
 
+    /// Whether the slot has a usable connection. A doubted one does not count.
     pub(super) fn is_open(&self) -> bool {
         self.current().is_some_and(|connection| connection.is_usable())
     }
@@ -109,7 +111,8 @@ impl Slot {
         self.current().filter(|connection| connection.may_answer() && !connection.is_usable())
     }
 
-    /// Returns the slot's connection, or opens a new one if it is not usable.
+    /// Returns the slot's connection, or opens a new one if it is not usable. The login is spawned by this
+    /// call, even if the future is never polled, and concurrent callers share it.
     pub(crate) fn connection(&self, server: &Arc<Server>) -> impl Future<Output = ConnectResult> + use<> {
         let mut state = lock(&self.state);
         match &state.connection {
@@ -142,7 +145,7 @@ impl State {
         }
     }
 
-    /// Closes a doubted connection on which no answer is awaited.
+    /// Closes an unusable connection on which no answer is awaited.
     fn close_if_unused(&mut self) {
         if let Some(connection) = &self.connection
             && !connection.is_usable()
@@ -191,7 +194,7 @@ async fn replace_connection(
     result
 }
 
-/// Waits for the requests of a replaced connection, and ends its backend if they got no answer.
+/// Waits for the requests of a replaced connection, and terminates its backend if they got no answer.
 async fn drain(old_connection: Arc<Connection>, slot: Weak<Mutex<State>>, server: Arc<Server>) {
     while old_connection.pending_requests() > 0 {
         sleep(DRAIN_POLL_INTERVAL).await;
