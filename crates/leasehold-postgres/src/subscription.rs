@@ -8,8 +8,9 @@
 //! - the store is limited to one connection;
 //! - the server's notification queue is full.
 //!
-//! In these cases, the subscription reports [`Event::Missed`] once a second, so that the subscriber reads
-//! everything again.
+//! In these cases, the subscription reports [`Event::Missed`] after each *check* (a call of
+//! [`Subscription::check`], once a second), so that the subscriber reads everything again. Otherwise it does
+//! so every [`CHECKS_PER_FULL_READ`] checks.
 //!
 //! A *session* is an advisory lock that a process holds for as long as it runs. PostgreSQL sends no
 //! notification when such a lock is released, which is why sessions are polled.
@@ -164,7 +165,7 @@ impl PostgresSubscription {
         Ok(())
     }
 
-    /// Returns the event if it belongs to a subscribed topic.
+    /// Returns the event, unless it concerns an entry outside the subscribed topics.
     fn filter_event(&self, event: Event) -> Option<Event> {
         let (Event::Changed(key, _) | Event::Touched(key)) = &event else { return Some(event) };
         let topic = match key.collection {
@@ -197,6 +198,7 @@ impl Subscription for PostgresSubscription {
             _ => None,
         };
         self.sessions = self.topics.iter().filter_map(session_key).collect();
+        // `LISTEN` and the channels' locks need a dedicated connection that stays on one server process.
         if self.listener.is_session {
             self.sync_channels().await?;
         }
@@ -205,12 +207,15 @@ impl Subscription for PostgresSubscription {
 
     async fn next(&mut self) -> Result<Event, DriverError> {
         loop {
-            if std::mem::take(&mut self.must_report_missed) {
+            if self.must_report_missed {
+                self.must_report_missed = false;
                 return Ok(Event::Missed);
             }
             tokio::select! {
                 notification = self.listener.notifications.recv() => {
-                    let Some(notification) = notification else { return Err(StoreErrorKind::Unreachable.into()) };
+                    let Some(notification) = notification else {
+                        return Err(StoreErrorKind::Unreachable.into());
+                    };
                     let event = channel::decode(notification.payload());
                     if let Some(event) = event.and_then(|event| self.filter_event(event)) {
                         return Ok(event);

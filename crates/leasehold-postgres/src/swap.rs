@@ -2,9 +2,9 @@
 //!
 //! A write is one `UPDATE` or `INSERT` whose condition compares the version, and whether the entry is live.
 //! If another transaction has locked the row, the write waits for at most a second, and PostgreSQL then
-//! compares again. Entries are extended and removed in groups. These statements never wait, but skip locked
-//! rows, so one row does not delay the others. The writes of concurrent callers are first tried in the same
-//! way; see [`batch`](crate::batch).
+//! compares again. Extensions and removals handle many entries in one statement. They never wait, but skip
+//! locked rows, so one row does not delay the others. The writes of concurrent callers are first tried in the
+//! same way; see [`batch`](crate::batch).
 
 use crate::{
     batch::{Delete, ExpectedState, Notify, Put},
@@ -48,7 +48,8 @@ const BATCH_LISTENERS_COLUMN: usize = 7;
 type SwapResults = Vec<Result<Swapped, DriverError>>;
 
 impl PostgresDriver {
-    /// Writes one value.
+    /// Writes one value if the swap's condition holds, and notifies listeners. An ephemeral write first opens
+    /// this process's session, the advisory lock with which the entry ends.
     pub(crate) async fn put(&self, swap: &Swap, value: &Arc<str>) -> Result<Swapped, DriverError> {
         // A lease with several holders is renewed by a put. The put may use any connection, and another one
         // to read a conflict. So if its answer is late, all connections are marked as possibly dead
@@ -80,10 +81,9 @@ impl PostgresDriver {
         let Some(caller) = &caller else { return self.put_alone(swap, &put, None).await };
         // Without concurrent callers, a write is sent on its own. A renewal always uses the batch statement,
         // because that waits for no lock, and reports a conflict in the same round trip.
-        if !caller.has_company()
-            && !is_renewal()
-            && let Some(reservation) = self.pool.try_reserve()
-        {
+        let prefers_own_statement = !caller.has_company() && !is_renewal();
+        // If no connection can be reserved, the write falls back to the batch statement too.
+        if prefers_own_statement && let Some(reservation) = self.pool.try_reserve() {
             return self.put_alone(swap, &put, Some(reservation)).await;
         }
 
@@ -96,19 +96,20 @@ impl PostgresDriver {
         }
         match outcome {
             BatchOutcome::Answered(answer) => {
-                if let Some(swapped) = self.result_of_batched_put(swap, &put, answer, sent_at).await? {
+                if let Some(swapped) = self.finish_batched_put(swap, &put, answer, sent_at).await? {
                     return Ok(swapped);
                 }
             }
             BatchOutcome::Failed(error) => return Err(error),
             BatchOutcome::NotExecuted => {}
         }
+        // The batch skipped the write or was rolled back, probably because of a lock, so wait for the row.
         self.put_alone(swap, &put, Some(self.pool.reserve_for_locked())).await
     }
 
     /// Returns the result of a batched write, and notifies listeners if it succeeded. Returns `None` if the
     /// batch has skipped the write.
-    async fn result_of_batched_put(
+    async fn finish_batched_put(
         &self,
         swap: &Swap,
         put: &Put,
@@ -134,7 +135,7 @@ impl PostgresDriver {
         }
 
         if answer.earlier_error.is_some() {
-            return self.result_of_unapplied_put(swap, put, answer.earlier_error).await;
+            return self.finish_unapplied_put(swap, put, answer.earlier_error).await;
         }
 
         let stored_entry = row.map_or(Ok(None), |row| self.read_row(swap.key.collection, row, sent_at))?;
@@ -142,7 +143,8 @@ impl PostgresDriver {
         Ok(find_conflict(swap, entry))
     }
 
-    /// Writes one value with a statement of its own, which waits for a locked row.
+    /// Writes one value with a statement of its own, which waits for a locked row. Makes up to
+    /// [`MAX_PUT_ATTEMPTS`] attempts, of which only the first uses `reservation`.
     async fn put_alone(
         &self,
         swap: &Swap,
@@ -197,7 +199,7 @@ impl PostgresDriver {
                 answer => answer?,
             };
 
-            if let Some(swapped) = self.result_of_single_put(swap, put, answer).await? {
+            if let Some(swapped) = self.finish_single_put(swap, put, answer).await? {
                 return Ok(swapped);
             }
         }
@@ -213,7 +215,7 @@ impl PostgresDriver {
 
     /// Returns the result of a write that was sent alone, and notifies listeners if it succeeded. Returns
     /// `None` if the write must be repeated.
-    async fn result_of_single_put(
+    async fn finish_single_put(
         &self,
         swap: &Swap,
         put: &Put,
@@ -228,13 +230,13 @@ impl PostgresDriver {
             return Ok(Some(Swapped::Done(version)));
         }
 
-        self.result_of_unapplied_put(swap, put, answer.earlier_error).await
+        self.finish_unapplied_put(swap, put, answer.earlier_error).await
     }
 
     /// Returns the result of a write that changed nothing at its last attempt; `None` if it must be repeated.
     /// `earlier_error` is the error of an earlier attempt, which may have been carried out. If it was,
     /// listeners are notified.
-    async fn result_of_unapplied_put(
+    async fn finish_unapplied_put(
         &self,
         swap: &Swap,
         put: &Put,

@@ -8,7 +8,7 @@
 
 #![allow(dead_code, reason = "only ever type-checked")]
 
-/// Detects the feature `cluster`. Without `cluster`, every type is a message.
+/// Detects the feature `cluster`. Without `cluster`, every `Send + 'static` type is a message.
 #[cfg(not(feature = "cluster"))]
 mod cluster {
     struct Probe<T>(T);
@@ -54,7 +54,8 @@ mod async_trait {
     impl<F> Fallback for Probe<F> {}
 
     #[diagnostic::on_unimplemented(
-        message = "ractor has its feature `async-trait` in this build: enable the feature `async-trait` of leasehold too"
+        message = "ractor has its feature `async-trait` in this build: enable the feature `async-trait` \
+                   of leasehold too"
     )]
     trait Unboxed {}
     impl Unboxed for UnboxedFuture {}

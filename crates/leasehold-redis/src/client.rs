@@ -1,9 +1,10 @@
 //! The client through which the driver sends all requests. It finds the primaries, and reconnects after a
 //! failure or a failover.
 //!
-//! All requests share one connection. If an answer on it is late, the connection is *doubted*: the server may
-//! be slow, or the connection may be dead. The next request then opens a new one, and renewals are sent on
-//! both.
+//! Ordinary requests share one connection; pub/sub, `WAIT` and queries to the sentinels have their own. If an
+//! answer on the shared connection is late, it is *doubted*: the server may be slow, or the connection may be
+//! dead. The next request then opens a new one, and renewals are sent on both. A Cluster connection is
+//! instead replaced in the background.
 //!
 //! ```text
 //! batch        combines concurrent script calls into one
@@ -16,8 +17,8 @@
 //! shards       detects a proxy with several servers behind it
 //! ```
 //!
-//! A request continues after its caller has stopped waiting, so that a silent connection is detected even if
-//! every caller gives up early.
+//! A request on the shared connection continues after its caller has stopped waiting, so that a silent
+//! connection is detected even if every caller gives up early.
 
 mod batch;
 mod cluster;
@@ -84,7 +85,7 @@ struct Inner {
     state: Mutex<State>,
 }
 
-/// The connection that all requests share.
+/// The shared connection, the state of reconnecting, and the client's background tasks.
 struct State {
     connection: Option<Connection>,
     /// Whether an answer is late. The connection then serves only renewals, until it answers or is replaced.
@@ -115,7 +116,7 @@ type Generation = u64;
 pub(crate) struct Answer {
     pub(crate) value: Value,
     /// Whether the same request may have been carried out before: the connection had ended or the primary was
-    /// replaced, and the request was repeated.
+    /// replaced and the request was resent, or it is a renewal that was sent on two connections.
     pub(crate) is_repeated: bool,
 }
 
@@ -133,7 +134,7 @@ enum ConnectionFailure {
 #[derive(Default)]
 struct RetryHistory {
     /// Whether an earlier try may have been carried out.
-    is_repeated: bool,
+    may_have_run: bool,
     /// Whether an earlier try went to a primary that has been replaced.
     was_outdated: bool,
 }
@@ -239,13 +240,12 @@ impl Client {
     /// Converts the error of a request. After a cross-slot error, also records that the server has hash
     /// slots.
     ///
-    /// The outcome of a resent request is always unknown, because the first try may have been executed even
-    /// if the second was refused.
-    fn to_driver_error(&self, error: &RedisError, request: &Request, is_repeated: bool) -> DriverError {
+    /// If an earlier try `may_have_run`, the outcome is unknown even if this try was refused.
+    fn to_driver_error(&self, error: &RedisError, request: &Request, may_have_run: bool) -> DriverError {
         self.record_cross_slot_error(error);
         let driver_error = failure_at(error, &String::from_utf8_lossy(request.first_key()));
         let is_unknown =
-            driver_error.is_unknown() || is_repeated || (request.is_script() && may_have_written(error));
+            driver_error.is_unknown() || may_have_run || (request.is_script() && may_have_written(error));
         driver_error.with_unknown(is_unknown)
     }
 
@@ -308,12 +308,13 @@ impl Client {
                 Some(connection) => Ok(connection),
                 None => self.connection().await,
             };
-            let (connection, generation) = result.map_err(|error| error.with_unknown(history.is_repeated))?;
+            let (connection, generation) =
+                result.map_err(|error| error.with_unknown(history.may_have_run))?;
             let server = if request.is_script() { connection.sentinel_host() } else { None };
             let pending = self.send(connection, generation, request.clone());
             let answer = or_doubt(doubt_after, pending, || self.doubt_connection(generation)).await;
             if let Some(value) = self.resolve_answer(request, server, answer, &mut history).await? {
-                return Ok(Answer { value, is_repeated: history.is_repeated });
+                return Ok(Answer { value, is_repeated: history.may_have_run });
             }
         }
     }
@@ -332,7 +333,8 @@ impl Client {
         if self.is_cluster() { None } else { limit }
     }
 
-    /// Returns the answer if it is final, or `None` if the request must be sent again.
+    /// Returns the answer if it is final, or `None` if the request must be sent again. In that case, records
+    /// this try in `history`.
     ///
     /// `server` is the primary that the sentinels had named, if any. Its answer is *outdated* if they have
     /// replaced it since, because the new primary may lack the write.
@@ -346,15 +348,23 @@ impl Client {
         let is_outdated = self.is_outdated(server, answer.as_ref().err()).await?;
         let may_have_run = match answer {
             Ok(answer) if !is_outdated => return Ok(Some(answer)),
+            // A request follows at most one failover.
             Ok(_) if history.was_outdated => return Err(failover_error()),
+            // The old primary has run the request. Resend it to the new one.
             Ok(_) => true,
-            Err(error) if is_dropped_in_flight(&error) && !history.is_repeated => true,
-            Err(error) => match self.to_driver_error(&error, request, history.is_repeated) {
-                error if is_outdated && !history.was_outdated => error.is_unknown(),
-                error => return Err(error),
-            },
+            // The connection may have been closed while it was idle, so try a new one.
+            Err(error) if is_dropped_in_flight(&error) && !history.may_have_run => true,
+            Err(error) => {
+                let driver_error = self.to_driver_error(&error, request, history.may_have_run);
+                // An error is final, unless a new primary may accept what the old one has refused.
+                let is_first_failover = is_outdated && !history.was_outdated;
+                if !is_first_failover {
+                    return Err(driver_error);
+                }
+                driver_error.is_unknown()
+            }
         };
-        history.is_repeated |= may_have_run;
+        history.may_have_run |= may_have_run;
         history.was_outdated |= is_outdated;
         Ok(None)
     }
@@ -394,8 +404,8 @@ impl Client {
         PendingRequest { client: self.clone(), answer: Some(Box::pin(answer)) }
     }
 
-    /// Returns the shared connection, and opens one if there is none. The attempt runs in a background task,
-    /// so it continues if this future is dropped.
+    /// Returns the shared connection, and opens one if it is missing or doubted. The attempt runs in a
+    /// background task, so it continues if this future is dropped.
     async fn connection(&self) -> ConnectResult {
         let attempt = {
             let mut state = self.lock_on_live_runtime();
@@ -494,7 +504,8 @@ impl Client {
         }
     }
 
-    /// Gives up a connection that has failed, so that later requests use another one.
+    /// Gives up a connection that has failed, so that later requests use another one. A Cluster connection is
+    /// replaced only if it cannot recover by itself.
     fn abandon_connection(&self, generation: Generation, cause: ConnectionFailure) {
         let mut state = self.lock();
         if state.generation != generation {

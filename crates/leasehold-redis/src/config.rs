@@ -34,7 +34,7 @@ pub(crate) enum Target {
     Server(Host),
     /// One server, by the path of its socket.
     Socket(Arc<str>),
-    /// The primary that the sentinels name.
+    /// The primary that the sentinels monitor under the name `master`. `login` is for the sentinels.
     Sentinel { sentinels: Vec<Host>, master: String, login: Login },
     /// A Redis Cluster, by its seed nodes.
     Cluster(Vec<Host>),
@@ -97,7 +97,8 @@ impl Config {
         passwords.chain(tls_secrets).map(Secret::reveal).collect()
     }
 
-    /// Returns the address as errors and spans show it: without user, password and parameters.
+    /// Returns the address as errors and spans show it: without user and password, and with no parameter but
+    /// a socket's `db`.
     pub(crate) fn address(&self) -> String {
         let tls_suffix = if self.tls.is_some() { "s" } else { "" };
         let join_hosts = |nodes: &[Host]| nodes.iter().map(Host::to_string).collect::<Vec<_>>().join(",");

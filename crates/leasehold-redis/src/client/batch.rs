@@ -33,7 +33,8 @@ impl Client {
             && caller.has_company()
         {
             let spawn = |batch| drop(self.spawn(inherit_renewal(self.clone().send_batch(batch))));
-            if let BatchOutcome::Finished(answer) = caller.join(request.clone(), spawn).await? {
+            let outcome = caller.join(request.clone(), spawn).await?;
+            if let BatchOutcome::Finished(answer) = outcome {
                 return answer;
             }
         }
@@ -41,7 +42,8 @@ impl Client {
         Box::pin(self.execute_alone(request)).await
     }
 
-    /// Returns a guard. While it lives, every call that fits a batch is sent in one.
+    /// Returns a guard. While it lives, a call that may be batched joins a batch even without concurrent
+    /// callers.
     pub(crate) fn expect_many(&self) -> impl Sized + Send {
         self.inner.batcher.expect_many()
     }
@@ -54,10 +56,13 @@ impl Client {
         // answers are late.
         let connect_result = if is_renewal() { Ok(()) } else { self.connection().await.map(drop) };
         let send = async |requests: Vec<Arc<Request>>| match (connect_result, &requests[..]) {
+            // Nothing was sent, so the outcome is certain.
             (Err(error), _) => vec![BatchOutcome::Finished(Err(error.with_unknown(false))); requests.len()],
+            // A single request needs neither a combined script nor a probe for shards.
             (Ok(()), [request]) => vec![BatchOutcome::Finished(self.execute_alone(request.clone()).await)],
             (Ok(()), _) => match self.probe_shards(None).await {
                 Ok(()) if self.is_one_server() => self.execute_batch(&requests).await,
+                // The keys may be on different servers, so each caller sends its own request.
                 Ok(()) => vec![BatchOutcome::NotExecuted; requests.len()],
                 Err(error) => vec![BatchOutcome::Finished(Err(error)); requests.len()],
             },

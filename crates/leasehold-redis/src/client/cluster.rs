@@ -58,12 +58,14 @@ async fn with_timeout<T>(
     }
 }
 
-/// Sends a command to the server that has its slot.
+/// Sends a command to the server that has its slot. Follows `ASK` redirections and retries temporary
+/// refusals, up to [`MAX_RETRIES`] times in all.
 pub(super) async fn execute(cluster: &mut Cluster, cmd: &Cmd) -> Result<Value, RedisError> {
     let mut answer = cluster.send(cmd).await;
     for retries in 0..MAX_RETRIES {
         answer = match answer {
             Err(error) if error.kind() == ErrorKind::Server(ServerErrorKind::Ask) => {
+                // The slot is being moved. If the target is unknown, ask its current server again.
                 match redirect_target(&error) {
                     Some(node) => send_after_asking(cluster, node, cmd).await,
                     None => cluster.send(cmd).await,
@@ -80,8 +82,8 @@ pub(super) async fn execute(cluster: &mut Cluster, cmd: &Cmd) -> Result<Value, R
     answer.map_err(map_redirect_error)
 }
 
-/// Sends several commands to the server that has the slot of a key. If the server refuses the first one
-/// because it lacks the slot, none was carried out.
+/// Sends several commands to the server that has the slot of a key. The whole pipeline is retried if its
+/// first command was certainly not carried out, so the other commands must be safe to repeat, as `WAIT` is.
 pub(super) async fn execute_pipeline(
     cluster: &mut Cluster,
     pipeline: &Pipeline,

@@ -74,15 +74,15 @@ impl Connection {
     }
 
     /// Sends a request, then waits for replicas. Returns the answer, and the number of replicas that have the
-    /// write.
+    /// write. The inner error is that of `WAIT` alone: the request itself has then succeeded.
     pub(super) async fn execute_then_wait(
         &mut self,
         request: &Request,
         wait: Wait,
     ) -> Result<(Value, Result<u32, RedisError>), RedisError> {
         let mut pipeline = Pipeline::with_capacity(2);
-        // The script is sent as text rather than by hash, so that it cannot fail with `NOSCRIPT` while `WAIT`
-        // is already queued behind it.
+        // The script is sent as source rather than by hash, so that it cannot fail with `NOSCRIPT` while
+        // `WAIT` is already queued behind it.
         pipeline.add_command(request.with_text());
         let timeout_ms = u64::try_from(wait.timeout.as_millis()).unwrap_or(u64::MAX);
         pipeline.cmd("WAIT").arg(wait.replicas).arg(timeout_ms);
@@ -98,7 +98,6 @@ impl Connection {
 
         let replica_count = answers.pop().unwrap_or(Value::Nil).extract_error();
         let answer = answers.pop().unwrap_or(Value::Nil).extract_error()?;
-        // A failure of `WAIT` is returned beside the answer, because the script has run regardless.
         Ok((answer, replica_count.and_then(|count| Ok(u32::from_redis_value(count)?))))
     }
 }

@@ -31,7 +31,7 @@ impl Default for WaitPool {
 /// The answer to a request that waited for replicas.
 pub(crate) struct ReplicatedAnswer {
     pub(crate) value: Value,
-    /// Whether the request was resent, and so may have been carried out twice.
+    /// Whether an earlier try of the request may have been carried out too.
     pub(crate) is_repeated: bool,
     /// How many replicas have the write, or why this is unknown.
     pub(crate) replicas: Result<u32, DriverError>,
@@ -53,7 +53,7 @@ impl Client {
         let mut history = RetryHistory::default();
         loop {
             let result = self.take_or_connect(wait).await;
-            let mut connection = result.map_err(|error| error.with_unknown(history.is_repeated))?;
+            let mut connection = result.map_err(|error| error.with_unknown(history.may_have_run))?;
             let answer = connection.execute_then_wait(request, wait).await;
             let sentinel_host = connection.sentinel_host();
             if answer.as_ref().is_err_and(is_connection_lost) {
@@ -67,7 +67,7 @@ impl Client {
                 self.resolve_answer(request, sentinel_host, answer, &mut history).await?
             {
                 let replicas = replicas.map_err(|error| failure(&error));
-                return Ok(ReplicatedAnswer { value, is_repeated: history.is_repeated, replicas });
+                return Ok(ReplicatedAnswer { value, is_repeated: history.may_have_run, replicas });
             }
         }
     }
@@ -83,7 +83,8 @@ impl Client {
         self.verify_connection(connection).await
     }
 
-    /// Takes an idle connection from the pool, or opens a new one.
+    /// Takes an idle connection from the pool, or opens a new one. If that fails, also drops the shared
+    /// connection, except in a Cluster.
     async fn take_or_connect(&self, wait: Wait) -> Result<Connection, DriverError> {
         if let Some(connection) = lock(&self.inner.replicas.idle).pop() {
             return Ok(connection);
@@ -106,7 +107,8 @@ impl Client {
             }
 
             // If the caller has stopped waiting, keep the connection for the next one.
-            if let Err(Ok(connection)) = result_tx.send(result) {
+            let send_result = result_tx.send(result);
+            if let Err(Ok(connection)) = send_result {
                 lock(&client.inner.replicas.idle).push(connection);
             }
         });

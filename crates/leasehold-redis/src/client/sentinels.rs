@@ -4,10 +4,11 @@
 //! lost. The old primary is unaware of the failover, and a pub/sub notification would arrive after the first
 //! of these writes. So an answer counts only if the sentinels, asked *after* it, still report its server as
 //! the primary and are not promoting a replica. Every sentinel is queried, because only the one that leads a
-//! failover knows of it before the promotion.
+//! failover knows of it before the promotion. As an exception, an answer also counts if no sentinel can be
+//! used, so that their outage does not end every lease.
 //!
-//! A *round* is one query to every sentinel. Concurrent callers share a round, so this process has at most
-//! one query in flight for each sentinel.
+//! A *round* is one query to every sentinel that has not just failed. Concurrent callers share a round, so
+//! this process has at most one query in flight for each sentinel.
 
 mod view;
 
@@ -49,6 +50,7 @@ pub(super) struct Sentinels {
     members: Vec<Sentinel>,
 }
 
+/// One sentinel: its latest answer, and the means of querying it.
 struct Sentinel {
     host: Host,
     /// The latest round that this sentinel has answered or failed.
@@ -185,7 +187,8 @@ impl Client {
     }
 
     /// Whether an answer came from a primary that has been replaced, so that the request must be sent again.
-    /// Waits while a replica is being promoted.
+    /// If so, drops the connections to that server. Waits while a replica is being promoted; if that takes
+    /// too long, a successful request fails with an unknown outcome.
     ///
     /// A refusal is checked too: an old primary that has lost its replicas may refuse what the new one
     /// accepts. `server` is `None` if the answer needs no check, and `error` is the request's error, if any.
@@ -223,7 +226,7 @@ impl Client {
         self.role_of(server).await == Role::Replaced
     }
 
-    /// Asks the sentinels about a server, and abandons the connection to it if it has been replaced.
+    /// Asks the sentinels about a server, and drops the connections to it if it has been replaced.
     async fn role_of(&self, server: &Host) -> Role {
         self.run_round().await;
         let role = view::role_of(&self.inner.sentinels.borrow().views(), server);
@@ -260,8 +263,8 @@ impl Client {
                 None => format!("it knows no primary {:?}", state.name),
             };
             let text = format!(
-                "The sentinel {} cannot be used: {cause}. If it leads a failover, a lease that is granted meanwhile can get \
-                 two holders. Repair it, or remove it from the address.",
+                "The sentinel {} cannot be used: {cause}. If it leads a failover, a lease that is granted \
+                 meanwhile can get two holders. Repair it, or remove it from the address.",
                 member.host
             );
             warning("sentinel-unusable", text)
@@ -272,8 +275,9 @@ impl Client {
         let listed_count = state.members.len();
         if known_count > listed_count {
             let text = format!(
-                "The address names {listed_count} of {known_count} sentinels. If another one leads a failover, a lease that is granted \
-                 meanwhile can get two holders. Name each sentinel in the address."
+                "The address names {listed_count} of {known_count} sentinels. If another one leads a \
+                 failover, a lease that is granted meanwhile can get two holders. Name each sentinel in \
+                 the address."
             );
             findings.push(warning("sentinels-unlisted", text));
         }
@@ -340,6 +344,8 @@ impl Client {
         }
     }
 
+    /// Queries the sentinel at `index`, connecting if necessary. Returns its view (`None` if it does not know
+    /// `name`), and the connection for reuse.
     async fn fetch_view(
         &self,
         index: usize,

@@ -33,7 +33,7 @@ pub(super) struct Servers {
     cached: std::sync::Mutex<CachedDiscovery>,
 }
 
-/// The client configuration, and the secrets it was built from. It is rebuilt when a secret is rotated.
+/// A [`Discovery`], and the secrets it was built from. It is rebuilt when a secret is rotated.
 struct CachedDiscovery {
     secrets: Vec<Arc<str>>,
     discovery: Arc<Discovery>,
@@ -64,7 +64,7 @@ impl Servers {
         Ok(Self { config: config.clone(), cached: CachedDiscovery::new(config)?.into() })
     }
 
-    /// Returns the client configuration, after rebuilding it if a secret has been rotated.
+    /// Returns the cached [`Discovery`], after rebuilding it if a secret has been rotated.
     fn discovery(&self) -> Result<Arc<Discovery>, DriverError> {
         let mut cached = lock(&self.cached);
         if cached.secrets != self.config.secrets() {
@@ -73,7 +73,7 @@ impl Servers {
         Ok(cached.discovery.clone())
     }
 
-    /// Opens the connection that all requests share. `is_first` is false for a reconnect.
+    /// Opens the connection that ordinary requests share. `is_first` is false for a reconnect.
     pub(super) async fn connect_shared(&self, is_first: bool) -> Result<Connection, DriverError> {
         let limits = &self.config.limits;
         // A Cluster connection keeps the timeouts that it was opened with, and the first one is opened before
@@ -86,9 +86,9 @@ impl Servers {
             let quick_config = ClusterConfig::new().set_connection_timeout(FIRST_TRY_TIMEOUT);
             let quick_config =
                 quick_config.set_response_timeout(limits.response_timeout.unwrap_or(FIRST_TRY_TIMEOUT));
-            if let Ok(Ok(connection)) =
-                timeout(FIRST_TRY_TOTAL_TIMEOUT, client.get_async_connection_with_config(quick_config)).await
-            {
+            let result =
+                timeout(FIRST_TRY_TOTAL_TIMEOUT, client.get_async_connection_with_config(quick_config)).await;
+            if let Ok(Ok(connection)) = result {
                 return Ok(Connection::Cluster(Cluster { connection, limit: limits.request() }));
             }
         }

@@ -31,7 +31,7 @@ const PROBE_KEY_COUNT: usize = 64;
 /// The TTL of the probe's key, in case the connection ends before the key is deleted.
 const PROBE_TTL_MS: u32 = 60_000;
 
-/// The shared result of a probe. It is an error only if the connection was lost.
+/// The shared result of a probe. It is an error only if the connection was lost or has timed out.
 type ProbeResult = Shared<oneshot::Receiver<Result<(), RedisError>>>;
 
 /// A running or finished probe.
@@ -92,7 +92,8 @@ impl Client {
     /// Probes the current connection, unless it has already been probed. If this takes longer than
     /// `doubt_after`, later requests use another connection.
     ///
-    /// A renewal does not wait for a slow probe, and uses the last known topology.
+    /// A renewal does not wait for a slow probe, and uses the last known topology. No probe is needed with
+    /// sentinels, or once the server is known to have hash slots.
     pub(crate) async fn probe_shards(&self, doubt_after: Option<Duration>) -> Result<(), DriverError> {
         if self.has_slots() || self.has_sentinels() || self.doubted_for_renewal().is_some() {
             return Ok(());
@@ -104,9 +105,12 @@ impl Client {
                 self.connection().await.map_err(|error| error.with_unknown(false))?;
             let probe = self.get_or_start_probe(connection, generation);
             let limit = doubt_after.unwrap_or_else(|| self.config().limits.renewal_patience());
-            if is_renewal() && timeout(limit, probe.clone()).await.is_err() {
-                self.doubt_connection(generation);
-                return Ok(());
+            if is_renewal() {
+                let is_late = timeout(limit, probe.clone()).await.is_err();
+                if is_late {
+                    self.doubt_connection(generation);
+                    return Ok(());
+                }
             }
 
             match or_doubt(doubt_after, probe, || self.doubt_connection(generation)).await {
@@ -170,6 +174,7 @@ impl Client {
                 self.inner.shards.has_several_servers.store(topology == Topology::SeveralServers, Relaxed);
             }
             Err(error) if is_connection_lost(&error) => return Err(error),
+            // A refusal does not fail the caller's request, but may reveal hash slots.
             Err(error) => self.record_cross_slot_error(&error),
         }
         Ok(())

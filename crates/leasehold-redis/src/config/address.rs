@@ -24,6 +24,7 @@ enum TargetKind {
     Cluster,
 }
 
+/// Implements [`Config::parse`]. Also reads the files and environment variables that hold secrets.
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     // Errors never quote the whole address, because a malformed one may contain a password
     // anywhere.
@@ -135,6 +136,7 @@ fn parse_target<'a>(
             );
         }
         (TargetKind::Cluster, remaining_segments) => (Target::Cluster(hosts), remaining_segments),
+        // Only `Server` is left, which takes exactly one host.
         (_, remaining_segments) => match <[Host; 1]>::try_from(hosts) {
             Ok([host]) => (Target::Server(host), remaining_segments),
             Err(_) => return refuse("several hosts need a redis+sentinel:// or redis+cluster:// address"),

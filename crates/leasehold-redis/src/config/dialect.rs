@@ -43,7 +43,9 @@ pub(super) fn translate(parameters: &mut Parameters) -> Result<(), StoreErrorKin
 }
 
 /// Returns whether certificate verification is turned off, and refuses contradicting settings. `is_insecure`
-/// says that the address ends with `#insecure`.
+/// says that the address has the suffix `#insecure` before its parameters.
+///
+/// One contradiction is accepted: `ssl_cert_reqs=required` overrides `skip_verify=true`.
 pub(super) fn skips_verify(
     parameters: &mut Parameters,
     is_encrypted: bool,
@@ -92,7 +94,8 @@ fn take_cert_reqs(parameters: &mut Parameters, is_encrypted: bool) -> Result<Cer
 }
 
 /// Reads the login from `userinfo` (the part before the `@`), falling back to the query parameters, and then
-/// to `REDISCLI_AUTH` or `VALKEYCLI_AUTH`.
+/// to `REDISCLI_AUTH` or `VALKEYCLI_AUTH`. If none of them has a password, a `userinfo` without a colon is
+/// taken for the password.
 pub(super) fn login(parameters: &mut Parameters, userinfo: &str) -> Result<Login, StoreErrorKind> {
     let Login { user, password } = parameters.login(userinfo)?;
     let [query_user, query_password] =

@@ -23,7 +23,7 @@ pub(super) struct View {
 /// What the sentinels say about a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
-    /// The server is still the primary.
+    /// The server is still the primary, or is assumed to be because no sentinel has a view.
     Primary,
     /// Another server has been promoted.
     Replaced,
@@ -66,6 +66,7 @@ impl View {
                 view.primary = address.map(|(name, port)| Host { name, port });
                 view.is_down = false;
             }
+            // In the remaining states, the sentinel is selecting or promoting a replica.
             _ => view.is_promoting = true,
         }
         Ok(Some(view))
@@ -86,7 +87,8 @@ pub(super) fn reachable_primaries(views: &[&View]) -> Vec<Host> {
     primaries
 }
 
-/// Decides from the views with the highest epoch whether `server` is still the primary.
+/// Decides from the views with the highest epoch whether `server` is still the primary. A promotion in any
+/// view, even an older one, leaves that undecided.
 pub(super) fn role_of(views: &[&View], server: &Host) -> Role {
     let primaries = || newest_views(views).filter_map(|view| view.primary.as_ref());
     if views.is_empty() {
