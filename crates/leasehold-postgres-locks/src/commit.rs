@@ -11,22 +11,27 @@ use tokio_postgres::{
 pub enum CommitError {
     /// A statement had failed, and its error was ignored. Everything was rolled back.
     #[error(
-        "a statement failed, but its error was ignored; everything was rolled back: return the error, or use a \
-         savepoint before the statement"
+        "a statement failed, but its error was ignored; everything was rolled back: return the error, or use \
+         a savepoint before the statement"
     )]
     Aborted,
-    /// The server rejected the commit, for example because of a deferred constraint or a serialization
+    /// The server refused the commit, for example because of a deferred constraint or a serialization
     /// failure. Everything was rolled back.
     #[error("the commit was refused ({cause}); everything was rolled back", cause = crate::said(.0))]
     Refused(Error),
     /// The connection was lost during the commit, or a pooler failed. The transaction may have been committed
     /// or rolled back, or the commit may still be in progress.
-    #[error("the connection was lost during the commit ({cause}); it is unknown whether the transaction was committed", cause = crate::said(.0))]
+    #[error(
+        "the connection was lost during the commit ({cause}); \
+         it is unknown whether the transaction was committed",
+        cause = crate::said(.0)
+    )]
     Unknown(Error),
     /// The caller's own code sent `COMMIT` or `ROLLBACK`, with or without `AND CHAIN`. Its later statements
     /// ran outside of the transaction.
     #[error(
-        "the work ended the transaction itself, so it is unknown what was written; return an error to roll back"
+        "the work ended the transaction itself, so it is unknown what was written; \
+         return an error to roll back"
     )]
     Ended,
 }
@@ -64,14 +69,13 @@ pub(crate) fn classify_commit_error(error: Error) -> CommitError {
 /// # Errors
 /// [`CommitError`] says what is known of the outcome.
 pub async fn commit(tx: Transaction<'_>) -> Result<(), CommitError> {
-    // The savepoint fails after a failed statement and outside of a transaction, while a COMMIT alone would
-    // not.
+    // Unlike `COMMIT`, `SAVEPOINT` fails if the transaction is aborted, or has already ended.
     tx.batch_execute("SAVEPOINT leasehold; COMMIT").await.map_err(classify_commit_error)?;
     forget(tx);
     Ok(())
 }
 
-/// Returns whether the server rejected a statement, so that it certainly had no effect.
+/// Returns whether the server refused a statement, so that it certainly had no effect.
 ///
 /// Returns `false` for a `FATAL` error, a pooler's error or a lost connection, because these can also occur
 /// after a successful commit.

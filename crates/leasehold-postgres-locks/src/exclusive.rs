@@ -8,8 +8,8 @@
 //! 4. One round trip releases the savepoint and commits. The release fails if one of the user's statements
 //!    has failed, or has ended the transaction.
 //!
-//! It needs no lease, no table and no clock. The lock and the writes belong to one transaction, so neither
-//! can exist without the other.
+//! The lock needs no lease, table or clock. It belongs to the same transaction as the writes, so they cannot
+//! be committed after it is lost.
 
 mod error;
 mod interrupt;
@@ -109,9 +109,9 @@ impl TransactionLock {
     /// Runs `work` in a transaction that holds the lock, and commits it if the work returns `Ok`.
     ///
     /// # What is guaranteed
-    /// * No other session holds the lock from before the first statement of the work until after its commit
-    ///   or rollback, even if the work fails, panics or is dropped, or if this process is killed. The server
-    ///   releases the lock at the latest when it notices that the connection is closed.
+    /// * No other session holds a conflicting lock from before the first statement of the work until its
+    ///   commit or rollback, even if the work fails, panics or is dropped, or if this process is killed. The
+    ///   server releases the lock at the latest when it notices that the connection is closed.
     /// * The work sees everything that earlier holders committed. The transaction is always `READ COMMITTED`,
     ///   so each statement reads what was committed before it began.
     /// * `Ok` means committed. If the work ignores the error of a statement, the result is
@@ -127,6 +127,7 @@ impl TransactionLock {
     ///   [`SessionLock`](crate::SessionLock) around a transaction that begins after it.
     /// * Effects outside of this transaction are not rolled back.
     ///
+    /// # Requirements
     /// The client must not be in a transaction. This works behind poolers in session mode and in transaction
     /// mode.
     ///
@@ -143,7 +144,8 @@ impl TransactionLock {
         result
     }
 
-    async fn run_transaction<T, E, F>(&self, client: &mut Client, work: F) -> Result<T, LockError<E>>
+    /// The transaction of [`run`](Self::run), without the handling of interrupts.
+    async fn run_transaction<T, E, F>(&self, client: &mut Client, user_work: F) -> Result<T, LockError<E>>
     where
         F: AsyncFnOnce(&Transaction<'_>) -> Result<T, E>,
     {
@@ -156,7 +158,7 @@ impl TransactionLock {
             return Err(error.widen());
         }
 
-        let work_result = work(&tx).await;
+        let work_result = user_work(&tx).await;
         work::finish(tx, work_result).await?.map_err(LockError::Work)
     }
 

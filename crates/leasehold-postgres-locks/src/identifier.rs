@@ -7,7 +7,8 @@ const MAX_BYTES: usize = 63;
 
 /// The name of a table or a column: an ASCII letter or `_`, then letters, digits and `_`; at most 63 bytes.
 ///
-/// It is always quoted, so case matters: an unquoted `CREATE TABLE Jobs` creates a table `jobs`.
+/// It is quoted in statements, so case matters. PostgreSQL folds unquoted names to lower case: for a table
+/// created by `CREATE TABLE Jobs`, use `jobs`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Identifier(String);
 
@@ -21,8 +22,8 @@ pub struct TableName {
 /// Why a name was refused. Nothing was sent to the server.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{}` is not a supported name of a table or column: use a letter or `_`, then letters, digits and `_`, all ASCII, \
-     and at most 63 bytes",
+    "`{}` is not a supported name of a table or column: use a letter or `_`, then letters, digits and `_`, \
+     all ASCII, and at most 63 bytes",
     .0.escape_default()
 )]
 pub struct IdentifierError(

@@ -25,6 +25,7 @@ const DOMAIN: &[u8] = b"leasehold advisory key 1\0";
 /// use leasehold_postgres_locks::Key;
 ///
 /// assert_eq!(Key::named("invoice-run").to_string(), "invoice-run (advisory key 2644414337460672441)");
+/// // A password in a name is masked when the key is displayed.
 /// assert!(!Key::named("postgres://app:secret@db").to_string().contains("secret"));
 /// assert_eq!(Key::from(42), Key::from(42));
 /// assert_ne!(Key::from(42), Key::from((0, 42)), "PostgreSQL keeps the two kinds apart");

@@ -1,20 +1,18 @@
 //! Locks and claims in the user's own PostgreSQL database, on the user's own connections.
 //!
-//! They protect writes to PostgreSQL in the transaction that writes. None of them needs a store for leases.
+//! None of them needs a store for leases.
 //! [`docs/guide/postgres.md`](https://docs.rs/crate/leasehold-postgres-locks/latest/source/docs/guide/postgres.md)
 //! explains each, and
 //! [`docs/choosing.md`](https://docs.rs/crate/leasehold-postgres-locks/latest/source/docs/choosing.md)
 //! compares them.
 //!
-//! # Modules
-//! ```text
-//! exclusive          a lock for one transaction
-//! session            a lock for one session, on its own connection
-//! claims             rows that a worker claims for a limited time
-//! commit, work       a commit that reports its outcome; a transaction that the user's work must not end
-//! connector, pooler  connection settings; detection of poolers that share sessions
-//! key, identifier    keys of locks; names of tables and columns
-//! ```
+//! # Entry points
+//!
+//! * [`exclusive()`] and [`shared`] run a transaction under an advisory lock, identified by a [`Key`].
+//!   [`TransactionLock`] has their options.
+//! * [`WantedLock`] acquires a [`SessionLock`], which is held for as long as its own connection is open.
+//! * [`ClaimTable`] lets workers claim the rows of a table for a limited time.
+//! * [`commit()`] commits your own transaction, and reports what is known of the outcome.
 //!
 //! # Errors and unknown outcomes
 //!
@@ -25,13 +23,16 @@
 //! | what happened | `is_unknown()` |
 //! |---|---|
 //! | The work failed, or the server refused a statement or the commit. | false |
-//! | The work ignored a failed statement (`Aborted`). A plain `COMMIT` would roll back, and report success. | false |
-//! | The connection or a pooler failed during the commit (`Unknown`). | true |
-//! | The work sent `COMMIT` or `ROLLBACK` itself (`Ended`). A transaction that it then began, as with `AND CHAIN`, is rolled back. Statements outside of a transaction cannot be. | true |
+//! | The work ignored a failed statement ([`LockError::Aborted`]). | false |
+//! | The connection or a pooler failed during the commit ([`LockError::Unknown`]). | true |
+//! | The work sent `COMMIT` or `ROLLBACK` itself ([`LockError::Ended`]). | true |
 //!
-//! To notice the last case, the work runs after a savepoint. A dropped future, as after a timeout, is rolled
-//! back unless its commit was already sent, so treat it as unknown. For your own transaction,
-//! `leasehold_fence::postgres::commit(tx)` tells the first three cases apart.
+//! In the second case, a plain `COMMIT` would roll back, and report success. The last case is detected by a
+//! savepoint that is set before the work. If the work has begun another transaction, as with `AND CHAIN`,
+//! that one is rolled back. Statements that ran outside of any transaction stay committed.
+//!
+//! If you drop the future, as after a timeout, its transaction is rolled back unless the commit was already
+//! sent. Treat that outcome as unknown.
 //!
 //! If an operator cancels a commit's wait for a synchronous standby, the result is `Ok`, although only the
 //! primary has the transaction. PostgreSQL reports this only in a warning to the task that drives your

@@ -52,15 +52,15 @@ pub async fn is_one_session(
     Ok(false)
 }
 
-/// One attempt of [`is_one_session`].
+/// One attempt of [`is_one_session`]. `ours` is the connection under test.
 async fn compare_sessions(
-    client: &Client,
+    ours: &Client,
     first_pid: i32,
     other: &Client,
     within: Duration,
 ) -> Result<Verdict, Error> {
     for _ in 0..CHECKS_PER_ATTEMPT {
-        if backend(client).await? != first_pid {
+        if backend(ours).await? != first_pid {
             return Ok(Verdict::Pooled);
         }
 
@@ -69,12 +69,13 @@ async fn compare_sessions(
         let probe = timeout(within, async {
             other.batch_execute("BEGIN").await?;
             let other_pid = backend(other).await?;
-            Ok::<_, Error>((other_pid, timeout(within / 2, backend(client)).await))
+            Ok::<_, Error>((other_pid, timeout(within / 2, backend(ours)).await))
         });
         let probe_result = probe.await;
         let rollback = timeout(within, other.batch_execute("ROLLBACK")).await;
 
-        let (other_pid, client_result) = match probe_result {
+        // In each of these matches, the outer `Err` is a timeout, and the inner one is a failed statement.
+        let (other_pid, our_result) = match probe_result {
             Ok(Ok(results)) => results,
             // In statement mode, PgBouncer refuses transactions.
             Ok(Err(error)) if error.code() == Some(&SqlState::PROTOCOL_VIOLATION) => {
@@ -83,18 +84,19 @@ async fn compare_sessions(
             Ok(Err(error)) => return Err(error),
             Err(_) => return Ok(Verdict::TimedOut),
         };
-        match client_result {
+        match our_result {
             Ok(Err(error)) => return Err(error),
             // `other` got our session, which is conclusive even if our statement has timed out.
             _ if other_pid == first_pid => return Ok(Verdict::Pooled),
             // Our statement went to another session.
-            Ok(Ok(client_pid)) if client_pid != first_pid => return Ok(Verdict::Pooled),
+            Ok(Ok(our_pid)) if our_pid != first_pid => return Ok(Verdict::Pooled),
             Ok(Ok(_)) => {}
             Err(_) => return Ok(Verdict::TimedOut),
         }
 
         match rollback {
             Ok(Ok(())) => {}
+            // A dedicated session would accept the rollback, so a failure is taken for a pooler.
             Ok(Err(_)) => return Ok(Verdict::Pooled),
             Err(_) => return Ok(Verdict::TimedOut),
         }

@@ -51,6 +51,9 @@ struct Proof {
 /// connection or the process ends. If the process is killed, the lock is free within milliseconds. If the
 /// process is paused, the lock stays held.
 ///
+/// The holder *trusts* the lock only for a limited time after the server has last confirmed it. Keep polling
+/// [`lost`](Self::lost), or call [`prove`](Self::prove) regularly, to extend that time.
+///
 /// # Examples
 /// ```no_run
 /// # async fn example(config: tokio_postgres::Config) -> Result<(), Box<dyn std::error::Error>> {
@@ -68,8 +71,8 @@ struct Proof {
 /// ```
 ///
 /// # What is guaranteed
-/// * There is one holder, according to the server. The connection is not pooled, never in a transaction, and
-///   used for nothing else. So the same session cannot acquire the lock twice.
+/// * There is one holder, according to the server. The connection is dedicated to the lock, and keeps no
+///   transaction open. So the same session cannot acquire the lock twice.
 /// * The holder notices when the lock is lost. A closed connection is noticed at once. Other losses are
 ///   noticed when [`lost`](Self::lost) or [`prove`](Self::prove) requests a *proof*, a query that confirms
 ///   the lock. [`check`](Self::check) fails as soon as the last proof is too old.
@@ -87,8 +90,8 @@ struct Proof {
 ///
 /// # Where it works
 /// It needs PostgreSQL 14 or later. Standbys are refused, because their advisory locks have no effect on the
-/// primary. So are poolers in transaction or statement mode, which are detected when the lock is taken. A
-/// pooler in session mode works, if it resets its sessions between clients, as PgBouncer does by default.
+/// primary. Poolers in transaction or statement mode are detected and refused too. A pooler in session mode
+/// works, if it resets its sessions between clients, as PgBouncer does by default.
 pub struct SessionLock {
     session: OpenSession,
     key: Key,
@@ -221,8 +224,8 @@ impl SessionLock {
     pub async fn release(self) -> Result<(), SessionLost> {
         let unlock = format!("SELECT pg_advisory_unlock({})", self.key.args());
         let result = timeout(RELEASE_TIMEOUT, self.session.client.query_typed(&unlock, &[])).await;
-        let rows = result.map_err(|_| self.silence_error())?;
-        let rows = rows.map_err(|error| SessionLost::Failed { key: self.key.clone(), error })?;
+        let response = result.map_err(|_| self.silence_error())?;
+        let rows = response.map_err(|error| SessionLost::Failed { key: self.key.clone(), error })?;
         let is_unlocked = rows.first().and_then(|row| row.try_get(0).ok()).unwrap_or(false);
         if is_unlocked { Ok(()) } else { Err(SessionLost::Unlocked { key: self.key.clone() }) }
     }

@@ -1,8 +1,8 @@
 //! The kinds of request that concurrent callers can combine into one statement, and so into one commit.
 //!
 //! Each statement here takes arrays, and begins each row of its answer with the position of the request that
-//! it belongs to. It skips rows that are locked. A skipped request is then sent on its own, and waits for the
-//! lock. The pool gathers and sends the batches.
+//! it belongs to. Those that write skip locked rows. A skipped request is then sent on its own, and waits for
+//! the lock. The pool gathers and sends the batches.
 
 use crate::{
     entry::Keys,
@@ -22,12 +22,14 @@ pub(crate) trait BatchRequest: Sized + Send + Sync + 'static {
     /// pool keeps for lease renewals.
     const LOGIN_WAIT: Duration = LOCK_TIMEOUT;
 
+    /// Selects the statement that executes a batch of these requests.
     fn statement(statements: &Statements) -> &Statement;
 
     /// Returns the parameters of the statement: one array for each column.
     fn arrays(requests: &[Self]) -> Arrays<'_>;
 }
 
+/// Splits keys into three array parameters, one for each column of a key.
 fn key_arrays<'a>(keys: impl Iterator<Item = &'a Key>) -> Arrays<'a> {
     let Keys { collections, names, items } = keys.collect();
     vec![Box::new(collections), Box::new(names), Box::new(items)]
@@ -91,6 +93,7 @@ pub(crate) struct Put {
     pub(crate) channel: Option<i32>,
     /// With `None`, the entry must be absent, unless the write is unconditional.
     pub(crate) expected: Option<ExpectedState>,
+    /// Whether the write applies whatever the state of the entry.
     pub(crate) is_unconditional: bool,
 }
 

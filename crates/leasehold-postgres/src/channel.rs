@@ -11,7 +11,7 @@ use leasehold_core::{
 };
 use std::{ops::Range, time::Duration};
 
-/// The number of channels for leases, and for messages.
+/// The number of channels that leases and messages each have.
 const CHANNELS_PER_COLLECTION: i32 = 32;
 /// The longest payload that is sent, safely below PostgreSQL's limit of 8,000 bytes.
 const MAX_PAYLOAD_BYTES: usize = 7_900;
@@ -64,7 +64,8 @@ pub(crate) fn encode(key: &Key, entry: &Entry) -> String {
     if payload.len() > MAX_PAYLOAD_BYTES { key_fields } else { payload }
 }
 
-/// Decodes a notification. Returns `None` if the payload is malformed.
+/// Decodes a notification. A key without a complete entry gives [`Event::Touched`]. Returns `None` if the
+/// payload is otherwise malformed.
 pub(crate) fn decode(text: &str) -> Option<Event> {
     let mut parts = text.splitn(PAYLOAD_FIELDS, '\n');
     let mut next = || parts.next();

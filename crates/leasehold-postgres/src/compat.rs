@@ -22,9 +22,11 @@ use tokio_postgres::{
     types::{ToSql, Type},
 };
 
+/// The largest number of connections of a store.
 #[deprecated = "`Config::parse` checks the number of connections"]
 pub const MAX_CONNECTIONS: usize = address::MAX_CONNECTIONS;
 
+/// Records `fence` as the highest fencing token of `resource` in `tx`, or fails if it is stale.
 #[deprecated = "use `leasehold_fence::postgres::accept`"]
 pub async fn fenced<C: GenericClient + Sync>(
     tx: &C,

@@ -70,6 +70,8 @@ impl Config {
     /// Pass the connector, which enforces `sslmode`, to [`connect`](tokio_postgres::Config::connect). Call
     /// this method again for each connection: it rereads passwords, certificates and keys from their files.
     ///
+    /// The settings have fixed TCP keepalive timings, which replace any in the address.
+    ///
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
     /// let config = leasehold_postgres::Config::parse("postgres://app@db.example/app")?;
@@ -90,7 +92,9 @@ impl Config {
 
         server.ssl_mode(self.tls.trust.mode());
         let hosts = server.get_hosts();
-        if !hosts.is_empty() && hosts.iter().all(|host| !matches!(host, Host::Tcp(_))) {
+        let uses_only_unix_sockets =
+            !hosts.is_empty() && hosts.iter().all(|host| !matches!(host, Host::Tcp(_)));
+        if uses_only_unix_sockets {
             // PostgreSQL does not encrypt connections over Unix sockets.
             server.ssl_mode(SslMode::Disable);
         } else if self.tls.is_direct {
@@ -112,6 +116,7 @@ impl Config {
     pub(crate) fn address(&self) -> Arc<str> {
         let port = |index| port_of_host(&self.server, index);
         let format_host = |(index, host): (usize, &Host)| match host {
+            // `hostaddr` decides where the connection goes, so it is shown instead of the name.
             _ if let Some(ip) = self.server.get_hostaddrs().get(index) => {
                 SocketAddr::new(*ip, port(index)).to_string()
             }

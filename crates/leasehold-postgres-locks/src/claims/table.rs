@@ -6,9 +6,11 @@ use std::{fmt, marker::PhantomData};
 
 /// A table whose rows can be claimed.
 ///
-/// It needs three columns, which [`columns_sql`](Self::columns_sql) adds, and a condition that selects the
-/// rows to work on. Conditions and assignments are SQL, so they must be `'static` and cannot contain user
-/// input. Names are checked by [`Identifier`] and [`TableName`].
+/// A *claim* is a lease on one row. It is stored in three columns, which [`columns_sql`](Self::columns_sql)
+/// adds. `K` is the type of the key column.
+///
+/// Conditions and assignments are inserted as raw SQL, and must be `'static` to keep user input out. Names
+/// are checked by [`Identifier`] and [`TableName`].
 ///
 /// ```
 /// use leasehold_postgres_locks::ClaimTable;
@@ -136,12 +138,13 @@ impl<K: RowKey> ClaimTable<K> {
 }
 
 impl<K> ClaimTable<K> {
+    /// Returns the quoted name of the table.
     pub(super) fn table(&self) -> &str {
         &self.statements.table
     }
 
-    /// Returns the statement that claims `$1` rows for the replica `$2` (text) for `$3` milliseconds. It
-    /// returns the key, the fencing token, and whether a previous claim had expired.
+    /// Returns the statement that claims up to `$1` rows for the replica `$2` (text) for `$3` milliseconds.
+    /// It yields each row's key and fencing token, and whether a previous claim had expired.
     #[must_use]
     pub fn claim_sql(&self) -> &str {
         &self.statements.claim
@@ -160,7 +163,7 @@ impl<K> ClaimTable<K> {
         &self.statements.finish
     }
 
-    /// Returns the statement that releases claims. `$1` and `$2` are parallel arrays of keys and tokens.
+    /// Returns the statement that gives claims back. `$1` and `$2` are parallel arrays of keys and tokens.
     #[must_use]
     pub fn give_back_sql(&self) -> &str {
         &self.statements.give_back

@@ -3,12 +3,17 @@
 use crate::{commit::CommitError, error_text::said, key::Key};
 use std::{convert::Infallible, time::Duration};
 
-/// The error of a transaction that runs under an advisory lock. `E` is the error type of the work.
+/// The error of a transaction that runs under an advisory lock.
+///
+/// The *work* is the closure that runs in the transaction, and `E` is its error type.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LockError<E> {
     /// Another session held the lock for the entire wait. The work was not started.
-    #[error("{key} is locked by another session{}; the work was not started: try again later, or wait longer", describe_wait(*waited))]
+    #[error(
+        "{key} is locked by another session{}; the work was not started: try again later, or wait longer",
+        describe_wait(*waited)
+    )]
     Busy {
         /// The lock.
         key: Key,
@@ -20,23 +25,29 @@ pub enum LockError<E> {
     Work(E),
     /// The work returned `Ok`, but ignored the error of a failed statement. Everything was rolled back.
     #[error(
-        "a statement of the work failed, but its error was ignored; everything was rolled back: return the error from \
-         the work, or use a savepoint before the statement"
+        "a statement of the work failed, but its error was ignored; everything was rolled back: \
+         return the error from the work, or use a savepoint before the statement"
     )]
     Aborted,
     /// The server refused to commit, for example because of a deferred constraint or a serialization failure.
     /// Everything was rolled back.
-    #[error("the work finished, but its commit was refused ({cause}); everything was rolled back", cause = said(.0))]
+    #[error(
+        "the work finished, but its commit was refused ({cause}); everything was rolled back",
+        cause = said(.0)
+    )]
     NotCommitted(tokio_postgres::Error),
     /// The connection was lost during the commit. It is unknown whether the work was committed: check before
     /// you repeat it.
-    #[error("the connection was lost during the commit ({cause}); it is unknown whether the work was committed: check \
-             before you repeat it", cause = said(.0))]
+    #[error(
+        "the connection was lost during the commit ({cause}); it is unknown whether the work was committed: \
+         check before you repeat it",
+        cause = said(.0)
+    )]
     Unknown(tokio_postgres::Error),
     /// The transaction reads from a snapshot that is older than the lock. Nothing was locked.
     #[error(
-        "{key} was not locked: a transaction with isolation level {level} would not see what earlier holders have \
-         committed; use READ COMMITTED"
+        "{key} was not locked: a transaction with isolation level {level} would not see what earlier holders \
+         have committed; use READ COMMITTED"
     )]
     Snapshot {
         /// The lock.
@@ -63,6 +74,7 @@ impl<E> LockError<E> {
     }
 }
 
+/// Returns the clause about the wait in the message of [`LockError::Busy`]; empty if there was no wait.
 fn describe_wait(waited: Duration) -> String {
     if waited.is_zero() { String::new() } else { format!(" and was not free within {waited:?}") }
 }

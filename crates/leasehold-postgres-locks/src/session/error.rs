@@ -1,7 +1,6 @@
 //! The errors of session locks.
 //!
 //! The *silence* of a lock is how long the server waits for an unreachable holder before it ends the session.
-//! A *proof* is the periodic query by which the holder confirms that it still has the lock.
 
 use crate::{error_text::said, key::Key};
 use std::{sync::Arc, time::Duration};
@@ -11,7 +10,7 @@ use std::{sync::Arc, time::Duration};
 #[non_exhaustive]
 pub enum NotLocked {
     /// Another session held the lock for the whole wait.
-    #[error("{key} is locked by another session{}", if waited.is_zero() { String::new() } else { format!(", and was not free within {waited:?}") })]
+    #[error("{key} is locked by another session{}", describe_wait(*waited))]
     Busy {
         /// The lock.
         key: Key,
@@ -20,9 +19,10 @@ pub enum NotLocked {
     },
     /// The statements of one connection reach different sessions of the server.
     #[error(
-        "{key} was not locked: the connection goes through a pooler in transaction or statement mode, where a session \
-         lock would remain on a session that other clients use. Use the address of the server itself, or of a pool in \
-         session mode; or use a lease or an `exclusive` transaction, which work behind every pooler"
+        "{key} was not locked: the connection goes through a pooler in transaction or statement mode, where \
+         a session lock would remain on a session that other clients use. Use the address of the server \
+         itself, or of a pool in session mode; or use a lease or an `exclusive` transaction, which work \
+         behind every pooler"
     )]
     Pooled {
         /// The lock.
@@ -30,8 +30,8 @@ pub enum NotLocked {
     },
     /// The server is a standby. Its locks have no effect on the primary.
     #[error(
-        "{key} was not locked: the server is a read-only standby, and the primary does not see its locks; use the \
-         address of the primary"
+        "{key} was not locked: the server is a read-only standby, and the primary does not see its locks; \
+         use the address of the primary"
     )]
     Standby {
         /// The lock.
@@ -39,7 +39,8 @@ pub enum NotLocked {
     },
     /// The server did not answer.
     #[error(
-        "{key} was not locked: the server did not answer within {within:?}; if its logins are slow, raise connect_timeout"
+        "{key} was not locked: the server did not answer within {within:?}; \
+         if its logins are slow, raise connect_timeout"
     )]
     TimedOut {
         /// The lock.
@@ -47,7 +48,7 @@ pub enum NotLocked {
         /// The timeout.
         within: Duration,
     },
-    /// The [session timeout](super::WantedLock::silence) is outside of the supported range.
+    /// The [silence](super::WantedLock::silence), or session timeout, is outside of the supported range.
     #[error(
         "a silence of {0:?} is out of range: {min:?} to {max:?}",
         min = super::MIN_SILENCE,
@@ -62,7 +63,7 @@ pub enum NotLocked {
     #[error("the server's transaction number cannot be used as a fence token: {0}")]
     Fence(leasehold_core::FenceRangeError),
     /// The server refused, or cannot be reached.
-    #[error("{key} was not locked: {said}", said = said(error))]
+    #[error("{key} was not locked: {cause}", cause = said(error))]
     Postgres {
         /// The lock.
         key: Key,
@@ -84,6 +85,11 @@ pub enum NotLocked {
 }
 
 leasehold_core::debug_as_message!(NotLocked);
+
+/// Returns the clause about the wait in the message of [`NotLocked::Busy`]; empty if there was no wait.
+fn describe_wait(waited: Duration) -> String {
+    if waited.is_zero() { String::new() } else { format!(", and was not free within {waited:?}") }
+}
 
 impl NotLocked {
     /// Always returns `false`, because the outcome is known: the lock is not held. Even if the server grants
@@ -126,8 +132,8 @@ pub enum SessionLost {
         /// The lock.
         key: Key,
     },
-    /// The query that confirms the lock failed.
-    #[error("{key} can no longer be trusted: the server did not confirm it ({said})", said = said(error))]
+    /// The query that confirms or releases the lock failed.
+    #[error("{key} can no longer be trusted: the server did not confirm it ({cause})", cause = said(error))]
     Failed {
         /// The lock.
         key: Key,

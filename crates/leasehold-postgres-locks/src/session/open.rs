@@ -80,20 +80,22 @@ impl OpenSession {
     }
 
     /// Makes the server keep this session while it is idle, but end it when this host has been unreachable
-    /// for `silence`. Also makes commits durable, and enables the warnings that the driver task looks for.
+    /// for `silence`. Also turns the statement timeout off, makes commits durable, and enables the warnings
+    /// that the driver task looks for.
     pub(super) async fn configure(&self, silence: Duration) -> Result<(), Error> {
         // Keepalives count in seconds. They are rounded up, because the lock must not be free before its
         // holder stops trusting it.
         let seconds = silence.as_millis().div_ceil(1_000);
         let ms = silence.as_millis();
-        // The first probe is sent after half of the silence. If it and the next one are not answered, the
-        // connection ends.
+        // The first probe is sent after about half of `silence`. If it and the next one are not answered,
+        // the connection ends.
         let interval = (seconds / 4).max(1);
         let idle = seconds - 2 * interval;
         self.client
             .batch_execute(&format!(
                 "SET idle_session_timeout = 0; SET statement_timeout = 0; SET tcp_keepalives_idle = {idle};
-                 SET tcp_keepalives_interval = {interval}; SET tcp_keepalives_count = 2; SET tcp_user_timeout = {ms};
+                 SET tcp_keepalives_interval = {interval}; SET tcp_keepalives_count = 2; \
+                 SET tcp_user_timeout = {ms};
                  SET client_min_messages = warning"
             ))
             .await?;
@@ -101,7 +103,8 @@ impl OpenSession {
         // A fencing token must be on disk before it is used.
         self.client
             .batch_execute(
-                "SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'",
+                "SELECT set_config('synchronous_commit', 'on', false) \
+                 WHERE current_setting('synchronous_commit') = 'off'",
             )
             .await?;
 

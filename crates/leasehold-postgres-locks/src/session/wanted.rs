@@ -36,7 +36,7 @@ pub struct WantedLock {
 
 impl WantedLock {
     /// Creates the settings for the exclusive lock of `key`. By default, it waits for
-    /// [`DEFAULT_WAIT`](crate::DEFAULT_WAIT), and has a [silence](Self::silence) of 10 s.
+    /// [`DEFAULT_WAIT`](crate::DEFAULT_WAIT), and has a [session timeout](Self::silence) of 10 s.
     pub fn new(key: impl Into<Key>) -> Self {
         Self { key: key.into(), wait: Some(crate::DEFAULT_WAIT), silence: DEFAULT_SILENCE }
     }
@@ -99,7 +99,7 @@ impl WantedLock {
             })
             .await?;
         // This covers two steps: the pooler check and the session's settings.
-        self.with_timeout(2 * STEP_TIMEOUT, self.configure(&session, probe)).await?;
+        self.with_timeout(2 * STEP_TIMEOUT, self.check_and_configure(&session, probe)).await?;
 
         self.lock(&session).await?;
         let sent_at = BootClock.now();
@@ -113,10 +113,11 @@ impl WantedLock {
         };
 
         // Confirm that the session still holds the lock before the caller relies on it.
-        lock.prove().await.map_err(not_locked)?;
+        lock.prove().await.map_err(to_acquire_error)?;
         Ok(lock)
     }
 
+    /// Runs one step of the acquisition, and fails with [`NotLocked::TimedOut`] after `within`.
     async fn with_timeout<T>(
         &self,
         within: Duration,
@@ -131,6 +132,7 @@ impl WantedLock {
         NotLocked::Postgres { key: self.key.clone(), error }
     }
 
+    /// Opens a session, and refuses it if the server is a standby.
     async fn connect_to_primary<M>(&self, config: &Config, tls: M) -> Result<OpenSession, NotLocked>
     where
         M: MakeTlsConnect<Socket>,
@@ -149,7 +151,7 @@ impl WantedLock {
 
     /// Uses the second connection, `probe`, to check that no pooler shares `session`, and then configures the
     /// session.
-    async fn configure(&self, session: &OpenSession, probe: OpenSession) -> Result<(), NotLocked> {
+    async fn check_and_configure(&self, session: &OpenSession, probe: OpenSession) -> Result<(), NotLocked> {
         let is_dedicated =
             is_one_session(&session.client, session.backend, &probe.client, POOLER_PROBE_TIMEOUT)
                 .await
@@ -202,7 +204,7 @@ impl WantedLock {
 }
 
 /// Converts the failure of a new lock's first confirmation to an error of the acquisition.
-fn not_locked(lost: SessionLost) -> NotLocked {
+fn to_acquire_error(lost: SessionLost) -> NotLocked {
     match lost {
         SessionLost::Failed { key, error } => NotLocked::Postgres { key, error },
         SessionLost::Silent { key, silence } => NotLocked::TimedOut { key, within: silence },

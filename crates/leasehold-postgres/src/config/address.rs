@@ -22,8 +22,7 @@ const MIN_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Parses an address, and takes missing parts from the environment.
 pub(super) fn parse(address: &str, env: Env<'_>) -> Result<Config, StoreErrorKind> {
-    // Errors never show anything after the scheme, because a malformed address may contain a password
-    // anywhere.
+    // These errors do not quote the address, because a malformed one may contain a password anywhere.
     let address = normalize(address)?;
     let Some((scheme, rest)) = address.split_once("://") else {
         return refuse(
@@ -45,13 +44,13 @@ pub(super) fn parse(address: &str, env: Env<'_>) -> Result<Config, StoreErrorKin
     let session_poll = parameters.timeout("session_poll", DEFAULT_SESSION_POLL)?;
     let migrates = parameters.flag("migrate")?.unwrap_or_default();
     let allows_read_only = parameters.flag("allow_read_only")?.unwrap_or_default();
-    let password = parameters.secret("password")?;
+    let explicit_password = parameters.secret("password")?;
 
     let settings = Settings::read(body, parameters, env)?;
     let tls = resolve_tls(&settings, env)?;
     limits.connect_timeout = settings.get("connect_timeout").map(parse_connect_timeout).transpose()?;
-    let server = servers::client(&settings, env)?;
-    let password = match password {
+    let server = servers::client_config(&settings, env)?;
+    let password = match explicit_password {
         None if server.get_password().is_none() => Password::from_passfile(&settings, &server, env)?,
         secret => secret.map(Password::Explicit),
     };
@@ -79,8 +78,8 @@ fn parse_pool_size(text: Option<String>) -> Result<usize, StoreErrorKind> {
     }
 }
 
-/// Parses a duration, or whole seconds as libpq does. libpq takes 0 for no limit, which becomes
-/// [`MAX_PATIENCE`].
+/// Parses a duration, or whole seconds as libpq does. Whole seconds are capped at [`MAX_PATIENCE`], the
+/// longest timeout of a store, which also replaces libpq's 0 for no limit.
 fn parse_connect_timeout(text: &str) -> Result<Duration, StoreErrorKind> {
     let timeout = match text.parse() {
         Ok(0) => MAX_PATIENCE,
@@ -98,6 +97,7 @@ fn resolve_tls(settings: &Settings, env: Env<'_>) -> Result<Tls, StoreErrorKind>
         .map(Trust::parse)
         .transpose()
         .or_else(|problem| settings.refuse("sslmode", problem))?;
+    // The default file of root certificates applies only with `sslmode=require` or a stronger mode.
     let roots = get("sslrootcert").or_else(|| match sslmode? {
         Trust::Disable | Trust::Prefer => None,
         _ => Some(service::find_user_file(".postgresql/root.crt", env)?.display().to_string()),
@@ -116,10 +116,10 @@ fn resolve_tls(settings: &Settings, env: Env<'_>) -> Result<Tls, StoreErrorKind>
     let is_direct = uses_direct_tls(settings, trust)?;
     let sends_sni = settings.get("sslsni") != Some("0");
 
-    let roots = roots.filter(|roots| roots != "system");
+    let roots_file = roots.filter(|roots| roots != "system");
     let with_client_files = |certificate, key| {
         let files = address::Tls::in_files([
-            ("sslrootcert", roots.clone()),
+            ("sslrootcert", roots_file.clone()),
             ("sslcert", certificate),
             ("sslkey", key),
         ])?;
@@ -175,7 +175,8 @@ fn uses_direct_tls(settings: &Settings, trust: Trust) -> Result<bool, StoreError
         // Direct TLS cannot fall back to plain text.
         Some("direct") if matches!(trust, Trust::Disable | Trust::Prefer) => {
             address::warn_once(
-                "sslnegotiation=direct or PGSSLNEGOTIATION is not used without sslmode=require or a stronger one",
+                "sslnegotiation=direct or PGSSLNEGOTIATION is not used without sslmode=require \
+                 or a stronger one",
             );
             false
         }

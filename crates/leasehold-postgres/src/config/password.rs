@@ -32,7 +32,8 @@ impl Password {
     /// Returns the password of the first host in the address that has a line in the password file. It is used
     /// for all hosts, because a primary and its standbys share their passwords.
     ///
-    /// As in libpq, the file is ignored with a warning if other users have access to it.
+    /// As in libpq, the file is ignored with a warning if other users have access to it. An unreadable file
+    /// is an error only if the address names it.
     pub(super) fn from_passfile(
         settings: &Settings,
         server: &Config,
@@ -90,11 +91,11 @@ fn lookup_keys(server: &Config) -> Vec<LookupKey> {
         let host = match host {
             Host::Tcp(name) => name.clone(),
             #[cfg(unix)]
-            Host::Unix(folder) if folder == path::Path::new(super::servers::SOCKET_DIRECTORY) => {
+            Host::Unix(directory) if directory == path::Path::new(super::servers::SOCKET_DIRECTORY) => {
                 "localhost".into()
             }
             #[cfg(unix)]
-            Host::Unix(folder) => folder.display().to_string(),
+            Host::Unix(directory) => directory.display().to_string(),
         };
         let [database, user] =
             [server.get_dbname(), server.get_user()].map(|name| name.unwrap_or_default().into());

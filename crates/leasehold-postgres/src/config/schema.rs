@@ -3,6 +3,7 @@
 use leasehold_core::{StoreErrorKind, driver::address::refuse};
 use std::{fmt, sync::Arc};
 
+/// The schema of a store whose address names none.
 pub(super) const DEFAULT: &str = "leasehold";
 
 /// The maximum length of a name, in bytes. Channel names contain the schema's name, and PostgreSQL truncates
@@ -42,8 +43,8 @@ impl Schema {
             return Ok(Self(name.into()));
         }
         refuse(format!(
-            "invalid schema {name:?}: use 1 to {MAX_BYTES} lower-case letters, digits and underscores, and do not \
-             begin with a digit or pg_"
+            "invalid schema {name:?}: use 1 to {MAX_BYTES} lower-case letters, digits and underscores, and \
+             do not begin with a digit or pg_"
         ))
     }
 

@@ -15,10 +15,10 @@ use tokio_postgres::{Config, config::TargetSessionAttrs};
 pub(super) const SOCKET_DIRECTORY: &str = "/var/run/postgresql";
 const DEFAULT_PORT: &str = "5432";
 
-/// Builds a client configuration for the same server and database that libpq would use. Warns if version
+/// Builds a client configuration for the same server and database that libpq would use. Warns if leasehold
 /// 0.1.0 would have connected elsewhere.
-pub(super) fn client(settings: &Settings, env: Env<'_>) -> Result<Config, StoreErrorKind> {
-    let mut client = settings.client()?;
+pub(super) fn client_config(settings: &Settings, env: Env<'_>) -> Result<Config, StoreErrorKind> {
+    let mut client = settings.base_config()?;
     add_hosts(&mut client, settings)?;
 
     // `USER` is the last resort, for a container that runs under a uid without a passwd entry.
@@ -51,7 +51,7 @@ pub(super) fn client(settings: &Settings, env: Env<'_>) -> Result<Config, StoreE
     Ok(client)
 }
 
-/// Warns if version 0.1.0 read the same address as another server or database. Old and new replicas would
+/// Warns if leasehold 0.1.0 read the same address as another server or database. Old and new replicas would
 /// then not share their leases.
 fn warn_if_location_changed(client: &Config, settings: &Settings, env: Env<'_>) {
     let host = settings.get("hostaddr").or_else(|| settings.get("host"));
@@ -60,8 +60,8 @@ fn warn_if_location_changed(client: &Config, settings: &Settings, env: Env<'_>) 
     // Earlier versions refused `service=`, so such an address cannot have changed its meaning.
     if location != former_location && settings.in_address("service").is_none() {
         warn_changed(&format!(
-            "the address means {location}, as it does to psql; earlier versions read it as {former_location}. Write it as \
-             postgres://USER@HOST:PORT/DATABASE"
+            "the address means {location}, as it does to psql; earlier versions read it as \
+             {former_location}. Write it as postgres://USER@HOST:PORT/DATABASE"
         ));
     }
 }
@@ -133,8 +133,8 @@ fn first_item<'a>(list: Option<&'a str>, default: &'a str) -> &'a str {
     if first.is_empty() { default } else { first }
 }
 
-/// Formats where version 0.1.0 would have connected. It preferred the host after the `@`, gave it port 5432,
-/// and read neither services nor `PGHOSTADDR`.
+/// Formats where leasehold 0.1.0 would have connected. It preferred the host after the `@`, with 5432 as its
+/// default port, and read neither services nor `PGHOSTADDR`.
 fn describe_former_location(settings: &Settings, env: Env<'_>) -> String {
     let get = |name, variable| settings.in_address(name).map(str::to_owned).or_else(|| env(variable));
     let (host, port) = match settings.authority.clone() {

@@ -28,8 +28,8 @@ const INTERPRETED: [(&str, &str); 16] = [
     ("sslsni", "PGSSLSNI"),
     ("sslnegotiation", "PGSSLNEGOTIATION"),
 ];
-/// Settings that are passed to the client unchanged, and their environment variables. The variable is empty
-/// if libpq has none.
+/// Settings that `tokio_postgres` parses, and their environment variables. The variable is empty if libpq has
+/// none. [`Config::connector`](super::Config::connector) later replaces the keepalive timings.
 const FORWARDED: [(&str, &str); 8] = [
     ("options", "PGOPTIONS"),
     ("application_name", "PGAPPNAME"),
@@ -53,13 +53,15 @@ const UNSUPPORTED: [(&str, &str, &[&str]); 7] = [
 ];
 
 /// Settings of libpq, Prisma, Supabase, Rails, pgx, sqlx and JDBC for their own pools, caches and sessions.
-const IGNORED_PARAMETERS: &str = "client_encoding fallback_application_name keepalives_count tcp_user_timeout sslcompression krbsrvname gsslib \
-    gssdelegation max_protocol_version pgbouncer connection_limit pool_timeout socket_timeout statement_cache_size supa workaround \
-    uselibpqcompat pool encoding charset serverVersion timeout checkout_timeout reaping_frequency reconnect prepared_statements \
-    advisory_locks prepared_statement_cache_size pool_size pool_max_conns pool_min_conns pool_max_conn_lifetime \
-    pool_max_conn_idle_time default_query_exec_mode statement_cache_capacity statement-cache-capacity binary_parameters \
-    statement_timeout timezone TimeZone search_path currentSchema prepareThreshold reWriteBatchedInserts stringtype tcpKeepAlive \
-    socketTimeout loginTimeout";
+/// They are accepted and ignored, so that an application's address can be reused.
+const IGNORED_PARAMETERS: &str = "client_encoding fallback_application_name keepalives_count \
+    tcp_user_timeout sslcompression krbsrvname gsslib gssdelegation max_protocol_version pgbouncer \
+    connection_limit pool_timeout socket_timeout statement_cache_size supa workaround uselibpqcompat pool \
+    encoding charset serverVersion timeout checkout_timeout reaping_frequency reconnect prepared_statements \
+    advisory_locks prepared_statement_cache_size pool_size pool_max_conns pool_min_conns \
+    pool_max_conn_lifetime pool_max_conn_idle_time default_query_exec_mode statement_cache_capacity \
+    statement-cache-capacity binary_parameters statement_timeout timezone TimeZone search_path currentSchema \
+    prepareThreshold reWriteBatchedInserts stringtype tcpKeepAlive socketTimeout loginTimeout";
 /// Other clients' names for settings of libpq.
 const ALIASES: [(&str, &str); 6] = [
     ("ssl-mode", "sslmode"),
@@ -148,6 +150,7 @@ impl Settings {
             if IGNORED_PARAMETERS.split_whitespace().any(|name| name == key) {
                 continue;
             }
+            // A service cannot refer to another service.
             let Some((name, _)) = all_settings().find(|(name, _)| *name == key && key != "service") else {
                 return refuse(format!("the service {service:?} sets {key}, which is not supported"));
             };
@@ -156,6 +159,7 @@ impl Settings {
         Ok(())
     }
 
+    /// Fills in the settings that are still absent from libpq's environment variables.
     fn read_environment(&mut self, env: Env<'_>) {
         for (name, variable) in all_settings().filter(|(_, variable)| !variable.is_empty()) {
             self.read_variable(name, variable, env);
@@ -261,7 +265,7 @@ impl Settings {
     }
 
     /// Builds a client configuration with the password, and the [`FORWARDED`] settings.
-    pub(super) fn client(&self) -> Result<tokio_postgres::Config, StoreErrorKind> {
+    pub(super) fn base_config(&self) -> Result<tokio_postgres::Config, StoreErrorKind> {
         let mut client = tokio_postgres::Config::new();
         let mut pairs = String::new();
         for (name, _) in FORWARDED {
