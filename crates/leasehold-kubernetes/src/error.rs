@@ -113,20 +113,10 @@ fn status_error(status: &Status) -> DriverError {
     error.because(message)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn gateway_errors_have_unknown_outcome() {
-        for (code, is_unknown) in
-            [(408, true), (499, true), (502, true), (504, true), (422, false), (429, false)]
-        {
-            assert_eq!(
-                status_error(&Status { code, ..Status::default() }).is_unknown(),
-                is_unknown,
-                "{code}"
-            );
-        }
+#[test]
+fn gateway_errors_have_unknown_outcome() {
+    for (code, is_unknown) in [(408, true), (499, true), (502, true), (504, true), (422, false), (429, false)]
+    {
+        assert_eq!(status_error(&Status { code, ..Status::default() }).is_unknown(), is_unknown, "{code}");
     }
 }
