@@ -8,6 +8,7 @@ use crate::{
 };
 use std::{fmt::Write, thread, time::Duration};
 
+/// The environment variable that selects a single trial.
 pub(crate) const SEED_VARIABLE: &str = "LEASEHOLD_SEED";
 /// How many of the libraries' last messages a report shows: about a screen.
 const MAX_LAST_MESSAGES: usize = 30;
@@ -22,9 +23,10 @@ const MAX_REPETITIONS: usize = 3;
 pub(crate) enum Extent {
     /// Only the last [`MAX_LAST_MESSAGES`].
     Last,
-    /// The last messages, and the notable ones from the first fault on. After shrinking, each fault is a part
-    /// of the cause.
+    /// The last messages, and the *notable* ones from the first fault on: warnings, errors and acquisitions
+    /// of leases. Used after shrinking, when the first fault is likely a part of the cause.
     SinceFirstFault,
+    /// Every message.
     All,
 }
 
@@ -44,16 +46,17 @@ impl Failure {
         Self { trial, original_fault_count: outcome.injected.len(), outcome, extent, warning: None }
     }
 
-    /// Describes how many faults shrinking has left. The text is empty if it has removed none.
-    fn shrinking_summary(&self) -> String {
+    /// Returns the first line of the report, which says how many faults remain if shrinking has removed any.
+    fn headline(&self) -> String {
+        let seed = self.trial.seed;
         let original = self.original_fault_count;
         let remaining = self.outcome.injected.len();
         if remaining >= original {
-            String::new()
+            format!("seed {seed} has failed:\n")
         } else if remaining == 0 {
-            format!(", also without any of its {original} faults")
+            format!("seed {seed} has failed, also without any of its {original} faults:\n")
         } else {
-            format!(", also with only {remaining} of its {original} faults")
+            format!("seed {seed} has failed, also with only {remaining} of its {original} faults:\n")
         }
     }
 }
@@ -76,9 +79,10 @@ impl Reporter {
         let _ = std::io::Write::write_all(&mut std::io::stderr(), notice.as_bytes());
     }
 
+    /// Formats the log, message and output of a failure, followed by the command that repeats it.
     pub(crate) fn report(&self, failure: &Failure) -> String {
         let Failure { trial, outcome, extent, warning, .. } = failure;
-        let mut report = format!("seed {} has failed{}:\n", trial.seed, failure.shrinking_summary());
+        let mut report = failure.headline();
 
         let visible_lines = select_lines(&outcome.lines, *extent);
         for line in &visible_lines {

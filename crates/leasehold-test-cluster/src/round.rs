@@ -1,7 +1,7 @@
 //! Plans and runs a *round*: a set of overlapping faults, at random times or at critical moments.
 //!
-//! A plan depends only on the seed, and each of its faults has a number. So a later run can leave some out,
-//! and keep the others.
+//! For a given test, the seed determines the plan. Each fault of a plan has a number, so a later run can
+//! leave some out and keep the others.
 //!
 //! A [`Moment`] is a short step of a process, such as a commit, that a randomly timed fault would seldom hit.
 //! The probabilities below only weight the search. Changing one, or the order of the draws, changes the plans
@@ -28,7 +28,8 @@ use tokio::{
 
 /// The time that each replica has to stop in a rolling restart, and to start.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a fault waits for its moment.
+/// How long a fault waits for its moment. Also the length of the faults that provoke a moment, and of late
+/// searches.
 const MOMENT_TIMEOUT: Duration = Duration::from_secs(12);
 /// The default ttl of a lease.
 const DEFAULT_TTL: Duration = Duration::from_secs(10);
@@ -38,12 +39,17 @@ const MAX_TTL: Duration = Duration::from_secs(20);
 /// The subset of faults that one seed uses. Leaving some out makes the others frequent enough to reach rare
 /// states.
 pub(crate) struct FaultSelection {
+    /// The names of the kinds from which randomly timed faults are drawn.
     kinds: Vec<&'static str>,
+    /// The moments at which a round may inject faults.
     moments: Vec<Moment>,
-    // The remaining faults exist only on PostgreSQL.
+    /// Whether commits are kept open with all their locks. PostgreSQL only.
     opens_commits: bool,
+    /// Whether another transaction locks the rows of entities. PostgreSQL only.
     locks_rows: bool,
+    /// Whether commits arrive a second time. PostgreSQL only.
     duplicates_commits: bool,
+    /// Whether *searches*, the queries for due work, are answered late. PostgreSQL only.
     delays_searches: bool,
 }
 
@@ -59,6 +65,7 @@ enum Length {
     },
 }
 
+/// What a [`Step`] injects.
 enum PlannedFault {
     /// This fault begins at the time of its step. Without a length, it lasts until the next round.
     Timed { fault: Fault, length: Option<Length> },
@@ -92,7 +99,8 @@ struct TargetedFault {
     length: Length,
 }
 
-/// The replicas that the lasting faults of a round leave working.
+/// The replicas that must keep working under *lasting* faults, which stay active until the next round.
+/// [`choose_spared`] picks some of each program.
 struct Spared {
     hosts: Vec<Host>,
     /// Whether two replicas of each program are spared, so that a third party can tell which of two replicas
@@ -101,6 +109,7 @@ struct Spared {
 }
 
 impl FaultSelection {
+    /// Draws the selection of a seed.
     pub(crate) fn choose(rng: &mut StdRng, is_postgres: bool) -> Self {
         let count = rng.random_range(4..=Kind::NAMES.len());
         let mut moments = Vec::new();
@@ -156,6 +165,7 @@ impl FaultSelection {
         plan
     }
 
+    /// Plans the selected faults that exist only on PostgreSQL. The plan is empty on SQLite.
     fn plan_for_postgres(&self, rng: &mut StdRng) -> Vec<Step> {
         let mut plan = Vec::new();
         if self.opens_commits {
@@ -334,6 +344,7 @@ impl Length {
         Self::Fixed(random_millis(rng, 20..=max_millis))
     }
 
+    /// Resolves the length against the ttls observed so far, or [`DEFAULT_TTL`] if there are none.
     fn duration(self, world: &World) -> Duration {
         match self {
             Self::Fixed(length) => length,
@@ -389,6 +400,7 @@ impl PlannedFault {
     }
 }
 
+/// Shuts each replica down in turn, and ends that fault so that its supervisor starts it again.
 async fn rolling_restart(world: &World, origin: Origin) {
     for host in 1..=world.replica_count() {
         let stop = Fault { host: Some(host), kind: Kind::Shutdown { within: RESTART_TIMEOUT } };

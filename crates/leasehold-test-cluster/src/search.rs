@@ -32,11 +32,12 @@ const MAX_SHRINKING_RUNS: usize = 40;
 /// How many letters of their messages two failures must share to count as the same.
 const SIGNATURE_LEN: usize = 40;
 
+/// What a search does with the first failure that it finds.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Goal {
     /// Report the first failure as it is.
     AnyFailure,
-    /// Shrink the first failure before reporting it.
+    /// Announce each failure at once, and shrink the first one, if possible, before reporting it.
     SmallFailure,
 }
 
@@ -99,6 +100,7 @@ fn search_erased<'a>(
 fn run_single_trial(trial: Trial, test: &Test<'_>) -> Findings {
     let reporter = Reporter::new();
     let is_debugged = std::env::var_os(DEBUG_VARIABLE).is_some_and(|value| !value.is_empty() && value != "0");
+    // A debugger needs the trial in this process, and the watchdog would take a breakpoint for a hang.
     let outcome = if replay::is_available() {
         if is_debugged { subprocess::run_here(&trial, test) } else { Launcher::new().run(&trial) }
     } else if is_debugged {
@@ -164,7 +166,8 @@ fn announce_failure(reporter: &Reporter, trial: &Trial, failure: &str) {
     let seed = trial.seed;
     let command = reporter.command(trial);
     reporter.announce(&format!(
-        "seed {seed} has failed: {failure}\nIts report may take minutes. This runs it as it is:\n{command}"
+        "seed {seed} has failed: {failure}\n\
+         Its report may take minutes. This command repeats the run with all its faults:\n{command}"
     ));
 }
 
@@ -179,6 +182,7 @@ fn run_in_shared_process(trial: &Trial, extent: Extent, reporter: &Reporter, tes
     watchdog::watch(&journal, on_hang, || simulation::run(trial, &journal, test))
 }
 
+/// Parses [`SEED_VARIABLE`]. Returns `None` if it is unset or blank, and panics if it is malformed.
 fn trial_from_env() -> Option<Trial> {
     let text = std::env::var(SEED_VARIABLE).ok().filter(|text| !text.trim().is_empty())?;
     let Ok(trial) = text.parse::<Trial>() else {
@@ -231,8 +235,9 @@ fn repeat_and_shrink(mut failure: Failure, run: impl Fn(&Trial) -> Outcome) -> F
             Some(_) => "has failed in another way",
         };
         failure.warning = Some(format!(
-            "Warning: this seed does not repeat. A second run {difference}, so the command below may not show this failure. Look for \
-             other threads, `spawn_blocking`, `rand` 0.8, `ring`, the maps of `hashbrown`, files, and values from before the call of `run`."
+            "Warning: this seed does not repeat. A second run {difference}, so the command below may not \
+             show this failure. Look for other threads, `spawn_blocking`, `rand` 0.8, `ring`, the maps of \
+             `hashbrown`, files, and values from before the call of `run`."
         ));
     }
 
@@ -244,7 +249,7 @@ fn repeat_and_shrink(mut failure: Failure, run: impl Fn(&Trial) -> Outcome) -> F
 }
 
 /// Minimizes the faults by delta debugging: tries removing all of them, then each half, each quarter and so
-/// on. A removal is kept if the run still fails in the same way.
+/// on. A removal stands if the run still fails in the same way. Tries at most [`MAX_SHRINKING_RUNS`] runs.
 fn shrink(mut trial: Trial, mut outcome: Outcome, run: impl Fn(&Trial) -> Outcome) -> (Trial, Outcome) {
     let original_signature = failure_signature(&outcome);
     let mut runs = 0;
@@ -348,8 +353,7 @@ mod without_exact_replay {
     #[ignore = "takes long"]
     fn a_hang_ends_the_program_with_a_report() {
         let mut process = Process::spawn(Process::role(ROLE).env("LEASEHOLD_PATIENCE", "4")).unwrap();
-        // The test harness exits with 101 when a test fails.
-        assert_eq!(process.blocking_exit(PATIENCE).code(), Some(101));
+        assert_eq!(process.blocking_exit(PATIENCE).code(), Some(TESTS_FAILED));
         for part in ["the last words", "client hangs"] {
             blocking_eventually(part, || process.printed().1.contains(part));
         }

@@ -26,7 +26,7 @@ use std::{
 use tokio::sync::Notify;
 use tracing::subscriber::NoSubscriber;
 
-/// The simulated time after which a test counts as hung.
+/// The simulated time after which an unfinished test fails.
 const MAX_RUN_TIME: Duration = Duration::from_hours(1);
 /// How far ahead of real time a run starts if std's clock is not simulated. The clock of a new process begins
 /// at std's time and can only advance, so real time must never overtake the run.
@@ -35,7 +35,8 @@ const HEAD_START: Duration = Duration::from_hours(24 * 365);
 /// A type-erased test, so that the seed search is compiled once rather than per test.
 pub(crate) type Test<'t> = dyn Fn(Cluster) -> LocalBoxFuture<'t, Result<(), BoxError>> + Sync + 't;
 
-/// Runs a trial on this thread.
+/// Runs a trial on this thread, and records its log and panics in `journal`. An error or a panic of the test
+/// becomes the failure of the outcome.
 pub(crate) fn run(trial: &Trial, journal: &Arc<Journal>, test: &Test<'_>) -> Outcome {
     LOG.set(Log::new(journal.clone()));
     panics::record_this_thread(journal, Thread::Main);

@@ -98,6 +98,7 @@ impl Launcher {
         }
     }
 
+    /// Starts one child process for `trial`, and waits for it. `detail` is how much its journal records.
     fn launch(&self, trial: &Trial, detail: Detail) -> Result<ChildExit, BoxError> {
         let dir = tempfile::tempdir()?;
         let request = Request { earlier: self.earlier.clone(), trial: trial.clone(), detail };
@@ -160,6 +161,7 @@ impl Launcher {
         socket.set_read_timeout(Some(CHECK_INTERVAL))?;
 
         let time_limit = watchdog::hang_timeout();
+        // The total time of the reads that have timed out.
         let mut silent_time = Duration::ZERO;
         let mut output = OutputTail::default();
         let status = loop {
@@ -173,8 +175,9 @@ impl Launcher {
                     // only warn.
                     if silent_time == time_limit && !journal_path.exists() {
                         self.reporter.announce(&format!(
-                            "the process of a seed has not reached the call of `run` after {time_limit:?}. It runs the test function \
-                             again, so it may wait for a lock or a port that the test holds."
+                            "the process of a seed has not reached the call of `run` after {time_limit:?}. \
+                             It runs the test function again, so it may wait for a lock or a port that the \
+                             test holds."
                         ));
                     }
                 }
@@ -200,6 +203,7 @@ struct OutputTail {
 }
 
 impl OutputTail {
+    /// Reads once, and discards the oldest bytes beyond the limit. Returns the number of bytes read.
     fn read_from(&mut self, stream: &mut impl Read) -> io::Result<usize> {
         let mut buffer = [0; 8192];
         let length = stream.read(&mut buffer)?;
@@ -263,12 +267,13 @@ pub(crate) fn run_here(trial: &Trial, test: &Test<'_>) -> Outcome {
     on_new_thread(|| run_deterministically(trial, &Arc::default(), test))
 }
 
-/// Calls `run` on a new thread. The test's own thread has already seeded its hash maps, and may be inside a
-/// runtime.
+/// Calls the closure on a new thread, and waits for it. A trial cannot use the test's own thread, which has
+/// already seeded its hash maps and may be inside a runtime.
 pub(crate) fn on_new_thread(run: impl FnOnce() -> Outcome + Send) -> Outcome {
     thread::scope(|scope| scope.spawn(run).join()).expect("a trial catches its panics")
 }
 
+/// Runs a trial under exact replay of its seed, and records the panics of all threads in `journal`.
 fn run_deterministically(trial: &Trial, journal: &Arc<Journal>, test: &Test<'_>) -> Outcome {
     panics::record_all_threads(journal);
     replay::begin(trial.seed);

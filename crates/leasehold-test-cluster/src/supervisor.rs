@@ -54,7 +54,8 @@ impl Supervisor {
         Self { host, running: None, not_before: now }
     }
 
-    /// Runs the replica for one tick. An error fails the run.
+    /// Runs the replica for one tick, and starts, pauses, shuts down or kills its process as the active
+    /// faults demand. An error fails the run.
     pub(crate) fn run_tick(&mut self, wiring: &Rc<Wiring>, now: Instant) -> Result<(), BoxError> {
         let world = &wiring.world;
         let host = self.host;
@@ -90,7 +91,9 @@ impl Supervisor {
         }
 
         let exit = running.process.run(now, now + TICK, &world.interrupt);
-        if world.has_aborted.take() {
+        // All hosts share the flag, so clear it before the next one runs.
+        let has_aborted = world.has_aborted.take();
+        if has_aborted {
             self.not_before = now + RESTART_DELAY;
             return self.kill(world, CrashScope::Process);
         }

@@ -38,7 +38,7 @@ pub struct Template {
 /// The result of one trial.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Outcome {
-    /// How many planned faults have come due.
+    /// How many planned faults have come due. After a hang or a crash, only the injected ones are known.
     pub(crate) faults: u64,
     /// The numbers of the planned faults that were injected.
     #[serde(rename = "struck")]
@@ -60,7 +60,7 @@ pub(crate) struct Outcome {
 }
 
 impl Outcome {
-    /// Reconstructs the outcome of a run that has hung or died from its journal.
+    /// Uses the journal to reconstruct the outcome of a run that has hung or crashed.
     pub(crate) fn from_journal(journal: &Journal, failure: String) -> Self {
         let lines = journal.lines();
         let fault_number = |line: &Line| if let Source::Fault(number) = line.source { number } else { None };

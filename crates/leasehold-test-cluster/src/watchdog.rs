@@ -2,7 +2,7 @@
 //!
 //! The watchdog counts only the time in which the run's thread computes or sleeps. The time in which that
 //! thread waits for a processor or a disk, or in which the whole process is stopped, says nothing about the
-//! run.
+//! run. Without Linux's `/proc`, the thread's state is unknown, and it is treated as asleep.
 
 use crate::{faults::host_name, journal::Journal, trial::Outcome};
 use std::{
@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+/// The environment variable that sets the time limit of a turn, in seconds.
 const TIMEOUT_VARIABLE: &str = "LEASEHOLD_PATIENCE";
 /// The default time limit of a turn. A turn takes milliseconds, but may wait for a real server on a busy
 /// machine.
@@ -25,7 +26,7 @@ const CLOCK_TICK: Duration = Duration::from_millis(10);
 const USER_TIME_FIELD: usize = 11;
 const SYSTEM_TIME_FIELD: usize = 12;
 
-/// Returns how much real time a turn may take.
+/// Returns how much real time a turn may take. Panics if [`TIMEOUT_VARIABLE`] has an invalid value.
 pub(crate) fn hang_timeout() -> Duration {
     let text = std::env::var(TIMEOUT_VARIABLE).unwrap_or_default();
     if text.trim().is_empty() {
@@ -33,7 +34,7 @@ pub(crate) fn hang_timeout() -> Duration {
     }
     match text.trim().parse() {
         Ok(seconds @ 1..) => Duration::from_secs(seconds),
-        _ => panic!("{TIMEOUT_VARIABLE} is {text:?}, which is no whole number of seconds above 0"),
+        _ => panic!("{TIMEOUT_VARIABLE} is {text:?}; expected a whole number of seconds above 0"),
     }
 }
 
@@ -78,8 +79,10 @@ pub(crate) fn watch<T>(
 fn outcome_of_hang(journal: &Journal, time_limit: Duration) -> Outcome {
     let host = host_name(journal.turn().unwrap_or_default().host);
     let mut failure = format!(
-        "{host} hangs: the simulated time has stood still for {time_limit:?} of real time. Look for a loop that never sleeps, a deadlock, \
-         a call that blocks, or a timeout of std, which cannot expire meanwhile. LEASEHOLD_DEBUG=1 lets a debugger show where. If the work needs that long, set {TIMEOUT_VARIABLE} to more seconds"
+        "{host} hangs: the simulated time has stood still for {time_limit:?} of real time. Look for a loop \
+         that never sleeps, a deadlock, a call that blocks, or a timeout of std, which cannot expire \
+         meanwhile. LEASEHOLD_DEBUG=1 lets a debugger show where. If the work needs that long, set \
+         {TIMEOUT_VARIABLE} to more seconds"
     );
     if let Some(panic) = journal.panic.get() {
         failure += &format!(". Before that, {panic}");

@@ -58,7 +58,8 @@ impl Wiring {
         self.connect(CLIENT, node).await
     }
 
-    /// Starts the node of `host`, on the simulated store and clocks.
+    /// Starts the node of `host` on the simulated store and clocks, and gives the world the handle that
+    /// injects faults into its requests to the store.
     pub(crate) async fn start_node(&self, host: Host) -> Result<Node, BoxError> {
         let world = &self.world;
         let mut capabilities = world.store.capabilities().clone();
@@ -126,7 +127,7 @@ impl Wiring {
     }
 
     fn clocked_parts(&self) -> &ClockedParts {
-        self.clocked_parts.get().expect("the client is made first")
+        self.clocked_parts.get().expect("`connect_client` is called first")
     }
 }
 

@@ -48,6 +48,7 @@ pub(crate) fn current() -> Option<Rc<World>> {
 /// The user's program for a replica. Its result is kept alive until the process ends.
 pub(crate) type Main = dyn Fn(Replica) -> LocalBoxFuture<'static, Result<Box<dyn Any>, BoxError>>;
 
+/// The state of the process on a [`Machine`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Status {
     Down,
@@ -59,13 +60,16 @@ pub(crate) enum Status {
 /// A simulated host, which outlives the processes that run on it.
 pub(crate) struct Machine {
     pub(crate) main: Rc<Main>,
-    /// Identifies the call of `Cluster::start` that has added this replica.
+    /// Identifies the call of `Cluster::start` that has added this replica, by the number of replicas before
+    /// that call.
     pub(crate) program: Host,
     pub(crate) status: Status,
 }
 
+/// The shared state of one run. All simulated processes take turns on one thread, so cells suffice.
 pub(crate) struct World {
     pub(crate) trial: Trial,
+    /// The simulated network, which also holds the active faults.
     pub(crate) links: Arc<Links>,
     /// The machine at index 0 is host 1.
     pub(crate) machines: RefCell<Vec<Machine>>,
@@ -90,8 +94,9 @@ pub(crate) struct World {
     pub(crate) store_clock: ManualClock,
     /// The round-trip times to the store, for the hosts that have one.
     pub(crate) round_trips: RefCell<BTreeMap<Host, Duration>>,
+    /// The limit on the store's throughput, if the test has set one.
     pub(crate) store_capacity: OnceCell<Arc<Capacity>>,
-    /// For each host, the handle that injects faults into its requests to the store.
+    /// For each host, its *store plan*: the handle that injects faults into its requests to the store.
     store_plans: RefCell<Vec<(Host, Faults)>>,
     /// Runs raw SQL on the database. Set once the database is open.
     pub(crate) sql: OnceCell<Sql>,
@@ -158,7 +163,7 @@ impl World {
         origin
     }
 
-    /// Starts a fault. Returns `false` if the trial leaves this fault out.
+    /// Counts, logs and starts a fault. If the trial leaves it out, only counts it and returns `false`.
     ///
     /// `moment` is the critical step that has triggered the fault, if any. The running process is then
     /// interrupted, so that the fault takes effect at that step.
@@ -200,6 +205,7 @@ impl World {
         }
     }
 
+    /// Propagates a change of the active faults to the subscribers and the store plans.
     fn on_change(&self) {
         self.changes.send_replace(());
         self.update_store_plans();

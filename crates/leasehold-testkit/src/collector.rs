@@ -50,7 +50,7 @@ impl Collector {
     /// Starts a collector.
     ///
     /// # Errors
-    /// If no port can be bound, or no thread can be spawned.
+    /// If no port can be bound, or the runtime or its thread cannot be created.
     pub fn start() -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         listener.set_nonblocking(true)?;
@@ -86,6 +86,9 @@ impl Collector {
     }
 
     /// Returns whether the text occurs anywhere in the received data.
+    ///
+    /// # Panics
+    /// If `text` is empty.
     #[must_use]
     pub fn has_seen(&self, text: &str) -> bool {
         self.records.with(|records| records.raw.windows(text.len()).any(|part| part == text.as_bytes()))

@@ -34,8 +34,8 @@
 //!   holder's process.
 //! * [`run_all`] runs all cases in one test, so that they can share a server.
 //!
-//! No case depends on the speed of the machine: a lease that must stay held has a ttl of at least half an
-//! hour, or the longest that the store allows.
+//! The cases tolerate a slow machine: a lease that must stay held has a ttl of at least half an hour, or the
+//! longest that the store allows.
 //!
 //! Some cases cannot run against every store. They are reported on stderr as `not run: CASE: REASON`:
 //!
@@ -103,8 +103,8 @@ pub struct Case {
 }
 
 impl Case {
-    /// Returns whether the case renews a claim or waits for an expiry. In [`RealTime`], such a case takes
-    /// seconds.
+    /// Returns whether the case waits for a claim or another entry to age or expire. In [`RealTime`], such a
+    /// case takes seconds.
     #[must_use]
     pub fn is_timed(&self) -> bool {
         const TIMED_NAME_PARTS: [&str; 15] = [
@@ -127,7 +127,7 @@ impl Case {
         TIMED_NAME_PARTS.iter().any(|part| self.name.contains(part))
     }
 
-    /// Returns why this case cannot run on `subject`, or `None` if it can.
+    /// Returns why this case cannot run, if `subject` lacks a damage hook or simulated time that it needs.
     fn skip_reason(&self, subject: &Subject) -> Option<&'static str> {
         if self.name.starts_with("rule_08_") && subject.damage().is_none() {
             Some("the subject does not say how to damage a record (Subject::damaged_by)")
@@ -162,7 +162,7 @@ __leasehold_cases!([registry]);
 /// [`conformance!`](crate::conformance!) call this.
 ///
 /// # Panics
-/// If the store breaks the case's rule, or hangs.
+/// If the store breaks the case's rule or hangs, or if no case has this name.
 pub fn run<F: Future<Output = Subject>>(name: &str, build: impl FnOnce() -> F) {
     if let Err(reason) = run_erased(name, Box::pin(async { build().await })) {
         report_not_run(name, reason);
@@ -200,8 +200,8 @@ pub fn run_each<F: Future<Output = Subject>>(
 /// of the case, from which it can derive a unique key prefix.
 ///
 /// # Panics
-/// Panics if any case failed or could not run on its subject. All cases run first, and the message lists the
-/// failures.
+/// Panics if any case failed, or could not run because its subject cannot damage a record or simulate time.
+/// All cases run first, and the message lists the failures.
 pub fn run_all<F: Future<Output = Subject>>(build: impl Fn(usize) -> F + Sync) {
     let next_number = AtomicUsize::new(0);
     let run_remaining_cases = || {
@@ -239,8 +239,8 @@ fn run_on_named_thread<F: Future<Output = Subject>>(
     }
 }
 
-/// Runs a case, or returns why it cannot run. This function is not generic, so that the runtime is compiled
-/// only once.
+/// Runs a case, or returns its [`Case::skip_reason`]. A case for unsupported shared holds is reported as not
+/// run, and returns `Ok`. This function is not generic, so that the runtime is compiled only once.
 fn run_erased(name: &str, subject: LocalBoxFuture<'_, Subject>) -> Result<(), &'static str> {
     let case = CASES.iter().find(|case| case.name == name).expect("a case of this suite");
     // Two workers, so that concurrent requests are really concurrent.

@@ -101,7 +101,8 @@ pub(super) fn points(request: ExportMetricsServiceRequest) -> Vec<Point> {
     points
 }
 
-/// Returns the points of one metric. Points without a value and unsupported kinds of metric are skipped.
+/// Returns the points of a gauge, a sum or a histogram, and none for any other metric. The points of gauges
+/// and sums are skipped if they have no value.
 fn metric_points(metric: Metric, instance: &str) -> Vec<Point> {
     let Metric { name, unit, data, .. } = metric;
     let new_point = |labels: Vec<KeyValue>, value: f64| Point {
@@ -137,6 +138,7 @@ fn metric_points(metric: Metric, instance: &str) -> Vec<Point> {
     }
 }
 
+/// Renders strings, numbers and booleans plainly, and any other value in its `Debug` form.
 fn attributes(pairs: Vec<KeyValue>) -> Attributes {
     let text = |value: Option<Value>| match value {
         Some(Value::StringValue(text)) => text,

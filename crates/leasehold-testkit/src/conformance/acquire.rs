@@ -26,9 +26,9 @@ pub(super) async fn rule_01_a_free_lease_is_granted_with_a_fence(s: Subject) {
     let LeaseState::Held { held_for, crash_witness, .. } = record.state else { panic!("{record:?}") };
     assert!(held_for <= s.ttl && !crash_witness, "{held_for:?}");
 
-    let refused = expect_held(s.other.acquire(&s.request("feed", "b")).await);
-    assert_eq!((refused.by, refused.fence, refused.reserved), (replica("a"), fence, false));
-    assert!(!refused.remaining.is_zero() && refused.remaining <= s.ttl, "{:?}", refused.remaining);
+    let held = expect_held(s.other.acquire(&s.request("feed", "b")).await);
+    assert_eq!((held.by, held.fence, held.reserved), (replica("a"), fence, false));
+    assert!(!held.remaining.is_zero() && held.remaining <= s.ttl, "{:?}", held.remaining);
 }
 
 /// Tokens increase (I2) and only one term is alive (I3), even when requests race through two handles.
@@ -44,7 +44,10 @@ pub(super) async fn rule_01_of_many_requests_at_once_exactly_one_is_granted(s: S
         let mut losers = Vec::new();
         for answer in futures_util::future::join_all(requests).await {
             match answer.expect("acquire does not panic") {
-                Acquire::Granted(granted) => assert!(winner.replace(granted.claim).is_none(), "two winners"),
+                Acquire::Granted(granted) => {
+                    assert!(winner.is_none(), "two winners");
+                    winner = Some(granted.claim);
+                }
                 Acquire::Held(held) => losers.push(held),
                 failed => panic!("neither granted nor held: {failed:?}"),
             }
@@ -76,7 +79,7 @@ pub(super) async fn rule_01_an_old_floor_changes_nothing(s: Subject) {
     let request = AcquireRequest { floor: Some(fence(3)), ..s.request("feed", "b") };
     let second = won(s.store.acquire(&request).await).claim.fence;
     assert!(second > first.fence);
-    // The floor of a refused request does not move the counter either.
+    // The floor of a request that finds the lease held does not move the counter either.
     let request = AcquireRequest { floor: Some(fence(second.get() + 1_000)), ..s.request("feed", "c") };
     assert_eq!(expect_held(s.store.acquire(&request).await).fence, second);
     assert_eq!(s.record("feed").await.counter, Some(second));
@@ -110,6 +113,7 @@ pub(super) async fn rule_02_renewing_and_repeating_do_not_move_the_counter(s: Su
 
 /// If the reply to an attempt was lost, the repeated request must recognise its own claim.
 pub(super) async fn rule_04_a_repeated_attempt_gets_the_same_answer_and_more_time(s: Subject) {
+    // Release a first term with a note, which the repeated answer must carry too.
     let first = s.win("feed", "a").await.claim;
     let note = Note::new(first.fence, *b"left").expect("small");
     let options = ReleaseOptions { note: Some(note.clone()), trace: trace(2), ..ReleaseOptions::default() };
@@ -160,8 +164,8 @@ pub(super) async fn rule_04_an_attempt_is_spent_when_its_term_has_ended(s: Subje
 /// Only the same attempt can acquire a held lease again. The same replica ID is not enough.
 pub(super) async fn rule_04_another_attempt_of_the_same_replica_is_another_candidate(s: Subject) {
     let claim = s.win("feed", "a").await.claim;
-    let refused = expect_held(s.store.acquire(&s.request("feed", "a")).await);
-    assert_eq!((refused.by, refused.fence), (replica("a"), claim.fence));
+    let held = expect_held(s.store.acquire(&s.request("feed", "a")).await);
+    assert_eq!((held.by, held.fence), (replica("a"), claim.fence));
     assert_eq!(s.record("feed").await.claim(), Some(&claim));
 }
 

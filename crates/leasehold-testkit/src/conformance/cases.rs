@@ -113,6 +113,7 @@ macro_rules! conformance {
     };
 }
 
+/// The callback of `conformance!`, which expands each case into a `#[test]`.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __leasehold_tests {

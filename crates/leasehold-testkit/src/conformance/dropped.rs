@@ -118,7 +118,8 @@ async fn drop_forced_releases(s: &Subject, claim: &Claim) {
     Stepper::at_every_await(async |stepper| {
         let completed = stepper.run(s.store.force_release(&feed, &operator, "test")).await.is_some();
         match s.other.acquire(&s.request("feed", "b")).await {
-            // The dropped forced release may still be in flight, and end this claim.
+            // The lease was free. Release it for the next step, and tolerate `NotHolder`: a dropped forced
+            // release may still be in flight, and end this claim first.
             Acquire::Granted(granted) => {
                 match s.store.release(&granted.claim, &ReleaseOptions::default()).await {
                     Release::Released => {}
@@ -126,6 +127,7 @@ async fn drop_forced_releases(s: &Subject, claim: &Claim) {
                     failed => panic!("{failed:?}"),
                 }
             }
+            // No forced release has taken effect yet.
             Acquire::Held(held) => assert_eq!(held.fence, claim.fence),
             failed => panic!("{failed:?}"),
         }

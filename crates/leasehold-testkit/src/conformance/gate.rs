@@ -127,7 +127,8 @@ pub(super) async fn a_shared_gate_opens_for_a_higher_fence_when_all_have_left(s:
     let file = resource("file");
     let feed = lease("feed");
     let first = s.store.share_gate(&file, &feed, old).await.expect("a free gate");
-    // A guard without `highest` comes from the default implementation, which admits one caller at a time.
+    // `highest` tells a holder of a higher token that waits. A guard without it comes from the default
+    // implementation, which admits one caller at a time.
     let highest_rx = first.highest();
     let mut guards = vec![first];
     if highest_rx.is_some() {
@@ -138,6 +139,7 @@ pub(super) async fn a_shared_gate_opens_for_a_higher_fence_when_all_have_left(s:
     }
     let mut waiting = std::pin::pin!(s.other.share_gate(&file, &feed, new));
     if let Some(mut highest_rx) = highest_rx {
+        // Drive the waiting request until the holder learns of its token.
         tokio::select! {
             seen = highest_rx.wait_for(|token| *token == new) => drop(seen.expect("its holder is told")),
             answer = &mut waiting => panic!("the gate was held: {answer:?}"),

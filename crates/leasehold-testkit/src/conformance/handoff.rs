@@ -1,7 +1,7 @@
-//! Conformance cases for handoffs: a release may reserve the lease for a successor, for a limited time (rule
-//! 5).
+//! Conformance cases for handoffs (rule 5): a release may reserve the lease for a successor, for a limited
+//! time called the *window*.
 //!
-//! That time is the *window*. A release may also leave a *note*, bytes that the next holder inherits.
+//! A release may also leave a *note*, bytes that the next holder inherits.
 //! [`Subject::part`] releases a claim with such options.
 //!
 //! The rules are listed in [`leasehold_core::store`], invariants such as I2 in `docs/invariants.md`, and bugs
@@ -41,10 +41,10 @@ pub(super) async fn rule_05_until_the_window_ends_only_the_successor_is_granted(
     );
 
     for outsider in ["c", "a"] {
-        let refused = expect_held(s.other.acquire(&s.request("feed", outsider)).await);
-        assert_eq!((refused.by, refused.fence), (replica("b"), old_claim.fence));
-        assert!(refused.reserved);
-        assert!(!refused.remaining.is_zero() && refused.remaining <= s.ttl);
+        let held = expect_held(s.other.acquire(&s.request("feed", outsider)).await);
+        assert_eq!((held.by, held.fence), (replica("b"), old_claim.fence));
+        assert!(held.reserved);
+        assert!(!held.remaining.is_zero() && held.remaining <= s.ttl);
     }
 
     let granted = won(s.other.acquire(&s.request("feed", "b")).await);
@@ -82,10 +82,8 @@ pub(super) async fn rule_05_a_successor_is_known_by_its_exact_name(s: Subject) {
     s.part(&old_claim, &ReleaseOptions { successor: Some((successor, s.ttl)), ..ReleaseOptions::default() })
         .await;
     for similar_id in ["dev-server", "dev_", "Dev", "dev ", "de"] {
-        assert!(
-            expect_held(s.store.acquire(&s.request("feed", similar_id)).await).reserved,
-            "{similar_id:?}"
-        );
+        let held = expect_held(s.store.acquire(&s.request("feed", similar_id)).await);
+        assert!(held.reserved, "{similar_id:?}");
     }
     let _ = won(s.store.acquire(&s.request("feed", "dev")).await);
 }

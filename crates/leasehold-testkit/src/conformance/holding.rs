@@ -127,6 +127,7 @@ pub(super) async fn rule_03_a_claim_on_a_lease_never_held_is_no_claim(s: Subject
     assert_eq!(s.record("never").await, LeaseRecord::unknown(claim.name));
 }
 
+/// The result of [`expire_and_take_over`].
 struct Takeover {
     /// The claim that has expired.
     old: Claim,
@@ -144,6 +145,7 @@ async fn expire_and_take_over(s: &Subject) -> Takeover {
     Takeover { old, new, record: s.record("feed").await }
 }
 
+/// Renews a single claim through `store`, for the subject's ttl.
 async fn renew(s: &Subject, store: &SharedStore, claim: &Claim) -> Renew {
     let mut answers = store.renew(&[Renewal { claim: claim.clone(), ttl: s.ttl }]).await;
     assert_eq!(answers.len(), 1);
