@@ -35,6 +35,7 @@ struct Holder {
 }
 
 impl Holder {
+    /// Acquires a lease, in shared mode if `is_shared`, and retries until it is granted.
     async fn acquire(store: &impl LeaseStore, name: &str, is_shared: bool) -> Self {
         let acquire = async || {
             let mut acquire_request = AcquireRequest { ttl: TTL, ..request(name, "holder") };
@@ -77,6 +78,7 @@ impl Holder {
         }
     }
 
+    /// Sends one renewal, and returns its answer as an event for [`Tenure`].
     async fn renew(&self, store: &impl LeaseStore, sent: Moment) -> Event {
         let renewal = [Renewal { claim: self.claim.clone(), ttl: TTL }];
         let answer = match as_renewal(store.renew(&renewal)).await.remove(0) {
@@ -124,7 +126,7 @@ pub async fn frozen_leader(
         pause();
         sleep(TTL + TTL / 5).await;
         resume();
-        // Each holder renews within this time, and so learns what the former leader has done.
+        // Each holder renews within this time, and so learns whether the resumed server has ended its claim.
         sleep(TTL / 2).await;
     };
 
@@ -152,7 +154,7 @@ async fn take_over(rival: &impl LeaseStore, claim: &Claim) {
 /// on the open connections.
 ///
 /// `store` must connect through `proxy` and use the default timeouts. `is_shared` selects shared instead of
-/// exclusive leases.
+/// exclusive leases. The scenario takes 45 s.
 ///
 /// # Panics
 /// If a term is lost.
@@ -229,7 +231,7 @@ pub async fn full_blocking_pool(proxy: &Proxy, store: &impl LeaseStore) {
     keep(store, &claim).await;
 }
 
-/// Occupies each blocking thread of the runtime, until the result is dropped.
+/// Occupies every blocking thread of a runtime with tokio's default limit, until the result is dropped.
 #[must_use]
 pub fn fill_blocking_pool() -> impl Sized {
     /// Tokio's default limit.

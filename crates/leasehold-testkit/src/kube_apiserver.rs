@@ -1,5 +1,5 @@
 //! Starts a real Kubernetes API server for tests, with its own etcd, TLS and RBAC. It takes seconds to start,
-//! and needs 300 MB.
+//! and needs 300 MB of memory.
 //!
 //! ```no_run
 //! # async fn test() -> Result<(), leasehold_testkit::server::StartError> {
@@ -42,7 +42,7 @@ pub struct KubeApiServer {
 }
 
 impl KubeApiServer {
-    /// The token of the user.
+    /// The bearer token of the user `app`.
     pub const TOKEN: &'static str = "canary-token";
 
     /// Starts the server, and waits until it accepts requests from the user `app`. The packages `kubernetes`
@@ -70,20 +70,20 @@ impl KubeApiServer {
         Ok(server)
     }
 
-    /// Returns the address of a store on this server.
+    /// Returns the URL of a store on this server. Writes the [kubeconfig](Self::kubeconfig) that it names.
     #[must_use]
     pub fn url(&self) -> String {
         self.url_by(self.addr())
     }
 
-    /// Returns the address of a store that reaches this server through `addr`, such as a
-    /// [proxy](crate::Proxy).
+    /// Like [`Self::url`], but the store connects through `addr`, such as a [proxy](crate::Proxy).
     #[must_use]
     pub fn url_by(&self, addr: SocketAddr) -> String {
         format!("kubernetes:default?kubeconfig={}", self.kubeconfig(addr, Self::TOKEN).display())
     }
 
-    /// Writes a kubeconfig with this address and token, and returns its path.
+    /// Returns the path of a kubeconfig with this address and token. The file is written on the first call
+    /// for each port and token.
     ///
     /// # Panics
     /// If it cannot be written.
@@ -108,7 +108,8 @@ impl KubeApiServer {
         &self.admin_kubeconfig
     }
 
-    /// Runs `kubectl` as the administrator with the arguments `words`, and returns its output.
+    /// Runs `kubectl` as the administrator with the arguments `words`. Blocks until it exits, and returns its
+    /// output.
     ///
     /// # Errors
     /// If it fails. The error contains its output.
@@ -202,8 +203,12 @@ fn prepare_args(etcd: SocketAddr, dir: &Path, port: u16) -> Vec<OsString> {
 
     // Requests are logged on receipt, so that each is in the log before it is answered.
     let audit = json!({
-        "apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": ["ResponseStarted", "ResponseComplete", "Panic"],
-        "rules": [{ "level": "Metadata", "users": ["app"], "resources": [{ "group": "coordination.k8s.io" }] }],
+        "apiVersion": "audit.k8s.io/v1",
+        "kind": "Policy",
+        "omitStages": ["ResponseStarted", "ResponseComplete", "Panic"],
+        "rules": [
+            { "level": "Metadata", "users": ["app"], "resources": [{ "group": "coordination.k8s.io" }] },
+        ],
     });
     // If a write fails, the server reports the missing file.
     fs::write(dir.join("audit.json"), audit.to_string()).ok();

@@ -72,14 +72,16 @@ impl KubernetesServer {
         Ok(server)
     }
 
-    /// Returns the URL of a store on this server.
+    /// Returns the URL of a store on this server. Writes the [kubeconfig](Self::kubeconfig) that it names.
+    ///
+    /// # Panics
+    /// If the kubeconfig cannot be written.
     #[must_use]
     pub fn url(&self) -> String {
         self.url_by(self.addr)
     }
 
-    /// Returns the URL of a store that reaches this server through `addr`, such as a
-    /// [proxy](crate::Proxy).
+    /// Like [`Self::url`], but the store connects through `addr`, such as a [proxy](crate::Proxy).
     ///
     /// # Panics
     /// If the kubeconfig cannot be written.
@@ -111,7 +113,7 @@ impl KubernetesServer {
         self.gate.allow(verbs);
     }
 
-    /// Returns the number of requests for each verb.
+    /// Returns the number of requests on leases for each verb, including the forbidden ones.
     #[must_use]
     pub fn asked(&self) -> BTreeMap<String, u64> {
         self.gate.request_counts()
@@ -133,7 +135,7 @@ impl KubernetesServer {
     /// Restarts the server with the same port and data. A server that still runs is killed first.
     ///
     /// # Errors
-    /// If its port was taken meanwhile.
+    /// If its port was taken meanwhile, or its runtime cannot be created.
     pub fn restart(&mut self) -> io::Result<()> {
         self.kill();
         let addr = self.addr;
@@ -150,7 +152,8 @@ impl KubernetesServer {
         Ok(())
     }
 
-    /// Stops answering requests until it is [resumed](Self::resume). Connections stay open.
+    /// Holds new requests until the server is [resumed](Self::resume). Connections stay open, and running
+    /// watches continue.
     pub fn pause(&self) {
         self.gate.set_paused(true);
     }

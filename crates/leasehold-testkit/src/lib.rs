@@ -1,14 +1,19 @@
-//! Conformance suite, faults, real-server launchers, history checks and simulation for leasehold and its
-//! stores.
+//! Test tools for leasehold and its stores: conformance suites, fault injection, launchers for real servers,
+//! history checks and simulation.
 //!
-//! The servers, `process` and `needs` exist only on Unix. The rest also builds for Windows.
+//! To test a store, start with [`conformance`](mod@conformance). To test a resource that checks fencing
+//! tokens, use [`fenced_resource!`]. To test an application under faults, wrap its store in a
+//! [`FaultyStore`], or connect it through a [`Proxy`].
+//!
+//! The launchers, `process` and `needs` exist only on Unix. The rest also builds for Windows.
 //!
 //! # Map
-//! * `collector` (a feature): receives traces and metrics, by OTLP.
+//! * `collector` (needs the feature of that name): receives traces and metrics over OTLP.
 //! * [`conformance`](mod@conformance): the contract of a store as tests, for built-in and third-party stores.
 //! * [`fenced`](mod@fenced): the contract of a fenced resource as tests, for authors of adapters.
 //! * [`faults`]: injects faults between a program and its store, in process or on the wire.
 //! * [`history`]: event logs, and the invariants checked over them.
+//! * `kubernetes` (needs the feature of that name): a fake API server for `Lease` objects.
 //! * [`needs`]: the programs and privileges that a test needs, and where programs are found.
 //! * [`outages`](mod@outages): the server failures that a store must survive, as tests.
 //! * [`process`] and [`server`]: real programs that end with their test; [`redis`], [`postgres`], [`etcd`],

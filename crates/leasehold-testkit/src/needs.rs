@@ -15,14 +15,15 @@ use std::{
 /// 2. in `target/tools`, where `cargo xtask servers` installs it;
 /// 3. on `PATH` and in `/usr/sbin`, unless the package's name ends in a version number.
 ///
-/// If the program is not found, or the variable names a missing path, this reports the unmet need and returns
-/// a path that does not exist.
+/// If the program is not found, or the variable names an absolute path that is missing, this reports the
+/// unmet need and returns a path that does not exist.
 #[must_use]
 pub fn program(package: &str, name: &str) -> PathBuf {
     find(package, name).unwrap_or_else(|| report_missing(package, name))
 }
 
-/// Like [`program`], but returns `None` if the program is not installed.
+/// Like [`program`], but returns `None` without a report if the program is not installed. A missing absolute
+/// path in the environment variable is still reported and returned.
 pub(crate) fn find(package: &str, name: &str) -> Option<PathBuf> {
     if let Some(value) = env::var_os(env_var_name(package))
         && !value.is_empty()
@@ -103,6 +104,7 @@ pub fn namespaces(options: &[&str]) {
     require(result.is_ok_and(|status| status.success()), need);
 }
 
+/// Reports `need` and panics, unless `is_met`. `need` has the form `what is missing; how to get it`.
 #[track_caller]
 fn require(is_met: bool, need: &str) {
     if !is_met {

@@ -6,11 +6,11 @@
 //! - A function that starts a server, which may be your own [`Server`](crate::server::Server).
 //! - A function that opens a store on that server, connecting to a given address.
 //! - Optionally, three substrings that identify the acquire, renew and release requests for the lease `feed`
-//!   on the wire. Pass them if the store can find out whether a write was applied after losing its reply.
+//!   on the wire. Pass them if the store can find out whether a write was applied after losing its answer.
 //!
 //! Where a check takes `store` and `other`, they are two independent clients of the same server.
 //!
-//! Each function leaves its lease free, so they can also run one after another on one server.
+//! Each check leaves its lease free, so the checks can also run one after another on one server.
 //!
 //! Configure the store with short timeouts, because the checks wait for them to fire while the server is
 //! paused. Most checks retry a request that times out spuriously. [`lost_answers`] does not, so give it a
@@ -18,7 +18,7 @@
 //!
 //! ```ignore
 //! leasehold_testkit::outages!(server, open, ["\"cas\""; 3]);
-//! leasehold_testkit::restarts!(server, open); // where the server keeps what it has
+//! leasehold_testkit::restarts!(server, open); // Only if the server persists its data.
 //!
 //! async fn server() -> ConsulServer {
 //!     Consul::new().start().await.unwrap()
@@ -74,6 +74,8 @@ macro_rules! outages {
 }
 
 /// Generates a `#[tokio::test]` that crashes and restarts the server. The server must persist its data.
+///
+/// Takes the first two [arguments of `outages!`](mod@crate::outages).
 #[macro_export]
 macro_rules! restarts {
     ($server:path, $open:path) => {
@@ -86,19 +88,20 @@ macro_rules! restarts {
     };
 }
 
-/// Checks that the store recovers from lost replies to an acquire, a renewal and a release. `changes` holds a
+/// Checks that the store recovers from lost answers to an acquire, a renewal and a release. `changes` holds a
 /// substring that identifies each of these three requests on the wire. The store must connect through the
 /// proxy.
 ///
 /// # Panics
 /// If the store mistakes its own change for another's, or if no answer was lost.
 pub async fn lost_answers(proxy: &Proxy, store: &impl LeaseStore, changes: [&str; 3]) {
-    // Use another lease first, so that any setup on first use is done before replies are lost.
+    // Use another lease first, so that any setup on first use is done before answers are lost.
     round(store, "other").await;
 
     let [acquire_pattern, renewal_pattern, release_pattern] = changes;
     proxy.lose_reply_to(1, acquire_pattern);
     let claim = win(store, "feed").await.claim;
+    // The proxy counts a broken connection for each answer that it drops.
     assert_eq!(proxy.broken(), 1);
 
     proxy.lose_reply_to(1, renewal_pattern);
@@ -214,7 +217,7 @@ pub async fn retry<T, E: Debug>(mut attempt: impl AsyncFnMut() -> Result<T, E>) 
 /// Acquires a free lease, and retries on store errors.
 ///
 /// # Panics
-/// If the lease is held, or as [`retry`].
+/// If the lease is held, or if no attempt succeeds within [`PATIENCE`].
 pub async fn retry_acquire(store: &impl LeaseStore, request: &AcquireRequest) -> Claim {
     retry(async || match store.acquire(request).await {
         Acquire::Granted(granted) => Ok(granted.claim),

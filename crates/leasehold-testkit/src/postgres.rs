@@ -50,9 +50,9 @@ const SMALL_WAL_SEGMENT_MIB: u32 = 1;
 
 /// A builder for a PostgreSQL server.
 ///
-/// The server does not sync its writes to the disk. Its data still survives a restart, even after SIGKILL,
-/// because the operating system keeps it. Only a crash of the whole machine would lose it, which no test can
-/// cause. [`Self::fsync`] makes commits as slow as in production.
+/// By default, the server does not sync its writes to the disk. Its data still survives a restart, even after
+/// SIGKILL, because the operating system keeps it. Only a crash of the whole machine would lose it, which no
+/// test can cause. [`Self::fsync`] makes commits as slow as in production.
 #[derive(Debug, Clone, Default)]
 pub struct Postgres {
     flavour: Flavour,
@@ -117,7 +117,7 @@ impl Postgres {
         self
     }
 
-    /// Adds a line of `pg_hba.conf` in front of the others, such as `host all app 127.0.0.1/32 reject`.
+    /// Adds a line to `pg_hba.conf`, ahead of the default lines, such as `host all app 127.0.0.1/32 reject`.
     #[must_use]
     pub fn hba(mut self, line: &str) -> Self {
         self.hba.push(line.to_owned());
@@ -125,6 +125,8 @@ impl Postgres {
     }
 
     /// Makes the server a hot standby of `primary`. It is read-only until [`PostgresServer::promote`].
+    ///
+    /// This also selects the primary's [`Flavour`].
     #[must_use]
     pub fn standby_of(mut self, primary: &PostgresServer) -> Self {
         self.primary = Some(Primary { dir: primary.dir().to_owned(), port: primary.addr().port() });
@@ -138,7 +140,7 @@ impl Postgres {
     /// [`StartError`] if the server did not start.
     ///
     /// # Panics
-    /// If the password cannot be set.
+    /// If the data directory cannot be created, or the password cannot be set.
     pub async fn start(self) -> Result<PostgresServer, StartError> {
         let programs = flavour::Programs::of(self.flavour)?;
         let builder = self.clone();

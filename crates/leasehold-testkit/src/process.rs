@@ -8,7 +8,7 @@
 //! let within = Duration::from_secs(10);
 //! let mut child = Process::spawn(Command::new("leasehold").args(["elect", "feed", "--", "worker"]))?;
 //! child.line("leading", within).await;
-//! child.pause(); // Also stops all its descendants.
+//! child.pause(); // Also pauses all its descendants.
 //! child.resume();
 //! child.signal(Signal::TERM);
 //! assert!(child.exit(within).await.success());
@@ -109,11 +109,11 @@ impl Process {
         self.pid.as_raw_nonzero().get().cast_unsigned()
     }
 
-    /// Waits for a line on its standard output that contains `text`, and returns it. That line and all before
-    /// it are consumed, so the next call continues after it.
+    /// Waits for a line on standard output that contains `text`, and returns it. That line and all before it
+    /// are consumed, so the next call continues after it.
     ///
     /// # Panics
-    /// If no such line comes in time, or the output ends before.
+    /// If no such line comes in time, or the output ends first.
     pub async fn line(&mut self, text: &str, within: Duration) -> String {
         match self.stdout.find(text, within).await {
             Some(line) => line,
@@ -189,13 +189,13 @@ impl Process {
         }
     }
 
-    /// Freezes the program and everything it started, and returns when they are frozen.
+    /// Pauses the program and its descendants with SIGSTOP, and blocks until the signal has taken effect.
     pub fn pause(&self) {
-        let mut frozen = Vec::new();
+        let mut paused = Vec::new();
         // A process may fork before it stops, so repeat until a scan finds no new descendant.
         loop {
             let tree = if self.status.is_none() { family::process_tree(self.pid) } else { Vec::new() };
-            let running: Vec<_> = tree.into_iter().filter(|member| !frozen.contains(member)).collect();
+            let running: Vec<_> = tree.into_iter().filter(|member| !paused.contains(member)).collect();
             if running.is_empty() {
                 break;
             }
@@ -205,7 +205,7 @@ impl Process {
             for member in &running {
                 family::wait_until_stopped(*member);
             }
-            frozen.extend(running);
+            paused.extend(running);
         }
 
         // Also stop the group, because the scan misses orphans, and finds no descendants without `/proc`.
@@ -238,7 +238,7 @@ impl Process {
         status.unwrap_or_else(|_| panic!("it did not end within {within:?}; {}", self.report()))
     }
 
-    /// As [`exit`](Self::exit), for a test without a runtime.
+    /// Like [`exit`](Self::exit), but blocks the thread, for a test without a runtime.
     ///
     /// # Panics
     /// If it does not end in time.
@@ -260,6 +260,7 @@ impl Process {
         }
     }
 
+    /// Reaps the child if it has exited, and records its status.
     fn try_wait(&mut self) -> Option<ExitStatus> {
         self.status = self.child.try_wait().expect("only this value waits for its child");
         self.status

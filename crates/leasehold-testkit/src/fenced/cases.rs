@@ -2,7 +2,8 @@
 //! tests.
 //!
 //! A *fence* is a fencing token, and a *mark* is where a resource keeps the highest one that it has accepted
-//! for a lease. Invariants such as I1 are listed in `docs/invariants.md`.
+//! for a lease. A *term* is the time for which one writer holds the lease under one token. Invariants such as
+//! I1 are listed in `docs/invariants.md`.
 
 use super::{CASE_TIMEOUT, Counter, Resource, halfway::Control, term};
 use crate::stepper::Stepper;
@@ -24,6 +25,7 @@ fn mark(resource: &str, lease: &str) -> Mark {
     Mark::new(resource, lease).expect("good names")
 }
 
+/// Returns the mark that most cases write under.
 fn invoices() -> Mark {
     mark("invoices", "invoice-run")
 }
@@ -31,8 +33,8 @@ fn invoices() -> Mark {
 /// Writes `number` under the token of the same number, and asserts that it can be read back.
 async fn assert_accepted(resource: &impl Resource, mark: &Mark, number: u64) {
     let result = resource.write(mark, &fence(number), number).await;
-    assert!(result.is_ok(), "{mark} was to accept fence {number}: {result:?}");
-    assert_eq!(resource.read(mark).await, Some(number), "what {mark} has accepted is there to be read");
+    assert!(result.is_ok(), "{mark} should have accepted fence {number}: {result:?}");
+    assert_eq!(resource.read(mark).await, Some(number), "the accepted write to {mark} should be readable");
 }
 
 /// Asserts that the token `number` is refused as lower than `highest`, and that nothing is written.
@@ -47,6 +49,7 @@ async fn assert_stale(resource: &impl Resource, mark: &Mark, number: u64, highes
     assert_eq!(resource.read(mark).await, before, "a refused write changes nothing");
 }
 
+/// A token may be used for several writes, and tokens need not be consecutive.
 pub async fn an_equal_or_a_higher_fence_is_accepted(resource: impl Resource) {
     // Most real fencing tokens are a server's time in milliseconds.
     for number in [1, 1, 2, 9, 10, 10, 100, 1_790_000_000_000, 1_790_000_000_001] {
@@ -66,6 +69,7 @@ pub async fn a_lower_fence_is_told_the_highest_and_changes_nothing(resource: imp
     assert_stale(&resource, &invoices(), 10, 11).await;
 }
 
+/// A token more than [`MAX_JUMP`] above the mark is refused, so that it cannot lock out legitimate writers.
 pub async fn an_absurd_fence_shuts_nobody_out(resource: impl Resource) {
     assert_accepted(&resource, &invoices(), 7).await;
     for absurd in [8 + MAX_JUMP, Fence::MAX.get()] {
@@ -79,6 +83,7 @@ pub async fn an_absurd_fence_shuts_nobody_out(resource: impl Resource) {
     assert_accepted(&resource, &invoices(), 8 + MAX_JUMP).await;
 }
 
+/// [`MAX_JUMP`] does not apply to the first write under a mark.
 pub async fn the_first_fence_may_be_any(resource: impl Resource) {
     let highest = Fence::MAX.get();
     assert_accepted(&resource, &invoices(), highest).await;
@@ -98,6 +103,7 @@ pub async fn a_writer_whose_term_is_over_writes_nothing(resource: impl Resource)
     assert_eq!(resource.read(&invoices()).await, Some(1));
 }
 
+/// One resource tracks the tokens of different leases independently.
 pub async fn marks_of_two_leases_are_apart(resource: impl Resource) {
     let other = mark("invoices", "corrections");
     assert_accepted(&resource, &invoices(), 10).await;
@@ -106,6 +112,7 @@ pub async fn marks_of_two_leases_are_apart(resource: impl Resource) {
     assert_stale(&resource, &other, 1, 2).await;
 }
 
+/// Distinct names never share a mark, whatever separators, escapes or Unicode forms they contain.
 pub async fn marks_with_odd_names_are_apart(resource: impl Resource) {
     let long = "é".repeat(100);
     let names = [
@@ -175,13 +182,17 @@ pub async fn writers_at_once_leave_what_the_highest_fence_wrote(resource: impl R
     assert_stale(&*resource, &invoices(), HIGHEST - 1, HIGHEST).await;
 }
 
+/// A writer that holds a different lease is refused, and its higher token does not raise the mark.
 pub async fn a_term_of_another_lease_writes_nothing(resource: impl Resource) {
     assert_accepted(&resource, &invoices(), 7).await;
     let other = term(&mark("invoices", "corrections"), fence(9), CASE_TIMEOUT);
     let permit = other.grant().check().expect("its term has just begun");
     for writer in [other.grant() as &dyn Writer, &permit] {
         let refused = resource.write(&invoices(), writer, FORBIDDEN_VALUE).await;
-        assert!(matches!(refused, Err(FencedError::OtherLease { .. })), "{refused:?}: call `Mark::present`");
+        assert!(
+            matches!(refused, Err(FencedError::OtherLease { .. })),
+            "expected `OtherLease`, got {refused:?}; the adapter must call `Mark::present`"
+        );
         assert_eq!(resource.read(&invoices()).await, Some(7));
     }
     assert_accepted(&resource, &invoices(), 7).await;
@@ -255,7 +266,7 @@ async fn interrupt_halfway(counter: impl Counter, interruption: Interruption) {
         Ok(result) => result,
         Err(_) => successor.await,
     };
-    assert!(matches!(successor_result, Ok(Ok(()))), "the successor was to write: {successor_result:?}");
+    assert!(matches!(successor_result, Ok(Ok(()))), "the successor's write failed: {successor_result:?}");
 
     // The counter began at 7, and each accepted increment must have added one.
     let expected = match (interruption, &old_result) {
@@ -266,18 +277,22 @@ async fn interrupt_halfway(counter: impl Counter, interruption: Interruption) {
     assert_eq!(counter.read(&invoices()).await, Some(expected), "the old writer was told {old_result:?}");
 }
 
+/// A writer that pauses between its read and its write does not overwrite its successor.
 pub async fn a_writer_that_stalls_halfway_overwrites_no_successor(counter: impl Counter) {
     interrupt_halfway(counter, Interruption::Stall).await;
 }
 
+/// A writer that is aborted between its read and its write does not overwrite its successor.
 pub async fn a_writer_that_is_dropped_halfway_overwrites_no_successor(counter: impl Counter) {
     interrupt_halfway(counter, Interruption::Drop).await;
 }
 
+/// A writer that loses its session or lock between its read and its write does not overwrite its successor.
 pub async fn a_writer_that_loses_its_guard_halfway_overwrites_no_successor(counter: impl Counter) {
     interrupt_halfway(counter, Interruption::LostGuard).await;
 }
 
+/// If the paused writer's increment is accepted, the successor's increment builds on it.
 pub async fn a_successor_reads_what_was_accepted_before_it(counter: impl Counter) {
     interrupt_halfway(counter, Interruption::StallWithReadingSuccessor).await;
 }

@@ -27,7 +27,7 @@ pub struct Event {
     pub what: What,
 }
 
-/// What happened.
+/// The kind of an [`Event`], with its details.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "what", rename_all = "kebab-case")]
 pub enum What {
@@ -81,8 +81,8 @@ pub enum What {
     },
     /// The store ended a claim before its expiry.
     Vacated,
-    /// The store may have ended a claim from now on, although its holder is alive: a release was forced, or
-    /// the store lost the session of the holder's crash witness, whose end it interprets as a crash.
+    /// From this time on, the store may have ended a claim whose holder is alive. Either a release was
+    /// forced, or the store lost the session by which it detects a crash of the holder.
     Revoked,
     /// A replica wants the lease.
     Wanted,

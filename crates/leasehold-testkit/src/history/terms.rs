@@ -51,9 +51,9 @@ pub(super) fn claims<'a>(events: &[&'a Event]) -> Vec<ClaimSpan<'a>> {
         .filter(|event| event.what == What::Revoked)
         .map(|event| (event.fence, event.at))
         .collect();
-    // Tokens normally increase, so the matching claim is almost always the last. With a broken store it may
-    // be an earlier one.
     for event in events {
+        // Search backwards: tokens normally increase, so the matching claim is almost always the last. With a
+        // broken store it may be an earlier one.
         let live_claim =
             claims.iter_mut().rev().find(|claim| claim.fence == event.fence && claim.end > event.at);
         let is_revoked = revoked_at.get(&event.fence).is_some_and(|at| *at <= event.at);
@@ -77,6 +77,7 @@ pub(super) fn claims<'a>(events: &[&'a Event]) -> Vec<ClaimSpan<'a>> {
     claims
 }
 
+/// One interval during which a replica's process was stopped.
 struct Pause {
     start: u64,
     /// `None` if the replica was never resumed.

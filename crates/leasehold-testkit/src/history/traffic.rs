@@ -17,7 +17,7 @@ pub struct Traffic {
     pub takeovers: usize,
     /// Terms whose predecessor was not released. Always 0 for a history without the store's events.
     pub expiries: usize,
-    /// Handoffs in which the former leader learned that its successor had taken over.
+    /// [`What::HandedOver`] events: a former leader learned that its successor leads.
     pub handovers: usize,
     /// Writes that a resource accepted.
     pub accepted: usize,
@@ -100,7 +100,7 @@ impl Traffic {
         Ok(counts)
     }
 
-    /// Like [`Traffic::check`], but takes counts instead of a history.
+    /// Checks that `found` reaches the minimum counts in `self`.
     ///
     /// # Errors
     /// [`Vacuous`] names the first count that is too low.

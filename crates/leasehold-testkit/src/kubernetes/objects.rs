@@ -30,7 +30,7 @@ pub(super) struct Objects {
 #[derive(Debug, Default)]
 struct State {
     objects: BTreeMap<String, Value>,
-    /// The number of the last change.
+    /// The current version. Each change increments it, and so does discarding the history.
     version: u64,
     history: Vec<Arc<Change>>,
     /// Changes up to this version are no longer available to watches.
@@ -92,7 +92,8 @@ impl Objects {
         Ok(self.put(&mut state, object))
     }
 
-    /// Replaces an object if its uid and version match, or creates it if it is missing.
+    /// Replaces an object if its version matches, or creates it if it is missing. If `object` has a uid, an
+    /// object with that uid must already exist.
     pub(super) fn update(&self, name: &str, mut object: Value, manager: &str) -> ApiResult<UpdateOutcome> {
         if object_name(&object) != name {
             let message = format!(
@@ -176,6 +177,7 @@ impl Objects {
         Ok(state.history.iter().filter(|change| change.version > version).cloned().collect())
     }
 
+    /// Returns a receiver that is notified after each change, and when the history is discarded.
     pub(super) fn subscribe(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
@@ -199,6 +201,7 @@ impl Objects {
         object
     }
 
+    /// Increments the version, appends the change to the history, and wakes the watches.
     fn record_change(&self, state: &mut State, before: Option<Value>, after: Option<Value>) {
         state.version += 1;
         state.history.push(Arc::new(Change { version: state.version, before, after }));

@@ -75,7 +75,8 @@ impl Refusal {
     /// Refuses an update of an object that was removed, and perhaps created again.
     pub(super) fn uid_mismatch(name: &str, expected: &str, actual: &str) -> Self {
         let cause = format!(
-            "StorageError: invalid object, Code: 4, Key: /registry/leases/default/{name}, ResourceVersion: 0, AdditionalErrorMsg: \
+            "StorageError: invalid object, Code: 4, Key: /registry/leases/default/{name}, \
+             ResourceVersion: 0, AdditionalErrorMsg: \
              Precondition failed: UID in precondition: {expected}, UID in object meta: {actual}"
         );
         Self::conflict(name, &cause)
@@ -86,8 +87,9 @@ impl Refusal {
     pub(super) fn precondition_failed(name: &str, field: &str, expected: &str, actual: &str) -> Self {
         let likely_cause = if field == "UID" { "been deleted and then recreated" } else { "been modified" };
         let message = format!(
-            "Operation cannot be fulfilled on Lease.coordination.k8s.io {name:?}: the {field} in the precondition ({expected}) does not \
-             match the {field} in record ({actual}). The object might have {likely_cause}"
+            "Operation cannot be fulfilled on Lease.coordination.k8s.io {name:?}: \
+             the {field} in the precondition ({expected}) does not match the {field} in record ({actual}). \
+             The object might have {likely_cause}"
         );
         let details = json!({ "name": name, "group": "coordination.k8s.io", "kind": "Lease" });
         Self::new(409, "Conflict", message, details)
@@ -131,8 +133,8 @@ impl Refusal {
     pub(super) fn forbidden(verb: &str, namespace: &str, name: &str) -> Self {
         let quoted_name = if name.is_empty() { String::new() } else { format!(" {name:?}") };
         let message = format!(
-            "leases.coordination.k8s.io{quoted_name} is forbidden: User \"test\" cannot {verb} resource \"leases\" in API group \
-             \"coordination.k8s.io\" in the namespace {namespace:?}"
+            "leases.coordination.k8s.io{quoted_name} is forbidden: User \"test\" cannot {verb} \
+             resource \"leases\" in API group \"coordination.k8s.io\" in the namespace {namespace:?}"
         );
         Self::for_lease(403, "Forbidden", name, message)
     }

@@ -25,8 +25,7 @@ use tokio::sync::watch;
 /// How long a watch lasts if the client sets no `timeoutSeconds`.
 const DEFAULT_WATCH_TIMEOUT_SECS: u64 = 1_800;
 
-/// The controls that each request passes: the allowed verbs, the request counters, and the switch that pauses
-/// the server.
+/// The state through which a test restricts and counts the requests on leases, and pauses the server.
 #[derive(Debug, Default)]
 pub(super) struct Gate {
     /// `None` allows every verb.
@@ -63,8 +62,10 @@ impl Gate {
     }
 }
 
+/// The query parameters of a request.
 type Parameters = BTreeMap<String, String>;
 
+/// The state that all request handlers share.
 struct Server {
     objects: Arc<Objects>,
     gate: Arc<Gate>,
@@ -125,12 +126,13 @@ fn parse_body(body: &str) -> ApiResult<Value> {
     parsed.map_err(|error| Refusal::bad_request(format!("the object provided is unrecognized: {error}")))
 }
 
-/// Returns the field manager that the client names.
+/// Returns the field manager that the client names, or `unknown`.
 fn field_manager(parameters: &Parameters) -> &str {
     parameters.get("fieldManager").map_or("unknown", String::as_str)
 }
 
 impl Server {
+    /// Answers a `SelfSubjectAccessReview`, with which a client asks whether it may use a verb.
     fn handle_access_review(&self, body: &str) -> ApiResult<Response> {
         let mut review = parse_body(body)?;
         let attributes = &review["spec"]["resourceAttributes"];
@@ -141,6 +143,7 @@ impl Server {
         Ok((StatusCode::CREATED, Json(review)).into_response())
     }
 
+    /// Creates a lease for a `POST`. Treats any other method as a watch or a list.
     fn handle_collection(
         &self,
         method: &Method,
@@ -214,6 +217,7 @@ impl Server {
         Ok(Json(list).into_response())
     }
 
+    /// Gets, updates or deletes the lease `name`.
     fn handle_object(
         &self,
         method: &Method,
@@ -239,6 +243,7 @@ impl Server {
                 UpdateOutcome::Created(object) => (StatusCode::CREATED, object),
                 UpdateOutcome::Replaced(object) => (StatusCode::OK, object),
             },
+            // Only "delete" is left.
             _ => (StatusCode::OK, self.objects.delete(name, &parse_body(body)?)?),
         };
         Ok((status, Json(object)).into_response())

@@ -1,6 +1,6 @@
 //! Validates `Lease` objects for the fake Kubernetes API server.
 //!
-//! The error messages imitate those of the real server.
+//! The error messages imitate those of the real server, including their grammar.
 
 use super::refusal::{ApiResult, Refusal};
 use serde_json::{Map, Value};
@@ -72,7 +72,8 @@ fn check_spec(name: &str, spec: &Value) -> ApiResult<()> {
             && !is_micro_time(time)
         {
             let message = format!(
-                "Lease in version \"v1\" cannot be handled as a Lease: parsing time {time:?} as \"2006-01-02T15:04:05.000000Z07:00\""
+                "Lease in version \"v1\" cannot be handled as a Lease: \
+                 parsing time {time:?} as \"2006-01-02T15:04:05.000000Z07:00\""
             );
             return Err(Refusal::bad_request(message));
         }
@@ -86,6 +87,7 @@ fn fields(map: &Value) -> impl Iterator<Item = (&str, &str)> + Clone {
     entries.map(|(name, value)| (name.as_str(), value.as_str().unwrap_or_default()))
 }
 
+/// Returns whether `name` is a lowercase RFC 1123 subdomain, as Kubernetes defines it.
 fn is_subdomain(name: &str) -> bool {
     let is_part = |part: &str| {
         let is_allowed = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'-';
@@ -94,7 +96,7 @@ fn is_subdomain(name: &str) -> bool {
     name.len() <= MAX_SUBDOMAIN_LEN && name.split('.').all(is_part)
 }
 
-/// Returns whether `text` is valid as the value of a label, or as the last part of a qualified name.
+/// Returns whether `text` is valid as the value of a label, which may be empty.
 fn is_label_value(text: &str) -> bool {
     let is_valid_end = |c: Option<char>| c.is_none_or(|c| c.is_ascii_alphanumeric());
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');

@@ -1,5 +1,5 @@
-//! The watches of the fake Kubernetes API server. A watch sends one change per line until it times out or the
-//! client ends it.
+//! The watches of the fake Kubernetes API server. A watch sends one event per line until it times out, its
+//! version expires, or the client ends it.
 
 use super::{
     objects::{Change, Objects},
@@ -87,6 +87,7 @@ impl Watch {
     }
 }
 
+/// Formats a watch event as one line of JSON.
 fn line(kind: &str, object: &Value) -> String {
     format!("{}\n", json!({ "type": kind, "object": object }))
 }

@@ -34,8 +34,8 @@ pub struct PgBouncer {
 }
 
 impl PgBouncer {
-    /// Returns a builder for a pooler that accepts every client on this host, with up to twenty server
-    /// connections.
+    /// Returns a builder for a pooler that accepts every client on this host. Its pools have PgBouncer's
+    /// default size of 20 server connections.
     #[must_use]
     pub const fn new(mode: PoolMode) -> Self {
         Self { mode, lines: Vec::new() }
@@ -52,6 +52,9 @@ impl PgBouncer {
     ///
     /// # Errors
     /// [`StartError`] if the pooler did not start.
+    ///
+    /// # Panics
+    /// If its configuration file cannot be written.
     pub async fn in_front_of(self, server: &PostgresServer) -> Result<PgBouncerServer, StartError> {
         let upstream = server.addr();
         let program = ensure_executable(&crate::needs::program("pgbouncer", "pgbouncer"))?;
@@ -84,7 +87,8 @@ impl PgBouncer {
             self.lines.join("\n")
         );
         fs::write(&path, text).expect("failed to write the configuration");
-        unprivileged::set_owner_and_mode(&path, 0o600).expect("a file that we just wrote");
+        unprivileged::set_owner_and_mode(&path, 0o600)
+            .expect("failed to set the configuration's permissions");
         vec![path.into_os_string()]
     }
 }
@@ -96,7 +100,7 @@ pub struct PgBouncerServer {
 }
 
 impl PgBouncerServer {
-    /// Returns the address of a store that connects through this pooler.
+    /// Returns the URL of a store that connects through this pooler.
     #[must_use]
     pub fn url(&self) -> String {
         format!("postgres://postgres@{}/postgres", self.addr())

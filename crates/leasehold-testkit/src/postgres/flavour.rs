@@ -28,8 +28,10 @@ impl Flavour {
     pub const ALL: [Self; 2] = [Self::System, Self::Postgres18];
 
     /// Returns the directory of this version's [programs](needs::program), such as `postgres` and `psql`.
-    /// `LEASEHOLD_POSTGRES` and `LEASEHOLD_POSTGRES_18` override it. Returns `None` for [`Self::System`] if
-    /// PostgreSQL is not installed.
+    /// `LEASEHOLD_POSTGRES` and `LEASEHOLD_POSTGRES_18` override it.
+    ///
+    /// A missing installation is reported as an [unmet need](needs). The result is then `None` for
+    /// [`Self::System`], and a directory without the programs for [`Self::Postgres18`].
     #[must_use]
     pub fn bin(self) -> Option<PathBuf> {
         let server = match self {
@@ -43,8 +45,7 @@ impl Flavour {
             }
             Self::Postgres18 => needs::program("postgres-18", "postgres"),
         };
-        // The link is resolved, because some systems put a link to the server on the path, but not to its
-        // other programs.
+        // Resolve symlinks, because some systems link `postgres` into `PATH`, but not its sibling programs.
         Some(server.canonicalize().unwrap_or(server).parent()?.to_owned())
     }
 }
@@ -69,7 +70,8 @@ pub(super) struct Programs {
 }
 
 impl Programs {
-    /// Locates the programs of `flavour`, and reads their version.
+    /// Locates the programs of `flavour`, and reads their version. Copies the installation into a cache if
+    /// the servers' user cannot execute it in place.
     pub(super) fn of(flavour: Flavour) -> Result<Self, StartError> {
         let missing = |bin: &Path| StartError::NotInstalled(bin.join("postgres"));
         let bin = flavour.bin().ok_or_else(|| missing(Path::new("")))?;

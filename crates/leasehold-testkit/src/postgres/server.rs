@@ -82,7 +82,8 @@ impl PostgresServer {
         }
         let files = self.certificates();
         format!(
-            "postgres://postgres{password_suffix}@localhost:{}/postgres?sslmode=verify-full&sslrootcert={}&sslcert={}&sslkey={}",
+            "postgres://postgres{password_suffix}@localhost:{}/postgres\
+             ?sslmode=verify-full&sslrootcert={}&sslcert={}&sslkey={}",
             addr.port(),
             files.ca.display(),
             files.client_cert.display(),
@@ -126,7 +127,7 @@ impl PostgresServer {
     /// starve the tasks that the test is waiting for.
     ///
     /// # Panics
-    /// If `psql` cannot be started, and outside a runtime.
+    /// If `psql` cannot be started, or if called outside a tokio runtime.
     #[must_use]
     pub fn session(&self) -> Session {
         Session::start(self.psql())
@@ -136,7 +137,7 @@ impl PostgresServer {
     /// restarts whenever the result gets closer to it.
     ///
     /// # Panics
-    /// As [`Self::sql`], and if the result still differs after [`PATIENCE`](crate::steps::PATIENCE).
+    /// If the statement fails, or its result makes no progress within [`PATIENCE`].
     pub async fn until(&self, statement: &str, wanted: &str) {
         let mut session = self.session();
         until_answer(statement, wanted, async || session.sql(statement).await).await;
@@ -163,12 +164,13 @@ impl PostgresServer {
         psql.args(["--no-psqlrc", "--no-align", "--tuples-only", "--quiet", "--set=ON_ERROR_STOP=1"]);
         psql.args(["--username=postgres", "--dbname=postgres", "--host"]).arg(self.dir());
         psql.arg(format!("--port={}", self.addr().port()));
+        // `TERMINATE_CLIENTS_SQL` spares the sessions with this application name.
         psql.env("PGCONNECT_TIMEOUT", PATIENCE.as_secs().to_string()).env("PGAPPNAME", "a test's own eyes");
         psql
     }
 
-    /// Ends every client's session, as an operator does, and waits until they are gone. Returns how many it
-    /// ended.
+    /// Terminates the clients' sessions, waits until they are gone, and returns their number. The connections
+    /// of [`Self::sql`] and [`Self::session`] are spared.
     ///
     /// # Panics
     /// If the server does not answer.
@@ -180,8 +182,9 @@ impl PostgresServer {
     /// Resets the server so that another test case can reuse it. This is much faster than creating a new
     /// server or database.
     ///
-    /// Terminates all sessions, drops the schemas and roles that tests created, empties the schema `public`,
-    /// and resets the settings of the role `postgres`. Other settings are unchanged.
+    /// [Terminates the clients](Self::terminate_clients), drops the schemas and roles that tests created,
+    /// empties the schema `public`, and resets the settings of the role `postgres`. Other settings are
+    /// unchanged.
     ///
     /// # Panics
     /// If the server does not answer.
@@ -196,7 +199,7 @@ impl PostgresServer {
     /// # Panics
     /// If the server is not a standby, or is not promoted within a minute.
     pub fn promote(&self) {
-        assert_eq!(self.sql("SELECT pg_promote(true, 60)"), "t", "it is no standby, or cannot be promoted");
+        assert_eq!(self.sql("SELECT pg_promote(true, 60)"), "t", "the standby was not promoted within 60 s");
     }
 
     /// Waits until this standby has replayed everything that its primary has now.
