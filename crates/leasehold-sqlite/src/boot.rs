@@ -9,14 +9,18 @@ use std::sync::Arc;
 /// A Linux time namespace shifts the boot clock of the processes inside it (containers restored from a
 /// checkpoint have one). The kernel reports the shift, and this clock subtracts it. Otherwise, processes
 /// inside and outside would judge each other's leases by different clocks.
+///
+/// Create it with [`HostClock::new`]. The [`Default`] value assumes a shift of zero, so it is wrong inside
+/// such a namespace.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct HostClock {
-    // By how many nanoseconds this process's clock is ahead of the host's; negative if it is behind.
+    /// By how many nanoseconds this process's clock is ahead of the host's; negative if it is behind.
     offset_nanos: i128,
 }
 
 impl HostClock {
-    /// The clock of this host.
+    /// Creates the clock, reading the shift from `/proc/self/timens_offsets`. The shift is zero if that file
+    /// cannot be read.
     #[must_use]
     pub fn new() -> Self {
         // Kernels without time namespaces have no such file, and no shift.
@@ -24,7 +28,7 @@ impl HostClock {
         Self { offset_nanos: parse_boottime_offset(&offsets) }
     }
 
-    /// Whether this process is in a time namespace with a shifted clock.
+    /// Returns whether this clock corrects for the shift of a time namespace.
     #[must_use]
     pub const fn is_shifted(&self) -> bool {
         self.offset_nanos != 0
@@ -55,8 +59,8 @@ pub(crate) fn boot_id() -> Result<Arc<str>, StoreErrorKind> {
     let id = platform::boot_id().unwrap_or_default().trim().to_owned();
     if id.is_empty() {
         return Err(StoreErrorKind::Config(
-            "cannot read the system's boot id, which tells leases of an earlier boot from those of this one (on Linux, \
-             check that /proc is mounted)"
+            "cannot read the system's boot id, which tells leases of an earlier boot from those of this one \
+             (on Linux, check that /proc is mounted)"
                 .into(),
         ));
     }

@@ -18,7 +18,7 @@ use std::{
 /// The shortest interval of the safety poll, the periodic check for changes whose file event was lost.
 pub const MIN_SAFETY_POLL: Duration = Duration::from_millis(10);
 
-/// The settings of a store.
+/// The settings of a [`SqliteStore`](crate::SqliteStore).
 #[derive(Debug, Clone)]
 pub struct Config {
     pub(crate) path: PathBuf,
@@ -55,6 +55,7 @@ impl Config {
     /// Returns [`StoreErrorKind::Config`] if the path is empty or `:memory:`, since processes could not share
     /// such a database. Also returns it for another scheme, an unknown parameter or a value out of range.
     pub fn parse(address: &str) -> Result<Self, StoreErrorKind> {
+        // A literal path must stay as it is, so only what may be a URL is normalized.
         let url = if address.contains("sqlite:") { normalize(address)? } else { address.to_owned() };
         let Some(rest) = url.strip_prefix("sqlite:") else {
             return Self::from_literal_path(address);
@@ -85,7 +86,10 @@ impl Config {
         let mut parameters = Parameters::read("a sqlite store", query)?;
         // Rails, Prisma and Go drivers have these parameters for their own connections. They are ignored, so
         // that an application's address can be used as it is.
-        parameters.ignore("cache pool timeout connection_limit socket_timeout _busy_timeout _journal_mode _foreign_keys _txlock");
+        parameters.ignore(
+            "cache pool timeout connection_limit socket_timeout _busy_timeout _journal_mode _foreign_keys \
+             _txlock",
+        );
         if parameters.take("mode").is_some_and(|mode| mode != "rwc") {
             return refuse(
                 "mode must be rwc: the store is a file that is read, written, and created if it is missing",
@@ -108,7 +112,7 @@ impl Config {
 
     /// Sets how long a request waits while another process has the database locked. The default is 1 s.
     ///
-    /// Raising the timeout beyond the time for which a holder may rely on its lease does not help renewals.
+    /// A timeout longer than the ttl does not help renewals, because the lease expires while they wait.
     ///
     /// # Errors
     /// Returns [`StoreErrorKind::Config`] if `busy_timeout` exceeds [`MAX_PATIENCE`].
@@ -123,7 +127,7 @@ impl Config {
 
     /// Sets how often the store polls for changes, in case a file event was lost. The default is 1 s.
     ///
-    /// The poll reads shared memory, not the disk.
+    /// The poll is cheap, and runs more often on systems whose file events are missing or incomplete.
     ///
     /// # Errors
     /// Returns [`StoreErrorKind::Config`] if `safety_poll` is below [`MIN_SAFETY_POLL`] or above
@@ -150,6 +154,7 @@ impl Config {
         Self { boot: Some(boot.into()), ..self }
     }
 
+    /// Returns the id set by [`Self::with_boot`], or else reads the system's.
     pub(crate) fn boot_id(&self) -> Result<Arc<str>, StoreErrorKind> {
         self.boot.clone().map_or_else(boot::boot_id, Ok)
     }
@@ -177,7 +182,7 @@ fn parse_url_path(path: &str) -> Result<PathBuf, StoreErrorKind> {
     platform::decode_path(path)
 }
 
-/// Refuses paths for which SQLite would open a database that only this process sees.
+/// Refuses paths with a NUL byte, and those for which SQLite would open a database private to this process.
 pub(crate) fn check_path(path: &Path) -> Result<(), StoreErrorKind> {
     let bytes = path.as_os_str().as_encoded_bytes();
     match bytes {

@@ -1,4 +1,4 @@
-//! One thread's access to the database: a single connection, and one transaction per request.
+//! One thread's access to the database: its connection, and the transactions that run on it.
 //!
 //! A *session* is a file that a process keeps locked. Ephemeral entries name their writer's session, and end
 //! early once that file is found unlocked.
@@ -32,6 +32,7 @@ pub(crate) struct Database {
     notifier: Notifier,
 }
 
+/// A connection and what is known about its state.
 #[derive(Debug)]
 struct OpenConnection {
     conn: Connection,
@@ -76,7 +77,7 @@ impl Database {
     pub(crate) fn open(&mut self) -> Result<(), Fault> {
         self.ensure_open()?;
         self.shared.init_boot_id(&self.busy_wait)?;
-        self.remove_unused_sessions(&session::list_ended(&self.shared.files));
+        self.remove_unused_sessions(&session::sweep_and_list_ended(&self.shared.files));
         Ok(())
     }
 
@@ -118,6 +119,7 @@ impl Database {
         read(&Entries::new(&tx, &shared, None))
     }
 
+    /// Runs a `PRAGMA`, and returns the text in its first row.
     pub(crate) fn pragma(&mut self, pragma: &str) -> Result<String, Fault> {
         Ok(self.ensure_open()?.conn.query_row(&format!("PRAGMA {pragma}"), (), |row| row.get(0))?)
     }
@@ -128,6 +130,10 @@ impl Database {
     }
 
     /// Applies each swap whose condition holds, all in one transaction.
+    ///
+    /// Creates this store's session file if an ephemeral entry needs it. After the commit, wakes
+    /// subscriptions if a watched entry was written, and removes the unused files of sessions that were found
+    /// to have ended.
     pub(crate) fn compare_and_swap(&mut self, swaps: &[&Swap]) -> Result<BatchOutcome, Fault> {
         // A request to create an entry usually finds that it exists already. Checking that first needs no
         // write lock, and so does not delay the renewals of holders.
@@ -162,7 +168,7 @@ impl Database {
         }
         tx.commit().map_err(Fault::Commit)?;
 
-        if swaps.iter().zip(&answers).any(|(swap, answer)| wakes_watchers(swap, answer)) {
+        if swaps.iter().zip(&answers).any(|(swap, answer)| wakes_subscriptions(swap, answer)) {
             self.notifier.notify(&shared.files);
         }
         self.remove_unused_sessions(&ended_sessions);
@@ -198,7 +204,7 @@ impl Database {
 }
 
 /// Whether a swap has written a value that subscriptions must learn of. A renewal writes no value.
-fn wakes_watchers(swap: &Swap, answer: &Result<Swapped, DriverError>) -> bool {
+fn wakes_subscriptions(swap: &Swap, answer: &Result<Swapped, DriverError>) -> bool {
     matches!(answer, Ok(Swapped::Done(_)))
         && matches!(swap.write, Write::Put(_))
         && swap.key.collection.is_watched()

@@ -14,7 +14,7 @@ use leasehold_core::{
 };
 use std::sync::Arc;
 
-/// With less free space, the next checkpoint or many messages may not fit.
+/// The free space below which a warning is given, because a WAL checkpoint or a burst of writes may not fit.
 const LOW_FREE_BYTES: u64 = 16 * 1024 * 1024;
 
 const PERMISSION_BITS: u32 = 0o777;
@@ -37,6 +37,7 @@ pub(crate) fn diagnose(database: &mut Database) -> Result<Vec<Finding>, Fault> {
     Ok(findings)
 }
 
+/// Checks the kind of filesystem, whether it is writable, and its free space.
 fn disk_findings(files: &Files, disk: Disk) -> Vec<Finding> {
     let db = files.db.display();
     let mut findings = Vec::new();
@@ -82,6 +83,7 @@ fn disk_findings(files: &Files, disk: Disk) -> Vec<Finding> {
     findings
 }
 
+/// Checks the permissions of the database and its directory, and looks for hard links.
 fn file_findings(files: &Files) -> Result<Vec<Finding>, Fault> {
     let db = files.db.display();
     let Some(metadata) = files.metadata()? else { return Ok(Vec::new()) };
@@ -117,6 +119,7 @@ fn file_findings(files: &Files) -> Result<Vec<Finding>, Fault> {
     Ok(findings)
 }
 
+/// Checks the journal mode, and runs SQLite's quick integrity check.
 fn database_findings(database: &mut Database) -> Result<Vec<Finding>, Fault> {
     let mode = database.pragma("journal_mode")?;
     let check = database.pragma("quick_check(1)")?;
@@ -139,6 +142,7 @@ fn database_findings(database: &mut Database) -> Result<Vec<Finding>, Fault> {
     Ok(findings)
 }
 
+/// Checks file events and the clock. Trying out file events creates the watched paths if they are missing.
 fn host_findings(files: &Files) -> Vec<Finding> {
     let mut findings = Vec::new();
     if let Err(cause) = FileEvents::new(files, Arc::default()) {

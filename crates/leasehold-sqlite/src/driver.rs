@@ -23,11 +23,13 @@ use std::{fmt, sync::Arc};
 /// [`open`](DriverStore::open) creates the file if it is missing. On Unix, directories are created with mode
 /// 0700 and files with mode 0600, so only the owner has access.
 ///
-/// A failed `open` leaves an existing file unchanged, and returns one of these error kinds:
+/// A failed `open` leaves the data in an existing file unchanged. The usual [error kinds](StoreErrorKind)
+/// are:
 ///
 /// - `Config`: the address is invalid.
 /// - `Foreign`: the file belongs to another program.
 /// - `NewerSchema`: a newer version of leasehold wrote the file.
+/// - `NotLaidOut`: the file has the previous schema, and needs [`migrate`](crate::migrate()).
 /// - `Corrupt`: the file is damaged.
 /// - `Denied`, `ReadOnly` or `Unreachable`: the file is not accessible.
 /// - `Locked`: the file stayed locked for longer than the busy timeout.
@@ -44,7 +46,8 @@ pub struct SqliteDriver {
 }
 
 impl SqliteDriver {
-    /// Resolves the path and starts both threads, without opening the database. Blocks on the filesystem.
+    /// Resolves the path, creates its directory if needed, and starts both threads, without opening the
+    /// database. Blocks on the filesystem.
     fn start(config: Config) -> Result<Self, Fault> {
         let shared = Arc::new(Shared::new(config)?);
         let reader = Arc::new(Worker::start("leasehold-read", &shared)?);

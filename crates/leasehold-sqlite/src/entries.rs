@@ -1,11 +1,11 @@
 //! Reads and writes the rows of the table `entry` within one transaction.
 //!
-//! A transaction uses one reading of the clock to decide which entries are live. An entry is expired if its
-//! deadline has passed or was set during an earlier boot of the host. It is orphaned if the process that
-//! wrote it has exited, which releases that process's *session* file lock.
+//! An entry is *expired* if its deadline had passed when the transaction began, or was set during an earlier
+//! boot of the host. An ephemeral entry names a *session*, a file that its writer keeps locked. It is
+//! *orphaned* once that process has exited, which releases the lock. Any other entry is *live*.
 //!
 //! A key consists of a collection, a group (the column `name`) and an item. In a watched collection, each
-//! write gives the row a new, higher `number`, by which subscriptions find the changes.
+//! write of a value gives the row a new, higher `number`, by which subscriptions find the changes.
 
 use crate::{
     error::{Fault, isolate_entry_fault},
@@ -24,11 +24,13 @@ use leasehold_core::{
 use rusqlite::{Connection, OptionalExtension, Row, Statement};
 use std::{borrow::Cow, cell::RefCell, collections::BTreeMap, sync::Arc, time::Duration};
 
+/// Builds a query for whole entries, followed by the given clauses.
 macro_rules! select {
-    ($which:literal) => {
+    ($clauses:literal) => {
         concat!(
-            "SELECT collection, name, item, number, ifnull(created, number), version, value, boot, until, session FROM entry ",
-            $which
+            "SELECT collection, name, item, number, ifnull(created, number), version, value, boot, until, \
+             session FROM entry ",
+            $clauses
         )
     };
 }
@@ -37,12 +39,15 @@ const LIST: &str = select!("WHERE collection = ?1 AND name >= ?2 ORDER BY name")
 const SINCE: &str = select!("WHERE number > ?1 ORDER BY number");
 const LAST_NUMBER: &str = "SELECT ifnull(max(number), 0) FROM entry";
 const COUNT_BY_SESSION: &str = "SELECT count(*) FROM entry WHERE session = ?1 AND boot = ?2 AND until > ?3";
-const PUT: &str = "INSERT OR REPLACE INTO entry (number, created, collection, name, item, value, boot, until, session) \
+const PUT: &str = "INSERT OR REPLACE INTO entry \
+                   (number, created, collection, name, item, value, boot, until, session) \
                    VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9) RETURNING version";
+/// Sets the expiry of a row that has been read and checked. [`RENEW`] is the fast path without that read.
 const EXTEND: &str = "UPDATE entry SET boot = ?2, until = ?3 WHERE number = ?1";
 /// Extends a live row. It must match only rows that `Entries::liveness` calls live, or it could revive a term
 /// that has ended.
-const RENEW: &str = "UPDATE entry SET until = ?9 WHERE collection = ?1 AND name = ?2 AND item = ?3 AND version = ?4 \
+const RENEW: &str = "UPDATE entry SET until = ?9 \
+                     WHERE collection = ?1 AND name = ?2 AND item = ?3 AND version = ?4 \
                      AND boot = ?5 AND until > ?6 AND until <= ?7 AND (session IS NULL OR session = ?8)";
 const DELETE: &str = "DELETE FROM entry WHERE collection = ?1 AND name = ?2 AND item = ?3";
 /// Deletes expired rows. Its condition must match that of the partial index exactly, or SQLite does not use
@@ -111,12 +116,13 @@ pub(crate) struct Entries<'c> {
     conn: &'c Connection,
     shared: &'c Shared,
     now: Moment,
-    /// The session of this process.
+    /// This store's session, which its ephemeral entries name. `None` for reads, or if it has no session.
     own_session: Option<SessionId>,
     /// Whether other sessions have ended. Cached, because a process may hold thousands of leases.
     ended_by_session: RefCell<BTreeMap<SessionId, bool>>,
 }
 
+/// An entry with its row numbers.
 struct StoredEntry {
     number: i64,
     /// The number that the row had when it was first written.
@@ -162,6 +168,7 @@ impl<'c> Entries<'c> {
         Ok(self.find(key)?.map(|stored| stored.entry))
     }
 
+    /// Reads the row of `key`, unless it is missing or [counts as absent](StoredEntry::exists).
     fn find(&self, key: &Key) -> Result<Option<StoredEntry>, Fault> {
         let mut select = self.conn.prepare_cached(GET)?;
         let mut rows = select.query(key_params(key))?;
@@ -170,6 +177,7 @@ impl<'c> Entries<'c> {
         Ok(Some(stored).filter(|stored| stored.exists(key.collection)))
     }
 
+    /// Reads the bytes stored beside an entry, such as the note of a lease.
     pub(crate) fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, Fault> {
         let mut select = self.conn.prepare_cached(ATTACHMENT)?;
         Ok(select.query_row(key_params(key), |row| row.get(0)).optional()?)
@@ -311,6 +319,8 @@ impl<'c> Entries<'c> {
     }
 
     /// Inserts or replaces an entry that expires at `until` on the clock of `boot`. Returns its new version.
+    ///
+    /// Also updates its attachment. Adding an entry that is not permanent first purges expired ones.
     fn put(
         &self,
         swap: &Swap,
@@ -349,8 +359,8 @@ impl<'c> Entries<'c> {
     fn delete(&self, key: &Key) -> Result<(), Fault> {
         self.conn.prepare_cached(DELETE)?.execute(key_params(key))?;
         if key.collection == Collection::Lease {
-            // The tombstone exists to tell watchers of a manual deletion. A pruned lease was vacant already,
-            // so its tombstone is deleted too.
+            // The deletion has triggered a tombstone, which exists to tell subscriptions of manual deletions.
+            // leasehold itself deletes only vacant leases, so there is nothing to tell.
             self.conn.prepare_cached(DELETE)?.execute((REMOVED, &*key.group, ""))?;
         }
         self.detach(key)
@@ -404,6 +414,7 @@ impl<'c> Entries<'c> {
             .collect()
     }
 
+    /// Decodes a row of a `select!` query. An invalid column gives `Corrupt`.
     fn read_row(&self, key: &Key, row: &Row<'_>) -> Result<StoredEntry, StoreErrorKind> {
         let unreadable = |error: rusqlite::Error| corrupt_error(key, error.to_string());
         let boot: Option<Arc<str>> = row.get(column::BOOT).map_err(unreadable)?;
@@ -460,6 +471,7 @@ impl<'c> Entries<'c> {
         })
     }
 
+    /// Returns whether the session's process is known to have exited, and caches the answer.
     fn has_ended(&self, session: &SessionId) -> bool {
         if self.own_session.as_ref() == Some(session) {
             return false;

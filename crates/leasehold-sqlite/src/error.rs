@@ -15,13 +15,13 @@ pub(crate) enum Fault {
     /// SQLite failed. The transaction was rolled back.
     #[error(transparent)]
     Sqlite(#[from] SqliteError),
-    /// A commit failed. Its pages may have reached the log.
+    /// A commit failed. It may still take effect, because its pages may have reached the write-ahead log.
     #[error(transparent)]
     Commit(SqliteError),
-    /// A file beside the database could not be used.
+    /// An operating system call failed, usually on one of the store's files or directories.
     #[error("{}: {cause}", path.display())]
     File {
-        /// The file.
+        /// The path, or a description of a resource that has none.
         path: PathBuf,
         /// The reason.
         cause: io::Error,
@@ -62,8 +62,8 @@ impl Fault {
     pub(crate) fn into_error(self, db: &Path, busy_timeout: Duration) -> DriverError {
         let kind = match &self {
             Self::Known(kind) | Self::Entry(kind) => return kind.clone().into(),
-            Self::File { cause, .. } => file_kind(cause),
-            Self::Sqlite(error) | Self::Commit(error) => sqlite_kind(error, db, busy_timeout),
+            Self::File { cause, .. } => classify_io_error(cause),
+            Self::Sqlite(error) | Self::Commit(error) => classify_sqlite_error(error, db, busy_timeout),
         };
         // SQLite does not say why it cannot open a file. If descriptors have run out, report that as the
         // cause.
@@ -102,7 +102,8 @@ pub(crate) fn isolate_entry_fault<T>(answer: Result<T, Fault>) -> Result<Result<
     }
 }
 
-fn file_kind(cause: &io::Error) -> StoreErrorKind {
+/// Classifies an error of the operating system.
+fn classify_io_error(cause: &io::Error) -> StoreErrorKind {
     match cause.kind() {
         io::ErrorKind::PermissionDenied => StoreErrorKind::Denied,
         io::ErrorKind::ReadOnlyFilesystem => StoreErrorKind::ReadOnly,
@@ -118,7 +119,8 @@ fn file_kind(cause: &io::Error) -> StoreErrorKind {
     }
 }
 
-fn sqlite_kind(error: &SqliteError, db: &Path, busy_timeout: Duration) -> StoreErrorKind {
+/// Classifies an error of SQLite.
+fn classify_sqlite_error(error: &SqliteError, db: &Path, busy_timeout: Duration) -> StoreErrorKind {
     let corrupt = |problem: &str| StoreErrorKind::Corrupt {
         key: db.display().to_string().into(),
         problem: problem.into(),
@@ -135,6 +137,7 @@ fn sqlite_kind(error: &SqliteError, db: &Path, busy_timeout: Duration) -> StoreE
     )]
     let extended_code = i32::from(failure.extended_code);
     match (failure.code, message) {
+        // The generic code is treated like `SqlInputError`: the schema does not fit the statement.
         (_, Some(message)) if extended_code == ffi::SQLITE_ERROR => corrupt(message),
         (ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked, _) => StoreErrorKind::Locked(busy_timeout),
         // The file is writable, but not its directory, in which SQLite must create the log.

@@ -1,4 +1,4 @@
-//! The files of a store.
+//! Locates and creates the database file and the auxiliary files beside it.
 
 use crate::{error::Fault, platform};
 use leasehold_core::{StoreErrorKind, driver::address::refuse};
@@ -11,6 +11,7 @@ use std::{
 /// The files of a store. All processes must use the same ones, so links and `..` in the path are resolved.
 #[derive(Debug, Clone)]
 pub(crate) struct Files {
+    /// The SQLite database.
     pub(crate) db: PathBuf,
     /// The file that is written to after each change that other processes may be waiting for.
     pub(crate) wake: PathBuf,
@@ -21,7 +22,8 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    /// Resolves `path`, and creates its directory if it is missing.
+    /// Resolves `path`, and creates its directory if it is missing. Refuses a path without a file name, or on
+    /// a Windows network share.
     pub(crate) fn resolve(path: &Path) -> Result<Self, Fault> {
         let Some(name) = path.file_name() else {
             return Err(Fault::config(format!("{} names a directory: name a file in it", path.display())));
@@ -81,7 +83,8 @@ pub(crate) fn sibling_path(db: &Path, suffix: &str) -> PathBuf {
     name.into()
 }
 
-/// The inode of a file, or its file index on Windows, for `leasehold-entity`.
+/// Returns the inode of a file (its file index on Windows), or `None` if the file cannot be inspected. Used
+/// by `leasehold-entity`.
 #[must_use]
 pub fn inode(path: &Path) -> Option<u64> {
     platform::file_id(path).map(|id| id.inode)
@@ -96,6 +99,9 @@ pub fn real_path(path: &Path) -> PathBuf {
 }
 
 /// Rejects a path on a Windows network share. Also used by `leasehold-entity`.
+///
+/// # Errors
+/// Returns [`StoreErrorKind::Config`] for such a path. Never fails on Unix.
 pub fn check_local(path: &Path) -> Result<(), StoreErrorKind> {
     if platform::is_refused_share(path) {
         return refuse(format!(

@@ -6,15 +6,22 @@
 //! # Ok(()) }
 //! ```
 //!
+//! - [`SqliteStore`] is the store. Open it with an address, as above, or with a [`Config`].
+//! - [`migrate()`] upgrades a file that has the previous schema.
+//! - [`SqliteDriver`] is the [driver](leasehold_core::driver) beneath the store. It keeps versioned entries,
+//!   on which `leasehold-core` implements leases.
+//!
 //! [`docs/semantics/sqlite.md`](https://docs.rs/crate/leasehold-sqlite/latest/source/docs/semantics/sqlite.md)
-//! lists its guarantees and limits. It is a [driver](leasehold_core::driver), and knows nothing of leases.
+//! lists the store's guarantees and limits.
 //!
 //! # Map
+//! The private modules, for contributors:
+//!
 //! ```text
 //! driver, shared        SqliteDriver: passes requests to a thread that reads and one that writes
 //! worker, writer        those threads; queued writes share a transaction
 //! database, entries     one thread's connection, and the rows
-//! open, files, migrate  opening or creating the files, and converting layout 1
+//! open, files, migrate  opening or creating the files, and upgrading the schema
 //! subscription, wake    notifications, by file events and by polling
 //! session               crash detection: a file lock that is released when this process exits
 //! boot, shared_boot_id  the host's boot, whose clock the stored times belong to

@@ -39,19 +39,21 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 /// - `NotLaidOut` while a program of the earlier version holds a lease or a gate (a lock on a resource);
 /// - `Locked` if the file stays locked for 30 s.
 pub async fn migrate(config: &Config) -> Result<(), StoreError> {
+    // Opening succeeds for a missing or current file. Only `NotLaidOut` calls for a migration.
     match SqliteStore::with(config).await {
         Err(error) if matches!(error.kind(), StoreErrorKind::NotLaidOut(_)) => {}
         opened => return opened.map(drop),
     }
     let owned_config = config.clone();
-    let result = match tokio::task::spawn_blocking(|| convert(&Shared::new(owned_config)?)).await {
+    let result = match tokio::task::spawn_blocking(|| migrate_file(&Shared::new(owned_config)?)).await {
         Ok(result) => result.map_err(|fault| fault.into_error(&config.path, BUSY_TIMEOUT)),
         Err(error) => Err(DriverError::unknown(StoreErrorKind::Other).because(error)),
     };
     result.map_err(|error| error.into_store_error(Verb::Connect, &SqliteDriver::shown(config), None))
 }
 
-fn convert(shared: &Shared) -> Result<(), Fault> {
+/// Migrates the file in one transaction, unless it no longer has layout 1. Blocks.
+fn migrate_file(shared: &Shared) -> Result<(), Fault> {
     let mut conn = Connection::open_with_flags(&shared.files.db, OpenFlags::SQLITE_OPEN_READ_WRITE)?;
     conn.busy_timeout(BUSY_TIMEOUT)?;
     conn.execute_batch("PRAGMA trusted_schema = OFF; PRAGMA fullfsync = ON; PRAGMA synchronous = FULL")?;
@@ -70,7 +72,7 @@ fn convert(shared: &Shared) -> Result<(), Fault> {
     tx.commit().map_err(Fault::Commit)
 }
 
-/// A lease of layout 1 that still names a holder.
+/// A *term*, one holder's tenure of a lease, whose end layout 1 has not recorded.
 struct OpenTerm {
     name: String,
     /// Whether its ttl is still running.
@@ -96,7 +98,8 @@ fn end_terms(conn: &Connection, shared: &Shared) -> Result<(), Fault> {
             Some(witness) if session::state(&witnesses, &witness) == SessionState::Ended => "crashed",
             _ => return Err(still_held(format_args!("lease {name:?}")).into()),
         };
-        let sql = "UPDATE lease SET fate = ?2, past_fence = counter, past_replica = replica, past_trace = trace WHERE name = ?1";
+        let sql = "UPDATE lease SET fate = ?2, past_fence = counter, past_replica = replica, \
+                   past_trace = trace WHERE name = ?1";
         conn.execute(sql, (name, end_reason))?;
     }
     Ok(())
@@ -116,8 +119,8 @@ fn check_gates(conn: &Connection, files: &Files) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Fails if a converted lease cannot be read, so that its old row can be repaired before the migration
-/// removes it.
+/// Fails if a migrated lease cannot be read. That rolls the migration back, so the original row can still be
+/// repaired.
 fn check_leases(conn: &Connection) -> Result<(), Fault> {
     let mut leases = conn.prepare("SELECT name, value FROM entry WHERE collection = 'lease'")?;
     for lease in leases.query_map((), |row| <(String, String)>::try_from(row))? {

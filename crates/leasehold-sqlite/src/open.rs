@@ -8,7 +8,7 @@ use std::fs::{File, TryLockError};
 pub(crate) const SCHEMA: &str = include_str!("schema.sql");
 /// `PRAGMA application_id` of leasehold's files: "Leas".
 pub(crate) const APPLICATION_ID: i64 = 0x4C65_6173;
-/// The `PRAGMA user_version` that this program writes and supports.
+/// The *layout*, or schema version, that this program writes and supports. It is `PRAGMA user_version`.
 const LAYOUT: i64 = 2;
 /// The version that `migrate` converts from.
 pub(crate) const PREVIOUS_LAYOUT: i64 = 1;
@@ -81,7 +81,7 @@ fn configure(conn: &Connection) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Whether the file is missing or empty.
+/// Returns whether the database has yet to be created. Fails with `Foreign` if it is not a regular file.
 fn is_missing_or_empty(files: &Files) -> Result<bool, Fault> {
     let Some(metadata) = files.metadata()? else { return Ok(true) };
     if !metadata.is_file() {
@@ -100,12 +100,17 @@ fn lock_creation(files: &Files, busy_wait: &BusyWait) -> Result<File, Fault> {
         match file.try_lock() {
             Ok(()) => return Ok(file),
             Err(TryLockError::Error(cause)) => return Err(Fault::file(&files.wake)(cause)),
-            Err(TryLockError::WouldBlock) if busy_wait.wait() => {}
-            Err(TryLockError::WouldBlock) => return Err(StoreErrorKind::Locked(busy_wait.timeout).into()),
+            Err(TryLockError::WouldBlock) => {
+                let may_retry = busy_wait.wait();
+                if !may_retry {
+                    return Err(StoreErrorKind::Locked(busy_wait.timeout).into());
+                }
+            }
         }
     }
 }
 
+/// Creates a missing database file, after removing any stale WAL files. The creation lock must be held.
 fn make_file(files: &Files) -> Result<(), Fault> {
     if files.metadata()?.is_some() {
         return Ok(()); // It exists but is empty. Its creator chose the permissions.
@@ -148,8 +153,8 @@ fn has_schema(conn: &mut Connection) -> Result<bool, Fault> {
         (0, 0) if object_count == 0 => Ok(false),
         _ => {
             let found = format!(
-                "a SQLite database of another application: application_id {application:#x}, user_version {layout}, \
-                 {object_count} tables and indexes"
+                "a SQLite database of another application: application_id {application:#x}, \
+                 user_version {layout}, {object_count} tables and indexes"
             );
             Err(StoreErrorKind::Foreign { found: found.into() }.into())
         }
@@ -162,7 +167,12 @@ fn enable_wal(conn: &Connection, busy_wait: &BusyWait) -> Result<(), Fault> {
     let mode: String = loop {
         match conn.query_row("PRAGMA journal_mode = WAL", (), |row| row.get(0)) {
             // The switch reads before it writes, so SQLite does not call the busy handler for another writer.
-            Err(error) if error.sqlite_error_code() == Some(ErrorCode::DatabaseBusy) && busy_wait.wait() => {}
+            Err(error) if error.sqlite_error_code() == Some(ErrorCode::DatabaseBusy) => {
+                let may_retry = busy_wait.wait();
+                if !may_retry {
+                    return Err(error.into());
+                }
+            }
             mode => break mode?,
         }
     };
@@ -170,7 +180,7 @@ fn enable_wal(conn: &Connection, busy_wait: &BusyWait) -> Result<(), Fault> {
         return Ok(());
     }
     Err(Fault::config(format!(
-        "SQLite cannot use a write-ahead log here (it uses {mode:?}), because this filesystem has no shared memory: \
-         put the store on a local disk"
+        "SQLite cannot use a write-ahead log here (it uses {mode:?}), because this filesystem has no shared \
+         memory: put the store on a local disk"
     )))
 }

@@ -1,13 +1,12 @@
 //! Sessions: file locks, which the operating system releases when it ends a process.
 //!
-//! Each store that writes ephemeral entries keeps one file locked. If another process can lock that file too,
-//! the first process has certainly ended. A *missing* file proves nothing, because any process may have
-//! removed it. In that case the entries expire normally.
+//! An *ephemeral* entry ends with the process that wrote it. To show when that is, each store that writes
+//! such entries keeps one file locked.
 //!
-//! ```text
-//! .new-HEX ─ lock ─► rename to HEX.INODE ─► entries name it ─┬─ process ends: lock released, file stays          ⇒ ended
-//!                                                            └─ store dropped: file removed, then lock released  ⇒ no proof
-//! ```
+//! If another process can lock that file, the first process has certainly ended. A *missing* file proves
+//! nothing, because any process may have removed it. In that case the entries expire normally.
+//!
+//! The file is created as `.new-HEX`, locked, and renamed to `HEX.INODE`, the id by which entries name it.
 
 use crate::{
     error::Fault,
@@ -26,9 +25,8 @@ const UNFINISHED_PREFIX: &str = ".new-";
 pub(crate) struct Session {
     id: SessionId,
     path: PathBuf,
-    // The file is opened close-on-exec, so that programs started by this process do not keep the
-    // lock. It is opened for writing, so that the kernel reports the close to other processes. `None` only
-    // after it was leaked in `drop`.
+    /// Opened close-on-exec, so that child processes do not keep the lock, and for writing, so that the
+    /// kernel reports the close to other processes. It is an `Option` so that `drop` can leak it.
     locked_file: Option<File>,
 }
 
@@ -99,8 +97,8 @@ pub(crate) fn remove(files: &Files, id: &str) {
     }
 }
 
-/// The sessions whose processes have ended. Also removes unfinished files.
-pub(crate) fn list_ended(files: &Files) -> Vec<SessionId> {
+/// Removes abandoned `.new-` files, and returns the sessions whose processes have ended.
+pub(crate) fn sweep_and_list_ended(files: &Files) -> Vec<SessionId> {
     let Ok(entries) = std::fs::read_dir(&files.sessions) else { return Vec::new() };
     let names = entries.flatten().filter_map(|file| file.file_name().into_string().ok());
     let (unfinished, finished): (Vec<_>, Vec<_>) =
@@ -135,7 +133,7 @@ mod tests {
         drop(session);
         assert!(
             File::open(&aside).unwrap().try_lock_shared().is_err(),
-            "its lock stands as long as the process"
+            "the lock must be held until the process exits"
         );
     }
 }

@@ -1,17 +1,19 @@
 //! Decides which request, reply or event goes to one process next. Callers and leaders use the same rule.
 //!
-//! Requests and replies go in parts, one after the other, as the [window](super::window) allows. Once more
-//! than a window is waiting, the queue is *crowded* until it is empty again. The oldest and the smallest
-//! transfers then share the link evenly, so neither size starves the other. A transfer that has waited half
-//! of its slack (its timeout minus its send time) is *late*, and goes last. Otherwise every transfer would
-//! start just before its deadline, and none would arrive in time. A late request that cannot arrive in time
-//! any more is refused.
+//! A *transfer* is one request or reply, and a *lane* is one stream's handle to the outbox. A *mark* asks the
+//! other process for an acknowledgement, which is called a *receipt*.
+//!
+//! Transfers are sent in parts, oldest first, as the [window](super::window) allows. Once more than a window
+//! is waiting, the queue is *crowded* until it is empty again. The oldest and the smallest transfers then
+//! share the link evenly, so neither size starves the other.
+//!
+//! In a crowded queue, a transfer becomes *late* if it has not begun within half of its slack (its timeout
+//! minus its send time). Late transfers yield to the others, with one exception in [`State::next_transfer`].
+//! Otherwise every transfer would start just before its deadline, and none would arrive in time. A late
+//! request that can no longer arrive in time is refused.
 //!
 //! Events have no deadline, so they have a queue of their own, in which the subscriptions take turns. The two
 //! queues share the link evenly.
-//!
-//! A *transfer* is one request or reply, and a *lane* is one stream's handle to the outbox. A *mark* asks the
-//! other process for an acknowledgement, which is called a *receipt*.
 
 use super::{
     stream::{Message, PART_BYTES, tag},
@@ -44,13 +46,14 @@ pub(crate) struct Lane {
     id: u64,
 }
 
-/// Writes one message of a lane.
+/// Writes one message of a lane. The outbox stays locked until the writer is finished or dropped.
 pub(crate) struct Writer<'a> {
     state: MutexGuard<'a, State>,
     lane: u64,
     pub(crate) message: Message,
     now: Instant,
-    /// While the message is below this size, new transfers skip the queue. Zero if any transfer is waiting.
+    /// While the message is below this size, new single-part transfers skip the queue. Zero if a transfer is
+    /// waiting, the window is full, or the link is due to be measured.
     bypass_limit: usize,
 }
 
@@ -68,20 +71,23 @@ pub(crate) trait Contents {
     fn refuse(&mut self, call: u64) -> bool;
 }
 
-/// When a message leaves, and its round trip, which is zero if it is unknown.
+/// The timing of a message, from which a request computes how much of its timeout remains.
 #[derive(Clone, Copy)]
 pub(crate) struct Trip {
     pub(crate) sent_at: Instant,
+    /// The estimated round-trip time, or zero if it is unknown.
     pub(crate) round_trip: Duration,
 }
 
-/// Identifies a transfer. Lanes and calls are both numbered in order, so the lowest id is the oldest.
+/// Identifies a transfer. In this module, the "oldest" transfer is the one with the lowest id: the earliest
+/// call of the earliest lane.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct TransferId {
     lane: u64,
     call: u64,
 }
 
+/// The queues and the window of an [`Outbox`].
 #[derive(Default)]
 struct State {
     /// The congestion window. It is `None` if the other process sends no receipts, as in releases up to
@@ -89,6 +95,7 @@ struct State {
     window: Option<Window>,
     lanes: BTreeMap<u64, LaneState>,
     last_lane: u64,
+    /// The waiting transfers that are neither late nor paused.
     queue: BTreeMap<TransferId, Transfer>,
     /// The bytes that the queue has left to send.
     backlog: usize,
@@ -107,9 +114,11 @@ struct State {
     lead_of_events: isize,
 }
 
+/// What the outbox tracks for each open lane.
 #[derive(Default)]
 struct LaneState {
-    writer: Option<Waker>,
+    /// Wakes the task that writes the lane's messages.
+    waker: Option<Waker>,
     /// The latest mark of the other process and its arrival, until its receipt is written.
     receipt: Option<PendingReceipt>,
     /// Whether the lane is in `State::subscriptions`.
@@ -124,8 +133,8 @@ struct PendingReceipt {
 
 impl LaneState {
     fn wake(&mut self) {
-        if let Some(writer) = self.writer.take() {
-            writer.wake();
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
         }
     }
 }
@@ -151,6 +160,7 @@ impl Outbox {
         lock(&self.state).window.get_or_insert_with(|| Window::new(round_trip));
     }
 
+    /// Opens a lane for a new stream.
     pub(crate) fn lane(self: &Arc<Self>) -> Lane {
         let state = &mut *lock(&self.state);
         state.last_lane += 1;
@@ -206,7 +216,7 @@ impl Lane {
         });
     }
 
-    /// Drops the lane's remaining transfers, so that they hold up no other lane.
+    /// Unregisters the lane and drops its transfers and marks, so that they hold up no other lane.
     pub(crate) fn close(&self) {
         self.update_and_wake(|state| {
             state.remove_subscription(self.id);
@@ -223,25 +233,26 @@ impl Lane {
         self.forget_marks();
     }
 
-    /// Begins a message. The task is woken when more may be sent.
+    /// Locks the outbox and begins a message, with the lane's pending receipt if there is one. The task of
+    /// `cx` is woken when more may be sent.
     pub(crate) fn writer(&self, cx: &Context<'_>) -> Writer<'_> {
         let mut state = lock(&self.outbox.state);
         let mut message = Message::default();
         let now = Instant::now();
         if let Some(lane) = state.lanes.get_mut(&self.id) {
-            lane.writer.get_or_insert_with(|| cx.waker().clone()).clone_from(cx.waker());
+            lane.waker.get_or_insert_with(|| cx.waker().clone()).clone_from(cx.waker());
             if let Some(PendingReceipt { number, arrived_at }) = lane.receipt.take() {
                 let micros = (arrived_at - self.outbox.epoch).as_micros() as u64;
                 message.push(tag::RECEIPT, number, &micros.to_be_bytes());
             }
         }
 
-        let can_bypass_queue = state.is_empty()
+        let can_bypass_queue = !state.has_ready_transfer()
             && state
                 .window
                 .as_ref()
                 .is_none_or(|window| window.has_room(1) && !window.is_measurement_due(now));
-        let bypass_limit = if can_bypass_queue { state.message_bytes() } else { 0 };
+        let bypass_limit = if can_bypass_queue { state.message_limit() } else { 0 };
         Writer { state, lane: self.id, message, now, bypass_limit }
     }
 
@@ -296,10 +307,10 @@ impl Writer<'_> {
             self.state.add_subscription(self.lane);
         }
         self.finish_with(|state, lane, message| {
-            let part = batch.split_to(batch.len().min(state.message_bytes()));
+            let part = batch.split_to(batch.len().min(state.message_limit()));
             // A batch is framed like a reply. It belongs to no call, so the number is unused.
             message.push(if batch.is_empty() { tag::REPLY } else { tag::PART }, 0, &part);
-            if !state.is_empty() {
+            if state.has_ready_transfer() {
                 state.lead_of_events += message.len().cast_signed();
             }
             // Go to the back of the queue, so that the subscriptions take turns.
@@ -310,7 +321,9 @@ impl Writer<'_> {
         })
     }
 
-    /// Calls `write` if it is this lane's turn, counts the message as in flight, and wakes the next lane.
+    /// Calls `write` if it is this lane's turn, counts the message as in flight, appends a mark if one is
+    /// due, and wakes the next lane. If the idle link is due to be measured, that mark takes the turn
+    /// instead.
     fn finish_with(mut self, write: impl FnOnce(&mut State, u64, &mut Message)) -> Message {
         let mut mark = None;
         let Self { state, lane, message, now, .. } = &mut self;
@@ -350,13 +363,13 @@ impl State {
     }
 
     /// Returns the size at which a message is ended, which is small enough for a window to hold several.
-    fn message_bytes(&self) -> usize {
+    fn message_limit(&self) -> usize {
         self.window_size() / 4
     }
 
-    /// Returns whether no request or reply is ready to be sent. Events and paused replies do not count.
-    fn is_empty(&self) -> bool {
-        self.queue.is_empty() && self.late.is_empty()
+    /// Returns whether a request or reply is ready to be sent. Events and paused replies do not count.
+    fn has_ready_transfer(&self) -> bool {
+        !self.queue.is_empty() || !self.late.is_empty()
     }
 
     /// Queues a transfer. The queue becomes crowded if it then exceeds the window.
@@ -423,6 +436,7 @@ impl State {
         if has_room { Some(lane) } else { None }
     }
 
+    /// Queues `lane` for a turn to send events, unless it is closed or already queued.
     fn add_subscription(&mut self, lane: u64) {
         if let Some(state) = self.lanes.get_mut(&lane)
             && !state.has_events
@@ -449,9 +463,10 @@ impl State {
         }
     }
 
-    /// Writes parts while it is this lane's turn.
+    /// Writes parts until the message is full or the lane's turn ends. Late transfers that come up are
+    /// deferred or refused.
     fn fill<C: Contents>(&mut self, lane: u64, message: &mut Message, contents: &mut C, trip: Trip) {
-        let limit = self.message_bytes();
+        let limit = self.message_limit();
         let now = trip.sent_at;
         while message.len() < limit {
             // This is read first, because taking the last transfer ends the crowding.

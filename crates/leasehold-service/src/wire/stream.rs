@@ -1,15 +1,15 @@
-//! The method `Calls`: one stream that carries many calls and their answers.
+//! The wire format of the gRPC method `Calls`: one stream that carries many calls and their answers.
 //!
 //! Each gRPC message is a sequence of *items*: a tag of one byte, the call's number in 8 bytes, the body's
 //! length in 4 bytes, and the body. Numbers are big-endian. A message contains whichever items are ready when
-//! the connection polls for it, so no call waits for another.
+//! the connection polls for it, so no item is held back to fill a batch.
 //!
 //! # Events
 //! A *paced* subscription is a stream of the same items, in which each batch of events is sent in parts like
-//! a reply. The caller reads the parts as soon as they arrive, because other traffic on the link waits until
-//! they are acknowledged. HTTP/2's flow control therefore cannot slow the leader down for a slow subscriber,
-//! so the subscriber reports its progress with [`tag::TAKEN`] instead. It is always the caller that ends the
-//! stream, even after the last batch.
+//! a reply. The subscriber reads the parts as soon as they arrive, because other traffic on the link waits
+//! until they are acknowledged. HTTP/2's flow control therefore cannot slow the leader down for a slow
+//! subscriber, which reports its progress with [`tag::TAKEN`] instead. The leader leaves the stream open
+//! after the last batch, for the subscriber to end.
 
 use super::{Envelope, Metadata, Raw};
 use crate::{
@@ -78,6 +78,7 @@ pub(crate) struct Message {
 }
 
 impl Message {
+    /// Appends one item.
     pub(crate) fn push(&mut self, tag: u8, number: u64, body: &[u8]) {
         self.begin(tag, number, body.len());
         self.bytes.put_slice(body);
@@ -138,7 +139,9 @@ impl Message {
 pub(crate) struct Head {
     /// The [`Recipient`](super::Recipient), as JSON.
     pub(crate) to: Bytes,
+    /// Whether the request expects no reply.
     pub(crate) is_cast: bool,
+    /// The caller's timeout, encoded as in [`Envelope::wait`].
     pub(crate) wait: Duration,
     pub(crate) trace: TraceContext,
     /// The caller's [`Metadata`] as JSON, or empty.
@@ -151,12 +154,15 @@ pub(crate) struct Head {
 /// - the recipient, `traceparent`, `tracestate` and metadata, each prefixed with a 4-byte length;
 /// - the request's JSON, which fills the rest of the item.
 pub(crate) struct Request {
+    /// The [`Recipient`](super::Recipient), as JSON.
     pub(crate) to: Bytes,
     pub(crate) envelope: Envelope,
     pub(crate) json: Bytes,
 }
 
 impl Request {
+    /// Decodes the body of a [`tag::CALL`] or [`tag::CAST`] item. Fails if a field is truncated or the
+    /// metadata is invalid. An invalid trace context is not an error.
     pub(crate) fn decode(is_cast: bool, mut body: Bytes) -> Result<Self, Reason> {
         let truncation_error = || Reason::Malformed("the call is cut off".into());
         let wait = Duration::from_millis(body.try_get_u32().map_err(|_| truncation_error())?.into());
@@ -178,6 +184,7 @@ impl Request {
 
 /// One item of a message.
 pub(crate) struct Item {
+    /// One of the constants in [`tag`], or an unknown value.
     pub(crate) tag: u8,
     /// The number of the call, unless the documentation of the tag says otherwise.
     pub(crate) number: u64,

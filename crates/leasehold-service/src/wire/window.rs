@@ -3,8 +3,9 @@
 //!
 //! The sender puts [*marks*](super::stream::tag::MARK) among its messages, and the receiver acknowledges them
 //! with *receipts*, from which the sender estimates the link's throughput. As in FAST TCP, the window is
-//! `rate * (round trip + TARGET_DELAY) + MIN_SIZE`. At 1 MB/s with a 50 ms round trip, that is 250 kB plus 32
-//! KiB. This rule grows the window until the link is saturated, and lets several senders share a link.
+//! `rate * (round trip + TARGET_DELAY) + MIN_SIZE`, up to [`MAX_SIZE`] per stream. At 1 MB/s with a 50 ms
+//! round trip, that is 250 kB plus 32 KiB. This rule grows the window until the link is saturated, and lets
+//! several senders share a link.
 //!
 //! A receipt says when its mark has arrived. That separates queueing on the forward path, which should shrink
 //! the window, from delay on the return path, which needs a larger window. Only differences of those times
@@ -16,7 +17,8 @@ use super::STREAM_WINDOW;
 use std::{collections::VecDeque, time::Duration};
 use tokio::time::Instant;
 
-/// The smallest window, which also applies before the link is measured. Two parts keep the slowest link busy.
+/// The smallest window, which also applies before the link is measured. It holds two parts of a request or
+/// reply, enough to keep the slowest link busy.
 const MIN_SIZE: usize = 2 * super::stream::PART_BYTES;
 /// The largest window for one stream, which is the limit of HTTP/2's flow control.
 pub(super) const MAX_SIZE: usize = STREAM_WINDOW as usize;
@@ -35,13 +37,16 @@ const MIN_ROUND_TRIP: Duration = Duration::from_micros(10);
 pub(super) struct Window {
     /// The latest round-trip time, excluding the time spent queued behind this sender's own data.
     round_trip: Duration,
-    /// The round trip before the latest receipt.
-    earlier_round_trip: Duration,
+    /// The previous value of `round_trip`.
+    previous_round_trip: Duration,
+    /// The estimated throughput of the link, or zero while it is unknown.
     bytes_per_second: f64,
     baseline: Option<Baseline>,
+    /// When the latest measurement of the idle link began.
     measured_at: Option<Instant>,
     /// The marks without a receipt, the oldest first.
     marks: VecDeque<Mark>,
+    /// The number of the latest mark.
     last_mark: u64,
     /// The bytes since the last mark.
     unmarked_bytes: usize,
@@ -65,19 +70,21 @@ struct Mark {
     /// The bytes of the message that carries the mark. Earlier bytes may have arrived long ago, and so say
     /// nothing about the rate.
     message_bytes: usize,
-    /// The bytes that the link has to carry before the receipt. Zero for a mark that measures the idle link.
+    /// The sum of `message_bytes` over this mark and those that were outstanding when it was sent. The rate
+    /// is computed from it. Zero for a mark that measures the idle link.
     load: usize,
 }
 
 impl Window {
+    /// Creates a window of the minimum size, with a first guess of the round trip.
     pub(super) fn new(round_trip: Duration) -> Self {
-        Self { round_trip, earlier_round_trip: round_trip, ..Self::default() }
+        Self { round_trip, previous_round_trip: round_trip, ..Self::default() }
     }
 
     /// Returns the shorter of the last two round trips, so that a single delayed receipt does not inflate the
     /// estimate.
     pub(super) fn usual_round_trip(&self) -> Duration {
-        self.round_trip.min(self.earlier_round_trip)
+        self.round_trip.min(self.previous_round_trip)
     }
 
     /// Returns the window size in bytes, capped at the limit for a single stream.
@@ -85,6 +92,7 @@ impl Window {
         self.size_for(1)
     }
 
+    /// Returns the window size in bytes, capped at the combined limit of `streams` streams.
     fn size_for(&self, streams: usize) -> usize {
         let bandwidth_delay_product = self.bytes_per_second * (self.round_trip + TARGET_DELAY).as_secs_f64();
         MIN_SIZE.saturating_add(bandwidth_delay_product as usize).min(MAX_SIZE.saturating_mul(streams))
@@ -143,11 +151,12 @@ impl Window {
         number
     }
 
-    /// Updates the round trip and the rate. A receipt also acknowledges the earlier marks of its lane.
+    /// Removes the acknowledged marks, and updates the round trip and the rate from each. A receipt also
+    /// acknowledges the earlier marks of its lane.
     pub(super) fn on_receipt(&mut self, lane: u64, number: u64, arrived_at: Duration, now: Instant) {
-        while let Some(index) = self.marks.iter().position(|mark| mark.lane == lane && mark.number <= number)
-            && let Some(mark) = self.marks.remove(index)
-        {
+        let is_acknowledged = |mark: &Mark| mark.lane == lane && mark.number <= number;
+        while let Some(index) = self.marks.iter().position(is_acknowledged) {
+            let Some(mark) = self.marks.remove(index) else { break };
             self.add_sample(&mark, arrived_at, now);
         }
     }
@@ -166,7 +175,7 @@ impl Window {
             self.baseline = Some(Baseline { sent_at, arrived_at });
         }
 
-        self.earlier_round_trip = self.round_trip;
+        self.previous_round_trip = self.round_trip;
         self.round_trip = (now - sent_at).saturating_sub(queue_delay);
         let rate = load as f64 / (now - sent_at).max(MIN_ROUND_TRIP).as_secs_f64();
         // Only a congested link lowers the estimate. Otherwise a low rate may just mean that there was little

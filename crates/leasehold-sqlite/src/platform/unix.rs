@@ -1,4 +1,6 @@
 //! Files, permissions, disks and the boot id on Unix.
+//!
+//! The signatures are shared with Windows, so some return an `Option` or `Result` that Unix does not need.
 
 use super::{Disk, DiskKind, FileId, SessionState};
 use leasehold_core::StoreErrorKind;
@@ -60,19 +62,21 @@ pub(crate) fn is_refused_share(_: &Path) -> bool {
     false
 }
 
+/// Creates `directory` and its missing ancestors, accessible only to their owner.
 pub(crate) fn make_parents(directory: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(DIR_MODE).create(directory)
 }
 
 /// The permissions of the database. An operator may have widened them on purpose, so the files beside it
 /// get the same.
-fn mode_of(db: &Path) -> u32 {
+fn database_mode(db: &Path) -> u32 {
     std::fs::metadata(db).map_or(FILE_MODE, |metadata| metadata.mode() & 0o666)
 }
 
-/// Opens a file beside the database for writing, and creates it if it is missing.
+/// Opens a file beside the database for reading and writing, and creates it if it is missing. Where
+/// permitted, gives it the database's permissions and, if it is new, the database's owner.
 pub(crate) fn open_beside(db: &Path, path: &Path) -> io::Result<File> {
-    let mode = mode_of(db);
+    let mode = database_mode(db);
     let mut options = OpenOptions::new();
     options.read(true).write(true).mode(mode);
     match options.create_new(true).open(path) {
@@ -82,17 +86,18 @@ pub(crate) fn open_beside(db: &Path, path: &Path) -> io::Result<File> {
             file.set_permissions(Permissions::from_mode(mode))?;
             Ok(file)
         }
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-            // If it was removed meanwhile, it is created again, with the umask's permissions.
+        Err(error) if error.disk_kind() == io::ErrorKind::AlreadyExists => {
+            // `create` covers a file that was removed since the first attempt.
             options.create_new(false).create(true).open(path).inspect(|existing| apply_mode(existing, mode))
         }
         Err(cause) => Err(cause),
     }
 }
 
-/// Creates a directory beside the database, unless it exists.
+/// Creates a directory beside the database, unless it exists. Its permissions and owner follow the
+/// database's.
 pub(crate) fn make_dir(db: &Path, path: &Path) -> io::Result<()> {
-    let mode = mode_of(db);
+    let mode = database_mode(db);
     // Users who may read files may also enter their directory: copy each read bit to its execute bit.
     let mode = mode | ((mode & 0o444) >> 2);
     match DirBuilder::new().mode(mode).create(path) {
@@ -100,7 +105,7 @@ pub(crate) fn make_dir(db: &Path, path: &Path) -> io::Result<()> {
             inherit_owner(db, path);
             std::fs::set_permissions(path, Permissions::from_mode(mode))
         }
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        Err(error) if error.disk_kind() == io::ErrorKind::AlreadyExists => Ok(()),
         Err(cause) => Err(cause),
     }
 }
@@ -166,12 +171,13 @@ pub(crate) fn is_linked(file: &File) -> bool {
     file.metadata().is_ok_and(|metadata| metadata.nlink() > 0)
 }
 
-/// Causes a file event. Returns the file if it may stay open for the next write.
+/// Causes a file event, which wakes subscriptions. Returns the file, which may stay open for the next write.
 pub(crate) fn write_wake_file(file: File) -> io::Result<Option<File>> {
     file.write_all_at(b"!", 0)?;
     Ok(Some(file))
 }
 
+/// Whether a file event reports a change of contents.
 pub(crate) fn is_write(kind: ModifyKind) -> bool {
     matches!(kind, ModifyKind::Data(_))
 }
@@ -200,7 +206,7 @@ pub(crate) fn probe_session(path: &Path, inode: u64) -> io::Result<SessionState>
 pub(crate) fn disk(path: &Path) -> Option<Disk> {
     let stat = rustix::fs::statvfs(path).ok()?;
     Some(Disk {
-        kind: kind(path),
+        kind: disk_kind(path),
         free: stat.f_bavail.saturating_mul(stat.f_frsize),
         read_only: stat.f_flag.contains(StatVfsMountFlags::RDONLY),
     })
@@ -208,7 +214,7 @@ pub(crate) fn disk(path: &Path) -> Option<Disk> {
 
 /// Classifies the filesystem that contains `path`.
 #[cfg(any(target_os = "linux", target_os = "android"))]
-fn kind(path: &Path) -> DiskKind {
+fn disk_kind(path: &Path) -> DiskKind {
     let Ok(stat) = rustix::fs::statfs(path) else { return DiskKind::Ordinary };
     // The magic numbers of statfs(2). Their type depends on the architecture, but 32 bits suffice.
     match stat.f_type as u32 {
@@ -230,7 +236,7 @@ fn kind(path: &Path) -> DiskKind {
 }
 
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
-fn kind(_: &Path) -> DiskKind {
+fn disk_kind(_: &Path) -> DiskKind {
     DiskKind::Ordinary
 }
 
@@ -254,6 +260,7 @@ pub(crate) fn describe_owners(db: &Path) -> Option<String> {
     None
 }
 
+/// Whether this process lacks permission to read `db`, or to create files in `directory`.
 pub(crate) fn is_access_denied(db: &Path, directory: &Path) -> bool {
     is_denied(db, Access::READ_OK) || is_denied(directory, Access::WRITE_OK | Access::EXEC_OK)
 }

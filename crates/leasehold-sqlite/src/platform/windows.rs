@@ -2,6 +2,8 @@
 //!
 //! New files inherit the access control list of their directory. A lock belongs to one handle, so opening the
 //! database a second time does not disturb SQLite's locks, as it would on Unix.
+//!
+//! The signatures are shared with Unix, so some parameters are unused here.
 
 use super::{Disk, DiskKind, FileId, SessionState};
 use leasehold_core::{StoreErrorKind, driver::address::refuse};
@@ -95,6 +97,7 @@ pub(crate) fn is_refused_share(path: &Path) -> bool {
     target.is_some_and(|target| has_remote_prefix(&target))
 }
 
+/// Whether the path is a UNC path, or begins with a mapped network drive.
 fn has_remote_prefix(path: &Path) -> bool {
     let Some(Component::Prefix(prefix)) = path.components().next() else { return false };
     match prefix.kind() {
@@ -110,6 +113,7 @@ pub(crate) fn make_parents(directory: &Path) -> io::Result<()> {
     fs::create_dir_all(directory)
 }
 
+/// Opens a file beside the database for reading and writing, and creates it if it is missing.
 pub(crate) fn open_beside(_db: &Path, path: &Path) -> io::Result<File> {
     File::options().read(true).write(true).create(true).truncate(false).open(path)
 }
@@ -148,6 +152,7 @@ pub(crate) fn unlock(file: &File) -> io::Result<()> {
     }
 }
 
+/// Returns the file index, which is the equivalent of an inode number.
 pub(crate) fn inode(file: &File) -> io::Result<u64> {
     Ok(information(file)?.file_index())
 }
@@ -156,11 +161,13 @@ pub(crate) fn link_count(path: &Path) -> Option<u64> {
     Some(Handle::from_path_any(path).and_then(information).ok()?.number_of_links())
 }
 
+/// Whether an open file still has a name, that is, has not been deleted.
 pub(crate) fn is_linked(file: &File) -> bool {
     information(file).is_ok_and(|found| found.number_of_links() > 0)
 }
 
-/// Causes a file event. The file is closed, because Windows may not report a write until then.
+/// Causes a file event, which wakes subscriptions. Closes the file and returns `None`, because Windows may
+/// not report a write while the file is open.
 pub(crate) fn write_wake_file(mut file: File) -> io::Result<Option<File>> {
     file.write_all(b"!")?;
     Ok(None)
@@ -198,6 +205,7 @@ pub(crate) fn describe_owners(db: &Path) -> Option<String> {
     Some(format!("`icacls \"{}\"` shows who has access", db.parent()?.display()))
 }
 
+/// Whether this process lacks permission to read `db`.
 pub(crate) fn is_access_denied(db: &Path, _directory: &Path) -> bool {
     File::open(db).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
 }
