@@ -88,6 +88,7 @@ pub struct Replica {
 struct Owned {
     /// The handles of elections and shard groups, which would stop if they were dropped.
     served: Vec<Box<dyn Any + Send>>,
+    /// The signal handlers that `start` has installed, until `run` takes them.
     signals: Option<Signals>,
     #[cfg(feature = "telemetry")]
     telemetry: Option<leasehold_otel::Telemetry>,
@@ -129,10 +130,13 @@ impl Replica {
         Ok(replica)
     }
 
-    /// Like [`from_env`](Self::from_env), but `install` sets the `tracing` subscriber, before anything is logged. Add
-    /// [`telemetry.layer()`](leasehold_otel::Telemetry::layer) to it, which exports both your spans and
-    /// leasehold's. Give your other layers the filter `ractor=off`. This needs the feature `telemetry`.
+    /// Like [`from_env`](Self::from_env), but `install` sets the `tracing` subscriber, before anything is
+    /// logged. This needs the feature `telemetry`.
     ///
+    /// Add [`telemetry.layer()`](leasehold_otel::Telemetry::layer) to the subscriber, to export both your
+    /// spans and leasehold's. Give your other layers the filter `ractor=off`.
+    ///
+    /// # Examples
     /// ```no_run
     /// # async fn example() -> Result<(), leasehold::BoxError> {
     /// use leasehold_service::Replica;
@@ -159,8 +163,8 @@ impl Replica {
     }
 
     /// Like [`from_env`](Self::from_env), with telemetry that you have started, for example with
-    /// [your own providers](leasehold_otel::Setup::external_traces). It installs no subscriber. Shut your providers down after
-    /// [`run`](Self::run). This needs the feature `telemetry`.
+    /// [your own providers](leasehold_otel::Setup::external_traces). It installs no subscriber. Shut your
+    /// providers down after [`run`](Self::run). This needs the feature `telemetry`.
     ///
     /// # Errors
     /// Like [`from_env`](Self::from_env).
@@ -206,8 +210,8 @@ impl Replica {
         Self::start(service, startup, open).await
     }
 
-    /// Connects to the store, awaits `open`, and starts the node and the network. Returns the replica and the
-    /// output of `open`.
+    /// Reads the environment, connects to the store, awaits `open`, starts the node and the network, and
+    /// installs the signal handlers. Returns the replica and the output of `open`.
     async fn start<T>(
         service: &str,
         startup: Startup,
@@ -327,8 +331,8 @@ impl Replica {
     /// gracefully.
     ///
     /// `server` is called once, with a future that resolves when shutdown begins. Bind the server's listener
-    /// first, because `/readyz` answers 200 from this call on. If you have no server, pass `|stopping|
-    /// stopping`.
+    /// first, because the readiness endpoint `/readyz` can answer 200 from this call on. If you have no
+    /// server, pass `|stopping| stopping`.
     ///
     /// # Examples
     /// ```
@@ -352,8 +356,8 @@ impl Replica {
     /// When a signal arrives, the replica shuts down in this order:
     ///
     /// - `/readyz` starts to answer 503, and [`Stopping`] resolves.
-    /// - The node [hands its leases over](Node::shutdown) as soon as the server has ended, or after at most 1
-    ///   s.
+    /// - The node [hands its leases over](Node::shutdown) as soon as the server has ended, or after at
+    ///   most 1 s.
     /// - If the server is still running at the shutdown timeout (20 s by default), its future is dropped.
     /// - Telemetry gets another 2 s to flush.
     ///
@@ -365,7 +369,7 @@ impl Replica {
     /// # Errors
     /// Returns the server's error. Also fails if an election or a group has failed permanently, or if the
     /// node has ended by itself. In that case, the node is shut down before the server, and each gets the
-    /// full timeout.
+    /// full timeout. Fails before it calls `server` if the signal handlers cannot be installed.
     ///
     /// # Panics
     /// If the server panics, or outside of a tokio runtime with I/O.
@@ -381,6 +385,7 @@ impl Replica {
         let mut serve = pin!(serve.catch_unwind());
 
         self.probe.is_running.store(true, Relaxed);
+        // `early_exit` is the server's outcome if it ends first, and `failure` is an error of the node.
         let (early_exit, failure) = tokio::select! {
             // Signals are polled first, because `on_signal` would hand over at once. It is only used here to
             // learn of failures.
@@ -394,6 +399,7 @@ impl Replica {
         };
         self.probe.is_running.store(false, Relaxed);
         tracing::info!(target: TARGET, ?within, "this replica is stopping");
+        // Dropping the sender resolves `Stopping`.
         drop(stop_tx);
 
         // Let the server finish its requests while the node hands its leases over.
@@ -412,7 +418,10 @@ impl Replica {
         };
         let (server_exit, stopped) = tokio::join!(drain, hand_over);
         if server_exit.is_none() {
-            tracing::warn!(target: TARGET, ?within, "requests or streams are still open at the limit of the stop");
+            tracing::warn!(
+                target: TARGET, ?within,
+                "requests or streams are still open at the limit of the stop"
+            );
         }
 
         #[cfg(feature = "telemetry")]

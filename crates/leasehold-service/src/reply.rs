@@ -4,7 +4,8 @@
 //! leader offers the call's port in a thread-local variable while it reads the request.
 //!
 //! The *port* is the untyped channel that carries the answer. A *cast* is a request that expects no answer,
-//! and the *line* is the queue in which requests wait for the actor.
+//! and the *line* is the queue in which requests wait for the actor. A *term* is one period of leadership. A
+//! *keyed* call is addressed to an entity (a virtual actor).
 
 use crate::{
     CallError::{self, NotDelivered, Unknown},
@@ -34,14 +35,16 @@ use tokio::{
     time::Instant,
 };
 
-/// The handle through which an actor answers one call, like ractor's `RpcReplyPort`. If it is dropped, the
-/// outcome of the call is unknown.
+/// The handle through which an actor answers one call, like ractor's `RpcReplyPort`. If it is dropped unused,
+/// the caller is told that the outcome is unknown.
 ///
 /// The call counts against [`max_admitted_calls`](crate::NetworkBuilder::max_admitted_calls) until the
 /// `Reply` is used or dropped. An [abandoned](Self::is_abandoned) call stops counting within a second.
 ///
 /// You can pass a `Reply` to a task or another actor. Wherever it is, a graceful stop waits for it, up to the
 /// [drain timeout](crate::NetworkBuilder::drain).
+///
+/// A [long poll](Self::long_poll) has different rules for its outcome, its limits and a graceful stop.
 ///
 /// See the [crate's example](crate#examples) for an actor that replies.
 pub struct Reply<T> {
@@ -72,8 +75,9 @@ impl<T> Reply<T> {
         }
     }
 
-    /// Returns whether nobody waits for the answer: the request is a [cast](Self::is_cast), or the call was
-    /// [abandoned](Self::is_abandoned). If you keep replies, as for long polls, drop the closed ones.
+    /// Returns whether nobody waits for the answer: the request is a [cast](Self::is_cast), its caller has
+    /// gone, or it was refused. Unlike [`is_abandoned`](Self::is_abandoned), this ignores the deadline. If
+    /// you keep replies, as for long polls, drop the closed ones.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.port.as_ref().is_none_or(Port::is_closed)
@@ -123,6 +127,9 @@ impl<T> Reply<T> {
     /// are waiting for. It counts against [`max_buffered_bytes`](crate::NetworkBuilder::max_buffered_bytes)
     /// until it is abandoned. If this actor's long polls already use their share of that budget (at most a
     /// third), the call is refused as [`Overloaded`](Reason::Overloaded), and this reply is closed.
+    ///
+    /// A call to an entity is resent in the same way, but still counts against its usual limits, and a
+    /// graceful stop still waits for it.
     #[must_use = "dropping a reply ends the call"]
     pub fn long_poll(mut self) -> Self {
         let Some(port) = &mut self.port else { return self };
@@ -131,7 +138,8 @@ impl<T> Reply<T> {
         // A call to an entity keeps its permits, even if its handler declares it a long poll.
         if permits.key.is_none() {
             permits.leave_line();
-            if let Err(reason) = port.charge_as_long_poll(&mut permits)
+            let charge_result = port.charge_as_long_poll(&mut permits);
+            if let Err(reason) = charge_result
                 && let Some(answer_tx) = port.answer_tx.take()
             {
                 let _ = answer_tx.send(Err(NotDelivered(reason)));
@@ -192,7 +200,7 @@ pub(crate) struct Call {
     pub(crate) metadata: Option<Arc<Metadata>>,
     /// The budget for the unwritten replies of this lease on the caller's connection.
     pub(crate) replies: Option<Arc<Budget>>,
-    /// Whether the call was refused when its message was already in the mailbox.
+    /// Whether the call was cancelled or refused when its message was already in the mailbox.
     pub(crate) is_withdrawn: AtomicBool,
     /// When the call was answered. The line reads this when the handler has returned. `None` for a call to an
     /// entity, which bypasses the line.
@@ -281,6 +289,8 @@ impl Port {
     }
 
     /// Sends the answer, or an error if the lease is lost. `encode` is given the size limit of a message.
+    ///
+    /// Also records the time of the answer, and charges its size to the budget for unwritten replies.
     pub(crate) fn answer(mut self, encode: impl FnOnce(usize) -> Result<Bytes, Reason>) {
         if let Some(answered_at) = &self.call.answered_at {
             answered_at.get_or_init(Instant::now);
@@ -350,7 +360,7 @@ pub(crate) fn decode_request<T: serde::de::DeserializeOwned>(
     json: &[u8],
     port: Option<Port>,
 ) -> Result<(T, Option<Port>), Reason> {
-    /// Withdraws the offer, even if decoding fails or panics.
+    /// Clears the offer, even if decoding fails or panics.
     struct Reset;
     impl Drop for Reset {
         fn drop(&mut self) {
@@ -386,6 +396,7 @@ impl<T> Serialize for Reply<T> {
 }
 
 /// Yields the reply to the call if the leader is decoding its request, and [`Reply::none`] anywhere else.
+/// Fails for a second `Reply` in a request, and for one in the request of a [`Service`](crate::Service).
 impl<'de, T> Deserialize<'de> for Reply<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Option::<IgnoredAny>::deserialize(deserializer)?;

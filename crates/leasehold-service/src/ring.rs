@@ -29,6 +29,7 @@ const IGNORED: u64 = u64::MAX;
 pub(crate) struct Ring<T> {
     state: watch::Sender<State<T>>,
     max_bytes: usize,
+    /// The position of each reader's next item, or [`IGNORED`].
     cursors: Mutex<Vec<Arc<AtomicU64>>>,
     /// Notified when a cursor moves, or the ring is closed.
     cursor_moved: Arc<Notify>,
@@ -55,6 +56,7 @@ pub(crate) struct Cursor {
 }
 
 impl Cursor {
+    /// Moves the cursor to the position `next`, and wakes the writers that wait for room.
     pub(crate) fn set(&self, next: u64) {
         self.next.store(next, Relaxed);
         self.cursor_moved.notify_waiters();
@@ -166,7 +168,7 @@ impl<T> Ring<T> {
         }
     }
 
-    /// Returns the position of the next item.
+    /// Returns the position that the next pushed item will have.
     pub(crate) fn end(&self) -> u64 {
         self.state.borrow().end()
     }

@@ -3,7 +3,7 @@
 //!
 //! A *term* is one period in which this replica holds a lease, and an [`Admission`] is the server's state of
 //! it. A caller first sends a *probe* to find the term, and then calls or subscribes. A *hint* names entity
-//! keys that have stored work.
+//! keys that have stored work, where an *entity* is a virtual actor.
 
 mod actor;
 mod admission;
@@ -71,7 +71,8 @@ pub(crate) type HintCallback = dyn Fn(Vec<Arc<str>>, bool) + Send + Sync;
 pub(crate) struct Server {
     /// A random id that distinguishes this process from others with the same replica id or address.
     pub(crate) process: AttemptId,
-    /// Notified when a term begins after a failure, in which the store may have lost this process's address.
+    /// Notified when a term begins other than after a release or a handoff. There may have been a failure, in
+    /// which the store has lost this process's address.
     pub(crate) recovered: Notify,
     /// Collects the evidence of whether other replicas can reach this one.
     pub(crate) witnesses: Witnesses,
@@ -164,6 +165,7 @@ impl Caller {
 }
 
 impl Server {
+    /// Creates a server, and registers it in [`IN_PROCESS`] if the transport is in-process.
     pub(crate) fn new(node: &Node, limits: Limits, transport: &Transport) -> Arc<Self> {
         let server = Arc::new(Self {
             process: AttemptId::random(),
@@ -189,6 +191,7 @@ impl Server {
         server
     }
 
+    /// Looks up a live server in [`IN_PROCESS`].
     pub(crate) fn in_process(process: AttemptId) -> Option<Arc<Self>> {
         lock(&IN_PROCESS).get(&process)?.upgrade()
     }
@@ -214,6 +217,9 @@ impl Server {
     }
 
     /// Registers a term before its actor is created, and returns the publisher of its events.
+    ///
+    /// Evicts the lease's oldest term beyond [`MAX_KEPT_TERMS`], schedules the removal of this one, and may
+    /// notify `recovered`.
     pub(crate) fn begin<P: Protocol>(
         self: &Arc<Self>,
         term: &Term,
@@ -310,6 +316,7 @@ impl Server {
             return outbox;
         }
         let outbox = Outbox::new(self.started_at);
+        // Turn congestion control on. The round trip is not known yet.
         outbox.enable_window(Duration::ZERO);
         outboxes.retain(|_, other| other.strong_count() > 0);
         outboxes.insert(id, Arc::downgrade(&outbox));
@@ -345,10 +352,10 @@ impl Server {
     /// Returns the term that a request is addressed to, if that term accepts the caller's protocol.
     pub(crate) fn find(&self, to: &Recipient) -> Result<Arc<Admission>, Reason> {
         self.check_process(to)?;
-        let term = lock(&self.terms).get(&to.lease).and_then(|lease_terms| {
+        let admission = lock(&self.terms).get(&to.lease).and_then(|lease_terms| {
             lease_terms.iter().find(|admission| admission.grant().fence() == to.fence).cloned()
         });
-        let admission = term.ok_or(Reason::NotReady)?;
+        let admission = admission.ok_or(Reason::NotReady)?;
         admission.check_protocol(to)?;
         Ok(admission)
     }
@@ -360,11 +367,13 @@ impl Server {
         let started_at = Instant::now();
         let lookup = async {
             loop {
+                // Register before the lookup, so that no notification is missed.
                 let opened = self.opened.notified();
                 match self.find(to) {
                     Ok(admission) if !until_open || admission.is_open() => {
                         return admission.info(started_at.elapsed());
                     }
+                    // The term is closed or not registered yet. Look again when any term opens.
                     Ok(_) | Err(Reason::NotReady) if until_open && !self.is_closing() => opened.await,
                     Ok(_) => return Err(Reason::NotReady),
                     Err(reason) => return Err(reason),

@@ -2,6 +2,9 @@
 //!
 //! There is usually one. A connection that reaches its stream limit blocks every new request, including those
 //! to other actors. The pool therefore counts streams, and opens another connection when all are full.
+//!
+//! A *probe* is a request that looks up a leader. Two kinds of traffic keep a slow connection
+//! from timing out: the leader's *heartbeats*, and the caller's *keep-alives*, which are empty probes.
 
 use super::stream::Stream;
 use crate::{
@@ -71,7 +74,7 @@ pub(super) struct Pool {
     pub(super) hint_permits: Semaphore,
     /// The stream that takes new calls, once one has been opened.
     pub(super) calls: Mutex<Option<CurrentStream>>,
-    /// The runtime of the connections. A caller's runtime may shut down while they are still in use.
+    /// The runtime of the first connection, for tasks that may have to outlive a caller's runtime.
     pub(super) runtime: Handle,
 }
 
@@ -90,10 +93,12 @@ struct Connection {
     /// The future that drives the connection, until it has ended. It is shared because only it knows the
     /// peer's stream limit.
     driver: Arc<Mutex<Option<Driver>>>,
+    /// The last known stream limit of the peer.
     max_streams: AtomicUsize,
     streams: AtomicUsize,
     subscriptions: AtomicUsize,
-    has_heartbeat: AtomicBool,
+    /// Whether [`Pool::listen_to_heartbeat`] has made its one attempt on this connection.
+    has_tried_heartbeat: AtomicBool,
 }
 
 /// What a stream is used for.
@@ -112,6 +117,7 @@ pub(super) struct StreamPermit {
 }
 
 impl Pool {
+    /// Opens the first connection to `url`, on the current runtime.
     pub(super) async fn dial(transport: &Transport, url: &str) -> Result<Self, Reason> {
         Ok(Self {
             first: Connection::dial(transport, url).await?,
@@ -176,12 +182,15 @@ impl Pool {
         Ok(permit)
     }
 
-    /// Opens the connection's heartbeat stream, once. Without it, a leader of release 0.1.5 is silent while a
-    /// large request arrives, and a ping would wait behind that request.
+    /// Spawns a task that reads heartbeats on the connection of `call_permit`. This is tried once for each
+    /// connection, and does nothing if the connection is full.
+    ///
+    /// Without heartbeats, a leader of release 0.1.5 is silent while a large request arrives. A ping does not
+    /// help, because it would wait behind that request.
     pub(super) fn listen_to_heartbeat(&self, call_permit: &StreamPermit) {
         let connection = &call_permit.connection;
-        let had_heartbeat = connection.has_heartbeat.swap(true, Relaxed);
-        if had_heartbeat {
+        let has_tried_before = connection.has_tried_heartbeat.swap(true, Relaxed);
+        if has_tried_before {
             return;
         }
         let Some(permit) = connection.permit(StreamKind::Request) else { return };
@@ -206,6 +215,7 @@ impl Drop for Pool {
 }
 
 impl Connection {
+    /// Connects to `url`. Spawns the driver and the keep-alive task on the current runtime.
     async fn dial(transport: &Transport, url: &str) -> Result<Arc<Self>, Reason> {
         let mut stream = IdleTimeoutIo::new(transport.dial(url).await?);
         let keep_alives = stream.keep_alives();
@@ -223,7 +233,7 @@ impl Connection {
             max_streams,
             streams: AtomicUsize::new(0),
             subscriptions: AtomicUsize::new(0),
-            has_heartbeat: AtomicBool::new(false),
+            has_tried_heartbeat: AtomicBool::new(false),
         });
         tokio::spawn(Self::keep_alive(Arc::downgrade(&connection), url.into(), keep_alives));
         Ok(connection)
@@ -314,8 +324,8 @@ fn http2_builder() -> http2::Builder<TokioExecutor> {
     builder
 }
 
-/// Spawns the task that polls a connection, and drops it when it has ended. The lock is held only during each
-/// poll, so that the stream limit can be read in between.
+/// Spawns a task that polls the driver until the connection ends, and then drops the driver. The lock is held
+/// only during each poll, so that the stream limit can be read in between.
 fn spawn_driver(shared_driver: Arc<Mutex<Option<Driver>>>) {
     tokio::spawn(poll_fn(move |cx| {
         let mut driver = lock(&shared_driver);

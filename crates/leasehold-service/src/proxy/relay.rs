@@ -1,7 +1,8 @@
 //! Joins the events of successive terms into one sequence, for all subscribers of a proxy.
 //!
 //! A *term* is one period of leadership, under one fencing token. A *gap* tells subscribers that events may
-//! be missing.
+//! be missing. A *route* is a connection to the process that serves a term. *Entities* are virtual actors,
+//! which can move from one group of shards to another.
 //!
 //! There is no gap between two terms if the first was read to its end, and the second names it as its
 //! predecessor. A slow subscriber holds up the stream only if the term's publisher is willing to wait.
@@ -69,15 +70,15 @@ pub(super) struct Start {
 /// relay runs only while there are subscribers.
 pub(super) struct Hub {
     pub(super) target: Arc<Target>,
-    /// Finds entities that have moved. It is `None` in a successor group, because the proxy's original group
-    /// tracks all redirects.
+    /// Finds entities that have moved. It is `None` for a service without entities. It is also `None` in a
+    /// successor group, because the proxy's original group tracks all redirects.
     pub(super) follower: Option<Arc<dyn Follow>>,
     relay: Mutex<Weak<Relay>>,
 }
 
-/// Redirects entity keys to the group that has replaced their original group.
+/// Redirects entity keys to the *successor*: the group that has replaced their original group.
 pub(super) trait Follow: Send + Sync {
-    /// Returns the hub of `key` in the replacing group, if there is such a group.
+    /// Returns the hub of `key` in the successor group, if there is one.
     fn hub_of(&self, key: &str) -> Option<Arc<Hub>>;
 
     /// Follows a refusal from the group `from`. Returns whether the refusal names another group.
@@ -89,7 +90,8 @@ impl Hub {
         Arc::new(Self { target, follower, relay: Mutex::default() })
     }
 
-    /// Connects to the leader, and returns the position at which a new subscriber starts.
+    /// Connects to the leader, starts the relay unless it is running, and returns the position at which a new
+    /// subscriber starts.
     pub(super) async fn join(&self) -> Result<Start, Reason> {
         let target = &self.target;
         let (route, next_event) = loop {
@@ -221,10 +223,14 @@ impl Reader {
                 // be reporting a former leader.
                 Ok(route) => {
                     if self.is_confirmed_by_store(&route).await {
-                        tracing::warn!(target: TARGET, lease = %target.name, "the fence tokens have gone back, as after a restore of the store");
+                        tracing::warn!(
+                            target: TARGET, lease = %target.name,
+                            "the fence tokens have gone back, as after a restore of the store"
+                        );
                         return route;
                     }
                 }
+                // Report a refusal once, and not on each retry.
                 Err(reason) => {
                     let previous = last_refusal.replace(reason.clone());
                     if previous.as_ref() != Some(&reason) {
@@ -249,7 +255,10 @@ impl Reader {
         if successor::named_by(reason).is_some() {
             self.push_gap(Gap::LeaderLost);
         } else {
-            tracing::warn!(target: TARGET, lease = %self.target.name, %reason, "the leader refuses a subscription");
+            tracing::warn!(
+                target: TARGET, lease = %self.target.name, %reason,
+                "the leader refuses a subscription"
+            );
             self.push_gap(Gap::Unreadable);
         }
     }
@@ -276,11 +285,13 @@ impl Reader {
     async fn unread_terms(&self, mut route: Arc<Route>) -> Vec<Arc<Route>> {
         let lost_fence = self.target.view.borrow().lost;
         let mut terms = vec![route.clone()];
-        while let Some((replica, fence)) = route.info.predecessor.clone()
-            && (self.progress.lowest_unread_fence()..route.fence().get()).contains(&fence.get())
-            && Some(fence) != lost_fence
-            && let Ok(earlier) = self.target.route_to_ended(&Leader { replica, fence }).await
-        {
+        while let Some((replica, fence)) = route.info.predecessor.clone() {
+            let unread_fences = self.progress.lowest_unread_fence()..route.fence().get();
+            // The process of a lost term may never answer, so it is not asked.
+            if !unread_fences.contains(&fence.get()) || Some(fence) == lost_fence {
+                break;
+            }
+            let Ok(earlier) = self.target.route_to_ended(&Leader { replica, fence }).await else { break };
             terms.push(earlier.clone());
             route = earlier;
         }
@@ -289,6 +300,8 @@ impl Reader {
 
     /// Buffers a term's events until its stream ends or fails. Returns the reason for discarding the route,
     /// which is `NotReady` after a complete term, because the next term has yet to be found.
+    ///
+    /// Also reports a gap wherever events may be missing, and sets `connected`.
     async fn read(&mut self, route: &Route) -> Reason {
         if !self.progress.is_same_term(route) {
             let is_direct_successor =
@@ -327,7 +340,7 @@ impl Reader {
         }
     }
 
-    /// Moves the events of `batch` into the subscribers' buffer.
+    /// Moves the events of `batch` into the subscribers' buffer, and advances `self.progress` past them.
     ///
     /// If that would evict unread events, this waits for up to `max_wait` for each event. While `max_wait` is
     /// zero, it first asks the leader how long its publisher waits, and updates `max_wait` for later batches.

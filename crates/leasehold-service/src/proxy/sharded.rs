@@ -65,6 +65,7 @@ struct Group {
     settings: Settings,
     /// The route and the event relay of each shard, by its number. Each is created on first use.
     hubs: Vec<OnceLock<Arc<Hub>>>,
+    /// `None` unless this is the original group of some entities.
     follower: Option<Arc<dyn Follow>>,
 }
 
@@ -167,8 +168,10 @@ impl Follow for Follower {
         let has_moved = next_group != self.origin;
         if has_moved && last_successor.as_ref().is_none_or(|group| group.layout != next_group) {
             tracing::warn!(
-                target: TARGET, group = %self.origin.name(), successor = %next_group.name(), shards = next_group.count(),
-                "these entities have moved to another group, and calls follow them; name that group in the next release of this program"
+                target: TARGET,
+                group = %self.origin.name(), successor = %next_group.name(), shards = next_group.count(),
+                "these entities have moved to another group, and calls follow them; \
+                 name that group in the next release of this program"
             );
             let leases = Leases::of_entities(&self.client, &next_group, &self.origin);
             *last_successor = Some(Group::new(next_group, leases, self.settings.clone(), None));

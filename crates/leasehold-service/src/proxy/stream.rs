@@ -2,8 +2,9 @@
 //!
 //! Many calls share one HTTP/2 stream, and are told apart by their numbers. Callers add requests with
 //! [`Stream::call`], the connection pulls them with [`Stream::poll_write`], and a reader task hands out the
-//! answers in [`Stream::read`]. The *outbox* is the send queue of all streams to one process, and a [`Lane`]
-//! is this stream's handle to it.
+//! answers in [`Stream::read`]. The task that calls `poll_write` is the *writer*.
+//!
+//! The *outbox* is the send queue of all streams to one process. A [`Lane`] is this stream's handle to it.
 
 use super::payload::Payload;
 use crate::{
@@ -122,6 +123,7 @@ impl Drop for StreamCall {
             if !was_pending || !was_offered {
                 return;
             }
+            // The leader knows of the call only if some of its request was sent.
             let is_unsent = self.stream.lane.remove(number);
             if !is_unsent {
                 state.control_items.push(ControlItem { tag: tag::CANCEL, number });
@@ -158,12 +160,12 @@ impl Stream {
         self.update_and_wake(|state| state.is_retired = true);
     }
 
-    /// Fails all pending calls. Those that were sent may have been delivered.
+    /// Retires the stream, and fails all pending calls. Those that were sent may have been delivered.
     pub(super) fn abort(&self, reason: &Reason) {
         self.fail_pending(|payload| payload.abandon(reason.clone()));
     }
 
-    /// Retires the stream, and fails each pending call with the result of `make_error`.
+    /// Retires the stream, closes its lane, and fails each pending call with the result of `make_error`.
     fn fail_pending(&self, make_error: impl Fn(&Payload) -> CallError) {
         let calls = self.update_and_wake(|state| {
             state.is_retired = true;
@@ -187,7 +189,8 @@ impl Stream {
         result
     }
 
-    /// Polls for the next message to the leader.
+    /// Polls for the next message to the leader. Once the stream is retired and has nothing left to send or
+    /// await, closes the lane and returns `None`.
     pub(super) fn poll_write(&self, cx: &Context<'_>) -> Poll<Option<Frame<Bytes>>> {
         let state = &mut *lock(&self.state);
         let has_new_calls = state.first_unoffered < state.next_number;
@@ -241,6 +244,7 @@ impl Stream {
             let mut state = lock(&self.state);
             let mut has_ended = false;
             while let Some(Item { tag, number, body }) = stream::next_item(&mut message) {
+                // Apply the item to the stream and its congestion control here, and to its call below.
                 match tag {
                     tag::END => has_ended = true,
                     tag::MARK => self.lane.on_mark(number),
@@ -345,8 +349,11 @@ impl State {
                 parts.extend_from_slice(&body);
                 Ok(parts.into())
             }
-            _ => Err(wire::decode_failure(&body, "a reason of a later release")
-                .unwrap_or(Unknown(Reason::NoReply))),
+            _ => {
+                // The text stands in for a reason that this release cannot decode.
+                let error = wire::decode_failure(&body, "a reason of a later release");
+                Err(error.unwrap_or(Unknown(Reason::NoReply)))
+            }
         };
         Some(Notification { progress_tx, progress: Progress::Answered(answer) })
     }

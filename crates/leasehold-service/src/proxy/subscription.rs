@@ -1,7 +1,10 @@
 //! [`Subscription`]: reads events from a proxy's shared buffer, and decodes them for one subscriber.
 //!
-//! A subscription to an entity reads the events of its whole shard, and keeps those that begin with the
-//! entity's key. The stream can also contain *marks*: control messages that only `leasehold-entity` reads.
+//! The proxy's [`Relay`] fills that buffer with the events of each *term* (period of leadership).
+//!
+//! A subscription to an entity (a virtual actor) reads the events of its whole shard, and keeps those that
+//! begin with the entity's key. The stream can also contain *marks*: control messages that only
+//! `leasehold-entity` reads.
 
 use super::{
     locator,
@@ -140,6 +143,7 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
         }
     }
 
+    /// Creates a subscription to the entity `key`. `origin` is its hub in the proxy's original group.
     pub(super) fn of_key(start: Start, origin: Arc<Hub>, key: Arc<str>) -> Self {
         Self {
             event_prefix: Some(key_prefix(&key)),
@@ -192,13 +196,17 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
         }
     }
 
-    /// Polls for the next event or mark. The text of a mark is returned as an `Err` value.
+    /// Polls for the next event or mark. [`Event::value`] is `Ok` for an event, and `Err` with the text of a
+    /// mark.
+    ///
+    /// The outer `Err` is a gap, which is also counted in the metrics. After a gap in the shared buffer, a
+    /// subscription to an entity searches for that entity, and follows it if it has moved.
     pub(crate) fn poll_with_marks(
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Event<Result<T, String>>, Gap>> {
         let raw_event = match self.poll_raw_event(cx) {
-            // Search after every kind of gap, because a lag can hide the gap that a move has caused.
+            // Search whatever the cause of this gap, because a lag can hide the gap of a move.
             Poll::Ready(Err(gap)) => {
                 self.search = self.origin.clone().map(|origin| locator::find(origin.hub, origin.key).boxed());
                 Err(gap)
@@ -228,21 +236,23 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
         leases.client.instruments.record(&Measurement::Gap { lease: &leases.label, cause });
     }
 
-    /// Polls the search for the entity, and returns `Ready` if the subscription has moved to another group.
+    /// Polls the search for the entity. If the entity has moved to another group, replaces `self` with a
+    /// subscription there, and returns `Ready`.
+    ///
     /// `Pending` may register no waker, so the caller must already be waiting for events.
     fn poll_move(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(search) = &mut self.search else { return Poll::Pending };
         let start = ready!(search.poll_unpin(cx));
         self.search = None;
-        if start.relay.target.name != self.relay.target.name
-            && let Some(origin) = self.origin.take()
-        {
-            *self = Self::of_key(start, origin.hub, origin.key);
-            return Poll::Ready(());
+        if start.relay.target.name == self.relay.target.name {
+            return Poll::Pending;
         }
-        Poll::Pending
+        let Some(origin) = self.origin.take() else { return Poll::Pending };
+        *self = Self::of_key(start, origin.hub, origin.key);
+        Poll::Ready(())
     }
 
+    /// Decodes an event or a mark for [`Self::poll_with_marks`]. A failure is a gap, and the first is logged.
     fn decode(
         &mut self,
         RawEvent { sequence, json, is_mark }: RawEvent,
@@ -254,7 +264,10 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
             Err(reason) => {
                 if !self.has_warned {
                     self.has_warned = true;
-                    tracing::warn!(target: TARGET, lease = %self.relay.target.name, %reason, "an event cannot be read");
+                    tracing::warn!(
+                        target: TARGET, lease = %self.relay.target.name, %reason,
+                        "an event cannot be read"
+                    );
                 }
                 Err(Gap::Unreadable)
             }
@@ -270,6 +283,7 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
                 batch.first += 1;
                 *offset += Batch::LENGTH + event.len();
                 let mut is_mark = false;
+                // A subscription to an entity keeps only what has its key, and strips that prefix.
                 let json = match &self.event_prefix {
                     None => event,
                     // The leader publishes an empty event to report a gap to the subscribers of all keys.

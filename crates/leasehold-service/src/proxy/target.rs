@@ -65,6 +65,7 @@ pub(super) struct Target {
     pub(super) budget: Arc<Budget>,
     pub(super) leases: Arc<Leases>,
     pub(super) name: LeaseName,
+    /// What is known from the store about the current leader and the terms that have ended.
     pub(super) view: watch::Receiver<View>,
     resolver: Arc<Resolver>,
     _resolver_task: AbortOnDrop,
@@ -83,6 +84,7 @@ struct Resolver {
     call_timed_out: Notify,
 }
 
+/// The state of the search for a route.
 enum State {
     /// There is no route yet, and callers wait.
     Searching(Reason),
@@ -92,6 +94,7 @@ enum State {
 }
 
 impl Target {
+    /// Creates the target for the lease `name`, and spawns its resolver, which stops when it is dropped.
     pub(super) fn new(leases: &Arc<Leases>, name: LeaseName, settings: &Settings) -> Arc<Self> {
         let Settings { protocol, limits, .. } = *settings;
         let state = watch::Sender::new(State::Searching(Reason::NoLeader));
@@ -182,7 +185,8 @@ impl Target {
         self.resolver.call_timed_out.notify_waiters();
     }
 
-    /// Resolves when the term of `fence` is over, and its last answers have had time to arrive.
+    /// Resolves when the term of `fence` is lost or has a successor, and its last answers have had time to
+    /// arrive. A release alone is not enough.
     pub(super) async fn wait_for_next_term(&self, fence: Fence) {
         let is_lost = |view: &View| view.lost == Some(fence);
         let is_over =
@@ -250,6 +254,7 @@ impl Resolver {
                     }
                     is_retry = false;
                     failing_since = None;
+                    // Back off if routes fail as soon as they are found, to avoid a busy loop.
                     if found_at.elapsed() < STABLE_AFTER {
                         sleep(backoff.next_delay() / RECONNECT_BACKOFF_DIVISOR).await;
                     } else {
@@ -257,7 +262,8 @@ impl Resolver {
                     }
                 }
                 Err(reason) => {
-                    if failing_since.get_or_insert_with(Instant::now).elapsed() >= WARN_AFTER {
+                    let first_failure_at = *failing_since.get_or_insert_with(Instant::now);
+                    if first_failure_at.elapsed() >= WARN_AFTER {
                         leases.warn_of_no_leader(lease, &reason);
                     }
                     // Fail the callers only after a retry, because the first attempt may have used an
@@ -297,13 +303,14 @@ impl Resolver {
             if let Err(redirect @ Reason::Layout(_)) = leases.check_successor().await {
                 self.state.send_replace(State::Refused(redirect));
             } else if matches!(*self.state.borrow(), State::Refused(_)) {
+                // The store no longer confirms the redirect, so let callers wait again.
                 self.state.send_replace(State::Searching(Reason::NotReady));
             }
         }
     }
 
     /// Makes one attempt to reach `leader`. A retry also reads the store, in case the watch is late or the
-    /// group has been replaced.
+    /// group has been replaced. Store errors and redirects are published in `state` while the attempt runs.
     async fn search(
         &self,
         leases: &Leases,
@@ -313,6 +320,7 @@ impl Resolver {
     ) -> Result<Arc<Route>, Reason> {
         let refresh_result = if is_retry { leases.refresh(lease).await } else { Ok(()) };
         let Some(leader) = leader else {
+            // Look for a more specific reason for the vacancy than `NoLeader`.
             refresh_result?;
             if is_retry {
                 leases.check_successor().await?;

@@ -15,7 +15,9 @@ pub(super) struct Environment {
     /// Whether leases are renewed on a dedicated thread.
     pub(super) has_renewal_thread: bool,
     pub(super) replica: Option<ReplicaId>,
+    /// The address that the listener binds.
     pub(super) listen: String,
+    /// The address that other replicas should dial, if one is configured.
     pub(super) advertise: Option<String>,
     /// The shutdown timeout.
     pub(super) stop_within: Duration,
@@ -32,8 +34,10 @@ struct TlsSettings {
     name: Option<String>,
 }
 
-/// Reads and trims an environment variable. An empty value is an error, because it usually means that a
-/// secret is missing.
+/// Reads and trims an environment variable. Returns `None` if it is not set.
+///
+/// # Errors
+/// If the value is not UTF-8, or is empty, which usually means that a secret is missing.
 pub fn variable(name: &str) -> Result<Option<String>, String> {
     match env::var(name) {
         Ok(value) if value.trim().is_empty() => Err(format!("{name} is empty: give it a value, or unset it")),
@@ -79,7 +83,7 @@ fn read_replica_id() -> Result<Option<ReplicaId>, String> {
 
 impl Environment {
     /// Reads all variables, and refuses combinations that are unsafe or cannot work. `service` is the default
-    /// server name for TLS.
+    /// server name for TLS. Logs a warning if the default store is used.
     pub(super) fn read(service: &str) -> Result<Self, BoxError> {
         let tls = read_tls_settings()?;
 
@@ -127,7 +131,8 @@ impl Environment {
         };
 
         let store = store.unwrap_or_else(|| {
-            tracing::warn!(target: TARGET,
+            tracing::warn!(
+                target: TARGET,
                 store = DEFAULT_STORE,
                 "LEASEHOLD_STORE is not set, so only replicas in this directory share the store"
             );

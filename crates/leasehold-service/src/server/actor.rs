@@ -17,7 +17,7 @@ use std::{
 };
 
 /// The default drain time of a [`Service`]. It is short because such actors may keep long polls without
-/// marking them, and these must not stall a handoff.
+/// calling [`Reply::long_poll`], and these must not stall a handoff.
 const SERVICE_DRAIN: Duration = Duration::from_secs(2);
 
 /// A boxed value of the actor's message type.
@@ -80,7 +80,8 @@ impl Adapter {
         Self { is_withdrawn, ..Self::of_worker::<ServiceWorker<A>>(decode) }
     }
 
-    /// Returns the adapter for entities. Their calls go straight to a handler, and are not decoded here.
+    /// Returns the adapter for entities (virtual actors). Their calls go straight to a handler, and are not
+    /// decoded here.
     pub(crate) fn of_handler() -> Self {
         Self::of_worker::<HandlerActor>(|_, _| Err(Reason::NotReady))
     }
@@ -92,6 +93,7 @@ impl Adapter {
         Self { has_actor: false, ..Self::of_worker::<HandlerActor>(decode) }
     }
 
+    /// Returns the defaults for the worker `W`, which the other constructors adjust.
     fn of_worker<W: Worker>(decode: fn(&[u8], Port) -> Result<ActorMessage, Reason>) -> Self {
         Self {
             decode,

@@ -11,7 +11,7 @@
 //!
 //! A *term* is one period of leadership. `Quiesce` asks its actor to finish, as before a handoff, and
 //! `Resume` cancels that request. Requests wait for the actor in the [`Line`]. A *cast* is a request without
-//! a reply.
+//! a reply. An *entity* is a virtual actor, which is addressed by its key.
 
 use super::{
     Caller, ServiceSettings,
@@ -68,6 +68,7 @@ pub(crate) struct Admission {
     pub(super) handler: OnceLock<Weak<dyn KeyedHandler>>,
     /// The budget for the requests of this term.
     requests: Arc<Budget>,
+    /// The leader and the fencing token of the previous term, if they are known.
     predecessor: Option<(ReplicaId, Fence)>,
     follows_handoff: bool,
     /// When callers and subscribers could first find the term.
@@ -163,7 +164,8 @@ impl Admission {
         Err(reason)
     }
 
-    /// Reserves memory for a request before it is read.
+    /// Reserves memory for a request before it is read. Fails if the request is too large or the budget is
+    /// full, and records that refusal in the metrics and in a span.
     pub(crate) fn reserve(&self, bytes: usize, envelope: &Envelope) -> Result<Charge, CallError> {
         let limit = self.line.term.max_bytes;
         let result =
@@ -197,7 +199,8 @@ impl Admission {
         let span = tracing::info_span!(
             target: TARGET, parent: extension::local_parent(&envelope.trace), "service.handle",
             lease = %grant.name(), replica = %grant.replica(), fence = grant.fence().get().cast_signed(),
-            otel.kind = "server", otel.name = method().span_name(), rpc.system.name = "leasehold", rpc.method = %method(),
+            otel.kind = "server", otel.name = method().span_name(),
+            rpc.system.name = "leasehold", rpc.method = %method(),
             otel.status_code = Empty, otel.status_description = Empty, "error.type" = Empty,
         );
         settings.instruments.child(span, &envelope.trace)
@@ -271,6 +274,8 @@ impl Admission {
         let result = message.and_then(|message| self.line.join(call, message, envelope, method, span));
         let mut queued_call = result.map_err(|reason| self.record_refusal(reason))?;
 
+        // The verdict says whether the request was delivered: a cast when it is admitted, and a call when the
+        // actor begins it. A request without a verdict at `latest_start` is refused, if that is possible.
         let latest_start = queued_call.latest_start;
         if envelope.is_cast {
             let verdict = match timeout_at(latest_start, queued_call.verdict()).await {
@@ -280,8 +285,8 @@ impl Admission {
             return verdict.map(|()| Answer::default()).map_err(NotDelivered);
         }
 
-        // The verdict says whether the actor has begun the call. Wait for the answer first, so that this task
-        // wakes once and not twice. A refusal drops the port, and so ends this wait too.
+        // Wait for the answer before the verdict, so that this task wakes once and not twice. A refusal drops
+        // the port, and so ends this wait too.
         let early_answer = timeout_at(latest_start, &mut answer_rx).await.ok();
         let verdict = if early_answer.is_some() {
             timeout_at(latest_start, queued_call.verdict()).await.ok()
@@ -406,6 +411,9 @@ impl AdmissionTask {
     ///
     /// `within` is the stop timeout. Each of the two waits takes at most half of the remaining time, so a
     /// timeout of 8 s leaves at least 2 s. Returns the time that is left for the actor to stop.
+    ///
+    /// Also tells the handler of entities that admission has closed, and marks the term as overdue if the
+    /// second wait times out.
     async fn close_and_drain(&self, mut within: Duration) -> Duration {
         let Admission { line, is_draining, .. } = &*self.admission;
         let ServiceSettings { adapter, limits, .. } = &*line.settings;
@@ -431,8 +439,10 @@ impl AdmissionTask {
         within.saturating_sub(closed_at.elapsed())
     }
 
-    /// Drains the actor for a `Quiesce`, and otherwise opens admission. `is_quiescing` says whether the actor
-    /// has been asked to stop.
+    /// Applies the latest notice, which is `None` if the actor has only just started.
+    ///
+    /// A `Quiesce` drains the calls, and asks the actor to stop. Anything else opens admission, except for a
+    /// `Resume` that the actor fails to confirm. `is_quiescing` tracks whether the actor was asked to stop.
     async fn apply_notice(&self, actor: &ActorCell, notice: Option<Notice>, is_quiescing: &mut bool) {
         let Admission { line, is_draining, .. } = &*self.admission;
         let adapter = &line.settings.adapter;
@@ -456,6 +466,7 @@ impl AdmissionTask {
                 return;
             }
             Some(Notice::Resume { done }) => {
+                // The actor needs a `Resume` only if the `Quiesce` has reached it.
                 if *is_quiescing {
                     let (confirm_tx, confirm_rx) = oneshot::channel();
                     (adapter.notify)(actor, Notice::Resume { done: confirm_tx.into() });
@@ -488,7 +499,8 @@ impl Drop for AdmissionTask {
         events.close();
         if line.term.is_overdue.load(Relaxed) && (!line.is_drained() || line.term.has_cut_calls.load(Relaxed))
         {
-            let why = "the actor has stopped with calls unanswered; raise `drain` and the time to stop, or mark long polls";
+            let why = "the actor has stopped with calls unanswered; \
+                       raise `drain` and the time to stop, or mark long polls";
             tracing::warn!(target: TARGET, lease = %self.term.name(), "{why}");
             extension::interrupted(&self.term);
         }
