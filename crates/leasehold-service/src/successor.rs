@@ -1,7 +1,7 @@
 //! How callers learn that another group has replaced their group of entities.
 //!
 //! A *group* is a set of shards under one name, and its *successor* is the group that has taken over its
-//! entities. A *roster* is a list in the store whose entries expire.
+//! entities (virtual actors). A *roster* is a list in the store whose entries expire.
 //!
 //! While the former group has replicas, they refuse calls with an error that names the successor. Once they
 //! are gone, callers read the name from the roster `GROUP/successor`. Both are only advisory: the database
@@ -10,6 +10,9 @@
 //!
 //! The roster `GROUP/rivals` names the groups that are to replace a group, whether or not they have taken
 //! over its entities yet.
+//!
+//! This module also reports whether a group can serve: see [`fitness`] and [`members`], which read the roster
+//! `GROUP/members`, and [`ring`] and [`health`] for reachability.
 
 use crate::{Network, NetworkError, Reason};
 use leasehold::{
@@ -62,8 +65,8 @@ pub async fn announce_rival(
     announce_group(node, roster_name(former.name(), "rivals"), rival).await
 }
 
-/// Adds `group` to the roster `name`. An entry has no field for a payload, so the group is written as `COUNT
-/// NAME` in place of the replica id.
+/// Adds `group` to the roster `name`. An entry has no field for a payload, so the group is written as
+/// `COUNT NAME` in place of the replica id.
 async fn announce_group(node: &Node, name: LeaseName, group: &Layout) -> Result<RosterEntry, NetworkError> {
     let text = ReplicaId::from_stored(format!("{} {}", group.count(), group.name().as_str()))?;
     let entry = Candidacy { name, replica: text, id: AttemptId::random(), priority: 0 };
@@ -76,7 +79,7 @@ pub async fn read(store: &StoreHandle, group: &Layout) -> Result<Option<Layout>,
     Ok(read_groups(store, &roster_name(group.name(), "successor")).await?.pop())
 }
 
-/// Returns the groups that are to replace this one, once for each of their replicas. Replicas of release
+/// Returns the groups that are to replace `group`, once for each of their replicas. Replicas of release
 /// 0.1.7 are not listed.
 pub async fn rivals(store: &StoreHandle, group: &Layout) -> Result<Vec<Layout>, StoreError> {
     read_groups(store, &roster_name(group.name(), "rivals")).await

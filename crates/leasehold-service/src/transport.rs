@@ -153,11 +153,14 @@ impl Transport {
     }
 
     /// Listens on `address`, and returns the listener with its actual address. With TLS, this fails if
-    /// callers would refuse the certificate.
+    /// callers would refuse the certificate. With [`Self::insecure_plaintext`], it logs a warning.
     pub(crate) async fn bind(&self, address: &str) -> Result<(Listener, SocketAddr), NetworkError> {
         match &self.0 {
             Kind::Plaintext => {
-                tracing::warn!(target: TARGET, address, "listening without TLS: whoever reaches the port can call");
+                tracing::warn!(
+                    target: TARGET, address,
+                    "listening without TLS: whoever reaches the port can call"
+                );
             }
             #[cfg(feature = "tls")]
             Kind::Tls(tls) => tls.check_own_certificate()?,
@@ -201,7 +204,7 @@ impl Transport {
         }
     }
 
-    /// Returns the certificate that this replica presents to peers, as DER.
+    /// Returns the certificate that this replica presents to peers, as DER, or `None` without TLS.
     pub(crate) fn own_certificate(&self) -> Option<Vec<u8>> {
         #[cfg(feature = "tls")]
         if let Kind::Tls(tls) = &self.0 {

@@ -31,9 +31,12 @@ struct Unary<F> {
     needs_trailers: bool,
 }
 
-/// Builds the body of a request. If `take` returns nothing, the request has no message, and is refused.
-pub(crate) fn request(take: impl FnOnce() -> Option<Bytes> + Send + Unpin + 'static) -> tonic::body::Body {
-    let message = Some(move || take().map(|json| encode_message(&json).into()));
+/// Builds the body of a request. `take_json` is called when the connection is ready for the message. If it
+/// returns `None`, the request has no message, and the leader refuses it.
+pub(crate) fn request(
+    take_json: impl FnOnce() -> Option<Bytes> + Send + Unpin + 'static,
+) -> tonic::body::Body {
+    let message = Some(move || take_json().map(|json| encode_message(&json).into()));
     tonic::body::Body::new(Unary { message, needs_trailers: false })
 }
 
@@ -83,9 +86,8 @@ impl<F: FnOnce() -> Option<Bytes> + Unpin> Body for Unary<F> {
         mut self: Pin<&mut Self>,
         _: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        if let Some(take) = self.message.take()
-            && let Some(message) = take()
-        {
+        let message = self.message.take().and_then(|produce| produce());
+        if let Some(message) = message {
             return Poll::Ready(Some(Ok(Frame::data(message))));
         }
         if self.needs_trailers {

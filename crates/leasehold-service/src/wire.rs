@@ -14,7 +14,8 @@
 //!
 //! Messages are JSON, except for the framing of a batch and of a stream of calls.
 //!
-//! A *term* is one period of leadership, under one fencing token. A *cast* is a request without a reply.
+//! A *term* is one period of leadership, under one fencing token. Its *admission* is open while it takes
+//! calls. A *cast* is a request without a reply. A *receipt* acknowledges data, for congestion control.
 
 pub(crate) mod liveness;
 pub(crate) mod outbox;
@@ -57,8 +58,8 @@ pub(crate) const RECIPIENT: &str = "leasehold-recipient-bin";
 /// Header: the size of the message, so that it can be refused unread.
 pub(crate) const SIZE: &str = "leasehold-size";
 /// Header of a stream: a random id of its caller's [outbox](outbox::Outbox). A caller that sends it also
-/// sends receipts. The connection cannot identify the caller, because a proxy may mix the streams of several
-/// callers.
+/// sends receipts. The connection cannot identify the caller, because an HTTP/2 proxy may mix the streams of
+/// several callers.
 pub(crate) const OUTBOX: &str = "leasehold-outbox-bin";
 /// Header of a paced subscription: the first sequence number. Only for a term that [paces
 /// events](TermInfo::paces_events).
@@ -77,6 +78,7 @@ pub(crate) const METADATA_BYTES: usize = 4 << 10;
 pub(crate) const LARGEST_MESSAGE: usize = 32 << 20;
 /// The target size of a batch of events. The last event may take the batch beyond it.
 pub(crate) const BATCH_BYTES: usize = 64 << 10;
+/// The size limit for reading a batch. It leaves room for a full batch that ends with the largest event.
 pub(crate) const LARGEST_BATCH: usize = LARGEST_MESSAGE + 2 * BATCH_BYTES;
 /// The most bytes that the keys of a hint may have, as JSON.
 pub(crate) const HINT_BYTES: usize = 16 << 10;
@@ -93,6 +95,7 @@ pub(crate) struct Recipient {
     pub(crate) process: AttemptId,
     pub(crate) lease: LeaseName,
     pub(crate) fence: Fence,
+    /// The caller's version of the user's protocol.
     pub(crate) version: u32,
     /// The name of the protocol. Release 0.1.3 neither sends nor reads it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -251,8 +254,8 @@ impl Batch {
         Some(Self { first: events.try_get_u64().ok()?, events })
     }
 
-    /// Splits off the first of `events`. Nothing is counted or copied, since this runs for each event and
-    /// subscriber.
+    /// Splits off the first of `events`, or returns `None` if no whole event is left. The event is borrowed,
+    /// to avoid a copy or a reference count for each event and subscriber.
     pub(crate) fn next_event<'a>(events: &mut &'a [u8]) -> Option<&'a [u8]> {
         let length = events.try_get_u32().ok()?;
         events.split_off(..length as usize)
@@ -320,6 +323,7 @@ pub(crate) fn decode_failure(json: &[u8], text: &str) -> Option<CallError> {
     Some(if refused { CallError::without_effect(reason) } else { CallError::Unknown(reason) })
 }
 
+/// Encodes `value` as JSON. Fails if it cannot be serialized, or exceeds `limit` bytes.
 pub(crate) fn encode<T: Serialize>(value: &T, limit: usize) -> Result<Bytes, Reason> {
     let json = serde_json::to_vec(value).map_err(|error| Reason::Malformed(error.to_string()))?;
     if json.len() > limit {
@@ -359,7 +363,8 @@ impl codec::Decoder for Raw {
 
     /// Starts with a small buffer, because most batches are small and each subscription has its own.
     fn buffer_settings(&self) -> codec::BufferSettings {
-        codec::BufferSettings::new(512, BATCH_BYTES)
+        const INITIAL_BYTES: usize = 512;
+        codec::BufferSettings::new(INITIAL_BYTES, BATCH_BYTES)
     }
 }
 

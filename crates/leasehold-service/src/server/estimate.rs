@@ -1,5 +1,5 @@
 //! Estimates how long one kind of request takes, and from that how long it may wait in a queue. Actors and
-//! the keys of entities use the same rule.
+//! entities (virtual actors, each with its own queue) use the same rule.
 //!
 //! Normally the estimate is optimistic: a call is refused only if it would miss its timeout even at the speed
 //! of the fastest recent call. Once a call has missed its timeout because of the queue, there is *overload*.
@@ -42,7 +42,9 @@ pub struct Estimate {
     longest: TopTwo,
     /// The longest times until an answer in the previous period.
     previous_longest: TopTwo,
+    /// When the current period began. `None` before the first sample.
     period_start: Option<Instant>,
+    /// The latest overload, which may have expired.
     overload: Option<Overload>,
 }
 

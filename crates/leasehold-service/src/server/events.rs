@@ -1,7 +1,7 @@
 //! The leader's end of a [paced subscription](crate::wire::stream#events).
 //!
 //! The response carries batches of events. In the request body, the subscriber reports how many bytes it has
-//! consumed, and no new batch begins while it is [`UNTAKEN_BYTES`] behind.
+//! taken, and no new batch begins while it is at least [`UNTAKEN_BYTES`] behind.
 
 use crate::{
     unary::PREFIX,
@@ -70,8 +70,9 @@ impl Sender {
             self.started_bytes += self.unsent.len() as u64;
         }
 
-        match self.lane.writer(cx).finish_events(&mut self.unsent).finish() {
-            Some(message) => Poll::Ready(Some(message.into())),
+        let message = self.lane.writer(cx).finish_events(&mut self.unsent);
+        match message.finish() {
+            Some(bytes) => Poll::Ready(Some(bytes.into())),
             None => Poll::Pending,
         }
     }

@@ -1,4 +1,8 @@
 //! Turns gRPC requests into calls of the [`Server`].
+//!
+//! [`wire`] lists the methods. A *cast* is a call without a reply, a *probe* looks up a leader's state, and a
+//! *hint* wakes entities (virtual actors) that have stored work. A subscription is *paced* if its subscriber
+//! reports its progress in the request body.
 
 use super::{Caller, Server, events, stream};
 use crate::{
@@ -99,7 +103,7 @@ fn record_reachability(server: &Server, caller: &Caller, to: &Recipient) {
     }
 }
 
-/// Passes a request to the handler of its gRPC method.
+/// Records the request as evidence of reachability, and passes it to the handler of its gRPC method.
 async fn dispatch(
     server: &Arc<Server>,
     caller: &Arc<Caller>,
@@ -120,6 +124,7 @@ async fn dispatch(
     if method == wire::CALLS {
         return Ok(response(stream::serve(server.clone(), caller.clone(), open_lane(), body)));
     }
+    // Only a paced subscription has the header `FROM`.
     if method == wire::SUBSCRIBE
         && let Some(from) = text_header(&headers, wire::FROM)
     {
@@ -166,6 +171,7 @@ async fn handle_control(
         let mut batches = server.subscribe(to, wire::decode(&request)?)?;
         return Ok(response(wire::stream::response(move |cx| batches.poll_next_unpin(cx))));
     }
+    // What remains is a probe.
     let until_open: bool = wire::decode(&request)?;
     let mode = if until_open { ProbeMode::UntilOpen } else { ProbeMode::Immediate };
     let info = server.probe(to, mode).await?;

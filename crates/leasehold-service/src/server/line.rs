@@ -3,7 +3,7 @@
 //! ```text
 //! waiting ──► admitted ──► mailbox ──► handler
 //!    ▲           │
-//!    └─ parked ◄─┘   while its connection has too many unread replies, or its caller is likely to leave
+//!    └─ parked ◄─┘   while its connection has too many unread replies, or its caller is likely to give up
 //! ```
 //!
 //! A *term* is one period of leadership, and a *cast* is a request without a reply. A request's *verdict*
@@ -11,8 +11,11 @@
 //! it.
 //!
 //! Nothing can be taken out of a ractor mailbox. So a call enters it only when the actor is free, and until
-//! then can be refused or cancelled without an effect. A cast is confirmed when it is admitted, and is never
-//! refused after that.
+//! then can be refused or cancelled without an effect. After that, it can at best be marked to be skipped:
+//! see [`MailboxWithdrawal`].
+//!
+//! A cast is confirmed when it is admitted. That verdict is final, although the cast is lost if the term ends
+//! before it runs.
 
 use super::{ServiceSettings, actor::ActorMessage, estimate::Estimate};
 use crate::{
@@ -58,7 +61,7 @@ const DRAIN_PERMITS: u32 = 1 << 28;
 pub(super) struct Line {
     pub(super) settings: Arc<ServiceSettings>,
     pub(super) term: Arc<TermState>,
-    /// The metrics of the term. Keyed calls report to them too.
+    /// The metrics of the term. *Keyed* calls, those to entities (virtual actors), report to them too.
     metrics: Arc<Metrics>,
     state: Mutex<State>,
     /// Limits the number of unanswered calls, each of which holds a permit.
@@ -77,6 +80,7 @@ pub(super) struct Line {
     admission_limit_warning: Once,
 }
 
+/// The queues of a line, and what it knows about its actor.
 #[derive(Default)]
 struct State {
     /// The actor, while admission is open.
@@ -153,8 +157,8 @@ impl State {
         // Yield only if that uses less than half of the time that the call is allowed to wait.
         let has_time = until - entry.arrived_at < entry.latest_start - until;
         let are_others_waiting = !self.admitted.is_empty() || !self.waiting.is_empty();
-        let is_likely_to_leave = !entry.is_cast() && (from..until).contains(&now);
-        if is_likely_to_leave && has_time && are_others_waiting { Some(until) } else { None }
+        let is_likely_to_give_up = !entry.is_cast() && (from..until).contains(&now);
+        if is_likely_to_give_up && has_time && are_others_waiting { Some(until) } else { None }
     }
 
     /// Returns whether a call that has waited no longer has the time that it needs.
@@ -245,6 +249,7 @@ impl Entry {
         self.call.deadline.is_none()
     }
 
+    /// Returns whether the request has passed its `latest_start` without a verdict.
     fn is_late(&self, now: Instant) -> bool {
         self.verdict.is_some() && now > self.latest_start
     }
@@ -352,7 +357,10 @@ impl Line {
         Ok(KeyedWait::new(self.metrics.clone(), arrived_at))
     }
 
-    /// Puts a request at the end of the line, or refuses it if it cannot be answered in time.
+    /// Puts a request at the end of the line, and advances the line.
+    ///
+    /// Fails if the line is not open. Also fails if the request cannot be answered in time, which is recorded
+    /// as an overload of its method.
     pub(super) fn join(
         &self,
         call: Arc<Call>,
@@ -373,6 +381,7 @@ impl Line {
         let ahead = state.mailbox.len() + state.admitted.len() + state.waiting.len();
         let is_idle = ahead == 0 && !state.is_busy && self.admission.available_permits() > 0;
         let wait = if is_idle {
+            // An idle actor takes the request however slow its method has been, so ignore the estimate.
             state.give_up_after = None;
             Estimate::default().allowed_wait(timeout, now)
         } else {
@@ -478,7 +487,8 @@ impl Line {
         if expected_wait > max_wait { Err(Reason::Overloaded) } else { Ok(max_wait) }
     }
 
-    /// Moves requests toward the actor, as far as they can go.
+    /// Moves requests toward the actor, as far as they can go. Parks those that must let others pass, and
+    /// refuses those that are out of time. If there is no live actor, refuses them all.
     fn advance(&self, state: &mut State, now: Instant) {
         if state.waiting.is_empty() && state.admitted.is_empty() {
             return;
@@ -491,6 +501,7 @@ impl Line {
             self.admit(state, now);
             let is_free = !state.is_busy && state.mailbox.is_empty();
             let Some(next) = state.admitted.first_entry() else { return };
+            // A confirmed cast cannot be withdrawn anyway, so it may wait in the mailbox.
             if !is_free && !next.get().is_cast() {
                 return;
             }
@@ -511,7 +522,8 @@ impl Line {
         }
     }
 
-    /// Moves requests from `waiting` to `admitted`, as far as the limits allow.
+    /// Moves requests from `waiting` to `admitted`, as far as the limits allow. Confirms the casts among
+    /// them, and refuses late requests.
     fn admit(&self, state: &mut State, now: Instant) {
         while state.mailbox.len() + state.admitted.len() < self.settings.limits.queued_calls
             && let Some(next) = state.waiting.first_entry()
@@ -523,6 +535,7 @@ impl Line {
             }
 
             let Ok(admission) = self.admission.clone().try_acquire_owned() else {
+                // If the actor is idle, the permits must belong to replies that it has kept.
                 if state.mailbox.is_empty() && state.admitted.is_empty() && !state.is_busy {
                     let why = "the actor has `max_admitted_calls` unused replies, so further calls wait";
                     self.admission_limit_warning.call_once(
@@ -593,7 +606,8 @@ impl Line {
         self.send_verdict(&mut entry, Err(rejection), now);
     }
 
-    /// Empties the line. Only confirmed casts go on to the actor.
+    /// Empties the queues before the mailbox. Confirmed casts go on to the actor if it is live, and all other
+    /// requests are rejected.
     fn refuse_all(&self, state: &mut State) {
         let now = Instant::now();
         let queues = [take(&mut state.admitted), take(&mut state.waiting), take(&mut state.parked)];
@@ -646,10 +660,12 @@ impl Line {
         }
     }
 
+    /// Returns the name used in metrics: that of the group, or else that of the lease.
     pub(super) fn label(&self) -> &LeaseName {
         &self.metrics.label
     }
 
+    /// Starts admitting requests for `actor`, and clears the flags that an earlier stop has set.
     pub(super) fn open(&self, actor: ActorCell) {
         for flag in [&self.term.is_closed, &self.term.is_overdue, &self.term.has_cut_calls] {
             flag.store(false, Relaxed);
@@ -750,6 +766,8 @@ impl Line {
 
 impl Gate for Line {
     /// Called before the actor handles a message. Returns `false` if the message must be skipped.
+    ///
+    /// If the message came through the line, this also sends its verdict, and advances the line.
     fn enter(&self, message: &dyn Any) -> bool {
         let adapter = &self.settings.adapter;
         let now = Instant::now();
@@ -770,9 +788,8 @@ impl Gate for Line {
             state.withdrawn -= 1;
         }
 
-        if let Some(mut entry) =
-            state.mailbox.pop_front_if(|first| first.variant == (adapter.variant)(message))
-        {
+        let dequeued = state.mailbox.pop_front_if(|first| first.variant == (adapter.variant)(message));
+        if let Some(mut entry) = dequeued {
             state.backlog -= entry.cost;
             state.running = if is_skipped { None } else { Some(RunningCall::begin(&mut entry, now)) };
             self.send_verdict(&mut entry, Ok(()), now);

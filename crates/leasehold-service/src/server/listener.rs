@@ -115,7 +115,8 @@ fn http2_builder() -> http2::Builder<TokioExecutor> {
     builder
 }
 
-/// Runs the handshake of one connection, and serves its requests.
+/// Runs the handshake of one connection, and serves its requests until it ends. A spare connection fails with
+/// `InvalidData` at its first request that is not a reachability check.
 async fn serve(
     stream: Box<dyn Io>,
     transport: Transport,
@@ -125,6 +126,7 @@ async fn serve(
     let (stream, certificate) = timeout(HANDSHAKE_TIMEOUT, transport.accept(stream)).await??;
     let caller = Arc::new(Caller::new(certificate, Some(server.replies.share())));
 
+    // A spare connection never notifies `first_request`, so the timeout below limits its lifetime.
     let first_request = Notify::new();
     let spare_refusal = Notify::new();
     let service = service_fn(|request| {

@@ -1,8 +1,8 @@
 //! The handles through which workers and entities publish events.
 //!
 //! Events belong to a *term*, one period of leadership, and are kept in its ring buffer. Actors use a
-//! [`Publisher`]. Entities use an [`Outlet`], which prefixes each event with the entity's key, and lets a
-//! *turn* (one run of a handler) announce its events before they are committed.
+//! [`Publisher`]. Entities (virtual actors) use an [`Outlet`], which prefixes each event with the entity's
+//! key, and lets a *turn* (one run of a handler) announce its events before they are committed.
 
 use super::admission::Admission;
 use crate::{
@@ -114,6 +114,7 @@ impl<P: Protocol> Publisher<P> {
         async move {
             let json = encode_result?;
             let Admission { events, event_wait_ms, stop, .. } = &*self.admission;
+            // Subscribers read this limit with a probe, to decide how long their own buffers wait.
             event_wait_ms.store(limit.as_millis().try_into().unwrap_or(u64::MAX), Relaxed);
             // Yield now and then, so that a publishing loop which never waits cannot starve its subscribers.
             tokio::task::coop::consume_budget().await;
@@ -159,7 +160,7 @@ impl Outlet {
         Self { admission: publisher.admission }
     }
 
-    /// Makes `handler` receive the calls of the term.
+    /// Makes `handler` receive the calls of the term, without keeping it alive. Later handlers are ignored.
     pub(crate) fn deliver_to(&self, handler: &Arc<dyn KeyedHandler>) {
         self.admission.handler.get_or_init(|| Arc::downgrade(handler));
     }
@@ -224,7 +225,7 @@ impl Outlet {
     }
 
     /// Declares that the shard's entities have moved to another group. Subscribers get a gap, and new ones
-    /// are refused with `reason`.
+    /// are refused with `reason`. Only the first call has an effect.
     pub fn retire(&self, reason: Reason) {
         if self.admission.retirement.set(reason).is_ok() {
             self.admission.publish_gap();
@@ -240,8 +241,11 @@ impl Outlet {
 
     /// Publishes the events that [`promise`](Self::promise) has announced, and marks that promise as
     /// fulfilled. `events` is empty if the turn is known to have had no effect.
+    ///
+    /// Call this once for each promise. It does nothing if the term has ended.
     pub fn settle(&self, key: &str, events: &[Bytes]) {
-        if self.push(key, events) {
+        let is_pushed = self.push(key, events);
+        if is_pushed {
             self.admission.unsettled_turns.fetch_sub(1, Relaxed);
         }
     }

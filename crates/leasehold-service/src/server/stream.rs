@@ -3,8 +3,9 @@
 //! One task reads the calls and awaits their answers. The task never blocks on one actor, so a stuck actor
 //! does not delay the calls to others.
 //!
-//! The task leaves the answers in [`Answers`], from which the response body pulls them. The *outbox*, the
-//! send queue of all streams to one process, decides their order. A [`Lane`] is this stream's handle to it.
+//! This *reader* task leaves the answers in [`Answers`], from which the *writer*, the response body, pulls
+//! them. The *outbox*, the send queue of all streams to one process, decides their order. A [`Lane`] is this
+//! stream's handle to it. Each call is addressed to a *term*, one period of leadership.
 
 use super::{Caller, Server, admission::Admission};
 use crate::{
@@ -61,6 +62,7 @@ struct Answers {
     reader_waker: Option<Waker>,
 }
 
+/// An answer that the writer has yet to offer to the outbox.
 struct NewAnswer {
     number: u64,
     /// The tag of its last item.
@@ -119,11 +121,12 @@ struct Reader {
     answers: Arc<Mutex<Answers>>,
     /// The terms that were called, by the JSON of the recipient.
     terms: HashMap<Box<[u8]>, Weak<Admission>>,
+    /// The handles that cancel the running calls, by call number.
     running: BTreeMap<u64, AbortHandle>,
     partial_requests: BTreeMap<u64, PartialRequest>,
 }
 
-/// Serves the calls in `requests`, and returns the body of the response.
+/// Spawns a task that serves the calls in `requests`, and returns the body of the response.
 pub(super) fn serve(
     server: Arc<Server>,
     caller: Arc<Caller>,
@@ -168,7 +171,7 @@ impl Reader {
             }
 
             // Read the caller's items, unless too many answers are unwritten.
-            while lock(&self.answers).has_room(cx)
+            while lock(&self.answers).poll_room(cx).is_ready()
                 && let Poll::Ready(message) = messages.poll_next_unpin(cx)
             {
                 let Some(Ok(mut message)) = message else {
@@ -182,6 +185,7 @@ impl Reader {
                     let size = announced_size.take();
                     match tag {
                         tag::SIZE => announced_size = body.try_get_u32().ok().map(|size| size as usize),
+                        // At shutdown, new calls are ignored. `END` reports them as not delivered.
                         tag::CALL | tag::CAST if !is_closing => {
                             match self.reserve(tag == tag::CAST, body, size) {
                                 Ok(reservation) => {
@@ -229,8 +233,8 @@ impl Reader {
         });
     }
 
-    /// Returns the future of a call, which yields its number and its outcome. `size` is the total size of a
-    /// request that arrives in parts.
+    /// Registers a call as running, and returns its future, which yields its number and its outcome. `size`
+    /// is the total size of a request that arrives in parts.
     fn start<'a>(
         &mut self,
         server: &'a Server,
@@ -303,7 +307,7 @@ impl Reader {
         })
     }
 
-    /// Handles an item that starts no call. Unknown tags are ignored.
+    /// Handles an item that starts no call. Ignores unknown tags, and the calls that arrive at shutdown.
     fn on_follow_up(&mut self, tag: u8, number: u64, body: &[u8]) {
         match tag {
             tag::PART => self.on_part(number, body),
@@ -341,7 +345,7 @@ impl Reader {
     }
 
     /// Changes the answers, and wakes the writer.
-    fn update_and_wake<T>(&self, change: impl FnOnce(&mut Answers) -> T) {
+    fn update_and_wake(&self, change: impl FnOnce(&mut Answers)) {
         let mut answers = lock(&self.answers);
         change(&mut answers);
         let writer = answers.writer_waker.take();
@@ -369,14 +373,14 @@ impl Answers {
         self.unoffered.len() + self.queued.answers.len() >= MAX_UNWRITTEN
     }
 
-    /// Returns whether more calls may be read. If not, the task is woken after the next write.
-    fn has_room(&mut self, cx: &Context<'_>) -> bool {
+    /// Returns `Ready` if more calls may be read. If not, the reader is woken after the next write.
+    fn poll_room(&mut self, cx: &Context<'_>) -> Poll<()> {
         if self.is_full() {
             self.reader_waker = Some(cx.waker().clone());
-            return false;
+            return Poll::Pending;
         }
         self.reader_waker = None;
-        true
+        Poll::Ready(())
     }
 
     fn push(&mut self, FinishedCall { number, answer, deadline }: FinishedCall) {
@@ -450,7 +454,7 @@ impl Contents for QueuedAnswers {
         }
     }
 
-    /// Never refuses an answer: its call has run, and a refusal would say otherwise.
+    /// Never refuses an answer: its call may have run, and a refusal would say otherwise.
     fn refuse(&mut self, _: u64) -> bool {
         false
     }

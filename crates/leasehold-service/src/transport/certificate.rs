@@ -16,7 +16,8 @@ const WARNING_LIFETIME_DIVISOR: u32 = 6;
 /// The longest time before its expiry at which a certificate causes warnings.
 const MAX_WARNING_PERIOD: Duration = Duration::from_hours(14 * 24);
 
-const KEY_TYPE_ADVICE: &str = "use keys of the type ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits; P-521 is not supported";
+const KEY_TYPE_ADVICE: &str = "use keys of the type ECDSA P-256 or P-384, Ed25519, \
+                               or RSA with 2048 to 4096 bits; P-521 is not supported";
 
 /// When a certificate expires.
 pub(super) struct Expiry {
@@ -67,12 +68,15 @@ pub(super) fn explain(error: &Error) -> String {
 }
 
 /// Returns advice on how to fix a refused certificate, or `None` for an uncommon error.
+///
+/// [`explain`] appends the advice to the error, so "it" in these texts is the refused certificate.
 fn certificate_remedy(error: &CertificateError) -> Option<&'static str> {
     Some(match error {
         // An ordinary expiry is `ExpiredContext`. This variant means that the dates are reversed.
         CertificateError::Expired => "it ends before it begins; renew it with a positive number of days",
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "put the authority that signed it into the `ca` file, and intermediate certificates after it in its own file"
+            "put the authority that signed it into the `ca` file, \
+             and intermediate certificates after it in its own file"
         }
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
             "issue it with the server name in `subjectAltName`; the common name does not count"
@@ -82,15 +86,18 @@ fn certificate_remedy(error: &CertificateError) -> Option<&'static str> {
         }
         CertificateError::UnsupportedSignatureAlgorithmContext { .. }
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-            "sign it with SHA-256 or SHA-384, by an authority with a key of the type ECDSA P-256 or P-384, Ed25519 or RSA; P-521 is not supported"
+            "sign it with SHA-256 or SHA-384, by an authority with a key of the type ECDSA P-256 or P-384, \
+             Ed25519 or RSA; P-521 is not supported"
         }
         // rustls has no variants for these errors of webpki, so they are matched by their `Debug` text.
         CertificateError::Other(other) => match &*format!("{:?}", other.0) {
             "CaUsedAsEndEntity" => {
-                "it is the certificate of an authority, as `openssl req -x509` makes one; sign another with it that has `basicConstraints=CA:FALSE`"
+                "it is the certificate of an authority, as `openssl req -x509` makes one; \
+                 sign another with it that has `basicConstraints=CA:FALSE`"
             }
             "UnsupportedCertVersion" => {
-                "it has X.509 version 1, as `openssl x509 -req` makes one without extensions; add `subjectAltName` with `-extfile`"
+                "it has X.509 version 1, as `openssl x509 -req` makes one without extensions; \
+                 add `subjectAltName` with `-extfile`"
             }
             _ => return None,
         },

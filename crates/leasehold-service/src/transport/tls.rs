@@ -52,8 +52,8 @@ impl Transport {
     /// and then remove the old authority. There are no revocation lists.
     ///
     /// # Errors
-    /// [`NetworkError`] if a file cannot be read, if the key does not match the certificate, or for an
-    /// invalid name.
+    /// [`NetworkError`] if a file cannot be read or parsed, if the key does not match the certificate, or if
+    /// `server_name` is invalid.
     pub fn mutual_tls(
         ca: impl Into<PathBuf>,
         cert: impl Into<PathBuf>,
@@ -72,7 +72,10 @@ impl Transport {
         {
             let path = files.cert.display();
             let why = explain(&error);
-            tracing::warn!(target: TARGET, %path, why, "with its certificate, this replica cannot call others");
+            tracing::warn!(
+                target: TARGET, %path, why,
+                "with its certificate, this replica cannot call others"
+            );
         }
         let last_good = Mutex::new(Arc::new(credentials));
         let last_error = Mutex::default();
@@ -94,6 +97,7 @@ impl Transport {
 /// The paths of the TLS files, and the last credentials that could be loaded from them.
 pub(super) struct Tls {
     files: Files,
+    /// The name for which the certificates of listeners must be valid.
     name: ServerName<'static>,
     last_good: Mutex<Arc<Credentials>>,
     /// Why the files could not be used at the last reload. It is kept so that the same error is not logged
@@ -133,6 +137,7 @@ impl Credentials {
     }
 }
 
+/// The paths of the PEM files.
 #[derive(Debug, Clone)]
 struct Files {
     ca: PathBuf,
@@ -146,8 +151,8 @@ fn crypto_provider() -> Arc<CryptoProvider> {
 }
 
 impl Tls {
-    /// Fails if callers would refuse the certificate, because a listener that nobody trusts must not become
-    /// the leader.
+    /// Reads the files, and fails if they are unusable or callers would refuse the certificate. A listener
+    /// that nobody trusts must not become the leader.
     pub(super) fn check_own_certificate(&self) -> Result<(), NetworkError> {
         let credentials = self.files.load()?;
         match self.refusal(&credentials) {
@@ -181,7 +186,8 @@ impl Tls {
         lock(&self.last_good).leaf().to_vec()
     }
 
-    /// Runs the server's handshake. Returns the stream, and the peer's verified certificate as DER.
+    /// Reloads the files, and runs the server's handshake. Returns the stream, and the peer's verified
+    /// certificate as DER. After a failed handshake, this waits for the peer to close, so apply a timeout.
     pub(super) async fn accept(&self, stream: Box<dyn Io>) -> io::Result<(Box<dyn Io>, Option<Vec<u8>>)> {
         match self.reload().await.acceptor.accept(stream).into_fallible().await {
             Ok(stream) => {
@@ -198,6 +204,7 @@ impl Tls {
         }
     }
 
+    /// Reloads the files, and runs the client's handshake. Adds advice to common TLS errors.
     pub(super) async fn connect(&self, stream: TcpStream) -> io::Result<Box<dyn Io>> {
         let credentials = self.reload().await;
         let handshake = async {
@@ -223,7 +230,8 @@ impl Tls {
         })
     }
 
-    /// Reads the files again. Returns the last good credentials if that fails.
+    /// Reads the files into `last_good`, and returns those credentials. If that fails, returns the previous
+    /// ones, and logs the error unless it is a repeat.
     async fn reload(&self) -> Arc<Credentials> {
         let files = self.files.clone();
         match tokio::task::spawn_blocking(move || files.load()).await {
@@ -253,6 +261,7 @@ impl Files {
         Ok(Arc::new(roots))
     }
 
+    /// Reads the files with blocking I/O, and builds the configurations of the server and the client.
     fn load(&self) -> Result<Credentials, NetworkError> {
         let roots = self.roots()?;
         let chain = read_certificates(&self.cert)?;

@@ -27,7 +27,7 @@ pub(crate) const PING_TIMEOUT: Duration = Duration::from_hours(24);
 const TICK: Duration = Duration::from_secs(2);
 /// A connection ends after this many ticks of silence. A ping is sent after half of them.
 const MAX_SILENT_TICKS: u64 = 2 * KEEP_ALIVE.as_secs() / TICK.as_secs();
-/// A caller that only reads sends an empty request after this many ticks. This must be less than
+/// A caller that only reads sends an empty request after this many ticks. They must add up to less than
 /// [`KEEP_ALIVE`]: a leader of release 0.1.5 would otherwise send a ping, and close the connection if the
 /// answer is slow.
 const KEEP_ALIVE_TICKS: u64 = 3;
@@ -41,24 +41,26 @@ pub(crate) struct IdleTimeoutIo {
     ticks_since_write: u64,
     /// Whether the last write, flush or shutdown returned `Pending`.
     is_write_blocked: bool,
-    keep_alive: Option<mpsc::Sender<()>>,
+    /// Asks for a keep-alive request. `None` until [`Self::keep_alives`] is called.
+    keep_alive_tx: Option<mpsc::Sender<()>>,
 }
 
 impl IdleTimeoutIo {
     pub(crate) fn new(io: Box<dyn Io>) -> Self {
         let tick = Box::pin(sleep(TICK));
-        Self { io, tick, silent_ticks: 0, ticks_since_write: 0, is_write_blocked: false, keep_alive: None }
+        Self { io, tick, silent_ticks: 0, ticks_since_write: 0, is_write_blocked: false, keep_alive_tx: None }
     }
 
     /// Returns a channel that signals when something should be sent, because the other end is sending and has
     /// not heard from this one for a while.
     pub(crate) fn keep_alives(&mut self) -> mpsc::Receiver<()> {
         let (keep_alive_tx, keep_alives) = mpsc::channel(1);
-        self.keep_alive = Some(keep_alive_tx);
+        self.keep_alive_tx = Some(keep_alive_tx);
         keep_alives
     }
 
-    /// Called when a read or write is pending. Fails once the peer has been silent for too long.
+    /// Counts the ticks that pass while a read or write is pending. Fails once the peer has been silent for
+    /// too long, and is `Pending` until then.
     fn poll_silence<T>(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
         while self.tick.as_mut().poll(cx).is_ready() {
             self.tick.as_mut().reset(Instant::now() + TICK);
@@ -74,10 +76,10 @@ impl IdleTimeoutIo {
     /// Records a sign of life, and asks for a keep-alive request if this end has not written for a while.
     fn on_read(&mut self) {
         self.silent_ticks = 0;
-        if let Some(keep_alive) = &self.keep_alive
+        if let Some(keep_alive_tx) = &self.keep_alive_tx
             && self.ticks_since_write >= KEEP_ALIVE_TICKS
         {
-            let _ = keep_alive.try_send(());
+            let _ = keep_alive_tx.try_send(());
             self.ticks_since_write = 0;
         }
     }
