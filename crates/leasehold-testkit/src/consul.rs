@@ -54,8 +54,8 @@ impl Consul {
         Self::default()
     }
 
-    /// Keeps all data in memory, as `consul agent -dev` does. The server then starts within a tenth of a
-    /// second.
+    /// Keeps all data in memory, as `consul agent -dev` does. The server then starts faster, typically in a
+    /// tenth of a second, and loses its data on a restart.
     #[must_use]
     pub const fn in_memory(mut self) -> Self {
         self.in_memory = true;
@@ -63,13 +63,15 @@ impl Consul {
     }
 
     /// Adds a setting to the configuration, such as `limits` with `{"http_max_conns_per_client": 10}`.
+    /// It replaces any top-level setting of the same name.
     #[must_use]
     pub fn setting(mut self, name: &str, value: serde_json::Value) -> Self {
         self.settings.insert(name.to_owned(), value);
         self
     }
 
-    /// Enables access control. This token allows everything, and requests without it are denied.
+    /// Enables access control, which denies requests by default. `token` is the administrator's token, and
+    /// allows everything.
     #[must_use]
     pub fn token(mut self, token: &str) -> Self {
         self.token = Some(token.to_owned());
@@ -215,6 +217,7 @@ impl ConsulServer {
         text(&output.stdout)
     }
 
+    /// Runs the `consul` CLI as the administrator, without checking its exit status.
     fn run_cli(&self, args: &[&str]) -> Output {
         let mut command = Command::new(program());
         command.args(args).current_dir(self.dir());

@@ -239,6 +239,10 @@ impl EtcdServer {
     }
 
     /// Saves a snapshot in the server's directory, and returns its path.
+    /// It replaces any earlier snapshot.
+    ///
+    /// # Panics
+    /// If `etcdctl` fails.
     #[must_use]
     pub fn back_up(&self) -> PathBuf {
         let backup = self.dir().join("backup.db");
@@ -250,7 +254,8 @@ impl EtcdServer {
     /// Kills the server, and restarts it from a backup. Its revisions continue from those of the backup.
     ///
     /// # Errors
-    /// [`StartError`] if the server did not start again.
+    /// [`StartError`] if the old data cannot be removed, `etcdctl` cannot be run, or the server did not start
+    /// again.
     ///
     /// # Panics
     /// If the backup cannot be restored.

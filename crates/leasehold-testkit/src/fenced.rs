@@ -13,7 +13,7 @@
 //! use leasehold_testkit::fenced::Resource;
 //! use std::{collections::HashMap, sync::Mutex};
 //!
-//! /// For each mark, the highest fence that was accepted, and what was written under it.
+//! /// An in-memory resource. For each mark, it keeps the highest accepted token and the last value written.
 //! #[derive(Default)]
 //! struct Shelf(Mutex<HashMap<Mark, (Fence, u64)>>);
 //!
@@ -127,6 +127,7 @@ macro_rules! fenced_resource {
             a_successor_reads_what_was_accepted_before_it
         }
     };
+    // Generates tests for the named cases only.
     ($build:path; $($case:ident)*) => {
         $crate::fenced_resource! { @cases [] $build; $($case)* }
     };
@@ -152,7 +153,9 @@ macro_rules! fenced_resource {
         #[test]
         $($attribute)*
         fn $case() {
-            $crate::fenced::run(stringify!($case), async { $crate::fenced::cases::$case($build().await).await });
+            $crate::fenced::run(stringify!($case), async {
+                $crate::fenced::cases::$case($build().await).await
+            });
         }
     };
 }

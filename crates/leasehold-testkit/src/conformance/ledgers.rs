@@ -38,24 +38,22 @@ pub(super) async fn a_ledger_is_written_only_if_it_is_as_it_was_read(s: Subject)
     let name = lease("nightly");
     assert_eq!(s.store.ledger(&name).await.expect("read"), None);
     let WriteLedger::Written(first) = s.store.write_ledger(&name, None, &ledger(START)).await else {
-        panic!("the first is written")
+        panic!("the first ledger was not written")
     };
     // A writer that expects no ledger gets the existing one.
     let duplicate_create = s.other.write_ledger(&name, None, &ledger(START + 1)).await;
     assert_eq!(duplicate_create, WriteLedger::Conflict(Some(first.clone())));
     let second = s.other.write_ledger(&name, Some(&first), &ledger(START + 2)).await;
-    let WriteLedger::Written(second) = second else { panic!("nobody was quicker: {second:?}") };
+    let WriteLedger::Written(second) = second else { panic!("an uncontended write failed: {second:?}") };
     let late = s.store.write_ledger(&name, Some(&first), &ledger(START + 3)).await;
     assert_eq!(late, WriteLedger::Conflict(Some(second.clone())));
     // Writing the first content again makes a new version, so a write that is based on the first version must
     // still conflict.
     let WriteLedger::Written(_) = s.other.write_ledger(&name, Some(&second), &ledger(START)).await else {
-        panic!("nobody was quicker")
+        panic!("an uncontended write failed")
     };
-    assert!(matches!(
-        s.store.write_ledger(&name, Some(&first), &ledger(START + 4)).await,
-        WriteLedger::Conflict(_)
-    ));
+    let outdated = s.store.write_ledger(&name, Some(&first), &ledger(START + 4)).await;
+    assert!(matches!(outdated, WriteLedger::Conflict(_)));
     assert_eq!(*s.other.ledger(&name).await.expect("read").expect("it is there").ledger, ledger(START));
 }
 
@@ -102,7 +100,7 @@ pub(super) async fn the_ledgers_are_listed_by_prefix_and_are_no_leases(s: Subjec
         let listed = s.other.ledgers(prefix).await.expect("list");
         let mut names = Vec::new();
         for (name, stored) in listed {
-            assert_eq!(stored.expect("sound"), expected);
+            assert_eq!(stored.expect("a readable ledger"), expected);
             names.push(name.as_str().to_owned());
         }
         names

@@ -17,10 +17,8 @@ pub(super) async fn a_message_arrives_whole_wherever_it_was_sent(s: Subject) {
             let body: Vec<u8> = (0..size).map(|i| (i % 256) as u8).collect();
             let sent = Message { body: body.into(), trace: trace(n as u8), ..message("propose") };
             store.send(&reader, &sent).await.expect("send");
-            assert!(
-                receive(&s, &mut inbox).await == sent,
-                "a message of {size} bytes was changed on its way"
-            );
+            let received = receive(&s, &mut inbox).await;
+            assert!(received == sent, "a message of {size} bytes was changed on its way");
         }
     }
 }
@@ -104,7 +102,7 @@ fn message(kind: &str) -> Message {
     Message { trace: trace(9), ..crate::steps::message(kind) }
 }
 
-/// Waits for the next message, and panics if none arrives within the subject's timeout.
+/// Waits for the next message, and panics if none arrives within [`Subject::patience`].
 async fn receive(s: &Subject, inbox: &mut Inbox) -> Message {
     let result = tokio::time::timeout(s.patience, inbox.next()).await;
     result.expect("no message came in time").expect("the inbox is open as long as its store")

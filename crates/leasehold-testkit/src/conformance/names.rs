@@ -1,5 +1,5 @@
-//! Conformance cases for names: a store compares them exactly, and gives no character a special meaning (rule
-//! 12).
+//! Conformance cases for names (rule 12): a store compares them exactly, and gives no character a special
+//! meaning.
 //!
 //! The rules are listed in [`leasehold_core::store`], and bugs of other projects such as B52 in
 //! `docs/contributing/cases.md`.
@@ -133,5 +133,5 @@ async fn assert_distinct_leases(s: &Subject, names: &[&str]) {
 
 async fn list_names(s: &Subject, prefix: &str) -> Vec<String> {
     let records = s.store.list(prefix).await.expect("list");
-    records.into_iter().map(|record| record.expect("sound").name.to_string()).collect()
+    records.into_iter().map(|record| record.expect("a readable record").name.to_string()).collect()
 }

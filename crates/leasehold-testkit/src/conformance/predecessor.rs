@@ -1,5 +1,5 @@
-//! Conformance cases for what a new term learns: how the previous term ended, and which note it left (rule
-//! 6).
+//! Conformance cases for what a new term learns (rule 6): how the previous term ended, and which note it
+//! left.
 //!
 //! A *term* is the time for which one replica holds a lease under one fencing token, and a *note* is the
 //! bytes that it leaves for the next. [`Subject::part`] is a release with options.
@@ -37,12 +37,12 @@ pub(super) async fn rule_06_every_end_of_a_term_is_told_to_the_next(s: Subject) 
     assert_eq!(
         s.record("feed").await.predecessor.end_reason(),
         EndReason::Expired,
-        "the record tells it already"
+        "the record shows the expiry before the next term begins"
     );
 
     let third = s.win("feed", "c").await;
     assert_eq!(third.predecessor, Predecessor::Expired(ended(&second.claim, WorkEnd::Unknown)));
-    assert_eq!(s.record("feed").await.predecessor, third.predecessor, "and still does while it is held");
+    assert_eq!(s.record("feed").await.predecessor, third.predecessor, "a held lease keeps its predecessor");
     let answer = s.other.force_release(&lease("feed"), &replica("ops"), "stuck, see ticket").await;
     assert_eq!(answer, Force::Forced { fence: third.claim.fence, replica: replica("c") });
     let late = s.store.release(&third.claim, &ReleaseOptions::default()).await;
@@ -66,6 +66,7 @@ pub(super) async fn rule_06_every_end_of_a_term_is_told_to_the_next(s: Subject) 
 /// A release alone shows only that the work has stopped, and not that it was completed.
 pub(super) async fn rule_06_how_the_work_ended_is_told_to_the_next(s: Subject) {
     for work in [WorkEnd::Finished, WorkEnd::Failed, WorkEnd::Killed, WorkEnd::Unknown] {
+        // One of the releases names a successor, so that a handoff is covered too.
         let successor = (work == WorkEnd::Killed).then(|| (replica("b"), s.ttl));
         let claim = s.win("job", "a").await.claim;
         s.part(&claim, &ReleaseOptions { work, successor, ..ReleaseOptions::default() }).await;
@@ -162,10 +163,18 @@ pub(super) async fn rule_06_the_trace_of_the_last_step_is_kept(s: Subject) {
     s.part(&first, &ReleaseOptions { trace: trace(2), ..ReleaseOptions::default() }).await;
     let second = AcquireRequest { trace: trace(3), ..s.short_request("feed", "b") };
     let granted = won(s.store.acquire(&second).await);
-    assert_eq!(granted.predecessor.ended().map(|e| &e.trace), Some(&trace(2)), "released in it");
+    assert_eq!(
+        granted.predecessor.ended().map(|e| &e.trace),
+        Some(&trace(2)),
+        "a released term leaves the trace of its release"
+    );
     s.expire("feed").await;
     let third = s.win("feed", "c").await;
-    assert_eq!(third.predecessor.ended().map(|e| &e.trace), Some(&trace(3)), "a lost term's own");
+    assert_eq!(
+        third.predecessor.ended().map(|e| &e.trace),
+        Some(&trace(3)),
+        "an expired term leaves the trace of its acquisition"
+    );
 }
 
 pub(super) async fn rule_06_force_needs_somebody_and_a_short_reason(s: Subject) {
@@ -176,7 +185,7 @@ pub(super) async fn rule_06_force_needs_somebody_and_a_short_reason(s: Subject) 
     let answer = s.store.force_release(&feed, &operator, &"x".repeat(MAX_REASON_BYTES + 1)).await;
     match answer {
         Force::Refused(error) => assert!(matches!(error.kind(), StoreErrorKind::Config(_)), "{error}"),
-        other => panic!("a reason of 1,001 bytes was to be refused: {other:?}"),
+        other => panic!("a reason of over {MAX_REASON_BYTES} bytes was not refused: {other:?}"),
     }
     assert_eq!(s.record("feed").await.claim(), Some(&claim), "refused means that nothing was changed");
     let reason = "é".repeat(MAX_REASON_BYTES / "é".len());
@@ -184,7 +193,7 @@ pub(super) async fn rule_06_force_needs_somebody_and_a_short_reason(s: Subject) 
     assert_eq!(s.store.force_release(&feed, &operator, "again").await, Force::Vacant);
     match s.win("feed", "b").await.predecessor {
         Predecessor::Forced { reason: stored_reason, .. } => {
-            assert_eq!(*stored_reason, *reason, "the second changed nothing");
+            assert_eq!(*stored_reason, *reason, "forcing a vacant lease keeps the earlier reason");
         }
         other => panic!("{other:?}"),
     }

@@ -20,6 +20,7 @@ use leasehold_core::{
 };
 use std::time::Duration;
 
+/// The lease that the cases share.
 const NAME: &str = "repo";
 
 /// Returns whether the store supports shared holds. The probe has a ttl that every store refuses, so that
@@ -53,10 +54,12 @@ async fn try_renew(store: &SharedStore, claim: &Claim, ttl: Duration) -> bool {
     }
 }
 
+/// Reads the sharers through the second handle. Panics unless the lease has a shared term.
 async fn sharers(s: &Subject) -> Sharers {
     s.other.sharers(&lease(NAME)).await.expect("a readable lease").expect("a shared term")
 }
 
+/// Asserts that an exclusive request finds the lease held by the term of `sharer`.
 async fn assert_excludes_writers(s: &Subject, sharer: &Claim) {
     let held = expect_held(s.other.acquire(&s.request(NAME, "writer")).await);
     assert_eq!((held.by.as_str(), held.fence), ("(shared)", sharer.fence), "I29");
@@ -112,11 +115,11 @@ pub(super) async fn sharers_give_the_term_its_longest_ttl_with_every_write(s: Su
         s.age().await;
         requested_at = BootClock.now();
         match write {
-            Write::Leave => s.release(&short.granted(first.fence)).await,
-            Write::Renewal => assert!(try_renew(&s.store, &first, s.short_ttl).await),
             Write::Join | Write::RepeatedJoin => {
                 assert!(won(share(&s.other, &short).await).remaining <= short.ttl);
             }
+            Write::Renewal => assert!(try_renew(&s.store, &first, s.short_ttl).await),
+            Write::Leave => s.release(&short.granted(first.fence)).await,
         }
         s.assert_renewed(&term, requested_at).await;
     }
@@ -144,6 +147,7 @@ pub(super) async fn sharers_need_their_seat_and_their_token(s: Subject) {
     for claim in [&never_joined, &other_term, &whole_term] {
         assert!(matches!(s.store.release(claim, &ReleaseOptions::default()).await, Release::NotHolder(_)));
     }
+    // Interleave the three invalid claims with two valid ones, `exclusive` and `a`, which must be renewed.
     let exclusive = s.win("feed", "a").await.claim;
     let batch =
         [never_joined, exclusive, other_term, a, whole_term].map(|claim| Renewal { claim, ttl: s.ttl });
@@ -191,6 +195,7 @@ pub(super) async fn sharers_without_a_seat_keep_writers_out(s: Subject) {
     assert!(term.has_more);
     assert!(try_renew(&s.other, &unseated, s.ttl).await);
     s.release(&unseated).await;
+    // The record does not count the sharers without a seat, so it cannot tell that the last one has left.
     assert_excludes_writers(&s, &unseated).await;
 }
 

@@ -35,6 +35,7 @@ pub(super) async fn a_request_for_a_new_lease_begins_no_later_term(s: Subject) {
     assert_eq!(won(acquire_new(&request).await).claim, first, "the same attempt gets the same answer");
     assert_eq!(expect_held(acquire_new(&s.request("order", "b")).await).fence, first.fence);
     s.release(&first).await;
+    // The lease has had a term and is no longer new, so the store must decline.
     for store in [&s.other, &s.store] {
         assert_eq!(store.acquire_new(&s.request("order", "b")).await, None);
     }
@@ -62,6 +63,7 @@ pub(super) async fn a_release_with_the_next_request_is_the_same_as_both_apart(s:
     let retried = won(s.store.acquire(&next).await);
     assert_eq!((&retried.claim, &retried.inherited), (&second.claim, &second.inherited));
 
+    // An unused term, whose work never began, passes on the note and the failure that it has inherited.
     let unused = ReleaseOptions { unused: true, ..Default::default() };
     let third = release_and_acquire(&s, &second.claim, &unused, &s.request("feed", "a")).await;
     assert_eq!((third.predecessor.work(), third.inherited), (WorkEnd::Failed, Some(note)));
@@ -69,6 +71,7 @@ pub(super) async fn a_release_with_the_next_request_is_the_same_as_both_apart(s:
         release_and_acquire(&s, &third.claim, &ReleaseOptions::default(), &s.request("feed", "a")).await;
     assert_eq!((fourth.predecessor.work(), fourth.inherited), (WorkEnd::Finished, None), "I9");
     s.release(&fourth.claim).await;
+    // An attempt whose term has ended cannot be granted again.
     let late = s.store.acquire(&AcquireRequest { attempt: third.claim.attempt, ..request }).await;
     assert!(
         matches!(&late, Acquire::Refused(error) if *error.kind() == StoreErrorKind::SpentAttempt),

@@ -22,6 +22,7 @@ const ROUNDING: Duration = Duration::from_millis(1_010);
 const EXPIRY_SLACK: Duration = Duration::from_millis(20);
 /// The minimum ratio of the ordinary ttl to the short one, unless the store's maximum ttl caps it.
 const LONG_TTL_FACTOR: u32 = 10;
+/// The length limit of a lease name.
 const MAX_NAME_BYTES: usize = 200;
 
 type DamageHook = Arc<dyn Fn(LeaseName) -> BoxFuture<'static, ()> + Send + Sync>;
@@ -34,8 +35,8 @@ pub struct Subject {
     pub store: SharedStore,
     /// A second handle of the same store, with its own connection, as another process would have.
     pub other: SharedStore,
-    /// The ttl of ordinary claims. The suite lengthens it before each case, and keeps the configured value
-    /// only for claims whose expiry it waits for in real time.
+    /// The ttl of ordinary claims, which the suite lengthens before each case. Claims that a case lets expire
+    /// get the configured value in real time, and at least that value in simulated time.
     pub ttl: Duration,
     /// How long a case waits for a message, a watch event or an open gate, in real time. It should be far
     /// above what the store needs, since it only turns a hang into a failure.
@@ -45,7 +46,7 @@ pub struct Subject {
     /// The ttl of claims that a case lets expire. On a slow machine they may end at any moment, so no case
     /// relies on them being alive.
     pub(super) short_ttl: Duration,
-    /// How long after its TTL the store may still keep a claim.
+    /// How long after its ttl the store may still keep a claim.
     pub(super) expiry_lag: Duration,
     time: Box<dyn Passing>,
     damage: Option<DamageHook>,
@@ -128,7 +129,7 @@ impl Subject {
     }
 
     /// Sets a function that makes the record of a lease unreadable. Without it, the case for damaged records
-    /// (rule 8) is reported as not run.
+    /// (rule 8) is reported as not run, which fails [`run_all`](super::run_all).
     #[must_use]
     pub fn damaged_by(
         mut self,
@@ -211,10 +212,12 @@ impl Subject {
         self.time.is_real()
     }
 
+    /// Returns the hook set by [`Self::damaged_by`], without calling it.
     pub(super) fn damage(&self) -> Option<DamageHook> {
         self.damage.clone()
     }
 
+    /// Returns the hook set by [`Self::crashed_by`], without calling it.
     pub(super) fn crash(&self) -> Option<CrashHook> {
         self.crash.clone()
     }
@@ -250,7 +253,7 @@ impl Subject {
     /// Releases a claim with these options, and asserts that it was held.
     pub async fn part(&self, claim: &Claim, options: &ReleaseOptions) {
         let answer = self.store.release(claim, options).await;
-        assert_eq!(answer, Release::Released, "{claim} was to be released");
+        assert_eq!(answer, Release::Released, "{claim} was not released");
     }
 
     /// Returns the record of a lease, and asserts that both handles agree on it.
@@ -284,6 +287,6 @@ pub(super) fn candidacy(name: &str, by: &str, priority: i32) -> Candidacy {
 pub(super) fn expect_held(answer: Acquire) -> leasehold_core::Held {
     match answer {
         Acquire::Held(held) => held,
-        other => panic!("it was to be held by somebody else: {other:?}"),
+        other => panic!("expected the lease to be held, but got {other:?}"),
     }
 }

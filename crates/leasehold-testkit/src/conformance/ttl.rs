@@ -1,5 +1,5 @@
-//! Conformance cases for ttls: their bounds, their rounding, and that only the store's clock ends them (rule
-//! 11).
+//! Conformance cases for ttls: their bounds, their rounding, and that only the store's clock ends a claim
+//! (rule 11).
 //!
 //! The rules are listed in [`leasehold_core::store`], invariants such as I2 in `docs/invariants.md`, and bugs
 //! of other projects such as B08 in `docs/contributing/cases.md`.
@@ -66,7 +66,7 @@ pub(super) async fn a_ttl_outside_the_bounds_is_refused_and_changes_nothing(s: S
         let request = AcquireRequest { ttl, ..s.request(&name, "a") };
         match s.store.acquire(&request).await {
             Acquire::Refused(_) => {}
-            other => panic!("a ttl of {ttl:?} was to be refused: {other:?}"),
+            other => panic!("a ttl of {ttl:?} was not refused: {other:?}"),
         }
         assert_eq!(s.record(&name).await, LeaseRecord::unknown(request.name));
     }
@@ -93,6 +93,8 @@ pub(super) async fn a_renewal_outside_the_bounds_is_refused_and_changes_nothing(
     assert!(after.same_standing(&before) && after.remaining() <= before.remaining(), "{after:?}");
 }
 
+/// A ttl with a fraction of a millisecond is accepted, and rounded up to the next millisecond at most.
+/// Rounding down is not detected.
 pub(super) async fn a_fraction_of_a_millisecond_is_never_lost(s: Subject) {
     // This stays below the ordinary ttl, which may be the longest that the store accepts.
     let whole_millis = s.ttl - MILLISECOND;

@@ -1,5 +1,4 @@
-//! Conformance cases for watches, which report the states of leases, including that a lease is vacant (rule
-//! 7).
+//! Conformance cases for watches (rule 7), which report the states of leases, including vacancy.
 //!
 //! The rules are listed in [`leasehold_core::store`].
 
@@ -35,11 +34,9 @@ pub(super) async fn rule_07_every_change_is_told_vacancy_too(s: Subject) {
     let second = s.win("feed", "b").await.claim;
     wait_for_state(&s, &mut watch, |seen| seen.claim() == Some(&second)).await;
     let successor = replica("c");
-    s.part(
-        &second,
-        &ReleaseOptions { successor: Some((successor.clone(), s.ttl)), ..ReleaseOptions::default() },
-    )
-    .await;
+    // Release the lease with a reservation for the successor.
+    let handoff = ReleaseOptions { successor: Some((successor.clone(), s.ttl)), ..ReleaseOptions::default() };
+    s.part(&second, &handoff).await;
     let is_reserved_for_successor = |seen: &LeaseRecord| match &seen.state {
         LeaseState::Reserved { successor: reserved_for, .. } => *reserved_for == successor,
         _ => false,
@@ -63,7 +60,7 @@ pub(super) async fn rule_07_a_watch_sees_its_names_only(s: Subject) {
     let _ = s.win("Feed", "a").await;
     let watched = s.win("feed", "a").await.claim;
     let seen = next_state(&s, &mut watch).await;
-    assert_eq!(seen.claim(), Some(&watched), "the first thing seen, since nothing else was to be");
+    assert_eq!(seen.claim(), Some(&watched), "leases with similar names must not be reported");
     // The watch also covers its second name, which did not exist when the watch began.
     let other = s.win("other", "a").await.claim;
     wait_for_state(&s, &mut watch, |seen| seen.claim() == Some(&other)).await;
@@ -95,7 +92,7 @@ pub(super) async fn rule_07_a_live_watch_follows_names_that_come_and_go(s: Subje
         seen.name == lease("three") || (seen.name == lease("two") && seen.claim().is_none())
     };
     let seen = wait_for_state(&s, &mut watch, |seen| !is_repeat(seen)).await;
-    assert_eq!(seen.claim(), Some(&watched), "and not {unwatched}");
+    assert_eq!(seen.claim(), Some(&watched), "unwatched claims such as {unwatched} must not be reported");
 }
 
 pub(super) async fn rule_07_a_dropped_wait_loses_nothing(s: Subject) {
@@ -114,6 +111,7 @@ pub(super) async fn rule_07_a_dropped_wait_loses_nothing(s: Subject) {
         s.release(&claim).await;
         wait_for_state(&s, &mut watch, |seen| seen.claim().is_none()).await;
     }
+    // The store must stay usable after the watch is dropped.
     drop(watch);
     let _ = s.win("feed", "after").await;
 }

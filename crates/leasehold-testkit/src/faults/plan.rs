@@ -34,6 +34,7 @@ pub struct Mix {
     pub faults: Vec<Fault>,
 }
 
+/// The state that the clones of a [`Faults`] share.
 #[derive(Debug, Default)]
 struct Plan {
     /// The faults for the next requests of each verb, one per request.
@@ -76,19 +77,19 @@ impl Faults {
         lock(&self.plan).scripts.entry(verb).or_default().extend(faults);
     }
 
-    /// Injects this fault into every request of `verb` from now on.
+    /// Sets the permanent fault of `verb`, which its requests get whenever its script is empty.
     pub fn always(&self, verb: Verb, fault: Fault) {
         lock(&self.plan).permanent.insert(verb, fault);
     }
 
-    /// Injects this fault into every request of any verb from now on, as if the store were down.
+    /// Sets the permanent fault of every verb, as if the store were down. See [`always`](Self::always).
     pub fn everything(&self, fault: &Fault) {
         for verb in VERBS {
             self.always(*verb, fault.clone());
         }
     }
 
-    /// Injects random faults from now on.
+    /// Sets the random mix, which applies to requests that get no scripted or permanent fault.
     pub fn seeded(&self, mix: Mix) {
         let rng = StdRng::seed_from_u64(mix.seed);
         lock(&self.plan).mix = Some((mix, rng));
@@ -112,12 +113,16 @@ impl Faults {
     /// Delays the answer to a granted request if the `on_grant` hook asks for it.
     pub(super) async fn delay_grant_if_hooked(&self, answer: Option<&Acquire>) {
         let hook = lock(&self.plan).on_grant;
-        if matches!(answer, Some(Acquire::Granted(_))) && hook.is_some_and(|is_late| is_late()) {
+        if !matches!(answer, Some(Acquire::Granted(_))) {
+            return;
+        }
+        let should_delay = hook.is_some_and(|is_late| is_late());
+        if should_delay {
             tokio::time::sleep(std::time::Duration::from_millis(1)).await;
         }
     }
 
-    /// Returns whether the `on_job_end` hook asks for the current ledger write to be lost.
+    /// Calls the `on_job_end` hook, and returns whether it asks for the write of a job's end to be lost.
     pub(super) fn loses_job_end(&self) -> bool {
         let hook = lock(&self.plan).on_job_end;
         hook.is_some_and(|is_lost| is_lost())

@@ -29,6 +29,9 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(10);
 ///
 /// Delays and black holes apply to open connections and to new ones.
 ///
+/// Only one fault can wait for a command at a time: [`Proxy::cut_after`], [`Proxy::lose_reply_to`] and their
+/// variants each replace the one that has not fired yet.
+///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> std::io::Result<()> {
@@ -170,7 +173,7 @@ impl Proxy {
     }
 
     /// As [`Proxy::cut_after_command`], for the `k`th command that contains `word`, such as the name of a
-    /// command or a key. Case is ignored. The proxy needs a framing that finds the end of a command.
+    /// command or a key. ASCII case is ignored. The proxy needs a framing that finds the end of a command.
     pub fn cut_after(&self, k: u64, word: &str) {
         self.set_trigger(Trigger { remaining: k, reply: ReplyFault::Cut, word: word.into() });
     }
@@ -181,8 +184,8 @@ impl Proxy {
         self.lose_reply_to(k, "");
     }
 
-    /// As [`Proxy::lose_reply`], for the `k`th command that contains `word`. Case is ignored. Outstanding
-    /// replies to earlier commands of that connection are lost too.
+    /// As [`Proxy::lose_reply`], for the `k`th command that contains `word`. ASCII case is ignored.
+    /// Outstanding replies to earlier commands of that connection are lost too.
     pub fn lose_reply_to(&self, k: u64, word: &str) {
         self.set_trigger(Trigger { remaining: k, reply: ReplyFault::Lost, word: word.into() });
     }
@@ -204,13 +207,13 @@ impl Proxy {
         self.update_settings(Settings::heal);
     }
 
-    /// Returns how many connections were made.
+    /// Returns how many connections clients have made, including refused and rejected ones.
     #[must_use]
     pub fn connections(&self) -> u64 {
         Counts::read(&self.shared.counts.connections)
     }
 
-    /// Returns how many commands reached the server, or were discarded on their way.
+    /// Returns how many commands the proxy has begun to forward, even if a fault then held or discarded them.
     #[must_use]
     pub fn commands(&self) -> u64 {
         Counts::read(&self.shared.counts.commands)

@@ -89,8 +89,8 @@ impl FaultyStore {
         (Arc::new(faulty), faults)
     }
 
-    /// Carries out a request under its planned fault. A request that is to be lost is never made.
-    /// `on_failure` builds the answer if the fault makes the request fail.
+    /// Counts a request, and carries it out under its planned fault. `on_failure` builds the answer if the
+    /// fault makes the request fail. Under [`Fault::Straggle`], the request times out and is never made.
     pub(super) async fn with_fault<'f, T>(
         &'f self,
         verb: Verb,
@@ -101,8 +101,8 @@ impl FaultyStore {
         self.with_fault_or_straggler(verb, lease, request, std::future::ready(()), on_failure).await
     }
 
-    /// Like [`Self::with_fault`], but supports [`Fault::Straggle`], which runs `straggler`: an independent copy
-    /// of the request.
+    /// Like [`Self::with_fault`], but [`Fault::Straggle`] runs `straggler` on a new task after its delay.
+    /// `straggler` is an independent copy of the request.
     async fn with_fault_or_straggler<'f, T>(
         &'f self,
         verb: Verb,
@@ -157,7 +157,8 @@ impl FaultyStore {
         Outcome { answer, fault }
     }
 
-    /// Returns `None` only if the wrapped store declines an [`AcquireMethod::NewLeaseOnly`] request.
+    /// Acquires a lease under the planned fault. Returns `None` only if the wrapped store declines an
+    /// [`AcquireMethod::NewLeaseOnly`] request.
     async fn acquire_with_fault(&self, request: &AcquireRequest, method: AcquireMethod) -> Option<Acquire> {
         let on_failure = |failure| Some(acquire_failed(failure));
         let store = self.store.clone();
@@ -193,6 +194,7 @@ impl FaultyStore {
         self.with_fault(Verb::CheckFence, Some(lease), request, on_failure).await.answer
     }
 
+    /// Opens an inbox under the planned fault. [`Fault::Deaf`] replaces it with one that receives nothing.
     async fn open_inbox<'f>(
         &'f self,
         request: impl FnOnce() -> BoxFuture<'f, Result<Inbox, StoreError>>,

@@ -105,7 +105,7 @@ async fn run_both_directions(up: impl Future<Output = End>, down: impl Future<Ou
     }
 }
 
-/// Returns the answer for a new connection if `Proxy::turn_away` applies to it.
+/// Consumes one of the rejections that `Proxy::turn_away` has set, if any is left, and returns its answer.
 fn take_rejection(shared: &Shared) -> Option<Vec<u8>> {
     let mut answer = None;
     shared.settings.send_if_modified(|settings| {
@@ -116,7 +116,8 @@ fn take_rejection(shared: &Shared) -> Option<Vec<u8>> {
     answer
 }
 
-/// Waits for the client's first byte, sends `answer`, and closes the connection gracefully.
+/// Waits for the client's first byte, sends `answer`, and closes the connection gracefully. Returns how many
+/// of the client's bytes were discarded.
 async fn reject(client: &mut TcpStream, answer: &[u8]) -> io::Result<u64> {
     client.peek(&mut [0]).await?;
     client.write_all(answer).await?;
@@ -145,6 +146,7 @@ struct Forwarder<'a> {
 }
 
 impl Forwarder<'_> {
+    /// Forwards until the sender closes the stream, an I/O error occurs, or a fault ends the connection.
     async fn run(mut self, from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> End {
         let mut reader = DelayedReader::new(from, self.way, self.settings.clone());
         // The received part of an incomplete command.
@@ -152,6 +154,8 @@ impl Forwarder<'_> {
         loop {
             let Some(chunk) = reader.next().await else { return self.close(to, &pending).await };
             let result = match self.way {
+                // The trigger has fired, so discard this reply. Send its replacement if there is one, and
+                // otherwise reset the client.
                 Way::Down if self.reply_fault.get().is_some() => {
                     Counts::add(&self.shared.counts.swallowed, chunk.len());
                     let Some(ReplyFault::Replaced(answer)) = self.reply_fault.get() else {
@@ -193,7 +197,8 @@ impl Forwarder<'_> {
         End::Closed
     }
 
-    /// Forwards each complete command. Breaks if a fault ends the connection.
+    /// Drains and forwards each complete command of `pending`. Returns `Break` if a fault ends the
+    /// connection.
     async fn forward_commands(
         &mut self,
         pending: &mut Vec<u8>,
@@ -220,7 +225,8 @@ impl Forwarder<'_> {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Counts a command. If it is the one that the trigger waits for, returns what to do with its reply.
+    /// Counts a command, and counts the trigger down if it matches. If the trigger fires, removes it and
+    /// returns what to do with the reply.
     fn count_and_check_trigger(&self, command: &[u8]) -> Option<ReplyFault> {
         Counts::add(&self.shared.counts.commands, 1);
         let mut trigger = lock(&self.shared.trigger);
@@ -235,7 +241,7 @@ impl Forwarder<'_> {
         trigger.take().map(|fired| fired.reply)
     }
 
-    /// Forwards bytes under the present faults. Breaks if one of them ends the connection.
+    /// Forwards bytes under the present faults. Returns `Break` if one of them ends the connection.
     async fn forward(&mut self, bytes: &[u8], to: &mut WriteHalf<'_>) -> io::Result<ControlFlow<End>> {
         let way = self.way;
         let delay = self.settings.borrow().lane(way).delay;

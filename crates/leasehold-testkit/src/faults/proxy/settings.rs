@@ -70,7 +70,7 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    /// Clears all faults. Open connections stay open.
+    /// Clears the faults, except that silenced connections stay silent. Open connections stay open.
     pub(super) fn heal(&mut self) {
         *self = Self {
             reset_epoch: self.reset_epoch,
@@ -131,6 +131,7 @@ impl Trigger {
     }
 }
 
+/// The statistics of a proxy, summed over all its connections.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
     pub(super) connections: AtomicU64,
