@@ -1,5 +1,7 @@
 //! Starts real Redis and Valkey servers for tests: a single one, behind sentinels, or as a Cluster.
 //!
+//! [`Redis`] builds a single [`RedisServer`]. [`Sentinels`] and [`Cluster`] start whole deployments.
+//!
 //! ```no_run
 //! # async fn test() -> Result<(), leasehold_testkit::server::StartError> {
 //! use leasehold_testkit::redis::Redis;
@@ -85,6 +87,8 @@ impl Redis {
     }
 
     /// Enables TLS, and requires a client certificate: see [`Server::certificates`].
+    ///
+    /// The server then has no plaintext port, so [`RedisServer::cli`] cannot reach it.
     #[must_use]
     pub const fn tls(mut self) -> Self {
         self.tls = true;
@@ -127,14 +131,15 @@ impl Redis {
         let tls = self.tls;
         let password = self.password.clone();
         let ready = Ready::Line(if self.is_sentinel { "+monitor" } else { "Ready to accept connections" });
-        let recipe = Recipe::new(self.flavour.program(), ready, move |dir, port| self.args(dir, port));
+        let recipe =
+            Recipe::new(self.flavour.program(), ready, move |dir, port| self.prepare_args(dir, port));
         let server = Server::start(recipe).await?;
         Ok(RedisServer { server, has_socket, tls, password })
     }
 
-    /// Returns the server's arguments. The configuration is written once, so later changes by the server or a
-    /// test survive a restart.
-    fn args(&self, dir: &Path, port: u16) -> Vec<std::ffi::OsString> {
+    /// Writes `redis.conf` into `dir`, and returns the server's arguments. An existing file is kept, so later
+    /// changes by the server or a test survive a restart.
+    fn prepare_args(&self, dir: &Path, port: u16) -> Vec<std::ffi::OsString> {
         let path = dir.join("redis.conf");
         if !path.exists() {
             let config_text = self.config_text(dir, port);
@@ -196,7 +201,7 @@ pub struct RedisServer {
 }
 
 impl RedisServer {
-    /// Returns the address of a store on this server.
+    /// Returns the URL of a store on this server.
     #[must_use]
     pub fn url(&self) -> String {
         let login = self.password.as_ref().map(|password| format!(":{password}@")).unwrap_or_default();
@@ -206,7 +211,11 @@ impl RedisServer {
         format!("rediss://{login}localhost:{}?{}", self.addr().port(), self.certificates().query())
     }
 
-    /// Returns the port of the Cluster bus, if the server is a Cluster node.
+    /// Queries the `cluster-port` setting, which on a Cluster node is the port of the cluster bus. Returns
+    /// `None` if the server has no such setting.
+    ///
+    /// # Panics
+    /// If the query fails.
     #[must_use]
     pub fn bus(&self) -> Option<u16> {
         let port = self.cli(&["CONFIG", "GET", "cluster-port"]).field("cluster-port")?;
@@ -219,7 +228,7 @@ impl RedisServer {
         self.has_socket.then(|| self.dir().join("redis.sock"))
     }
 
-    /// Sends the command `words`, e.g. `["GET", "key"]`, on a new connection, and waits for the reply.
+    /// Sends the command `words`, e.g. `["GET", "key"]`, on a new connection, and blocks until the reply.
     ///
     /// # Panics
     /// If there is no reply, or if the reply is an error.
@@ -235,7 +244,7 @@ impl RedisServer {
     /// Like [`Self::cli`], but does not panic. An error reply is returned as `Ok(Reply::Error(_))`.
     ///
     /// # Errors
-    /// If there is no reply within [`PATIENCE`](crate::steps::PATIENCE).
+    /// If the connection fails, or no valid reply arrives within [`PATIENCE`](crate::steps::PATIENCE).
     pub fn try_cli(&self, words: &[&str]) -> std::io::Result<Reply> {
         resp::send_command(self.addr(), self.password.as_deref(), words)
     }

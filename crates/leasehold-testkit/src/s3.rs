@@ -20,8 +20,11 @@ use ignoring::HeaderFilter;
 use std::{io, net::SocketAddr, ops::Deref};
 
 /// A policy that also allows unsigned requests.
-const PUBLIC_POLICY: &str = r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": "*", "Action": "s3:*",
-    "Resource": ["arn:aws:s3:::leasehold", "arn:aws:s3:::leasehold/*"]}]}"#;
+const PUBLIC_POLICY: &str = concat!(
+    r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": "*", "Action": "s3:*","#,
+    "\n    ",
+    r#""Resource": ["arn:aws:s3:::leasehold", "arn:aws:s3:::leasehold/*"]}]}"#,
+);
 
 /// The credentials of a user.
 #[derive(Debug, Clone)]
@@ -32,8 +35,8 @@ pub struct Keys {
     pub secret: String,
 }
 
-/// A server with one empty bucket. It takes unsigned requests, and those signed with [`Self::KEY_ID`] and
-/// [`Self::SECRET`].
+/// A running server that starts with one empty bucket. It accepts requests signed with [`Self::KEY_ID`] and
+/// [`Self::SECRET`], and unsigned ones until [`Self::user`] is called.
 #[derive(Debug)]
 pub struct S3 {
     server: Server,
@@ -93,7 +96,8 @@ impl S3 {
         format!("s3://{}/leasehold?endpoint={}&sign=no", Self::BUCKET, self.url())
     }
 
-    /// Sends a request as the administrator, and returns the response including its headers.
+    /// Sends a blocking request as the administrator, and returns the response including its headers. The
+    /// request is not affected by [`Self::ignoring`].
     ///
     /// `what` is a percent-encoded path relative to the bucket. It names an object, such as
     /// `/leasehold/lease/feed`, or a subresource, such as `?versioning`.
@@ -104,8 +108,9 @@ impl S3 {
         request::send(self.server.addr(), "s3", method, &format!("/{}{what}", Self::BUCKET), body)
     }
 
-    /// Creates a user with this policy, and refuses unsigned requests from now on. Needs MinIO's client,
-    /// `mc`.
+    /// Creates a user with this policy, and makes the server refuse unsigned requests from now on.
+    ///
+    /// With MinIO, this needs its client `mc`. With moto, the user cannot list objects.
     ///
     /// # Errors
     /// If the server does not answer, or refuses.

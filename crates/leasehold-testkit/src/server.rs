@@ -25,7 +25,7 @@ use tempfile::TempDir;
 
 /// How long a server may take to start and to stop. It is generous, because Java servers start slowly.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The maximum number of start attempts. An early exit is retried because a port conflict may have caused it.
+/// How many attempts [`Server::start`] makes. An early exit is retried, as a port conflict may be its cause.
 const MAX_START_ATTEMPTS: usize = 5;
 /// The pause between two attempts to bind the same port again.
 const RESTART_INTERVAL: Duration = Duration::from_millis(100);
@@ -36,13 +36,13 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
 /// The pause between two such attempts.
 const CONNECT_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The arguments of a server, given its directory and its port.
+/// A function that returns the arguments of a server, given its directory and its port.
 pub type Args = Arc<dyn Fn(&Path, u16) -> Vec<OsString> + Send + Sync>;
 
 /// How to start a server.
 #[derive(Clone)]
 pub struct Recipe {
-    /// The program: a name to be found on the path, or a path.
+    /// The program: a name to look up in `PATH`, or the path of a file.
     pub program: PathBuf,
     /// Returns the server's arguments, and may write its configuration into its directory. It is called for
     /// each attempt, because a server that loses its port to another program gets a new port and a new
@@ -115,7 +115,7 @@ pub enum StartError {
         /// The server's output.
         output: String,
     },
-    /// The server was not ready in time, and was killed.
+    /// The server was not ready in time.
     #[error("{program} was not ready within {within:?}: {output}")]
     NotReady {
         /// The program.
@@ -184,7 +184,8 @@ impl Server {
         &mut self.process
     }
 
-    /// Repeats `probe` until it succeeds, for a server that listens before it is ready.
+    /// Repeats `probe` until it succeeds, for a server that listens before it is ready. Fails with
+    /// [`StartError::NotReady`] after [`Recipe::within`], and leaves the server running.
     pub(crate) async fn retry_until_ok<T>(
         &self,
         probe: impl Fn() -> io::Result<T>,
@@ -202,7 +203,7 @@ impl Server {
         Ok(())
     }
 
-    /// Freezes the server. Its connections stay open, but it does not answer.
+    /// Pauses the server. Its connections stay open, but it does not answer.
     pub fn pause(&self) {
         self.process.pause();
     }
@@ -213,12 +214,18 @@ impl Server {
     }
 
     /// Kills the server, as a crash would, and waits for it to exit.
+    ///
+    /// # Panics
+    /// If it does not exit within [`Recipe::within`].
     pub async fn kill(&mut self) {
         self.process.kill();
         self.process.exit(self.recipe.within).await;
     }
 
     /// Sends SIGTERM to the server, and waits for it to exit.
+    ///
+    /// # Panics
+    /// If it does not exit within [`Recipe::within`].
     pub async fn stop(&mut self) {
         self.stop_with(Signal::TERM).await;
     }
@@ -309,7 +316,8 @@ pub(crate) fn output(command: &mut Command) -> io::Result<String> {
     Err(io::Error::other(format!("{} failed: {stderr}", command.get_program().display())))
 }
 
-/// Spawns the server once, and waits until it is ready.
+/// Spawns the server once, and waits until it is ready. The recipe's user, if any, becomes the owner of
+/// `dir`.
 async fn launch(recipe: &Recipe, dir: &Path, addr: SocketAddr) -> Result<Process, StartError> {
     if let Some(user) = recipe.user {
         std::os::unix::fs::chown(dir, Some(user.uid), Some(user.gid))?;

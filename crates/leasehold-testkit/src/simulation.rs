@@ -9,6 +9,8 @@
 //! The history of each run is checked by [`crate::history`]: for safety at all times, and for progress after
 //! the faults have ended.
 //!
+//! [`run`] simulates one seed, and [`Run::check`] checks the result. [`sweep()`] does both for many seeds.
+//!
 //! ```
 //! use leasehold_testkit::simulation::{Mutant, run};
 //!
@@ -60,7 +62,7 @@ pub struct Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { seed, violations } = self;
-        write!(f, "seed {seed} broke {} invariants; replay it with LEASEHOLD_SEED={seed}", violations.len())?;
+        write!(f, "seed {seed} has {} violations; replay it with LEASEHOLD_SEED={seed}", violations.len())?;
         for violation in violations.iter().take(MAX_SHOWN_VIOLATIONS) {
             write!(f, "\n{violation}")?;
         }

@@ -8,7 +8,8 @@ use std::{
 
 /// Polls a future a given number of times and then drops it, as a caller's timeout or a killed actor would.
 ///
-/// It waits for a wakeup between polls, so poll `n` reaches the `n`th await that returns `Pending`.
+/// It waits for a wakeup between polls, so poll `n` reaches the `n`th await that returns `Pending`, unless a
+/// wakeup was spurious.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]

@@ -26,11 +26,13 @@ pub const TTL: Duration = Duration::from_secs(180);
 pub const PATIENCE: Duration = Duration::from_secs(90);
 /// The pause between two checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The longest pause between two checks of [`count_down`].
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A slow check is followed by a pause of this many times its duration.
 const PAUSE_FACTOR: u32 = 3;
 
-/// Returns a request for `name` by the replica `by`, as a new attempt, without a crash witness.
+/// Returns a request for `name` by the replica `by`, as a new attempt. It does not ask the store to detect a
+/// crash of the holder.
 ///
 /// # Panics
 /// If either name is invalid.
@@ -103,7 +105,7 @@ pub async fn keep(store: &impl LeaseStore, claim: &Claim) {
 /// Releases a lease.
 ///
 /// # Panics
-/// If it was not held.
+/// If the claim was not held, or if the store fails.
 pub async fn release(store: &impl LeaseStore, claim: &Claim) {
     assert_eq!(store.release(claim, &ReleaseOptions::default()).await, Release::Released);
 }
@@ -114,7 +116,7 @@ pub async fn release(store: &impl LeaseStore, claim: &Claim) {
 /// If one of the three fails.
 pub async fn round(store: &impl LeaseStore, name: &str) {
     let claim = win(store, name).await.claim;
-    assert!(matches!(renew(store, &claim).await, Renew::Renewed { .. }), "{claim} was to be renewed");
+    assert!(matches!(renew(store, &claim).await, Renew::Renewed { .. }), "{claim} was not renewed");
     release(store, &claim).await;
 }
 
@@ -154,7 +156,7 @@ pub async fn requests_of_a_turn(store: &(impl LeaseStore + Roster), requests: im
     fewest
 }
 
-/// Expires a lease or its reservation immediately, so that a test can use a long TTL. The record is
+/// Expires a lease or its reservation immediately, so that a test can use a long ttl. The record is
 /// unchanged, so the next holder sees an expiry. Watchers are notified, and the holder finds out as it would
 /// after a forced release.
 ///
@@ -185,7 +187,7 @@ pub async fn expire(driver: &impl Driver, name: &str) {
 pub fn refused(answer: Acquire) -> StoreErrorKind {
     match answer {
         Acquire::Refused(error) => error.kind().clone(),
-        other => panic!("it was to be refused: {other:?}"),
+        other => panic!("expected a refusal, got {other:?}"),
     }
 }
 
@@ -307,8 +309,8 @@ pub fn blocking_poll<T>(what: &str, ask: impl FnMut() -> Option<T>) -> T {
     answer
 }
 
-/// Calls `ask` until it returns a value. Returns `None` when the time is up, so that the caller can fail with
-/// its own message.
+/// Blocks the thread, and calls `ask` until it returns a value. Returns `None` after `within`, so that the
+/// caller can fail with its own message.
 pub fn blocking_poll_within<T>(within: Duration, mut ask: impl FnMut() -> Option<T>) -> Option<T> {
     let deadline = BootClock.now().after(within);
     loop {

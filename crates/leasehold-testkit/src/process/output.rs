@@ -33,15 +33,17 @@ pub struct Lines {
     position: usize,
 }
 
+/// The state that the background thread shares with all readers.
 #[derive(Debug)]
 struct Output {
     buffer: Mutex<Buffer>,
-    /// Notified when the buffer may have changed.
+    /// Wakes waiting threads when the buffer may have changed.
     blocking_readers: Condvar,
-    /// Notified when the buffer may have changed.
+    /// Wakes waiting tasks at the same times.
     async_readers: Notify,
 }
 
+/// A pipe, and everything that has been read from it.
 #[derive(Debug, Default)]
 struct Buffer {
     /// `None` once the output has ended.
@@ -125,7 +127,7 @@ impl Lines {
     }
 
     /// Blocks until every process that has the output open has closed it, and returns the whole
-    /// [text](Self::text). `None` on timeout.
+    /// [text](Self::text). Returns `None` on timeout.
     #[must_use]
     pub fn blocking_to_end(&self, within: Duration) -> Option<String> {
         let has_ended = self.output.wait(within, |_| false).is_closed();
@@ -155,8 +157,8 @@ impl Output {
         lock(&self.buffer)
     }
 
-    /// Moves the contents of the pipe into the buffer. Readers call this too, so that what they see does not
-    /// depend on when the reading thread last ran.
+    /// Moves the contents of the pipe into the buffer, and wakes all readers. Readers call this too, so that
+    /// what they see does not depend on when the background thread last ran.
     fn drain(&self) -> MutexGuard<'_, Buffer> {
         let mut buffer = self.lock();
         let mut chunk = vec![0; PIPE_CAPACITY];

@@ -15,7 +15,7 @@ const KEYS_PER_BATCH: &str = "100";
 const DATABASE: &str = "0";
 const MIGRATE_TIMEOUT_MS: &str = "30000";
 
-/// A Cluster of three primaries without replicas. Dropping it kills all of them.
+/// A Cluster that starts with three primaries and no replicas. Dropping it kills all nodes.
 #[derive(Debug)]
 pub struct Cluster {
     /// The primaries.
@@ -31,7 +31,7 @@ struct Tls {
 }
 
 impl Cluster {
-    /// Starts a Cluster, and waits until it serves.
+    /// Starts a Cluster, and waits until all slots are served.
     ///
     /// # Errors
     /// [`StartError`] if a node did not start.
@@ -70,6 +70,7 @@ impl Cluster {
             nodes.push(node.start().await?);
         }
 
+        // Give each node a distinct epoch and its share of the slots before it meets the others.
         for (index, node) in nodes.iter().enumerate() {
             let epoch = (index + 1).to_string();
             node.cli(&["CLUSTER", "SET-CONFIG-EPOCH", &epoch]);
@@ -107,7 +108,7 @@ impl Cluster {
         first..=last
     }
 
-    /// Returns the address of a store on this Cluster.
+    /// Returns the URL of a store on this Cluster.
     #[must_use]
     pub fn url(&self) -> String {
         if let Some(tls) = &self.tls {
@@ -125,7 +126,10 @@ impl Cluster {
         self.tls.as_ref().map(|tls| Certificates::in_dir(tls.dir.path()))
     }
 
-    /// Returns the slot of a key.
+    /// Asks the first node for the slot of a key.
+    ///
+    /// # Panics
+    /// If that node does not reply.
     #[must_use]
     pub fn slot(&self, key: &str) -> u16 {
         let slot = self.nodes[0].cli(&["CLUSTER", "KEYSLOT", key]).number();
@@ -140,6 +144,9 @@ impl Cluster {
 
     /// Moves a slot with its keys while the Cluster stays online. `from` and `to` are indices into
     /// [`Self::nodes`].
+    ///
+    /// # Panics
+    /// If an index is out of range, or a command fails on either of the two nodes.
     pub fn move_slot(&self, slot: u16, from: usize, to: usize) {
         let id = |index: usize| self.nodes[index].cli(&["CLUSTER", "MYID"]).text();
         let source_id = id(from);

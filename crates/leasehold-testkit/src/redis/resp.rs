@@ -38,7 +38,8 @@ impl Reply {
         }
     }
 
-    /// Returns the value that follows a name, in an array of alternating names and values.
+    /// Returns the element after the first one that equals `name`. Use this on an array of alternating names
+    /// and values.
     #[must_use]
     pub fn field(&self, name: &str) -> Option<String> {
         let Self::Array(items) = self else { return None };
@@ -65,7 +66,8 @@ impl fmt::Display for Reply {
     }
 }
 
-/// Sends one command on a connection of its own.
+/// Sends one command on a new connection, and blocks until the reply. With a password, sends `AUTH` first and
+/// ignores its reply.
 pub(super) fn send_command(server: SocketAddr, password: Option<&str>, args: &[&str]) -> io::Result<Reply> {
     let mut stream = TcpStream::connect_timeout(&server, PATIENCE)?;
     stream.set_read_timeout(Some(PATIENCE))?;
@@ -95,7 +97,7 @@ fn read_reply(reader: &mut impl BufRead) -> io::Result<Reply> {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     let (kind, rest) = line.trim_end().split_at(1.min(line.len()));
-    let number = || rest.parse::<i64>().map_err(|_| io::Error::other(format!("not a length: {rest:?}")));
+    let number = || rest.parse::<i64>().map_err(|_| io::Error::other(format!("not an integer: {rest:?}")));
     Ok(match kind {
         "+" => Reply::Bytes(rest.as_bytes().to_vec()),
         "-" => Reply::Error(rest.to_owned()),
@@ -113,6 +115,6 @@ fn read_reply(reader: &mut impl BufRead) -> io::Result<Reply> {
             Ok(length) => Reply::Array((0..length).map(|_| read_reply(reader)).collect::<io::Result<_>>()?),
             Err(_) => Reply::Nil,
         },
-        _ => return Err(io::Error::other(format!("not an answer: {line:?}"))),
+        _ => return Err(io::Error::other(format!("not a RESP2 reply: {line:?}"))),
     })
 }

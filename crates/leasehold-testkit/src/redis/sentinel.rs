@@ -10,6 +10,7 @@ const SENTINELS: u8 = 3;
 /// How many sentinels must agree that the primary is down.
 const QUORUM: u8 = 2;
 
+/// The timeouts with which the sentinels are configured.
 #[derive(Clone, Copy)]
 struct Timeouts {
     /// How long a server may be silent before a sentinel considers it down.
@@ -18,6 +19,7 @@ struct Timeouts {
     failover_ms: u32,
 }
 
+/// Short enough that a test can wait for an automatic failover.
 const QUICK_TIMEOUTS: Timeouts = Timeouts { down_after_ms: 500, failover_ms: 2_000 };
 /// Ten minutes, so that a failover happens only when the test asks for one.
 const MANUAL_TIMEOUTS: Timeouts = Timeouts { down_after_ms: 600_000, failover_ms: 600_000 };
@@ -119,8 +121,8 @@ impl Sentinels {
         if let Some(port) = tls.as_ref().and_then(|tls| tls.ports.first()) {
             primary.set_port(*port);
         }
-        // Start replication before the sentinels, which discover replicas at startup and then only every 10
-        // s.
+        // Start replication before the sentinels, which discover replicas at startup and then only every
+        // ten seconds.
         Self::start_replication(&servers, primary).await;
 
         let mut sentinels = Vec::new();
@@ -176,7 +178,7 @@ impl Sentinels {
             && read_field("num-other-sentinels") == Some((SENTINELS - 1).to_string())
     }
 
-    /// Returns the address of a store that uses these sentinels.
+    /// Returns the URL of a store that uses these sentinels.
     #[must_use]
     pub fn url(&self) -> String {
         if let Some(tls) = &self.tls {
@@ -231,11 +233,11 @@ impl Sentinels {
         self.until_another_leads(before).await;
     }
 
-    /// Waits until the sentinels report a new primary, and that server confirms its role. `before` is the
-    /// result of [`Self::primary`] before the failover.
+    /// Waits until the first sentinel reports a new primary, and that server confirms its role. `before` is
+    /// the result of [`Self::primary`] before the failover.
     ///
     /// # Panics
-    /// If they do not within [`PATIENCE`](crate::steps::PATIENCE).
+    /// If that does not happen within [`PATIENCE`](crate::steps::PATIENCE).
     pub async fn until_another_leads(&self, before: Option<usize>) {
         eventually("another primary", async || {
             let Some(index) = self.primary() else { return false };

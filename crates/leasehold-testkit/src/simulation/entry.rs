@@ -13,7 +13,8 @@ use std::sync::Arc;
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct Entry {
     lease: Lease,
-    /// `None` if the lease is neither held nor reserved.
+    /// When the latest hold or reservation expires, which may be in the past. `None` for a new entry, and
+    /// after a write without a ttl.
     expires_at: Option<Moment>,
     /// The bytes that a holder has left for its successor.
     note: Option<Arc<[u8]>>,
@@ -51,6 +52,7 @@ impl Entry {
         Ok(answer)
     }
 
+    /// Decides on an acquire request. A grant gets the inherited note, which the lease rules leave out.
     pub(super) fn acquire(&mut self, now: Moment, request: &AcquireRequest) -> Acquire {
         let answer = bounds::ttl(request.ttl)
             .and_then(|()| self.apply(now, self.lease.acquire(self.liveness(now), None, request)));

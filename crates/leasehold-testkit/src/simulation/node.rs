@@ -15,6 +15,7 @@ use leasehold_core::{
 };
 use std::collections::BTreeMap;
 
+/// One replica. It outlives crashes, which reset only the state of its process.
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) replica: ReplicaId,
@@ -48,12 +49,13 @@ pub(super) enum Role {
     Down,
     Campaigning(Box<Campaigning>),
     Leading(Box<Leading>),
-    /// The renewer has ended, and the lease is being released or handed over.
+    /// Renewals have stopped, and the lease is being released or handed over.
     Releasing(Box<Releasing>),
     /// The term has ended, and the replica waits before it campaigns again.
     Resting,
 }
 
+/// The state of a replica that is trying to acquire the lease.
 #[derive(Debug)]
 pub(super) struct Campaigning {
     pub(super) campaign: Campaign,
@@ -61,6 +63,7 @@ pub(super) struct Campaigning {
     pub(super) attempt: Option<AttemptId>,
 }
 
+/// The state of a replica that holds and renews the lease.
 #[derive(Debug)]
 pub(super) struct Leading {
     pub(super) tenure: Tenure,
@@ -74,6 +77,7 @@ pub(super) struct Leading {
     pub(super) end: TermEnd,
 }
 
+/// The state of a replica that has stopped renewing, until [`TermEnd`] finishes.
 #[derive(Debug)]
 pub(super) struct Releasing {
     pub(super) end: TermEnd,
@@ -88,6 +92,7 @@ pub(super) struct Releasing {
 pub(super) enum EndCause {
     /// The leader has stepped down, or is handing over.
     Voluntary,
+    /// [`Tenure`] has reported the loss of the lease.
     LeaseLost,
 }
 
@@ -102,53 +107,39 @@ pub(super) struct WorkUnit {
 #[derive(Debug, Clone)]
 pub(super) enum Input {
     /// The timer of the campaign or the tenure has fired.
-    Wake {
-        timer: u64,
-    },
-    Answered {
-        request_id: u64,
-        answer: Answer,
-    },
-    TimedOut {
-        request_id: u64,
-    },
+    Wake { timer: u64 },
+    /// The store's answer to a request has arrived.
+    Answered { request_id: u64, answer: Answer },
+    /// The time limit of a request has passed. Ignored if the request has been answered.
+    TimedOut { request_id: u64 },
     /// A watch reports the state of the lease.
     Observed(LeaseRecord),
     /// The replica's position among the candidates, from 0.
     Ranked(usize),
-    BeginWork {
-        fence: Fence,
-    },
-    EndWork {
-        unit: u64,
-    },
+    /// The worker of the term with this fencing token is due to begin a unit of work.
+    BeginWork { fence: Fence },
+    /// The unit of work with this id is complete.
+    EndWork { unit: u64 },
+    /// The leader is asked to give up the lease.
     StepDown,
+    /// The leader is asked to hand the lease to a successor.
     HandOff,
     /// The wait of [`Role::Resting`] is over.
     Rested,
-    Message {
-        from: ReplicaId,
-        message: HandoffMessage,
-    },
+    /// A message of the handoff protocol has arrived.
+    Message { from: ReplicaId, message: HandoffMessage },
     /// The list of candidates, or `None` if reading it failed.
     Roster(Option<Vec<ReplicaId>>),
     /// The worker has ended, with all that it started.
     Joined,
-    /// The worker has resumed.
+    /// The worker continues after a request to stop was withdrawn. Unrelated to pauses of the process.
     Resumed,
     /// The preparation for taking over has ended.
-    Warmed {
-        handoff: HandoffId,
-        is_ready: bool,
-    },
+    Warmed { handoff: HandoffId, is_ready: bool },
     /// The timer of [`TermEnd`] has fired.
-    HandoffWake {
-        timer: u64,
-    },
+    HandoffWake { timer: u64 },
     /// The timer of [`Successor`] has fired.
-    SuccessionWake {
-        timer: u64,
-    },
+    SuccessionWake { timer: u64 },
 }
 
 /// A request that waits for its answer.

@@ -5,8 +5,10 @@ use leasehold_core::Timing;
 use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
+/// The longest time for which a candidate backs off between attempts.
 const MAX_CAMPAIGN_BACKOFF: Duration = Duration::from_secs(5);
 
+// The ttls and clock drifts from which each run draws one.
 const TTLS_MS: [u32; 3] = [500, 2000, 5000];
 const DRIFTS_PPM: [u64; 3] = [0, 1_000, 20_000];
 
@@ -45,7 +47,7 @@ pub struct Setup {
     pub(super) step_down_every: Duration,
 }
 
-/// What the network does to messages, in chances per thousand.
+/// How the network loses, duplicates and delays messages. Chances are per thousand.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct NetworkProfile {
     pub(super) loss: u64,

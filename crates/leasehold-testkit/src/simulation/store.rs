@@ -1,7 +1,7 @@
 //! The simulated store: it decides on a lease by the real rules, and records what it did.
 //!
-//! A *claim* is the store's record of who holds the lease. If the run has a [`Mutant`], a deliberate bug, the
-//! store breaks the corresponding rule, so that the checks of the history can be shown to fail.
+//! A *claim* is the store's record of who holds the lease. If the run's [`Mutant`], a deliberate bug, is one
+//! of the store, then the store breaks that rule, so that the checks of the history can be shown to fail.
 
 use super::{Mutant, entry::Entry};
 use crate::history::{Event, Step, What};
@@ -33,6 +33,7 @@ pub(super) enum Answer {
     Refused,
 }
 
+/// A store that keeps a single lease.
 #[derive(Debug)]
 pub(super) struct Store {
     entry: Entry,
@@ -69,7 +70,7 @@ impl Store {
         answer
     }
 
-    /// Handles the crash of a replica's process, which ends its claim if that has a crash witness.
+    /// Handles the crash of a replica's process. Its claim ends if it asked the store to detect crashes.
     pub(super) fn crash(&mut self, now: Moment, replica: &ReplicaId, history: &mut Vec<Event>) {
         let before = self.record(now);
         if self.entry.crash(now, replica) {
@@ -77,14 +78,15 @@ impl Store {
         }
     }
 
+    /// Serves an acquire request, with the mutant's bug if it has one here. `before` is the current record.
     fn acquire(&mut self, now: Moment, request: &AcquireRequest, before: &LeaseRecord) -> Acquire {
         match self.mutant {
             Some(Mutant::CounterInRecord) => {
                 if before.state == LeaseState::Vacant {
                     self.entry = Entry::default();
                 }
-                // This mutant also ignores `floor`, the highest token that the client has seen, because it
-                // would repair its counter.
+                // Also ignore `floor`, the highest token that the client has seen. It would restore the
+                // counter, and so hide the bug.
                 self.entry.acquire(now, &AcquireRequest { floor: None, ..request.clone() })
             }
             Some(Mutant::ExpiryUnchecked) => {
@@ -121,7 +123,7 @@ impl Store {
     }
 
     /// Appends an event for each claim that has ended, begun or been extended since `before`. `request` is
-    /// the cause, or `None` for a crash.
+    /// the cause, or `None` for a crash. Also adds a newly granted attempt to `self.granted`.
     fn log_changes(
         &mut self,
         now: Moment,

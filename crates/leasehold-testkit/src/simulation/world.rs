@@ -67,7 +67,8 @@ enum Scheduled {
     Intervention(Intervention),
 }
 
-/// A fault, the recovery from one, or a request to the leader.
+/// A fault, the recovery from one, or a request to the leader. `duration` is how long the fault lasts, in
+/// nanoseconds.
 #[derive(Debug, Clone, Copy)]
 enum Intervention {
     Start {
@@ -179,6 +180,7 @@ impl World {
         self.deliver_at(node, at, Input::Wake { timer });
     }
 
+    /// Appends an event of a replica to the history, at the present time.
     fn log(&mut self, node: usize, fence: u64, what: What) {
         let lease = self.name.to_string();
         let replica = self.nodes[node].replica.to_string();
@@ -188,7 +190,8 @@ impl World {
 
 // The network between replicas, store and resource, which delays, loses and duplicates messages.
 impl World {
-    /// Draws the arrival times of a message: none if it is lost, and two if it is duplicated.
+    /// Draws the arrival times of a message: none if it is lost or `node` is partitioned, and two if it is
+    /// duplicated.
     fn draw_arrivals(&mut self, node: usize) -> Vec<u64> {
         let network = self.network;
         if self.nodes[node].partitioned_until > self.now || self.rng.per_mille(network.loss) {
@@ -227,7 +230,8 @@ impl World {
         }
     }
 
-    /// Handles a request that has reached the store.
+    /// Answers a request that has reached the store, and notifies the watchers of any change. A store that is
+    /// down refuses or drops the request.
     fn serve(&mut self, node: usize, epoch: u64, request_id: u64, request: &Request) {
         let events_before = self.history.len();
         let answer = if self.now >= self.store_down_until {
@@ -251,7 +255,7 @@ impl World {
         }
     }
 
-    /// Sends the present state to all watchers: the waiters and the holder.
+    /// Sends the present state to all watchers: the candidates, and the replicas that lead or are releasing.
     fn notify_watchers(&mut self) {
         let record = self.store.record(Moment::from_nanos(self.now));
         debug_assert!(!matches!(&record.state, LeaseState::Held { claim, .. } if claim.name != self.name));
@@ -273,7 +277,7 @@ impl World {
         }
     }
 
-    /// Adds a replica to the candidates.
+    /// Adds a replica to the candidates if it is not one, and sends out the new ranks.
     fn enlist(&mut self, node: usize) {
         if !self.roster.contains(&node) {
             self.roster.push(node);
@@ -281,6 +285,7 @@ impl World {
         }
     }
 
+    /// Removes a replica from the candidates if it is one, and sends out the new ranks.
     fn withdraw(&mut self, node: usize) {
         if self.roster.contains(&node) {
             self.roster.retain(|candidate| *candidate != node);
@@ -376,6 +381,7 @@ impl World {
         }
     }
 
+    /// Delivers `input` to each replica that believes it leads. A paused one may believe so wrongly.
     fn notify_leaders(&mut self, input: &Input) {
         for node in 0..self.nodes.len() {
             if matches!(self.nodes[node].role, Role::Leading(_)) {
@@ -384,6 +390,7 @@ impl World {
         }
     }
 
+    /// Starts a replica's process, unless it is running.
     fn start(&mut self, node: usize) {
         if !self.nodes[node].is_up() {
             self.begin_succession(node);
@@ -407,6 +414,7 @@ impl World {
     }
 
     /// Ends a replica's process, records the end of whatever it was doing, and discards its memory.
+    /// The replica leaves the candidates, and its claim ends if the store detects crashes.
     fn crash(&mut self, node: usize) {
         let now = Moment::from_nanos(self.now);
         if let Role::Leading(term) = std::mem::replace(&mut self.nodes[node].role, Role::Down) {

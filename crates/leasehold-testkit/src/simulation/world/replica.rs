@@ -35,8 +35,11 @@ const MAX_ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
 // The probabilities of random choices, per thousand.
 const ROSTER_FAILURE_CHANCE: u64 = 50;
 const WARM_UP_FAILURE_CHANCE: u64 = 100;
+/// The chance that a release without a successor reserves the lease for a random replica.
 const RANDOM_SUCCESSOR_CHANCE: u64 = 300;
+/// The chance that a leader must step down even if its handoff fails.
 const MUST_LEAVE_CHANCE: u64 = 400;
+/// The chance that a release leaves a note, which is data for the next holder.
 const NOTE_CHANCE: u64 = 500;
 /// The chance that a replica which has lost its lease also cannot reach the store to release it.
 const CUT_OFF_CHANCE: u64 = 500;
@@ -118,7 +121,8 @@ impl World {
         self.apply_campaign_actions(node, actions);
     }
 
-    /// Passes an event to the campaign. It is ignored if the replica no longer campaigns.
+    /// Passes an event to the campaign, and remembers the highest fencing token that it has seen. Does
+    /// nothing if the replica no longer campaigns.
     fn step_campaign(&mut self, node: usize, event: campaign::Event) {
         let now = self.local_now(node);
         let Role::Campaigning(state) = &mut self.nodes[node].role else { return };
@@ -146,7 +150,7 @@ impl World {
                     }
                 }
                 campaign::Action::Won { sent, granted } => self.on_won(node, sent, granted),
-                campaign::Action::GiveUp(defeat) => panic!("a campaign for ever gave up: {defeat}"),
+                campaign::Action::GiveUp(defeat) => panic!("a campaign without a deadline gave up: {defeat}"),
             }
         }
     }
@@ -213,7 +217,7 @@ impl World {
             }
             (Pending::Undo(_), Answer::Release(_)) => {}
             (pending, Answer::Refused) => self.on_refused(node, pending),
-            (pending, answer) => panic!("{answer:?} answers nothing that waits as {pending:?}"),
+            (pending, answer) => panic!("the answer {answer:?} does not match the request {pending:?}"),
         }
     }
 
@@ -245,7 +249,7 @@ impl World {
         match pending {
             Pending::Acquire { sent, request } => {
                 let answer = if self.setup.mutant == Some(Mutant::UnknownIsSuccess) {
-                    let fence = Fence::after(None, request.floor).expect("fences are left");
+                    let fence = Fence::after(None, request.floor).expect("the tokens are not exhausted");
                     Acquire::Granted(Granted {
                         claim: request.granted(fence),
                         remaining: request.ttl,
@@ -266,7 +270,7 @@ impl World {
         }
     }
 
-    /// Repeats an undo, unless any claim of its attempt has expired by now.
+    /// Restarts the cleanup of an abandoned attempt, unless a ttl has passed since it was abandoned.
     fn retry_undo(&mut self, node: usize, undo: Undo) {
         if self.now < undo.until {
             self.send_undo_step(node, Request::Inspect, undo);
@@ -288,6 +292,8 @@ impl World {
 
 // The tenure, and the work that is done under it.
 impl World {
+    /// Makes the replica the leader, and starts its worker unless the grant came too late to be trusted.
+    /// `sent` is when the lease was requested.
     fn begin_term(&mut self, node: usize, sent: Moment, granted: Granted) {
         let now = self.local_now(node);
         let trust_start = if self.setup.mutant == Some(Mutant::DeadlineFromReply) { now } else { sent };
@@ -316,6 +322,7 @@ impl World {
         self.apply_tenure_actions(node, actions);
     }
 
+    /// Passes the answer to a renewal to `Tenure`, unless it belongs to an earlier term.
     fn on_renewal_answer(&mut self, node: usize, sent: Moment, fence: Fence, answer: Renew) {
         let now = self.local_now(node);
         let Role::Leading(term) = &self.nodes[node].role else { return };
@@ -348,7 +355,7 @@ impl World {
                     self.log(node, fence, What::Trusted { until });
                 }
                 tenure::Action::Anomaly(anomaly) => {
-                    panic!("the simulated store keeps its clock: {anomaly:?}")
+                    panic!("the simulated store should cause no clock anomaly: {anomaly:?}")
                 }
                 tenure::Action::WakeAt(moment) => self.wake_at(node, moment),
                 tenure::Action::Announce(_) | tenure::Action::LastCall { .. } => {}
@@ -375,6 +382,8 @@ impl World {
 
     /// Writes the result of a unit of work without rechecking the lease. If the worker was paused during the
     /// unit, the write may be stale, and only the fencing token protects the resource.
+    ///
+    /// Then schedules the next unit, or ends the worker if it was asked to stop.
     fn end_work(&mut self, node: usize, unit: u64) {
         let ttl = self.setup.timing.ttl();
         let pause = self.rng.between(ttl / 40, ttl / 10).as_nanos() as u64;
@@ -397,6 +406,7 @@ impl World {
         match &self.nodes[node].role {
             Role::Releasing(_) => {}
             Role::Leading(term) => {
+                // A record without our claim suggests that the lease is lost, unless it predates this term.
                 let is_older = record.counter.is_some_and(|counter| counter < term.claim.fence);
                 if record.claim() != Some(&term.claim) && !is_older {
                     self.step_tenure(node, tenure::Event::Recheck);
@@ -426,7 +436,7 @@ impl World {
         TermEnd::new(claim.replica.clone(), claim.name.clone(), claim.fence, plan)
     }
 
-    /// Passes an event to the machine that ends the term.
+    /// Passes an event to `TermEnd`, followed by any event that results at once from its actions.
     fn step_term_end(&mut self, node: usize, event: term_end::Event) {
         let mut next = Some(event);
         while let Some(event) = next.take() {
@@ -507,9 +517,10 @@ impl World {
     /// Ends the worker, for any cause, and schedules its join.
     fn end_worker(&mut self, node: usize) {
         let Role::Leading(term) = &mut self.nodes[node].role else { return };
-        if std::mem::replace(&mut term.worker_ended, true) {
+        if term.worker_ended {
             return;
         }
+        term.worker_ended = true;
         term.worker_stopping = true;
         let unit = term.unit.take();
         let fence = term.claim.fence.get();
@@ -521,7 +532,7 @@ impl World {
         self.deliver_at(node, self.now, Input::Joined);
     }
 
-    /// Ends the renewer, after which only the release is left of the term.
+    /// Stops the renewals by dropping `Tenure`, and moves the leader to [`Role::Releasing`].
     fn end_renewer(&mut self, node: usize, cause: EndCause) {
         let Role::Leading(term) = std::mem::replace(&mut self.nodes[node].role, Role::Resting) else {
             return;
@@ -647,7 +658,7 @@ impl World {
 
     fn send_message(&mut self, node: usize, to: &ReplicaId, message: &HandoffMessage) {
         let from = self.nodes[node].replica.clone();
-        let Some(recipient) = self.nodes.iter().position(|node| node.replica == *to) else { return };
+        let Some(recipient) = self.nodes.iter().position(|peer| peer.replica == *to) else { return };
         for at in self.draw_arrivals(node) {
             self.deliver_at(recipient, at, Input::Message { from: from.clone(), message: message.clone() });
         }
@@ -689,7 +700,7 @@ impl World {
         }
     }
 
-    /// Passes an observed record to the machines of a handoff.
+    /// Passes an observed record to `TermEnd` if the replica has a term, and to `Successor` otherwise.
     fn on_record_in_handoff(&mut self, node: usize, record: &LeaseRecord) {
         let holder: Option<(ReplicaId, Fence)> = record.claim().map(|c| (c.replica.clone(), c.fence));
         match self.nodes[node].role {
