@@ -86,7 +86,7 @@ pub(crate) fn open_beside(db: &Path, path: &Path) -> io::Result<File> {
             file.set_permissions(Permissions::from_mode(mode))?;
             Ok(file)
         }
-        Err(error) if error.disk_kind() == io::ErrorKind::AlreadyExists => {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             // `create` covers a file that was removed since the first attempt.
             options.create_new(false).create(true).open(path).inspect(|existing| apply_mode(existing, mode))
         }
@@ -105,7 +105,7 @@ pub(crate) fn make_dir(db: &Path, path: &Path) -> io::Result<()> {
             inherit_owner(db, path);
             std::fs::set_permissions(path, Permissions::from_mode(mode))
         }
-        Err(error) if error.disk_kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         Err(cause) => Err(cause),
     }
 }
