@@ -1,6 +1,6 @@
 //! The boot id that all processes share while they have the store open.
 //!
-//! Stored times are only valid within one boot, whose id the kernel exposes in a file. A container may mount
+//! Stored times are only valid within one boot, whose id Linux exposes in a file. A container may mount
 //! a different file over it, and would then treat other processes' leases as left over from an earlier boot.
 //!
 //! So the first process to open the store records its boot id, and every process holds a shared lock on that
@@ -18,13 +18,16 @@ use std::{
 #[derive(Debug)]
 pub(crate) struct SharedBootId {
     pub(crate) id: Arc<str>,
-    // The file with the id, whose shared lock shows that the store is open. It is opened close-on-exec.
+    /// The file with the id, whose shared lock shows that the store is open. It is opened close-on-exec.
     _locked_file: File,
 }
 
 impl SharedBootId {
     /// Reads the id that the other processes use. If no other has the store open, stores `kernel_boot_id`
     /// first.
+    ///
+    /// The result holds a shared lock on the file. Blocks while another process writes the id, and fails with
+    /// `Locked` once `busy_wait` gives up.
     pub(crate) fn find(files: &Files, kernel_boot_id: &str, busy_wait: &BusyWait) -> Result<Self, Fault> {
         let path = &files.boot;
         let mut file = files.open_beside(path)?;
@@ -48,7 +51,8 @@ impl SharedBootId {
                 }
                 platform::unlock(&file).map_err(Fault::file(path))?;
             }
-            if !busy_wait.wait() {
+            let may_retry = busy_wait.wait();
+            if !may_retry {
                 return Err(StoreErrorKind::Locked(busy_wait.timeout).into());
             }
         }

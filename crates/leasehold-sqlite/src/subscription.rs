@@ -1,11 +1,10 @@
 //! Reports the changes that any process makes to the store.
 //!
-//! ```text
-//! PATH-wake, PATH-sessions/ ── file events ──► signals ─┐
-//!                                safety poll ──────────┴─► read rows with a higher number, check the sessions ──► events
-//! ```
+//! A [`Signal`] prompts the subscription to read the rows written since its last read, or to check sessions.
+//! What it finds becomes the [`Event`]s that it delivers.
 //!
-//! File events only reduce latency. The periodic *safety poll* finds every change, even if its event is lost.
+//! Signals come from the operating system's *file events*, and from a periodic *safety poll*. File events
+//! only reduce latency: if one is lost, the next poll finds the change.
 //!
 //! A *session* is a file that a process keeps locked. Once it is unlocked, that process has ended, and so
 //! have its ephemeral entries.
@@ -30,7 +29,7 @@ use std::{
 };
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 
-/// The poll interval if the system provides no events (Linux defaults to 128 inotify instances per user).
+/// The poll interval without file events. Linux allows only 128 inotify instances per user by default.
 const POLL_WITHOUT_EVENTS: Duration = Duration::from_millis(20);
 /// The poll interval if the system does not report that a file was closed.
 const POLL_WITHOUT_CLOSES: Duration = Duration::from_millis(100);
@@ -51,12 +50,13 @@ pub struct SqliteSubscription {
     /// Signals that have been received but not fully handled. They stay here until they are handled, because
     /// `next` may be dropped at any await.
     pending: BTreeSet<Signal>,
-    /// The watcher of the store's files. `None` if the system provides no events.
+    /// The watcher of the store's files. `None` if the system provides no file events.
     file_events: Option<FileEvents>,
     polls: Interval,
 }
 
 impl SqliteSubscription {
+    /// Creates a subscription without topics, which starts after the store's latest change.
     pub(crate) async fn new(reader: Arc<Worker>) -> Result<Self, DriverError> {
         let mut subscription = Self {
             polls: interval(reader.shared.config.safety_poll),
@@ -90,7 +90,11 @@ impl SqliteSubscription {
         if let Err(cause) = &file_events
             && self.polls.period() != period
         {
-            tracing::warn!(store = %address, %cause, "the filesystem provides no events; reading the store every {period:?} instead");
+            tracing::warn!(
+                store = %address,
+                %cause,
+                "the filesystem provides no events; reading the store every {period:?} instead"
+            );
         }
 
         self.polls = interval(period);
@@ -101,6 +105,7 @@ impl SqliteSubscription {
         Ok(())
     }
 
+    /// Handles one pending signal, if any. It stays pending if this fails or is cancelled.
     async fn handle_next_signal(&mut self) -> Result<(), DriverError> {
         if let Some(signal) = self.pending.first().cloned() {
             self.on_signal(&signal).await?;
@@ -130,6 +135,7 @@ impl SqliteSubscription {
         }
     }
 
+    /// Reads the rows written since the last read, and queues an event for each that a topic covers.
     async fn read_changes(&mut self) -> Result<(), DriverError> {
         let since = self.progress;
         let (progress, changes) = self.reader.run(move |database| database.changes_since(since)).await?;
@@ -161,7 +167,10 @@ impl SqliteSubscription {
             }
             match session::state(&self.reader.shared.files, session) {
                 SessionState::Alive => {}
-                SessionState::Ended => return self.events.push_back(Event::SessionEnded(session.clone())),
+                SessionState::Ended => {
+                    self.events.push_back(Event::SessionEnded(session.clone()));
+                    return;
+                }
                 SessionState::Unknown => return,
             }
         }

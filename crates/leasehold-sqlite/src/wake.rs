@@ -3,7 +3,7 @@
 //!
 //! Watching the database file instead would wake every process on every renewal.
 //!
-//! Subscriptions also listen to the *session* files, which processes keep open and locked until they end.
+//! Subscriptions also watch the *session* files, which processes keep open and locked until they end.
 
 use crate::{
     error::Fault,
@@ -25,7 +25,7 @@ use tokio::sync::Notify;
 /// Wakes other processes by writing to the wake file.
 #[derive(Debug, Default)]
 pub(crate) struct Notifier {
-    // On Unix, the wake file stays open between writes.
+    /// The wake file, which on Unix stays open between writes.
     file: Option<File>,
 }
 
@@ -82,7 +82,7 @@ impl Signals {
     }
 }
 
-/// The operating system's events for the store's files. Dropping it ends them.
+/// A watcher that turns the operating system's events for the store's files into signals, until dropped.
 #[derive(Debug)]
 pub(crate) struct FileEvents {
     _watcher: RecommendedWatcher,
@@ -92,7 +92,7 @@ pub(crate) struct FileEvents {
 }
 
 impl FileEvents {
-    /// Listens to the wake file and to the session files.
+    /// Watches the wake file and the directory of sessions, creating both if they are missing.
     pub(crate) fn new(files: &Files, signals: Arc<Signals>) -> notify::Result<Self> {
         let to_notify_error = |fault: Fault| notify::Error::generic(&fault.to_string());
         // Only existing paths can be watched, so create both.
@@ -129,7 +129,7 @@ fn signal_for_event(files: &Files, event: notify::Result<Event>) -> Option<Signa
     let path = event.paths.first()?;
     match event.kind {
         EventKind::Modify(kind) if platform::is_write(kind) && *path == files.wake => Some(Signal::Written),
-        // Checking a session also opens and closes its file, but only for reading, which causes no event.
+        // Only closes by a writer count, because probing a session opens and closes its file for reading.
         EventKind::Access(AccessKind::Close(AccessMode::Write)) if path.parent() == Some(&files.sessions) => {
             Some(Signal::Closed(path.file_name()?.to_str()?.into()))
         }

@@ -17,6 +17,7 @@ use std::{
 };
 use tokio::sync::oneshot;
 
+/// Work that runs on the thread, with its connection.
 pub(crate) type Job = Box<dyn FnOnce(&mut Database) + Send>;
 
 /// The handle of the thread. Dropping it blocks until the thread has drained its queue and exited.
@@ -35,9 +36,13 @@ impl Worker {
         let mut database = Database::new(shared.clone());
         let run = move || {
             for job in queue {
-                // After a panic, only this answer and the connection are lost; the thread continues.
-                if catch_unwind(AssertUnwindSafe(|| job(&mut database))).is_err() {
-                    tracing::error!(store = %database.shared.address, "a request panicked; its outcome is unknown");
+                let has_panicked = catch_unwind(AssertUnwindSafe(|| job(&mut database))).is_err();
+                // After a panic, only this reply and the connection are lost; the thread continues.
+                if has_panicked {
+                    tracing::error!(
+                        store = %database.shared.address,
+                        "a request panicked; its outcome is unknown"
+                    );
                     database.close();
                 }
             }
@@ -86,7 +91,7 @@ impl Drop for Worker {
         // Closing the channel ends the loop of the thread.
         self.jobs = None;
         if let Some(thread) = self.thread.take() {
-            // The thread catches all panics.
+            // The thread catches and logs the panics of jobs, so its result is of no interest.
             drop(thread.join());
         }
     }

@@ -21,11 +21,11 @@ use tokio::sync::oneshot;
 /// One result for each swap of a request, in order.
 type Answers = Vec<Result<Swapped, DriverError>>;
 
-/// The handle of the thread.
+/// The handle of the writer thread. Dropping it blocks until the thread has exited.
 #[derive(Debug)]
 pub(crate) struct Writer {
     worker: Worker,
-    // The queued requests. A std mutex is enough, because it is never held across an await.
+    /// The queued requests. A std mutex is enough, because it is never held across an await.
     queue: Arc<Mutex<Vec<Request>>>,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct Writer {
 struct Request {
     swaps: Vec<Swap>,
     caller: Caller,
-    reply_tx: oneshot::Sender<Answers>,
+    answers_tx: oneshot::Sender<Answers>,
 }
 
 impl Writer {
@@ -47,12 +47,15 @@ impl Writer {
         self.worker.run(Database::open).await
     }
 
-    /// Changes entries. If the future is dropped before the commit, nothing is changed.
+    /// Applies each swap whose condition holds.
+    ///
+    /// The thread checks just before the commit whether the future was dropped, and then discards its swaps.
+    /// After that check, dropping the future no longer prevents the commit.
     pub(crate) async fn compare_and_swap(&self, swaps: &[Swap]) -> Answers {
-        let (reply_tx, reply_rx) = oneshot::channel();
+        let (answers_tx, answers_rx) = oneshot::channel();
         // The guard is dropped with this future, which tells the thread that nobody waits any more.
         let guard = CallerGuard::default();
-        let request = Request { swaps: swaps.to_vec(), caller: guard.caller(), reply_tx };
+        let request = Request { swaps: swaps.to_vec(), caller: guard.caller(), answers_tx };
         lock(&self.queue).push(request);
         let queue = self.queue.clone();
         // Each request queues a job. The first job takes all requests that have arrived, and the later jobs
@@ -63,14 +66,14 @@ impl Writer {
             let requests = mem::take(&mut *lock(&queue));
             commit_requests(database, requests);
         }));
-        let answers = reply_rx.await;
+        let answers = answers_rx.await;
         drop(guard);
         // The answer is missing only if the job has panicked.
         answers.unwrap_or_else(|_| vec![Err(DriverError::unknown(StoreErrorKind::Other)); swaps.len()])
     }
 }
 
-/// Commits the requests of all waiting callers in one transaction, and sends the replies. After a failure
+/// Commits the requests of all waiting callers in one transaction, and sends the answers. After a failure
 /// that a single request may have caused, retries each in its own transaction.
 fn commit_requests(database: &mut Database, mut requests: Vec<Request>) {
     let shared = database.shared.clone();
@@ -87,7 +90,7 @@ fn commit_requests(database: &mut Database, mut requests: Vec<Request>) {
             Ok(BatchOutcome::Answered(answers)) => {
                 let mut answers = answers.into_iter();
                 for request in requests {
-                    drop(request.reply_tx.send(answers.by_ref().take(request.swaps.len()).collect()));
+                    drop(request.answers_tx.send(answers.by_ref().take(request.swaps.len()).collect()));
                 }
                 return;
             }
@@ -104,7 +107,7 @@ fn commit_requests(database: &mut Database, mut requests: Vec<Request>) {
         }
         let error = fault.into_error(&shared.files.db, busy_timeout);
         for request in requests {
-            drop(request.reply_tx.send(vec![Err(error.clone()); request.swaps.len()]));
+            drop(request.answers_tx.send(vec![Err(error.clone()); request.swaps.len()]));
         }
         return;
     }

@@ -1,4 +1,4 @@
-//! Injects faults at the critical steps of a process, such as just before a commit.
+//! Aims faults at the critical steps of a process, such as just before a commit.
 //!
 //! Hooks in the node, the store and the database report each [`Moment`] that a process reaches. This module
 //! then triggers the [`Trap`]s, the faults that wait for that moment.
@@ -55,8 +55,8 @@ fn trigger_traps(world: &World, moment: Moment, peer: Option<Host>) -> bool {
             Target::LinkToPeer => Fault { host: Some(current_host), kind: Kind::CutLinkTo(peer) },
             Target::All => Fault { host: None, kind },
         };
-        // The task that set the trap may have stopped waiting, which cancels the fault. That task also starts
-        // a delayed fault itself.
+        // Tell the task that set the trap. If it has stopped waiting, the fault is cancelled. A delayed fault
+        // is left for that task to start.
         let has_listener = trigger.send(fault).is_ok();
         if has_listener && !is_delayed {
             any_fault_started |= world.begin_fault(origin, fault, Some(moment));
@@ -65,7 +65,8 @@ fn trigger_traps(world: &World, moment: Moment, peer: Option<Host>) -> bool {
     any_fault_started
 }
 
-/// Translates the events of all nodes into moments, and records the ttls and successors that they show.
+/// Triggers the traps for the moment that a node's event represents, if any. Also records the ttls and
+/// successors that events show, and counts the handoffs that are called off.
 pub(crate) fn observe(event: &Event) {
     let Some(world) = world::current() else { return };
     let host_of = |replica: &str| (1..=world.replica_count()).find(|host| host_name(*host) == replica);
@@ -77,6 +78,7 @@ pub(crate) fn observe(event: &Event) {
             return;
         }
         Happening::Renewed { .. } => (Moment::Renewal, None),
+        // Most steps of a handoff are moments. Once the successor takes over, its peer is the predecessor.
         Happening::Handoff { step, .. } => match step {
             Step::Proposed(to) => {
                 if let Some(successor) = host_of(to.as_str()) {

@@ -25,8 +25,8 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_SLOWDOWN_MILLIS: u64 = 300;
 /// The time limit of a replica's `main` while no new fault begins.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
-/// The time within which everything must be served again after all faults have ended (invariant I20), at the
-/// default ttl.
+/// The time within which everything must be served again after all faults have ended, at the default ttl. See
+/// I20 in `docs/invariants.md`.
 const RECOVERY_TIME: Duration = Duration::from_secs(75);
 
 /// A handle for starting replicas and injecting faults. [`run`](crate::run) passes one to the test for each
@@ -49,6 +49,7 @@ const RECOVERY_TIME: Duration = Duration::from_secs(75);
 ///
 ///     cluster.crash("r1").await;
 ///     cluster.heal().await;
+///     // Both replicas started once, and `heal` restarted r1.
 ///     assert_eq!(starts.get(), 3);
 ///     Ok(())
 /// });
@@ -94,7 +95,8 @@ impl Cluster {
     /// is retried every second instead.
     ///
     /// # Panics
-    /// If the cluster would exceed 200 replicas, or if a `main` has not returned after two simulated minutes.
+    /// If the cluster would exceed 200 replicas, or if a `main` has not succeeded after two simulated minutes
+    /// without a new fault.
     pub async fn start<T: 'static>(
         &self,
         replicas: usize,
@@ -108,7 +110,7 @@ impl Cluster {
         );
 
         for _ in 0..replicas {
-            // The number of earlier replicas is unique to this call, so it serves as the program's id.
+            // `program` groups the replicas of one call. The number of earlier replicas is unique to it.
             let machine = Machine { main: main.clone(), program: replicas_before, status: Status::Down };
             self.world.machines.borrow_mut().push(machine);
         }
@@ -179,7 +181,7 @@ impl Cluster {
     /// running. Leases that were lost may not be held again yet.
     ///
     /// # Panics
-    /// If a `main` has not succeeded after two simulated minutes.
+    /// If a `main` has not succeeded after two simulated minutes without a new fault.
     pub async fn heal(&self) {
         self.world.end_faults(|_, _| true);
         for host in 1..=self.world.replica_count() {
@@ -229,9 +231,12 @@ impl Cluster {
     /// [Stops](Self::stop) a replica if it runs, starts it again, and waits until its `main` has returned. If
     /// you drop the future during the stop, the replica stays down.
     ///
+    /// This also ends the faults that the test has injected into that replica, such as a
+    /// [pause](Self::pause).
+    ///
     /// # Panics
     /// If there is no such replica, or if its `main` has not succeeded after two simulated minutes without a
-    /// fault.
+    /// new fault.
     pub async fn restart(&self, replica: impl AsRef<str>) {
         self.restart_with(replica.as_ref(), None).await;
     }
@@ -299,6 +304,7 @@ impl Cluster {
         self.world.wait_for_status(host, Status::Down).await;
     }
 
+    /// Returns the host of the replica with this name. Panics if there is none.
     fn host(&self, replica: &str) -> Host {
         let count = self.world.replica_count();
         let host = (1..=count).find(|host| host_name(*host) == replica);
@@ -325,7 +331,7 @@ impl Cluster {
             let faults = self.world.fault_count.get();
             assert!(
                 faults > faults_before,
-                "`main` of r{host} keeps failing or does not return; let it return what must be kept"
+                "`main` of r{host} keeps failing or does not return; let it return the handles to keep alive"
             );
             faults_before = faults;
         }

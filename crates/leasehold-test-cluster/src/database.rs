@@ -1,8 +1,7 @@
 //! Applies the active faults to the requests that a process sends to the database of entities.
 //!
-//! An interceptor gives each request a [`Fate`]: whether and when it is executed, and which response its
-//! sender gets. It also reports the critical steps ([`Moment`]s) around a commit, at which further faults may
-//! begin.
+//! An interceptor gives each request a [`Fate`]: whether and when it is executed, and which answer its sender
+//! gets. It also reports the critical steps ([`Moment`]s) around a commit, at which further faults may begin.
 
 use crate::{
     aim,
@@ -45,8 +44,8 @@ impl Database {
         Self { storage, faults, last_key: Arc::default(), owners: Arc::default() }
     }
 
-    /// Returns the storage of one process. Its tasks run on the current runtime. `fault_changes` signals each
-    /// fault that begins or ends.
+    /// Returns the storage of one process, and spawns a task on the current runtime that applies
+    /// back-pressure faults to it. `fault_changes` signals each fault that begins or ends.
     pub(crate) fn connect(&self, host: Host, seed: u64, mut fault_changes: watch::Receiver<()>) -> Storage {
         let storage = self.intercept(host, seed);
         let faults = self.faults.clone();
@@ -77,8 +76,8 @@ impl Database {
             LOG.with_borrow_mut(|log| log.add_to_digest((request.verb as u8, &request.keys, request.bytes)));
             report_moments_before_request(&faults, host, request);
 
-            // If the request commits a message to an entity on another replica, a fault may target that one.
             lock(&owners).extend(request.keys.iter().map(|key| (key.clone(), host)));
+            // If the request commits a message to an entity on another replica, a fault may target that one.
             let receiver_host =
                 request.carries.receiver.as_ref().and_then(|key| lock(&owners).get(key).copied());
             let remote_receiver = receiver_host.filter(|owner| *owner != host);
@@ -89,7 +88,7 @@ impl Database {
             }
 
             let fate = decide_fate(&faults, host, request, &mut lock(&rng));
-            report_moments_before_answer(request, remote_receiver, &fate);
+            schedule_moments_before_answer(request, remote_receiver, &fate);
             fate
         })
     }
@@ -146,9 +145,9 @@ fn report_moments_before_request(faults: &ActiveFaults, host: Host, request: &Re
     }
 }
 
-/// Reports the moments between a successful request and its answer. `receiver` is the other replica to which
-/// the request sends a message.
-fn report_moments_before_answer(request: &Request, receiver: Option<Host>, fate: &Fate) {
+/// Spawns tasks that report the moments between the execution of a successful request and its answer, if a
+/// fault waits for them. `receiver` is the other replica to which the request sends a message.
+fn schedule_moments_before_answer(request: &Request, receiver: Option<Host>, fate: &Fate) {
     let Fate { runs_after: Some(runs_after), failure: None, .. } = *fate else { return };
     let moments = [
         // A receipt records that a call has taken effect.
@@ -194,6 +193,7 @@ fn decide_fate(faults: &ActiveFaults, host: Host, request: &Request, rng: &mut S
         return refusal(limit, Failure::Cancelled);
     }
 
+    // In the next three cases, the request may take effect although its sender gets an error.
     if duration > RESPONSE_TIMEOUT || faults.has(host, |kind| kind == Kind::MuteDatabase { hangs: true }) {
         return unanswered(Some(duration));
     }

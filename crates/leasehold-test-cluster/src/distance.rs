@@ -1,7 +1,7 @@
 //! A store driver that adds network latency, and optionally limits the store's throughput.
 //!
-//! The faults in `store` delay a whole operation, whose read and swap then happen at one moment. This driver
-//! delays the read and the swap separately, so a nearer replica can write in between.
+//! The faults in [`crate::store`] delay a whole operation, whose read and swap then happen at one moment.
+//! This driver delays the read and the swap separately, so a nearer replica can write in between.
 
 use crate::capacity::Capacity;
 use leasehold::store::{
@@ -38,6 +38,7 @@ impl DistantDriver {
     }
 }
 
+/// Runs `request`, with a delay of `one_way_latency` before and after it.
 async fn round_trip<T>(one_way_latency: Duration, request: impl Future<Output = T>) -> T {
     sleep(one_way_latency).await;
     let response = request.await;
@@ -108,7 +109,7 @@ impl Subscription for DistantSubscription {
                     biased;
                     event = self.events.next() => event?,
                     () = sleep_until(arrival) => {
-                        let (_, event) = self.in_transit.pop_front().expect("it has a front");
+                        let (_, event) = self.in_transit.pop_front().expect("an event is in transit");
                         return Ok(event);
                     }
                 },

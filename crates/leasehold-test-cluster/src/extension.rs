@@ -1,6 +1,9 @@
 //! Hooks for leasehold's own simulation tests, and the functions that `exact_replay!` calls.
 //!
 //! This module is only for leasehold's own crates, and may change in any release.
+//!
+//! A *run* executes a test with one seed. Its *store* keeps the leases, and its *database* the state of
+//! entities.
 
 #[cfg(target_os = "linux")]
 pub use crate::replay::{clock_gettime, getrandom};
@@ -89,6 +92,9 @@ pub async fn disturb_at(cluster: &Cluster, moment: Moment) {
 
 /// Deletes all entries in the store. Random faults never do this, because most invariants assume that the
 /// store keeps its data.
+///
+/// # Errors
+/// Fails outside of a run, or if the store cannot be listed.
 pub async fn lose_store_data() -> Result<(), BoxError> {
     let driver = world::current().ok_or("only a test of a cluster has a store")?.store.driver().clone();
     LOG.with_borrow_mut(|log| log.note("the store loses its data"));
@@ -134,21 +140,25 @@ pub fn is_dying() -> bool {
     LOG.with_borrow(|log| log.is_muted)
 }
 
-/// Increments the counter `what`, to record that a workload has reached a limit or another rare state.
+/// Increments the coverage counter `what` in [`Findings::reached`], to record that a workload has reached a
+/// limit or another rare state.
 pub fn reach(what: &str) {
     LOG.with_borrow_mut(|log| log.count(what));
 }
 
 /// Runs statements on the database of the run, in one step. `@` stands for the prefix of the table names.
 /// Returns the number that the last statement selects.
+///
+/// # Errors
+/// Fails outside of a run, before the database is created, or if a statement fails.
 pub fn sql(statements: &[&str]) -> Result<Option<i64>, BoxError> {
     let world = world::current().ok_or("only a test of a cluster has a database")?;
-    let execute = world.sql.get().ok_or("the database is not made yet")?;
+    let execute = world.sql.get().ok_or("the database is not created yet")?;
     Ok(execute(statements)?)
 }
 
-/// Returns the names of the coverage counters in [`Findings::reached`]: one per kind of fault, one per
-/// [`Moment`], and one for cancelled handoffs.
+/// Returns the names of the built-in coverage counters in [`Findings::reached`] that do not need PostgreSQL:
+/// those for kinds of faults, for [`Moment`]s, and for handoffs that are called off.
 pub fn faults() -> impl Iterator<Item = &'static str> {
     Kind::NAMES.into_iter().chain(Moment::ALL.map(Moment::name)).chain([CALLED_OFF])
 }
@@ -170,8 +180,8 @@ pub fn cut_off_store(cluster: &Cluster, replica: &str, hangs: bool) {
     cluster.begin_fault(replica, Kind::StoreDown { hangs });
 }
 
-/// Blocks incoming connections to a replica until it restarts or the cluster heals. The firewall drops
-/// packets if `is_silent` is set, and rejects them otherwise.
+/// Blocks a replica's incoming connections from other hosts, including established ones, until it restarts or
+/// the cluster heals. The firewall drops packets if `is_silent` is set, and rejects them otherwise.
 pub fn put_behind_firewall(cluster: &Cluster, replica: &str, is_silent: bool) {
     cluster.begin_fault(replica, Kind::Firewall { is_silent, stops_itself: false, breaks_connections: true });
 }

@@ -13,11 +13,12 @@ use std::{
     time::Duration,
 };
 
-/// The number of a replica, from 1.
+/// The number of a simulated host: [`CLIENT`], or a replica, counted from 1.
 pub(crate) type Host = u8;
 /// The host of the test itself. Only the faults that affect all hosts apply to it.
 pub(crate) const CLIENT: Host = 0;
 
+/// An injected failure, and the hosts that it affects.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Fault {
     /// The host that has the fault, or `None` for all.
@@ -25,25 +26,19 @@ pub(crate) struct Fault {
     pub(crate) kind: Kind,
 }
 
+/// What goes wrong. Reports show the `Debug` form, so the names of variants and fields are visible to users.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Kind {
     /// The process is killed. If its host crashes too, neither the store nor the peers are notified.
-    Crash {
-        with_host: bool,
-    },
+    Crash { with_host: bool },
     /// None of the process's tasks run, as after SIGSTOP.
     Pause,
     /// The process is asked to shut down gracefully within this time.
-    Shutdown {
-        within: Duration,
-    },
-    SlowLinks {
-        latency: Duration,
-    },
+    Shutdown { within: Duration },
+    /// Traffic between the host and other hosts takes `latency` in each direction.
+    SlowLinks { latency: Duration },
     /// The host's connections are reset, and a new one is slow to open, as with slow name resolution.
-    SlowConnections {
-        takes: Duration,
-    },
+    SlowConnections { takes: Duration },
     /// Other hosts cannot open new connections to the host.
     Firewall {
         /// Whether packets are dropped. Otherwise they are rejected.
@@ -54,22 +49,19 @@ pub(crate) enum Kind {
         breaks_connections: bool,
     },
     /// The host's links have limited bandwidth.
-    NarrowLinks {
-        bytes_per_second: u32,
-    },
+    NarrowLinks { bytes_per_second: u32 },
     /// The host is partitioned from all other hosts.
     CutLinks,
     /// The host's traffic to this other host is blocked, in that direction only.
     CutLinkTo(Host),
-    SlowStore {
-        latency: Duration,
-    },
+    /// Requests to the store are delayed.
+    SlowStore { latency: Duration },
     /// Requests to the store hang, or else fail at once.
-    StoreDown {
-        hangs: bool,
-    },
+    StoreDown { hangs: bool },
     /// The store loses or delays some requests and replies.
     LossyStore,
+    /// A database request takes `latency`, plus `per_row` for each key and `per_kib` for each KiB. It is
+    /// cancelled if that exceeds `statement_timeout`.
     SlowDatabase {
         latency: Duration,
         per_row: Duration,
@@ -77,25 +69,17 @@ pub(crate) enum Kind {
         statement_timeout: Option<Duration>,
     },
     /// Commits are slow while reads stay fast, so uncommitted changes of entities pile up.
-    SlowCommits {
-        latency: Duration,
-    },
+    SlowCommits { latency: Duration },
     /// Commits are slow, and the budget for uncommitted changes is used up, so the handlers of entities wait.
-    BackPressure {
-        latency: Duration,
-    },
+    BackPressure { latency: Duration },
     /// Requests to the database hang, or else fail at once.
-    DatabaseDown {
-        hangs: bool,
-    },
+    DatabaseDown { hangs: bool },
     /// The database executes each request, but the response is lost. The request times out if `hangs` is set,
     /// and otherwise fails as if the connection broke.
-    MuteDatabase {
-        hangs: bool,
-    },
+    MuteDatabase { hangs: bool },
     /// The database refuses one type of request.
     DatabaseRefuses(Verb),
-    /// The database loses requests and answers, and commits late.
+    /// The database loses some requests and responses, and executes some requests late.
     LossyDatabase,
     /// The database refuses the row of the entity that was written last.
     BadRow {
@@ -103,27 +87,18 @@ pub(crate) enum Kind {
         is_rejected: bool,
     },
     /// The host's wall clock is ahead by `millis`, or behind if that is negative.
-    ClockOffset {
-        millis: i64,
-    },
+    ClockOffset { millis: i64 },
     /// Only on PostgreSQL. One commit at a time stays open for `length`, with all its locks. With `yields`,
     /// it ends when another commit waits for it. Otherwise that wait times out.
-    OpenCommits {
-        length: Duration,
-        yields: bool,
-    },
+    OpenCommits { length: Duration, yields: bool },
     /// Only on PostgreSQL. A user's transaction locks the rows of an entity that is being written.
     LockedRows(LockedTable),
     /// Only on PostgreSQL. Commits arrive a second time, and the database's fencing must refuse them. This
     /// stands in for the late commits of a shard's former owner, which are too rare to cover that refusal.
-    DuplicateCommits {
-        after: Duration,
-    },
+    DuplicateCommits { after: Duration },
     /// Only on PostgreSQL. Queries for due work are answered late, so the work that they return may already
     /// be done or postponed.
-    LateSearches {
-        by: Duration,
-    },
+    LateSearches { by: Duration },
 }
 
 /// The table in which a `LockedRows` fault locks rows.
@@ -226,7 +201,7 @@ impl ActiveFaults {
         lock(&self.0).iter().filter(|entry| entry.fault.affects(host)).map(|entry| entry.fault.kind).collect()
     }
 
-    /// Returns whether the script of the test has given `host` a fault.
+    /// Returns whether `host` has an active fault that the test itself has asked for.
     pub(crate) fn is_scripted(&self, host: Host) -> bool {
         lock(&self.0).iter().any(|entry| entry.origin.is_script() && entry.fault.host == Some(host))
     }
@@ -247,6 +222,7 @@ impl ActiveFaults {
             .find_map(|entry| pick(entry.fault.kind))
     }
 
+    /// Returns whether any active fault of `host` matches `predicate`.
     pub(crate) fn has(&self, host: Host, predicate: impl Fn(Kind) -> bool) -> bool {
         lock(&self.0).iter().any(|entry| entry.fault.affects(host) && predicate(entry.fault.kind))
     }
@@ -287,7 +263,7 @@ impl Fault {
         let kind = match rng.random_range(0..27) {
             0..3 => return Self::slow(rng, replicas, if flag { 300 } else { 1000 }),
             3 | 4 => Kind::Crash { with_host: flag },
-            5 | 6 => Kind::Pause,
+            5 | 6 | 22 => Kind::Pause,
             7 | 8 => Kind::Shutdown { within: random_millis(rng, 1000..=20_000) },
             9 | 10 => {
                 let stops_itself = rng.random();
@@ -307,16 +283,15 @@ impl Fault {
             16 => Kind::DatabaseDown { hangs: flag },
             17 => {
                 let verb = [Verb::Commit, Verb::Read, Verb::SearchAlarms].choose(rng);
-                Kind::DatabaseRefuses(*verb.expect("there are three"))
+                Kind::DatabaseRefuses(*verb.expect("the array is not empty"))
             }
             18 => Kind::LossyDatabase,
             19 => Kind::NarrowLinks { bytes_per_second: rng.random_range(2000..=100_000) },
             20 => Kind::SlowCommits { latency: random_millis(rng, 200..=4000) },
             21 => Kind::ClockOffset { millis: rng.random_range(-5000..=5000) },
-            22 => Kind::Pause,
             23 => Kind::BackPressure { latency: random_millis(rng, 200..=4000) },
             24 => Kind::MuteDatabase { hangs: flag },
-            // The guarantee of progress (I19) allows 10 s for a connection, and slow links add to this time.
+            // I19 in `docs/invariants.md` allows 10 s for a connection, and slow links add to this time.
             25 => Kind::SlowConnections { takes: random_millis(rng, 4000..=8000) },
             _ => return Self { host: None, kind: Kind::BadRow { is_rejected: flag } },
         };
@@ -333,7 +308,7 @@ impl Fault {
     /// Draws a fault that can keep commits open past the end of a lease, or past their sender's timeout.
     pub(crate) fn long_open_commits(rng: &mut StdRng) -> Self {
         let ranges = [100..=1000, 1000..=4500, 5500..=15_000];
-        let range = ranges.choose(rng).expect("there are three").clone();
+        let range = ranges.choose(rng).expect("the array is not empty").clone();
         let kind = Kind::OpenCommits { length: random_millis(rng, range), yields: rng.random_bool(0.7) };
         Self { host: None, kind }
     }
@@ -350,7 +325,7 @@ impl Fault {
         use LockedTable::{Alarm, History, Message, Owner, Receipt, State};
         // Most commits change a state or a message, so those tables have twice the weight.
         let table = [State, State, Message, Message, Alarm, Receipt, History, Owner].choose(rng);
-        Self { host: None, kind: Kind::LockedRows(*table.expect("there are some")) }
+        Self { host: None, kind: Kind::LockedRows(*table.expect("the array is not empty")) }
     }
 
     /// Returns whether this fault may stay active until the next round of faults. That is allowed only if the
@@ -373,6 +348,7 @@ impl Fault {
             Kind::CutLinkTo(_) => false,
             // Two replicas that cannot reach each other need a third to tell which is cut off.
             Kind::CutLinks if !has_tiebreaker => false,
+            // Any other fault may last only on a single replica that is not spared.
             _ => self.host.is_some_and(|host| !spared.contains(&host)),
         }
     }

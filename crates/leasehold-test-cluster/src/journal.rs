@@ -49,8 +49,8 @@ pub(crate) struct Line {
 pub(crate) enum Detail {
     #[default]
     Lines,
-    /// Also records the turns. That shows which host was running when the process died, but costs a system
-    /// call for each turn.
+    /// Also records the turns. That shows which host was running when the real process died, but costs a
+    /// system call for each turn.
     LinesAndTurns,
 }
 
@@ -72,6 +72,7 @@ pub(crate) struct Journal {
     detail: Detail,
 }
 
+/// The contents of a [`Journal`] in memory.
 #[derive(Default)]
 struct State {
     turn: Option<Turn>,
@@ -86,8 +87,8 @@ impl Journal {
         Ok(Self { file: Some(File::create(path)?), detail, ..Self::default() })
     }
 
-    /// Reads the journal of another process. The last entry is ignored if the death of that process has
-    /// truncated it.
+    /// Reads the journal of another process, up to the first entry that cannot be parsed. The death of that
+    /// process may have truncated the last one.
     pub(crate) fn read(path: &Path) -> io::Result<Self> {
         let mut state = State::default();
         let json = fs::read(path)?;
@@ -101,6 +102,7 @@ impl Journal {
         Ok(Self { state: state.into(), ..Self::default() })
     }
 
+    /// Records the start of a turn, and resets the count of its lines.
     pub(crate) fn begin_turn(&self, turn: Turn) {
         let mut state = lock(&self.state);
         state.turn = Some(turn);

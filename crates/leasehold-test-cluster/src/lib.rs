@@ -1,7 +1,8 @@
 //! Runs several replicas of your service in one test, in simulated time and under seeded faults.
 //!
-//! Each replica is a process with a tokio runtime of its own, and runs the real actors, calls and entities.
-//! Only the sockets, the clock, the store and the database are in memory.
+//! Each replica is a simulated process with a tokio runtime of its own, and runs the real actors, calls and
+//! entities. The sockets and the clock are simulated, and the lease store and the database are in memory.
+//!
 //! [`docs/guide/testing.md`](https://docs.rs/crate/leasehold-test-cluster/latest/source/docs/guide/testing.md)
 //! has an example, the faults and the limits.
 //!
@@ -56,11 +57,12 @@ use std::{convert::Infallible, ops::Range};
 /// to trigger it. Without the macro, a seed determines only which faults are planned, so reproducing a
 /// failure may take several runs.
 ///
-/// | environment variable | effect |
-/// |---|---|
-/// | `LEASEHOLD_SEED=N` | Only the seed N runs, and a failure shows the whole log. |
-/// | `LEASEHOLD_DEBUG=1` | With `LEASEHOLD_SEED`, that seed runs in the test's own process, where a debugger sees it, and may hang. |
-/// | `LEASEHOLD_PATIENCE=N` | A run hangs if its simulated time stands still for N real seconds. The default is 60. |
+/// # Environment variables
+/// * `LEASEHOLD_SEED=N` runs only the seed N, and shows the whole log if it fails.
+/// * `LEASEHOLD_DEBUG=1`, together with `LEASEHOLD_SEED`, runs that seed in the test's own process, where a
+///   debugger can see it. The run is then allowed to hang.
+/// * `LEASEHOLD_PATIENCE=N` counts a run as hung once its simulated time has stood still for N real seconds.
+///   The default is 60.
 ///
 /// # Panics
 /// If `seeds` is empty, or at the first run that fails. A run fails if:
@@ -68,7 +70,7 @@ use std::{convert::Infallible, ops::Range};
 /// * it returns an error, hangs, or takes more than an hour of simulated time;
 /// * a node stops unexpectedly;
 /// * a task, worker, handler or `spawn_blocking` closure panics;
-/// * with [`exact_replay!`], any other thread panics or the run's process dies.
+/// * with [`exact_replay!`], any other thread panics, or the child process that executes the run dies.
 ///
 /// The panic message contains the seed, the faults in order, your own log messages and some of leasehold's.
 /// To panic on purpose without failing the run, use [`resume_unwind`](std::panic::resume_unwind).
@@ -84,8 +86,9 @@ pub fn run(seeds: Range<u64>, test: impl AsyncFn(&Cluster) -> Result<(), BoxErro
     }
 }
 
-/// Ends the process of the calling replica, as a stack overflow or a lack of memory would. The replica starts
-/// again a second later. Await this in a handler or a task, in place of [`std::process::abort`].
+/// Ends the simulated process of the calling replica, as a stack overflow or a lack of memory would. The
+/// replica starts again a second later. Await this in a handler or a task, in place of
+/// [`std::process::abort`]. It never returns.
 ///
 /// # Panics
 /// Panics if the caller is not running on a replica of a test cluster.

@@ -21,6 +21,7 @@ use tracing::{
 /// The prefixes of the log targets that belong to libraries, and not to the user's code.
 const LIBRARY_TARGETS: [&str; 4] = ["leasehold", "ractor", "h2::", "hyper"];
 
+/// The record of one run: its log lines, its coverage counters, and a digest of what has happened.
 #[derive(Default)]
 pub(crate) struct Log {
     /// The simulated time since the start of the run.
@@ -31,6 +32,7 @@ pub(crate) struct Log {
     pub(crate) is_muted: bool,
     /// Coverage counters: how often each fault has begun, and each rare state was reached.
     pub(crate) reached: BTreeMap<String, u64>,
+    /// Stores the lines where other threads can read them, even if the run hangs.
     pub(crate) journal: Arc<Journal>,
     /// A hash of all events so far. Two runs of a seed have the same digest if the replay was exact.
     digest: DefaultHasher,
@@ -46,7 +48,7 @@ impl Log {
         Self { journal, ..Self::default() }
     }
 
-    /// Records that the scheduler gives `host` its next time slice.
+    /// Records that the scheduler gives `host` its next time slice, and unmutes the log.
     pub(crate) fn begin_turn(&mut self, at: Duration, host: Host) {
         self.now = at;
         self.host = host;
@@ -54,7 +56,7 @@ impl Log {
         self.journal.begin_turn(Turn { at, host });
     }
 
-    /// Adds a line that the report of a failure always shows.
+    /// Adds a line from the test itself, for the report of a failure.
     pub(crate) fn note(&mut self, text: &str) {
         self.push(Source::Test, text.into());
     }
@@ -65,6 +67,7 @@ impl Log {
         self.push(Source::Fault(number), format!("+ {text}{suffix}"));
     }
 
+    /// Adds a line to the journal and the digest, unless the log is muted.
     fn push(&mut self, source: Source, text: String) {
         if !self.is_muted {
             self.add_to_digest(&text);
@@ -113,7 +116,8 @@ impl Subscriber for Recorder {
         let level = *event.metadata().level();
         let target = event.metadata().target();
         let is_from_library = LIBRARY_TARGETS.iter().any(|prefix| target.starts_with(prefix));
-        // In `tracing`, a more severe level compares as lower.
+        // Warnings, errors and acquisitions of leases are notable. In `tracing`, a more severe level compares
+        // as lower.
         let is_notable = level <= Level::WARN || fields.starts_with(" acquired");
         let source = if !is_from_library {
             Source::Test

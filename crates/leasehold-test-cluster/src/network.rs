@@ -28,7 +28,7 @@ use tokio::{
 /// How often a cut link is tried again.
 const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(200);
 /// The longest queueing delay of a link with little bandwidth. The backlog outlasts the fault, and must drain
-/// within the recovery time.
+/// within the time that a test allows the cluster to recover.
 const MAX_BACKLOG: Duration = Duration::from_secs(10);
 
 /// The state of the network that all hosts share.
@@ -69,6 +69,7 @@ impl Links {
         self.faults.find(from, &pick).max(self.faults.find(to, &pick))
     }
 
+    /// Returns the one-way latency of a link, which is zero without a fault.
     fn latency(&self, from: Host, to: Host) -> Duration {
         let pick = |kind| if let Kind::SlowLinks { latency } = kind { Some(latency) } else { None };
         self.delay(from, to, pick).unwrap_or_default()
@@ -113,17 +114,20 @@ struct Endpoints {
     to: Host,
 }
 
+/// Whether a connection is being opened or is established. A firewall may treat the two differently.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ConnectionState {
     New,
-    Open,
+    Established,
 }
 
+/// What a firewall does with a connection's packets.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Verdict {
     Accept,
     /// The firewall is silent, so the sender tries again.
     Drop,
+    /// A new connection is refused, and an established one is reset.
     Reject,
 }
 
@@ -198,7 +202,7 @@ struct SimulatedStream {
     local: Host,
     peer: Host,
     endpoints: Endpoints,
-    /// Whether the connection was opened under a `SlowConnections` fault, which resets all other connections.
+    /// Whether the connection was opened under a `SlowConnections` fault. If not, such a fault resets it.
     was_dialled_slowly: bool,
     /// `None` once this end has shut down writing.
     segment_tx: Option<UnboundedSender<Segment>>,
@@ -230,7 +234,7 @@ impl AsyncRead for SimulatedStream {
             if !this.was_dialled_slowly && this.links.slow_dial_time(this.endpoints).is_some() {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
             }
-            let verdict = this.links.firewall(this.endpoints, ConnectionState::Open);
+            let verdict = this.links.firewall(this.endpoints, ConnectionState::Established);
             if verdict == Verdict::Reject {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
             }

@@ -54,7 +54,7 @@ type Command = Box<dyn for<'a> FnOnce(&'a mut Backend) -> LocalBoxFuture<'a, ()>
 /// The names of the counters for rare states that only runs on PostgreSQL reach.
 pub(crate) const COUNTERS: [&str; 7] = [
     COMMIT_WAITS,
-    OTHER_WAITS,
+    NON_COMMIT_WAITS,
     TIMES_OUT_FOR_COMMIT,
     TIMES_OUT_FOR_ROWS,
     OUTLASTS_SENDER,
@@ -62,7 +62,7 @@ pub(crate) const COUNTERS: [&str; 7] = [
     UPGRADE,
 ];
 const COMMIT_WAITS: &str = "a commit that waits for an open commit";
-const OTHER_WAITS: &str = "a repair or upkeep that waits for another transaction";
+const NON_COMMIT_WAITS: &str = "a repair or upkeep that waits for another transaction";
 const TIMES_OUT_FOR_COMMIT: &str = "a commit that fails beside an open commit";
 const TIMES_OUT_FOR_ROWS: &str = "a commit that fails beside locked rows";
 const OUTLASTS_SENDER: &str = "an open commit that its sender has given up";
@@ -150,7 +150,8 @@ async fn relay(server: Arc<Mutex<Server>>, job: Job) {
 
 fn fail_run(error: &BoxError) -> ! {
     panic!(
-        "the PostgreSQL server of this run has failed or is gone, which says nothing about the seed: {error:?}"
+        "the PostgreSQL server of this run has failed or is gone, which says nothing about the seed: \
+         {error:?}"
     )
 }
 
@@ -163,6 +164,7 @@ struct Server {
     runtimes: BTreeMap<Host, runtime::Id>,
     /// The commit that a fault keeps open. It can outlive the process that sent it.
     open_commit: Option<OpenCommit>,
+    /// Whether a user's transaction holds row locks, under a `LockedRows` fault.
     has_locked_rows: bool,
     /// Commits that have been answered, and when each arrives again.
     duplicates: Vec<(SystemTime, Run)>,
@@ -170,6 +172,7 @@ struct Server {
     upgrade_at: Option<SystemTime>,
 }
 
+/// A commit that a fault keeps open, with all its locks.
 #[derive(Clone, Copy)]
 struct OpenCommit {
     host: Host,
@@ -205,15 +208,17 @@ impl Server {
         result_rx.recv()?
     }
 
-    /// Applies the changes that have become due since the last request. Only a request can observe them, so
-    /// they need no timer.
+    /// Catches up with the simulated time: ends the rivals whose time or fault is over, delivers due
+    /// duplicates, and upgrades the tables if that is due. Only a request can observe these changes, so they
+    /// need no timer.
     fn apply_due_changes(&mut self) -> Result<()> {
         let now = self.clock.time();
-        let is_over = |commit: &mut OpenCommit| {
+        let is_over = |commit: OpenCommit| {
             now >= commit.until
                 || !self.faults.has(commit.host, |kind| matches!(kind, Kind::OpenCommits { .. }))
         };
-        if self.open_commit.take_if(is_over).is_some() {
+        if self.open_commit.is_some_and(is_over) {
+            self.open_commit = None;
             self.call_backend(async |backend| backend.end_open_commit().await)?;
         }
 
@@ -227,7 +232,9 @@ impl Server {
             self.deliver_duplicates(now)?;
         }
 
-        if self.upgrade_at.take_if(|at| now >= *at).is_some() {
+        if self.upgrade_at.is_some_and(|at| now >= at) {
+            // Clear this first, because `execute` calls this function again.
+            self.upgrade_at = None;
             count(UPGRADE);
             LOG.with_borrow_mut(|log| log.note("the tables of the last release are upgraded"));
             let upgrade = "DO $$ BEGIN EXECUTE (SELECT statement FROM simulation.upgrade); END $$";
@@ -253,7 +260,8 @@ impl Server {
         Ok(())
     }
 
-    /// Executes a request, and returns the simulated time that it takes.
+    /// Executes a request under the active faults, which may create or end a rival, or schedule a duplicate.
+    /// Returns the simulated time that the request takes.
     fn run(&mut self, job: Job) -> Result<Duration> {
         self.apply_due_changes()?;
         let host = LOG.with_borrow(|log| log.host);
@@ -289,7 +297,8 @@ impl Server {
         match (outcome, open_commit_fault) {
             (RequestOutcome::Open, Some(fault)) => Ok(self.on_open_commit(host, now, fault)),
             (RequestOutcome::Waited, _) => {
-                count(if is_commit { COMMIT_WAITS } else { OTHER_WAITS });
+                count(if is_commit { COMMIT_WAITS } else { NON_COMMIT_WAITS });
+                // The backend has ended the rivals to let the request finish.
                 self.open_commit = None;
                 self.has_locked_rows = false;
                 Ok(Duration::ZERO)
@@ -346,7 +355,8 @@ impl Server {
     /// one still occupies its connection. A real driver would open a new connection in both cases.
     fn reconnect_if_needed(&mut self, host: Host, is_commit: bool) -> Result<()> {
         let runtime = Handle::current().id();
-        let has_restarted = self.runtimes.insert(host, runtime).is_some_and(|before| before != runtime);
+        let previous_runtime = self.runtimes.insert(host, runtime);
+        let has_restarted = previous_runtime.is_some_and(|previous| previous != runtime);
         let blocking_commit =
             self.open_commit.as_mut().filter(|commit| commit.host == host && commit.blocks_driver);
         let is_connection_busy = is_commit && blocking_commit.is_some();
@@ -376,8 +386,9 @@ impl Server {
         Ok(())
     }
 
-    /// Executes statements of the workload in one step. Unless they only select, the rival transactions are
-    /// ended first, so that no statement waits for a lock.
+    /// Executes raw statements in one step, and returns the number that the last one selects. Unless they
+    /// only select, this first discards the pending duplicates, and ends the rivals so that no statement
+    /// waits for a lock.
     fn execute(&mut self, statements: &[&str]) -> Result<Option<i64>> {
         self.apply_due_changes()?;
         let only_selects = statements.iter().all(|statement| statement.trim_start().starts_with("SELECT"));

@@ -1,7 +1,9 @@
 //! Makes a run deterministic by interposing the C library's sources of randomness and time.
 //!
 //! Hash maps, `select!`, ids and jitter all draw on `getrandom`, and runtimes and h2 read `clock_gettime`.
-//! Only the thread of a run gets the substitutes. This is the crate's only `unsafe` code.
+//! A thread gets the substitutes only after it has called [`begin`] or [`seed_randomness`].
+//!
+//! This is the crate's only `unsafe` code.
 
 #![allow(unsafe_code, reason = "interposing libc functions requires raw pointers and unmangled symbols")]
 
@@ -33,7 +35,7 @@ thread_local! {
     /// The instant at which no time had elapsed.
     static ORIGIN: Cell<Option<Instant>> = const { Cell::new(None) };
     /// The offset of the current simulated process's wall clock, in milliseconds.
-    static CLOCK_OFFSET: Cell<i64> = const { Cell::new(0) };
+    static CLOCK_OFFSET_MILLIS: Cell<i64> = const { Cell::new(0) };
 }
 
 /// Makes each seed of [`run`](crate::run) repeat exactly, so that failures can be shrunk. Invoke it once per
@@ -113,7 +115,7 @@ pub(crate) fn seed_randomness(seed: u64) {
     RANDOM.set(Some(std::mem::ManuallyDrop::new(StdRng::seed_from_u64(seed.rotate_left(32) ^ 0x5eed))));
 }
 
-/// Whether this thread has the simulated time.
+/// Returns whether this thread uses simulated time.
 pub(crate) fn has_begun() -> bool {
     ORIGIN.get().is_some()
 }
@@ -127,7 +129,7 @@ pub(crate) fn set_time(now: Instant) {
 
 /// Sets how far this thread's wall clock is ahead of the simulated time. A negative offset sets it back.
 pub(crate) fn set_clock_offset(millis: i64) {
-    CLOCK_OFFSET.set(millis);
+    CLOCK_OFFSET_MILLIS.set(millis);
 }
 
 /// A C library function that `exact_replay!` shadows. It is preferred to a raw system call, because it can
@@ -135,7 +137,8 @@ pub(crate) fn set_clock_offset(millis: i64) {
 #[cfg(target_os = "linux")]
 struct Original {
     name: &'static CStr,
-    /// Not a `OnceLock`, because `dlsym` may allocate, and an allocator may call the substitute again.
+    /// Whether a caller has begun to look up `address`. A `OnceLock` could deadlock here, because `dlsym` may
+    /// allocate, and an allocator may call the substitute again.
     lookup_started: AtomicBool,
     address: AtomicPtr<c_void>,
 }
@@ -149,8 +152,9 @@ impl Original {
     /// Returns the function's address, or `None` during the lookup and in a statically linked binary.
     fn address(&self) -> Option<*mut c_void> {
         // Only the first caller does the lookup. The load saves all later callers an atomic write.
-        if !self.lookup_started.load(Ordering::Relaxed) && !self.lookup_started.swap(true, Ordering::Relaxed)
-        {
+        let has_claimed_lookup = !self.lookup_started.load(Ordering::Relaxed)
+            && !self.lookup_started.swap(true, Ordering::Relaxed);
+        if has_claimed_lookup {
             // SAFETY: `name` is NUL-terminated.
             let symbol = unsafe { libc::dlsym(libc::RTLD_NEXT, self.name.as_ptr()) };
             self.address.store(symbol, Ordering::Release);
@@ -208,8 +212,8 @@ pub unsafe fn clock_gettime(clock: c_int, time: *mut c_void) -> c_int {
         };
     };
 
-    let is_time_of_day = matches!(clock, libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE);
-    let now = if is_time_of_day { time_of_day(elapsed) } else { elapsed };
+    let is_wall_clock = matches!(clock, libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE);
+    let now = if is_wall_clock { wall_clock_time(elapsed) } else { elapsed };
     // SAFETY: the caller guarantees that `time` is writable. The fields are written separately, because some
     // targets pad `timespec`.
     unsafe {
@@ -222,8 +226,8 @@ pub unsafe fn clock_gettime(clock: c_int, time: *mut c_void) -> c_int {
 
 /// Returns the time since the Unix epoch on the current simulated process's wall clock.
 #[cfg(target_os = "linux")]
-fn time_of_day(elapsed: Duration) -> Duration {
-    let offset = CLOCK_OFFSET.get();
+fn wall_clock_time(elapsed: Duration) -> Duration {
+    let offset = CLOCK_OFFSET_MILLIS.get();
     let magnitude = Duration::from_millis(offset.unsigned_abs());
     if offset > 0 { START_TIME + elapsed + magnitude } else { START_TIME + elapsed - magnitude }
 }

@@ -49,11 +49,12 @@ struct Settings {
     wait: LockWait,
 }
 
+/// How far a request has got when [`Backend::run`] returns.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum RequestOutcome {
     Succeeded,
     Failed,
-    /// The request has waited for a lock, and the other transactions were ended to let it finish.
+    /// The request has waited for a lock, and the rivals were ended to let it finish. It may have failed.
     Waited,
     /// The request is a commit that now waits at the gate.
     Open,
@@ -65,6 +66,7 @@ impl RequestOutcome {
     }
 }
 
+/// The database of one run, with the connections to it and the rivals that are open.
 pub(super) struct Backend {
     url: String,
     /// The connection for the settings of the run, the gate, and the statements of the workload.
@@ -84,6 +86,7 @@ pub(super) struct Backend {
     _snapshot: Client,
 }
 
+/// Connects without TLS, and spawns the connection's task on the current runtime.
 pub(super) async fn connect(url: &str) -> Result<Client> {
     let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
     tokio::spawn(connection);
@@ -108,7 +111,8 @@ impl Backend {
     /// up after killed runs.
     pub(super) async fn open(template: &Template, seed: u64) -> Result<Self> {
         let reservation = connect(&template.server).await?;
-        let first_free = "SELECT 'leasehold_run_' || n FROM generate_series(1, 10000) n WHERE pg_try_advisory_lock(n) LIMIT 1";
+        let first_free = "SELECT 'leasehold_run_' || n FROM generate_series(1, 10000) n \
+                          WHERE pg_try_advisory_lock(n) LIMIT 1";
         let name = select(&reservation, first_free).await?.ok_or("too many runs use the server")?;
         reservation.batch_execute(&format!("DROP DATABASE IF EXISTS {name} (FORCE)")).await?;
         reservation.batch_execute(&format!("CREATE DATABASE {name} TEMPLATE {}", template.name)).await?;
@@ -147,7 +151,8 @@ impl Backend {
                 LockWait::EndRivals => 0,
             };
             let sql = format!(
-                "SELECT setval('simulation.micros', {micros}), setval('simulation.lock_timeout', {lock_timeout_ms})"
+                "SELECT setval('simulation.micros', {micros}), \
+                 setval('simulation.lock_timeout', {lock_timeout_ms})"
             );
             self.control.batch_execute(&sql).await?;
         }
@@ -168,7 +173,8 @@ impl Backend {
         self.drivers.remove(&host);
     }
 
-    /// Runs a request on the driver of `host`, at the simulated `time`.
+    /// Runs a request on the driver of `host`, at the simulated `time`. Depending on `policy`, this may leave
+    /// it waiting at the gate, or end the rivals that block it.
     pub(super) async fn run(
         &mut self,
         host: Host,
@@ -215,7 +221,8 @@ impl Backend {
         Ok(outcome)
     }
 
-    /// Returns the outcome of the task, or `None` as soon as a session waits for one of these types of locks.
+    /// Returns the outcome of the task, or `None` as soon as any session of this database waits for a lock of
+    /// one of `lock_types`, a list of SQL string literals.
     async fn wait_until_done_or_blocked(
         &self,
         task: &mut JoinHandle<bool>,
@@ -223,7 +230,8 @@ impl Backend {
     ) -> Result<Option<RequestOutcome>> {
         let waiter_query = format!(
             "SELECT 1 FROM pg_locks WHERE NOT granted AND locktype IN ({lock_types})
-              AND (SELECT datid FROM pg_stat_get_activity(pid)) = (SELECT oid FROM pg_database WHERE datname = real_current_database())"
+              AND (SELECT datid FROM pg_stat_get_activity(pid)) = \
+              (SELECT oid FROM pg_database WHERE datname = real_current_database())"
         );
         loop {
             if let Ok(result) = timeout(LOCK_POLL_INTERVAL, &mut *task).await {
@@ -245,6 +253,8 @@ impl Backend {
     }
 
     /// Locks the rows of a key, except those that an open commit holds. Returns whether it has locked any.
+    ///
+    /// For [`LockedTable::Owner`], `key` is ignored, and the first available owner row is locked.
     pub(super) async fn lock_rows(&mut self, table: LockedTable, key: &str) -> Result<bool> {
         let key_filter = format!("kind <> 'checkpoint' AND key = '{}'", key.replace('\'', "''"));
         let rows = match table {
@@ -263,8 +273,10 @@ impl Backend {
         Ok(self.has_locked_rows)
     }
 
+    /// Rolls back the transaction of [`Self::lock_rows`], if it is open.
     pub(super) async fn unlock_rows(&mut self) -> Result<()> {
-        if std::mem::take(&mut self.has_locked_rows) {
+        if self.has_locked_rows {
+            self.has_locked_rows = false;
             self.locker.batch_execute("ROLLBACK").await?;
         }
         Ok(())
