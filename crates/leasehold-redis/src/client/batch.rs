@@ -2,6 +2,7 @@
 
 use super::{Answer, Client};
 use crate::script::Request;
+use futures_util::FutureExt;
 use leasehold_core::{
     StoreErrorKind,
     driver::{
@@ -60,14 +61,27 @@ impl Client {
             (Err(error), _) => vec![BatchOutcome::Finished(Err(error.with_unknown(false))); requests.len()],
             // A single request needs neither a combined script nor a probe for shards.
             (Ok(()), [request]) => vec![BatchOutcome::Finished(self.execute_alone(request.clone()).await)],
-            (Ok(()), _) => match self.probe_shards(None).await {
-                Ok(()) if self.is_one_server() => self.execute_batch(&requests).await,
+            (Ok(()), _) => match self.may_combine().await {
+                Ok(true) => self.execute_batch(&requests).await,
                 // The keys may be on different servers, so each caller sends its own request.
-                Ok(()) => vec![BatchOutcome::NotExecuted; requests.len()],
+                Ok(false) => vec![BatchOutcome::NotExecuted; requests.len()],
                 Err(error) => vec![BatchOutcome::Finished(Err(error)); requests.len()],
             },
         };
         batch.send(send).await;
+    }
+
+    /// Returns whether the requests of a batch may share one script, which must reach all their keys.
+    ///
+    /// Renewals start the probe for shards, but are sent one by one until it has ended. Each write of a shared
+    /// lease needs the answer to the previous one, so waiting for probes on a slow server would cost the lease.
+    async fn may_combine(&self) -> Result<bool, DriverError> {
+        let probe = self.probe_shards(None);
+        if is_renewal() {
+            return Ok(matches!(probe.now_or_never(), Some(Ok(()))) && self.is_one_server());
+        }
+        probe.await?;
+        Ok(self.is_one_server())
     }
 
     /// Sends the requests as one script call, and returns their outcomes in the order of `requests`.

@@ -116,6 +116,8 @@ impl Client {
             match or_doubt(doubt_after, probe, || self.doubt_connection(generation)).await {
                 // A connection that the server closed while it was idle fails only now, so retry once.
                 Ok(Err(error)) if is_dropped_in_flight(&error) && !has_retried => has_retried = true,
+                // The probe has a shorter timeout than a renewal, which may still get its answer.
+                Ok(Err(error)) if error.is_timeout() && is_renewal() => return Ok(()),
                 Ok(result) => return result.map_err(|error| failure(&error).with_unknown(false)),
                 // The probe's task was aborted, because the client or its runtime has shut down.
                 Err(_) => return Err(DriverError::refused(StoreErrorKind::Unreachable)),
