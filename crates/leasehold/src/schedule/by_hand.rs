@@ -145,8 +145,9 @@ async fn run_and_record(
     term: &Term,
 ) -> Result<(SlotOutcome, StoredLedger), StoreError> {
     let begin = |ledger: &mut Ledger, now| (begin_run(settings, manual_run, term, ledger, now), Vec::new());
-    let (begun, stored) =
-        settings.with_timeout(Verb::WriteSchedule, settings.change(None, Some(term), begin)).await?;
+    let change = settings.with_timeout(Verb::WriteSchedule, settings.change(None, Some(term), begin));
+    // If the job cannot begin, the next run must still get the note that this term has inherited.
+    let (begun, stored) = change.await.inspect_err(|_| term.pass_on())?;
 
     let is_backfill = matches!(manual_run, ManualRun::Backfill(_));
     let occasion = if is_backfill { Occasion::Backfill } else { Occasion::ByHand };

@@ -5,7 +5,9 @@ use super::{MINUTE, Runs, minute, minutely, reports};
 use leasehold::{
     WorkEnd,
     schedule::{AtLeastOnce, Occasion, Overlap, PastRun, Run, Slot, SlotOutcome},
+    store::{StoreErrorKind, Verb},
 };
+use leasehold_testkit::Fault;
 use std::{
     collections::HashMap,
     future::{pending, ready},
@@ -107,6 +109,24 @@ async fn a_note_outlasts_failed_runs_and_ends_with_a_success_that_leaves_none() 
     let _schedule = minutely(&stage.node("a").await, AtLeastOnce::default()).run(job).await.unwrap();
     sleep(MINUTE * 7 / 2).await;
     assert_eq!(Vec::from_iter(inherited.try_iter()), [None, Some(1), Some(1), Some(2), None]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_note_outlasts_a_manual_run_that_cannot_begin() {
+    let stage = Stage::new();
+    let (tell, inherited) = mpsc::channel();
+    let job = move |run: Run| {
+        tell.send(run.term().inherited().map(|note| note.bytes()[0])).unwrap();
+        ready(run.term().leave_note(vec![1]))
+    };
+    let schedule = minutely(&stage.node("a").await, AtLeastOnce::default()).run(job).await.unwrap();
+    schedule.run_now().await.unwrap();
+
+    stage.faults.always(Verb::ReadSchedule, Fault::Error(StoreErrorKind::Unreachable));
+    schedule.run_now().await.unwrap_err();
+    stage.faults.heal();
+    schedule.run_now().await.unwrap();
+    assert_eq!(Vec::from_iter(inherited.try_iter()), [None, Some(1)]);
 }
 
 #[tokio::test(start_paused = true)]
