@@ -74,6 +74,7 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
     /// # Errors
     /// Returns a [`FencedError`] if the writer is refused, or if the request fails or times out. The timeout
     /// is the time for which the writer's lease can still be trusted. A bare fencing token sets no timeout.
+    /// In all methods, a key must be one value; a list is refused, and nothing is sent.
     pub async fn set(
         &self,
         writer: impl Writer,
@@ -212,7 +213,7 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
         add_args: impl FnOnce(&mut Cmd),
     ) -> Result<Value, FencedError> {
         let (fence, trusted_for) = self.mark.present(&writer)?;
-        let mut call = script.begin(&self.mark_key, keys);
+        let mut call = script.begin(&self.mark_key, keys)?;
         // The script refuses a token that is below the mark, or more than `MAX_JUMP` above it.
         call.arg(fence.get()).arg(MAX_JUMP);
         add_args(&mut call);

@@ -1,6 +1,7 @@
 //! Scripts that check a fencing token before they do their work.
 
 use ::redis::{Arg, Cmd, ErrorKind, RedisError, ServerErrorKind, ToRedisArgs, Value, aio::ConnectionLike};
+use leasehold_core::FencedError;
 use std::sync::LazyLock;
 
 /// The text before the user's script, which wraps it in a function with its own `KEYS` and `ARGV`.
@@ -89,13 +90,23 @@ impl FencedScript {
     }
 
     /// Builds an `EVALSHA` command with `mark_key` and `keys`. The caller appends the arguments.
-    pub(super) fn begin(&self, mark_key: &str, keys: &[impl ToRedisArgs]) -> Cmd {
+    ///
+    /// Refuses a key that is not exactly one value, such as a list. It would shift the arguments, and the
+    /// script would take another one for the fencing token.
+    pub(super) fn begin(&self, mark_key: &str, keys: &[impl ToRedisArgs]) -> Result<Cmd, FencedError> {
         let mut call = redis::cmd("EVALSHA");
         call.arg(&self.sha).arg(1 + keys.len()).arg(mark_key);
         for key in keys {
-            call.arg(key);
+            let values = key.to_redis_args();
+            let [value] = &values[..] else {
+                return Err(FencedError::failed(format!(
+                    "a key must be one value, but has {}",
+                    values.len()
+                )));
+            };
+            call.arg(value.as_slice());
         }
-        call
+        Ok(call)
     }
 
     /// Sends the command. If the server replies `NOSCRIPT`, retries with `EVAL` and the full text.

@@ -92,6 +92,11 @@ async fn every_kind_of_write_is_refused_under_a_lower_fence_and_leaves_nothing(s
     for error in &refused {
         assert_eq!(stale(error), Stale { presented: old, highest: new });
     }
+    // A list in place of one key would shift the arguments, so that the script takes another for the token.
+    for list in [vec!["{d}:s", "11"], vec![]] {
+        let error = data.delete(old, list).await.unwrap_err();
+        assert!(!error.is_unknown() && error.to_string().contains("a key must be one value"), "{error}");
+    }
     assert_eq!(dump(), before);
     assert!(server.cli(&["PTTL", "{d}:e"]).number() > Some(1_000));
     // The same token again is its holder at work.
