@@ -235,7 +235,7 @@ impl HeldTerm {
 
     /// Handles the result of checking that `candidate` is in the roster and reachable. Sends the proposal
     /// that was held back for the check, or gives the candidate up if it failed.
-    pub(super) fn on_checked(
+    pub(super) fn on_candidate_checked(
         &mut self,
         candidate: ReplicaId,
         proposal: HandoffId,
@@ -335,7 +335,7 @@ impl HeldTerm {
 
         // How the worker has ended is known only once it has been joined.
         let worker_outcome =
-            if *step == Step::Joined { self.worker.end(&self.term) } else { WorkerEnd::RUNNING };
+            if *step == Step::Joined { self.worker.traced_outcome(&self.term) } else { WorkerEnd::RUNNING };
         let Some(handoff) = &mut self.observers.handoff else { return };
         let elapsed = now.since(handoff.begun_at);
         if let Some(spans) = &mut handoff.spans {
@@ -369,7 +369,7 @@ impl HeldTerm {
             return;
         }
         self.observers.followers.notify(&progress);
-        let is_term_over = self.cause.is_some();
+        let is_term_over = self.end_cause.is_some();
         if !is_term_over {
             let grant = &self.term.claim.grant;
             let standing = Standing::HandingOver { until: grant.trusted_until(), step: step.clone() };
@@ -382,7 +382,7 @@ impl HeldTerm {
     /// its warm-up. After an aborted handoff, clears its state, so that another can begin.
     pub(super) fn on_handoff_ended(&mut self, ending: Ending) {
         let now = self.ctx.now();
-        let worker_outcome = self.worker.end(&self.term);
+        let worker_outcome = self.worker.traced_outcome(&self.term);
         let Some(handoff) = &mut self.observers.handoff else { return };
         let took = now.since(handoff.begun_at);
         let has_started = matches!(ending, Ending::Done { .. }) && !handoff.is_starting;

@@ -77,7 +77,7 @@ pub(crate) struct HeldTerm {
     /// The trace of the request to end the term, which the release belongs to.
     pub(super) stop_trace: TraceContext,
     /// Why the term is over, once that is decided.
-    pub(super) cause: Option<LostCause>,
+    pub(super) end_cause: Option<LostCause>,
     release: Option<ReleaseState>,
     pub(super) observers: Observers,
 }
@@ -134,7 +134,7 @@ impl HeldTerm {
             worker: HeldWorker::default(),
             stop_request: None,
             stop_trace: TraceContext::NONE,
-            cause: None,
+            end_cause: None,
             release: None,
             observers: Observers::new(owner, standings),
         }
@@ -233,7 +233,7 @@ impl HeldTerm {
         );
         // A missing request counts too, because work in the caller's task may end before the request arrives.
         let is_by_caller = self.stop_request.as_ref().is_none_or(|request| &*request.by == BY_CALLER);
-        is_worker_cut_off && !self.is_elected() && self.cause.is_none() && is_by_caller
+        is_worker_cut_off && !self.is_elected() && self.end_cause.is_none() && is_by_caller
     }
 
     /// Handles one message.
@@ -256,7 +256,7 @@ impl HeldTerm {
             HolderMsg::HandOff { ask, requester } => self.hand_off(*ask, requester),
             HolderMsg::Message { from, message } => self.on_message(from, *message),
             HolderMsg::Checked { candidate, proposal, result } => {
-                self.on_checked(candidate, proposal, result);
+                self.on_candidate_checked(candidate, proposal, result);
             }
             HolderMsg::CandidateGone { candidate, why } => self.on_candidate_gone(&candidate, why),
             HolderMsg::Followed { who, requester } => self.observers.followers.add(who, requester),
@@ -315,7 +315,7 @@ impl HeldTerm {
 
     /// Publishes a standing that the renewer has reported. `Lost` also ends the term.
     fn on_standing_changed(&mut self, standing: Standing) {
-        if self.cause.is_some() {
+        if self.end_cause.is_some() {
             // The end was already reported. Any standing that arrives after it is stale.
             return;
         }
@@ -375,7 +375,7 @@ impl HeldTerm {
     /// Records why the term is over, and reports it to the observers and the owner. Only the first call has
     /// an effect.
     fn record_end(&mut self, cause: LostCause) {
-        if self.cause.is_some() {
+        if self.end_cause.is_some() {
             return;
         }
         if !cause.is_voluntary() {
@@ -384,7 +384,7 @@ impl HeldTerm {
         }
         self.observers.standings.send(self.claim().fence, Standing::Lost { cause: cause.clone() });
         self.notify_owner_of_ending();
-        self.cause = Some(cause);
+        self.end_cause = Some(cause);
     }
 
     /// Records a span for the loss of the lease, with the last problem that may explain it. In an election,
@@ -422,8 +422,8 @@ impl HeldTerm {
             return;
         }
 
-        let mut worker_end = self.worker.end(&self.term);
-        if self.cause.is_some() && self.worker.outcome == Some(WorkerOutcome::Killed) {
+        let mut worker_end = self.worker.traced_outcome(&self.term);
+        if self.end_cause.is_some() && self.worker.outcome == Some(WorkerOutcome::Killed) {
             // The kill follows from the loss, whose own span already has the error.
             worker_end.failure = None;
         }
@@ -431,7 +431,7 @@ impl HeldTerm {
         let worker_stop =
             self.term.work.leadership().and_then(|leadership| leadership.worker_stop_reason.get());
         // A loss takes precedence over the worker's stop reason, and that over a request to the holder.
-        let (by, reason): (_, Arc<str>) = match (&self.cause, &self.stop_request, worker_stop) {
+        let (by, reason): (_, Arc<str>) = match (&self.end_cause, &self.stop_request, worker_stop) {
             (Some(_), ..) => (None, "the lease was lost".into()),
             (None, _, Some(stop)) => (Some(&*stop.by), stop.reason.clone()),
             (None, Some(request), None) => (Some(&*request.by), request.reason.clone()),
@@ -452,7 +452,7 @@ impl HeldTerm {
 
     /// Returns the cause with which the term will end, if nothing else ends it first.
     fn expected_cause(&self) -> LostCause {
-        match (&self.cause, &self.stop_request) {
+        match (&self.end_cause, &self.stop_request) {
             (Some(cause), _) => cause.clone(),
             (None, Some(request)) => request.cause.clone(),
             (None, None) => LostCause::Released,
@@ -636,7 +636,7 @@ impl HeldTerm {
             Some(release) => release.options.clone(),
             None => self.prepare_release(successor),
         };
-        if let Some(LostCause::NotHolder(over)) = &self.cause {
+        if let Some(LostCause::NotHolder(over)) = &self.end_cause {
             // The store has already reported that the claim is over.
             return Some(Event::Released(Release::NotHolder(over.clone())));
         }
@@ -650,7 +650,7 @@ impl HeldTerm {
         };
         // After a loss, this node probably no longer holds the lease, so it cannot pass it to the next
         // caller.
-        let is_lost = self.cause.as_ref().is_some_and(|cause| !cause.is_voluntary());
+        let is_lost = self.end_cause.as_ref().is_some_and(|cause| !cause.is_voluntary());
         match &mut self.ticket {
             Some(ticket) => ticket.release(request, is_lost),
             None => request.send(&self.ctx.store_client, &self.ctx.store),
@@ -726,7 +726,7 @@ impl HeldTerm {
                 || self.term.work.leadership().is_some_and(Leadership::is_interrupted),
             has_interrupted_actor: self.term.work.children.interrupted_descendant().is_some(),
             worker,
-            cause: self.cause.clone().unwrap_or(LostCause::Released),
+            cause: self.end_cause.clone().unwrap_or(LostCause::Released),
             release: self.release.take().and_then(|release| release.answer),
             lasted: self.ctx.now().since(self.acquired_at),
             handoff_ending: self.observers.handoff.as_ref().and_then(|handoff| handoff.ending.clone()),
