@@ -2,11 +2,18 @@
 //!
 //! The header has four words: the version, the expiry, the [origin](StoredEntry::origin), and the id of the
 //! session (the writing process) with which the entry ends. `scripts/entry.lua` implements the same format.
+//!
+//! For example, this is the header of an entry that has replaced version `fedcba9876543210`, and has no
+//! session:
+//!
+//! ```text
+//! 0123456789abcdef 1700000015001 fedcba9876543210 ----------------
+//! ```
 
 use leasehold_core::driver::{Entry, Liveness};
 use std::{str::from_utf8, time::Duration};
 
-/// The placeholder for a missing version or session.
+/// The placeholder for a missing version, origin or session.
 pub(crate) const NONE: &str = "----------------";
 
 /// The length of a version, an origin or a session id, in bytes.
@@ -19,7 +26,12 @@ const HEADER_LEN: usize = 3 * ID_LEN + EXPIRY_DIGITS + 3;
 #[derive(Debug, Clone)]
 pub(crate) struct StoredEntry {
     pub(crate) entry: Entry,
-    /// The entry's previous version. For a field of a hash: when it was created.
+    /// One of two things, depending on how the entry is stored:
+    ///
+    /// - For a Redis string: the previous version, or [`NONE`]. It lets a retried write recognize that its
+    ///   first attempt succeeded, even if another write has followed.
+    /// - For a field of a hash: the creation time, in microseconds since the Unix epoch on the server's
+    ///   clock. Listings are sorted by it.
     pub(crate) origin: String,
     /// The expiry in ms on the server's clock. An entry without a ttl has 0, and so reads as expired.
     pub(crate) expires_at_ms: u64,
@@ -55,7 +67,10 @@ impl StoredEntry {
     }
 }
 
-/// Formats an entry, as the scripts do.
+/// Formats an entry, as the scripts do, but with [`NONE`] as its origin.
+///
+/// Only retried writes and listings use the origin. This text is either a notification, which neither of
+/// them reads, or an entry migrated from the old key layout, which has no previous version.
 pub(crate) fn encode(version: &str, expires_at_ms: u64, session: &str, value: &str) -> String {
     format!("{version} {expires_at_ms:013} {NONE} {session}\n{value}")
 }

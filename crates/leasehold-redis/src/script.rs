@@ -20,18 +20,27 @@ macro_rules! script {
         });
     };
 }
+// Compares and swaps a permanent entry, which is a Redis string.
 script!(SWAP, "scripts/swap.lua", Some(1));
+// Compares and swaps expiring entries, which are fields of one Redis hash.
 script!(FIELD, "scripts/field.lua", Some(2));
 script!(GET, "scripts/get.lua", Some(3));
 script!(LIST, "scripts/list.lua", Some(4));
 // A renewal never waits for a batch.
 script!(EXTEND, "scripts/extend.lua", None);
+// Moves a lease or a fence mark (the highest accepted fencing token) from the old key layout to the current
+// one, unless it has changed since it was read.
 script!(MIGRATE, "scripts/migrate.lua", None);
 
 /// The script that runs a batch. It contains the batchable scripts as functions, whose order must match their
-/// `batch_index`. The Lua constant `FIELD` must equal the `batch_index` of [`FIELD`].
+/// `batch_index`.
 static BATCH: LazyLock<Script> = LazyLock::new(|| {
     let text = concat!(
+        // `protect` saves Lua's own `pcall` before `entry.lua` shadows that name with `redis.pcall`.
+        // `batch.lua` uses it so that an error in one call does not abort the others.
+        //
+        // The 2 must equal the `batch_index` of `FIELD`. `batch.lua` rereads the clock before each call of
+        // that script, because fields are ordered by their creation time.
         "local protect, FIELD = pcall, 2\n",
         include_str!("scripts/entry.lua"),
         "local scripts = {function(KEYS, ARGV)\n",
@@ -84,7 +93,8 @@ pub(crate) struct Request {
     script: Option<&'static Script>,
     /// The number of the script's keys.
     key_count: usize,
-    /// Whether the request deletes an entry.
+    /// Whether the request deletes an entry. Such requests go last in a batch: once a script has deleted a
+    /// key, Redis lets its later writes exceed the memory limit.
     pub(crate) deletes: bool,
     /// How long to wait for an answer before the client suspects that the connection is dead. Set for lease
     /// renewals.

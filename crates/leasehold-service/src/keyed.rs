@@ -187,8 +187,8 @@ impl KeyedCall {
         header.check()?;
 
         let mut permits = lock(&port.call.permits);
-        permits.key = match &permits.request {
-            Some(charge) => Some(port.call.term.keys.enter(&header.key, charge)?),
+        permits.key = match &permits.request_charge {
+            Some(charge) => Some(port.call.term.key_limits.enter(&header.key, charge)?),
             None => None,
         };
         drop(permits);
@@ -219,7 +219,7 @@ impl KeyedCall {
             deadline: Some(deadline),
             peer: None,
             metadata: None,
-            replies: None,
+            reply_budget: None,
             is_withdrawn: false.into(),
             answered_at: None,
             permits: std::sync::Mutex::default(),
@@ -290,7 +290,7 @@ impl KeyedCall {
 
     /// Charges `bytes` to the caller's budget for unread replies, while the reply waits for its commit.
     pub fn hold_reply(&mut self, bytes: usize) {
-        self.reply_charge = self.port.call.replies.as_ref().map(|replies| replies.charge(bytes));
+        self.reply_charge = self.port.call.reply_budget.as_ref().map(|budget| budget.charge(bytes));
     }
 
     /// Records that the call may have an effect from now on.

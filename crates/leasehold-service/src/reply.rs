@@ -137,7 +137,7 @@ impl<T> Reply<T> {
         let mut permits = lock(&port.call.permits);
         // A call to an entity keeps its permits, even if its handler declares it a long poll.
         if permits.key.is_none() {
-            permits.leave_line();
+            permits.release_drain_and_admission();
             let charge_result = port.charge_as_long_poll(&mut permits);
             if let Err(reason) = charge_result
                 && let Some(answer_tx) = port.answer_tx.take()
@@ -166,7 +166,7 @@ pub(crate) struct TermState {
     /// The size limit of a request, a reply or an event.
     pub(crate) max_bytes: usize,
     /// The limits for each entity key.
-    pub(crate) keys: Arc<KeyShares>,
+    pub(crate) key_limits: Arc<KeyShares>,
     /// The share of the term's memory budget that long polls are charged to.
     long_poll_budget: Arc<Budget>,
     /// Whether admission has closed.
@@ -178,12 +178,12 @@ pub(crate) struct TermState {
 }
 
 impl TermState {
-    pub(crate) fn new(grant: Grant, limits: &Limits, requests: &Arc<Budget>) -> Self {
+    pub(crate) fn new(grant: Grant, limits: &Limits, request_budget: &Arc<Budget>) -> Self {
         Self {
             grant,
             max_bytes: limits.message_bytes,
-            keys: KeyShares::new(limits.admitted_calls),
-            long_poll_budget: requests.share(),
+            key_limits: KeyShares::new(limits.admitted_calls),
+            long_poll_budget: request_budget.share(),
             is_closed: false.into(),
             is_overdue: false.into(),
             has_cut_calls: false.into(),
@@ -199,7 +199,7 @@ pub(crate) struct Call {
     pub(crate) peer: Option<Peer>,
     pub(crate) metadata: Option<Arc<Metadata>>,
     /// The budget for the unwritten replies of this lease on the caller's connection.
-    pub(crate) replies: Option<Arc<Budget>>,
+    pub(crate) reply_budget: Option<Arc<Budget>>,
     /// Whether the call was cancelled or refused when its message was already in the mailbox.
     pub(crate) is_withdrawn: AtomicBool,
     /// When the call was answered. The line reads this when the handler has returned. `None` for a call to an
@@ -211,7 +211,7 @@ pub(crate) struct Call {
 impl Call {
     /// Returns whether the caller's budget for unwritten replies has room. A local caller has no such limit.
     pub(crate) fn has_room_for_reply(&self) -> bool {
-        self.replies.as_ref().is_none_or(|replies| replies.has_room(1))
+        self.reply_budget.as_ref().is_none_or(|budget| budget.has_room(1))
     }
 }
 
@@ -225,19 +225,19 @@ pub(crate) struct Permits {
     /// The permit of a keyed call, which does not use `admission`.
     pub(crate) key: Option<KeyPermit>,
     /// The memory that is reserved for the request.
-    pub(crate) request: Option<Charge>,
+    pub(crate) request_charge: Option<Charge>,
 }
 
 impl Permits {
     /// Releases the permits that make the call count as admitted.
-    pub(crate) fn leave_line(&mut self) {
+    pub(crate) fn release_drain_and_admission(&mut self) {
         self.drain = None;
         self.admission = None;
     }
 
     /// Releases the memory and the admission permit, which other calls may need.
-    pub(crate) fn free(&mut self) {
-        self.request = None;
+    pub(crate) fn release_memory_and_admission(&mut self) {
+        self.request_charge = None;
         self.admission = None;
     }
 }
@@ -277,14 +277,14 @@ impl Port {
     /// Moves the memory charge of the call to the term's budget for long polls, and fails if that is full. If
     /// the caller has gone, the charge is only released.
     fn charge_as_long_poll(&self, permits: &mut Permits) -> Result<(), Reason> {
-        let Some(charge) = permits.request.take() else { return Ok(()) };
+        let Some(charge) = permits.request_charge.take() else { return Ok(()) };
         if self.is_closed() {
             return Ok(());
         }
         let bytes = charge.bytes;
         // Release the old charge first, so that the request does not count twice.
         drop(charge);
-        permits.request = Some(self.call.term.long_poll_budget.reserve(bytes)?);
+        permits.request_charge = Some(self.call.term.long_poll_budget.reserve(bytes)?);
         Ok(())
     }
 
@@ -299,11 +299,11 @@ impl Port {
         if answer_tx.is_closed() {
             return;
         }
-        let Call { term, replies, .. } = &*self.call;
+        let Call { term, reply_budget, .. } = &*self.call;
         let json = if term.grant.check().is_ok() { encode(term.max_bytes) } else { Err(Reason::LeaderLost) };
         let _ = answer_tx.send(match json {
             Ok(json) => {
-                let charge = replies.as_ref().map(|replies| replies.charge(json.len()));
+                let charge = reply_budget.as_ref().map(|budget| budget.charge(json.len()));
                 Ok(Answer { json, charge })
             }
             Err(reason) => Err(Unknown(reason)),

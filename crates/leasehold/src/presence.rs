@@ -4,23 +4,43 @@
 //! A *roster* is a list in the store whose entries expire. Each entry is a [`Candidacy`], but the rosters
 //! below give its fields other meanings. These are stored formats, and never change.
 //!
-//! | roster | `replica` | `priority` |
-//! |---|---|---|
-//! | `GROUP/members` | a member | its weight, negated in quarantine; or `i32::MIN` while the group has just started |
-//! | `quarantine~ID` | why the member whose entry has that id is in quarantine | 0 |
-//! | `GROUP/database` | the id of the database in which a member keeps its entities | 0 |
-//! | `GROUP/kind` | the kind of a member's entities | 0 |
-//! | `GROUP/rivals` | the count, a space and the name of a group that is to replace this one | 0 |
-//! | `GROUP/successor` | the count, a space and the name of the group that has the entities of this one | 0 |
-//! | `holdings~HASH` | a member of a large group, under the id of its entry in `GROUP/members` | the digest of its shards |
-//! | `loads~HASH` | a member that balances by load, a page of loads, or a notice of low traffic; see `shards/loads/published.rs` | 0 for a member; above 0 for a page; else below 0 |
-//! | `suspects~HASH` | a term of a shard whose holders have died; see `shards/suspects/stored.rs` | above 0 for a strike; below 0 for a pause |
-//! | `leasehold/address/REPLICA` | the URL of a process | 0 |
-//! | `complaints~PROCESS` | a replica that cannot connect to that process | 1 if it can connect to another; else 0 |
-//! | `leasehold/store-id` | `store`; the id of the entry is that under which databases of entities know this store | 0 |
-//! | `definition~HASH` | a replica with that definition of a schedule | 0; or -1 for the marker that outlives it |
-//! | `versions~HASH` | a replica of a schedule; the id of the entry has the hashes of its definition and its job | 0 |
-//! | `starts~HASH` | a member of a group, once for each process that has not left it cleanly | 0 |
+//! An entry has a text (`replica`), a number (`priority`), and an `id` that identifies it within its roster.
+//!
+//! # Rosters of groups
+//!
+//! A *group* divides shards among its *members*, which are replicas. Shards may host *entities* (virtual
+//! actors). A *member id* is the `id` of a member's entry in `GROUP/members`. `HASH` is the hash of the
+//! group's name in 16 hexadecimal digits. For `starts`, it covers the replica id too.
+//!
+//! | roster | purpose | `replica` | `priority` |
+//! |---|---|---|---|
+//! | `GROUP/members` | lists the members | the member | its weight, negated in quarantine; `i32::MIN` signals a group that has just started (see [`Share`]) |
+//! | `quarantine~MEMBER_ID` | explains a member's quarantine | the cause | 0 |
+//! | `GROUP/database` | says where a member keeps its entities | the database's id | 0 |
+//! | `GROUP/kind` | says which entities a member hosts | the entity kind | 0 |
+//! | `GROUP/rivals` | names a group that is to replace this one | its shard count, a space and its name | 0 |
+//! | `GROUP/successor` | names the group that has taken over the entities | its shard count, a space and its name | 0 |
+//! | `holdings~HASH` | summarizes who holds what in a large group; `id` is the member id | the member | the digest of its shards |
+//! | `loads~HASH` | balances shards by load | a member, a page of loads, or a notice of low traffic; see `shards/loads/published.rs` | 0, above 0, or below 0, respectively |
+//! | `suspects~HASH` | tracks shards that may crash their holders | the shard, fencing token and member id; see `shards/suspects/stored.rs` | the number of suspected crashes; or the seconds that the shard stays vacant, negated |
+//! | `starts~HASH` | counts crashes, with an entry per process that has not left cleanly | the member | 0 |
+//!
+//! # Rosters of schedules
+//!
+//! `HASH` is the hash of the schedule's name. For `definition`, it covers the definition too.
+//!
+//! | roster | purpose | `replica` | `priority` |
+//! |---|---|---|---|
+//! | `definition~HASH` | shows whether a definition is in use | a replica that has it | 0; or -1 for the marker that outlives the replicas |
+//! | `versions~HASH` | ties definitions to job versions; `id` holds the hashes of both | a replica of the schedule | 0 |
+//!
+//! # Other rosters
+//!
+//! | roster | purpose | `replica` | `priority` |
+//! |---|---|---|---|
+//! | `leasehold/address/REPLICA` | says where a process takes calls; `id` identifies the process | its URL | 0 |
+//! | `complaints~PROCESS` | reports that the process with that id is unreachable | the reporting replica | 1 if it can connect to another; else 0 |
+//! | `leasehold/store-id` | identifies this store to databases of entities, by the entry's `id` | the word `store` | 0 |
 //!
 //! The entries of actual candidates for leases are refreshed elsewhere, by the node's messenger. There may be
 //! thousands of them, and the entries above must not wait behind them.

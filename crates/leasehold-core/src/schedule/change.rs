@@ -8,6 +8,23 @@
 //! A *series* is a sequence of runs without a break, whose latest is recorded in [`Ledger::busy`]. A slot
 //! that falls due during a series overlaps it, and does not count as missed.
 //!
+//! A slot is *decided* once it has been claimed or skipped, as all slots up to [`Ledger::through`] have. Its
+//! run may still be open. [`Claimed::Decided`] means more: the slot has no open run either.
+//!
+//! The fields of an [`OpenRun`] encode its state:
+//!
+//! | state | `retry_at` | `fence` | `attempts` |
+//! |---|---|---|---|
+//! | waiting for its first attempt | `Some` | `None` | 0 |
+//! | in progress, or crashed unnoticed | `None` | this attempt's token | includes this attempt |
+//! | waiting for a retry | `Some` | the last attempt's token | those made, except interrupted ones |
+//!
+//! Comparisons of `fence` rely on `None < Some(_)`: a run that has never begun ranks below every fencing
+//! token, so any holder of its lane may take it.
+//!
+//! Call [`Ledger::begin`] when the ledger should choose the slot from its timetable. Call [`Ledger::claim`]
+//! when the caller names the slot, as when an external scheduler has triggered it.
+//!
 //! These functions only change the ledger in memory. The caller stores it by compare-and-swap.
 
 use super::{
@@ -163,10 +180,13 @@ impl Ledger {
         SlotReport { slot, attempt: attempts, outcome, is_open: false }
     }
 
-    /// Records in `busy` that an attempt begins. The attempt extends the latest series of runs, unless that
-    /// series [was only late](Self::was_only_late), or a slot fell due after it ended: nothing was running
-    /// then, so the slot was missed. A series with queued slots survives such a gap for up to
-    /// [`MAX_QUEUE_GAP_SECS`].
+    /// Records in `busy` that an attempt begins. The attempt extends the latest series of runs, but starts a
+    /// new one if:
+    ///
+    /// - there is no series yet;
+    /// - the series [was only late](Self::was_only_late): begun on time, it would have overlapped no slot; or
+    /// - an undecided slot fell due after the series ended, and so was missed. A series with queued slots
+    ///   survives for [`MAX_QUEUE_GAP_SECS`] after that slot.
     fn record_attempt_start(&mut self, now: Slot) {
         self.busy = match self.busy {
             Some((from, to)) if self.series_continues(from, to, now) && !self.was_only_late((from, to)) => {
@@ -224,8 +244,8 @@ impl Ledger {
         reports
     }
 
-    /// Skips and reports due slots up to the first one that should run, and returns that one without claiming
-    /// it.
+    /// Returns the slot to run next, without claiming it, or `None` if no due slot should run. The due slots
+    /// that are passed over are marked as skipped, and added to `reports`.
     fn skip_due_slots(&mut self, now: Slot, reports: &mut Vec<SlotReport>) -> Option<Slot> {
         let due = self.due(now);
         if let Some((last, _)) = due.skipped.last() {
@@ -422,8 +442,8 @@ impl Ledger {
         }
     }
 
-    /// Returns whether a claim of this slot can no longer start a run: it is decided, or its last attempt is
-    /// running.
+    /// Returns whether a claim of this slot can no longer start a run: the slot has been claimed or skipped,
+    /// and has no open run with attempts left. Its last attempt may still be running.
     #[must_use]
     pub fn is_settled(&self, slot: Slot) -> bool {
         let attempts = self.definition.promise.attempts();

@@ -199,7 +199,7 @@ impl<E: Entity> Check<E> {
 impl CheckReport {
     /// Counts the findings of one row. Findings with the same cause share one [`Mismatch`].
     fn add(&mut self, key: &str, findings: Vec<Finding>) {
-        for Finding { stored, name, description, .. } in findings {
+        for Finding { row_label: stored, name, description, .. } in findings {
             let is_same = |entry: &&mut Mismatch| entry.stored == stored && entry.name == name;
             if let Some(entry) = self.mismatches.iter_mut().find(is_same) {
                 entry.rows += 1;
@@ -406,7 +406,7 @@ fn findings_of(
         Ok(Err(why)) => why,
         Err(_) => format!("this program panics when it reads a stored {stored}"),
     };
-    vec![Finding { stored, name: name(), description, confidence: Confidence::Certain }]
+    vec![Finding { row_label: stored, name: name(), description, confidence: Confidence::Certain }]
 }
 
 impl fmt::Display for CheckReport {

@@ -4,22 +4,24 @@
 //!
 //! An unknown field that is *blank* (empty, zero or `false`) is not a mismatch. It is preserved where
 //! possible, and only logged otherwise.
+//!
+//! An *entity* is a virtual actor with stored state, and an *entity kind* is all entities of one type.
 
 use super::dropped::Blank;
 use crate::{TARGET, lock};
 use leasehold::{LeaseName, extension::Instruments};
 use std::{collections::BTreeSet, sync::Mutex};
 
-/// How many different mismatches of a kind are logged or reported. Their names come from the rows, so they
-/// need a limit.
+/// How many different mismatches are logged or reported per entity kind. Their names come from stored data,
+/// so their cardinality is unbounded. Without a limit, the log and the set of causes could grow forever.
 pub(super) const MAX_MISMATCHES: usize = 100;
 
 /// One way in which a row does not fit the program. It contains none of the user's values.
 pub(super) struct Finding {
-    /// What was stored: `state`, `message`, `task` or `checkpoint`. Timers and results count as messages,
+    /// What the row holds: `state`, `message`, `task` or `checkpoint`. Timers and results count as messages,
     /// because they have the same type.
-    pub(super) stored: &'static str,
-    /// The field, variant, version or type of task. Findings with the same `stored` and name have the same
+    pub(super) row_label: &'static str,
+    /// The field, variant, version or type of task. Findings with the same label and name have the same
     /// cause.
     pub(super) name: String,
     /// A sentence for logs and errors.
@@ -49,19 +51,19 @@ pub(super) struct Comparison {
 
 impl Finding {
     /// Creates the finding for a value that would be lost at `path`. An empty path is the root value.
-    pub(super) fn dropped(stored: &'static str, path: String, confidence: Confidence) -> Self {
+    pub(super) fn dropped(row_label: &'static str, path: String, confidence: Confidence) -> Self {
         let description = if path.is_empty() {
-            format!("this program would drop the variant of a stored {stored}")
+            format!("this program would drop the variant of a stored {row_label}")
         } else {
-            format!("this program would drop `{path}` from a stored {stored}")
+            format!("this program would drop `{path}` from a stored {row_label}")
         };
-        Self { stored, name: path, description, confidence }
+        Self { row_label, name: path, description, confidence }
     }
 }
 
 /// The causes that have been logged, so that each is logged once.
 struct LoggedCauses {
-    /// The `stored` and the `name` of each [`Finding`].
+    /// The `row_label` and the `name` of each [`Finding`].
     seen: Mutex<BTreeSet<(&'static str, String)>>,
 }
 
@@ -71,13 +73,13 @@ impl LoggedCauses {
     }
 
     /// Adds a cause. Returns false if it is known, or if the set is full.
-    fn insert(&self, stored: &'static str, name: &str) -> bool {
+    fn insert(&self, row_label: &'static str, name: &str) -> bool {
         let mut causes = lock(&self.seen);
-        causes.len() < MAX_MISMATCHES && causes.insert((stored, name.to_owned()))
+        causes.len() < MAX_MISMATCHES && causes.insert((row_label, name.to_owned()))
     }
 }
 
-/// The mismatches of one kind, or of one checkpoint, in this process.
+/// The mismatches of one entity kind, or of one checkpoint, in this process.
 pub(crate) struct Mismatches {
     /// The entity kind that the log lines name.
     kind: &'static str,
@@ -104,19 +106,19 @@ impl Mismatches {
 
     /// Logs and counts a finding, unless its cause, or [`MAX_MISMATCHES`] others, were logged before.
     pub(super) fn log(&self, finding: &Finding) {
-        let Finding { stored, name, description, .. } = finding;
-        let is_new = self.logged.insert(stored, name);
+        let Finding { row_label, name, description, .. } = finding;
+        let is_new = self.logged.insert(row_label, name);
         if is_new {
             tracing::warn!(
                 target: TARGET,
                 kind = self.kind,
-                stored,
+                stored = row_label,
                 name,
                 error = description,
                 "the program does not match what is stored"
             );
             if let Some((instruments, group)) = &self.metric {
-                instruments.entity_mismatch(group, stored);
+                instruments.entity_mismatch(group, row_label);
             }
         }
     }
@@ -124,18 +126,18 @@ impl Mismatches {
     /// Warns once per path about blank fields that could not be preserved, except for `null`s, and for at
     /// most [`MAX_MISMATCHES`] paths. Such a field is usually a default that a newer program has written
     /// during a deploy, so it is not counted in the mismatch metric.
-    pub(super) fn log_lost<'a>(&self, stored: &'static str, blanks: impl IntoIterator<Item = &'a Blank>) {
+    pub(super) fn log_lost<'a>(&self, row_label: &'static str, blanks: impl IntoIterator<Item = &'a Blank>) {
         for Blank { path, json, .. } in blanks {
             // Dropping a `null` loses nothing, because serde reads a missing option as `None` too.
             if json == "null" {
                 continue;
             }
-            let is_new = self.logged_blanks.insert(stored, path);
+            let is_new = self.logged_blanks.insert(row_label, path);
             if is_new {
                 tracing::warn!(
                     target: TARGET,
                     kind = self.kind,
-                    stored,
+                    stored = row_label,
                     name = path,
                     "an unknown field that is empty, zero or false is not kept"
                 );
@@ -145,13 +147,15 @@ impl Mismatches {
 
     /// Like [`admit`](Self::admit), for a message or a task. Its row is consumed, so its blank fields are
     /// logged as lost.
-    pub(super) fn admit_work(&self, stored: &'static str, comparison: &Comparison) -> Result<(), String> {
+    pub(super) fn admit_work(&self, row_label: &'static str, comparison: &Comparison) -> Result<(), String> {
         self.admit(&comparison.findings)?;
-        self.log_lost(stored, &comparison.blanks);
+        self.log_lost(row_label, &comparison.blanks);
         Ok(())
     }
 
-    /// Like [`admit`](Self::admit), for a value that this program is about to store, and would later refuse.
+    /// Checks the round trip of a value that is about to be stored. `findings` are what it loses when it is
+    /// serialized and read back. They are handled as in [`admit`](Self::admit), so that a strict program does
+    /// not write a row that it would later refuse to read.
     pub(super) fn admit_new_value(&self, findings: &[Finding]) -> Result<(), String> {
         self.admit(findings).map_err(|why| {
             format!("a new value is not read as it was written, as when two untagged variants overlap: {why}")

@@ -77,7 +77,7 @@ pub(super) fn shown_variant<E: Entity>(version: Option<i64>, body: &[u8]) -> Opt
 
 /// Returns the first string in `json`. For an externally tagged enum, that is the name of the variant.
 pub(super) fn first_string(json: &[u8]) -> Option<&str> {
-    /// Escapes are not interpreted, so the result ends at the next quote of any kind.
+    // Escapes are not interpreted, so the result ends at the next quote of any kind.
     str::from_utf8(json.split(|byte| *byte == b'"').nth(1)?).ok()
 }
 

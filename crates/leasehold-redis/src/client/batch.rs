@@ -75,6 +75,9 @@ impl Client {
     ///
     /// Renewals start the probe for shards, but are sent one by one until it has ended. Each write of a shared
     /// lease needs the answer to the previous one, so waiting for probes on a slow server would cost the lease.
+    ///
+    /// On a doubted connection (one suspected to be dead), renewals skip the probe, and the last known
+    /// topology counts.
     async fn may_combine(&self) -> Result<bool, DriverError> {
         let probe = self.probe_shards(None);
         if is_renewal() {

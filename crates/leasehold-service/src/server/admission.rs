@@ -225,10 +225,10 @@ impl Admission {
             deadline: if envelope.is_cast { None } else { Some(deadline) },
             peer: caller.peer.clone(),
             metadata: envelope.metadata.clone(),
-            replies: if envelope.is_cast { None } else { caller.replies(term.grant.name()) },
+            reply_budget: if envelope.is_cast { None } else { caller.replies(term.grant.name()) },
             is_withdrawn: false.into(),
             answered_at: if handler.is_some() { None } else { Some(Arc::default()) },
-            permits: Mutex::new(Permits { request: Some(charge), ..Permits::default() }),
+            permits: Mutex::new(Permits { request_charge: Some(charge), ..Permits::default() }),
         });
         let (port, answer_rx) = Port::new(call.clone());
 

@@ -512,7 +512,7 @@ impl Line {
                 self.reject(state, entry, Rejection::Refused(Reason::Overloaded), now);
             } else if entry.must_park(now) {
                 // A parked call must not hold up other calls.
-                lock(&entry.call.permits).leave_line();
+                lock(&entry.call.permits).release_drain_and_admission();
                 state.backlog -= take(&mut entry.cost);
                 state.parked.insert(entry.id, entry);
                 self.call_parked.notify_one();
@@ -649,7 +649,7 @@ impl Line {
         let Some(live_call) = call.upgrade() else { return };
         let mut permits = lock(&live_call.permits);
         if permits.drain.is_none() {
-            permits.free();
+            permits.release_memory_and_admission();
         } else {
             drop(permits);
             lock(&self.state).abandoned.push_back(AbandonedCall {
@@ -756,7 +756,7 @@ impl Line {
                 };
                 sleep_until(free_at).await;
                 if let Some(call) = call.upgrade() {
-                    lock(&call.permits).free();
+                    lock(&call.permits).release_memory_and_admission();
                 }
             }
         };
