@@ -188,7 +188,8 @@ impl HoldError {
     /// caller waited. Returns `false` for all other errors, including a store that failed or never answered.
     ///
     /// A caller that waits sends few requests. So if the store stops responding during a wait, the caller may
-    /// not notice, and this method can still return `true`.
+    /// not notice, and this method can still return `true`. Conversely, it returns `false` if a very short wait
+    /// ends behind another caller of this node, before the store has answered that caller.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

@@ -3,7 +3,7 @@
 use super::history::{Call, Ending, History, Method, NAME, Plan, Scene, Settings, TermRecord};
 use crate::{MS, SECOND};
 use futures_util::FutureExt;
-use leasehold::{Finished, HoldError, LeaseGuard, Node, Release, Term, WorkEnd, store::sync::lock};
+use leasehold::{Defeat, Finished, HoldError, LeaseGuard, Node, Release, Term, WorkEnd, store::sync::lock};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use std::{
     io,
@@ -215,6 +215,13 @@ impl Workload {
                 assert_eq!(error.is_unknown(), has_begun, "whether the work has run: {error}");
                 history.calls[call].was_refused = !has_begun;
                 let is_expected = match error {
+                    // A node learns of a holder from its first acquire, which may follow a read of the roster.
+                    // A caller behind that request can give up before its answer.
+                    HoldError::NotAcquired { defeat: Defeat::TimedOut { last: None }, .. }
+                        if scene.is_calm() =>
+                    {
+                        plan.wait.is_some_and(|wait| !wait.is_zero() && wait <= 2 * self.settings.latency)
+                    }
                     HoldError::NotAcquired { .. } => {
                         plan.wait.is_some() && (error.is_busy() || !scene.is_calm())
                     }
