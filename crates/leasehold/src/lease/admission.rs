@@ -2,10 +2,10 @@
 //!
 //! A *hold* is one use of a lease, and normally runs in a background task. Under overload, most callers give
 //! up in the backlog, so a hold has no task there. The caller's own future watches the deadline and the
+//! shutdown. The backlog spawns the task, so a caller that is not polled does not delay other callers.
 //!
 //! The *backlog* is for all leases of the node. It is distinct from the *queue*, in which admitted callers
 //! wait for one lease.
-//! shutdown. The backlog spawns the task, so a caller that is not polled does not delay other callers.
 
 use super::{
     deadline::ANSWER_WITHIN, handle::HoldHandle, inbox::sleep_until, pending::PendingHold,
