@@ -44,6 +44,9 @@ use tokio::{
     time::{Instant, timeout},
 };
 
+/// A placeholder shard count, for a `Layout` that is used only for its name.
+const UNKNOWN_SHARD_COUNT: u32 = 1;
+
 /// A term that cannot claim its owner row within this time makes way for another replica. It is twice the
 /// default request timeout.
 const CLAIM_WITHIN: Duration = Duration::from_secs(10);

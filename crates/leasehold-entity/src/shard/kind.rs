@@ -36,9 +36,6 @@ use tracing::Span;
 /// them.
 const SPARE_BYTES: usize = 16 << 20;
 
-/// A placeholder shard count, for a [`Layout`] that is used only for its name.
-pub(super) const UNKNOWN_SHARD_COUNT: u32 = 1;
-
 /// The settings of a kind. The methods of `Host` document them.
 #[derive(Debug)]
 pub(crate) struct Settings {
@@ -61,7 +58,7 @@ pub(crate) struct Settings {
 impl Settings {
     /// The groups that this one replaces. Only their names are meaningful.
     pub(crate) fn former_groups(&self) -> Vec<Layout> {
-        self.replacing.iter().filter_map(|name| Layout::new(name, UNKNOWN_SHARD_COUNT).ok()).collect()
+        self.replacing.iter().filter_map(|name| Layout::new(name, super::UNKNOWN_SHARD_COUNT).ok()).collect()
     }
 
     /// The limit of bytes for all keys in memory, idle or not.

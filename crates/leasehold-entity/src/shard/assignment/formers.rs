@@ -6,7 +6,7 @@
 
 use crate::{
     database::rename::kinds_of,
-    shard::{Kind, kind::UNKNOWN_SHARD_COUNT},
+    shard::{Kind, UNKNOWN_SHARD_COUNT},
 };
 use leasehold::{RosterEntry, shards::Layout};
 use leasehold_service::extension::successor;

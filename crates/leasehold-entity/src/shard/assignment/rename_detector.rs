@@ -7,7 +7,7 @@
 use crate::{
     TARGET,
     database::waits,
-    shard::{Kind, kind::UNKNOWN_SHARD_COUNT},
+    shard::{Kind, UNKNOWN_SHARD_COUNT},
 };
 use leasehold::shards::Layout;
 use leasehold_service::extension::successor;
