@@ -4,6 +4,9 @@
 //! keep the latency of acquire requests at a target, which is long enough for full batches. If even the
 //! lowest limit misses the target, the store is slow or far, and the target rises.
 
+#[cfg(test)]
+mod tests;
+
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -24,10 +27,11 @@ const SMOOTHING: u32 = 4;
 /// The lowest latency target. Every target is this value times a power of two, so that the nodes of a
 /// saturated store arrive at the same target and do not outbid each other.
 const MIN_TARGET: Duration = Duration::from_millis(100);
-/// How long requests must miss the target at minimal concurrency before the target is raised. The delay lets
-/// the requests of other nodes drain.
-const SLOW_AFTER: Duration = Duration::from_millis(500);
-/// Replaces [`SLOW_AFTER`] while requests that need no admission keep the count above the lowest limit.
+/// How long requests must miss the target at minimal concurrency before it is raised, as a multiple of the
+/// target. Other nodes need some round trips to lower their limits and drain their requests.
+const SLOW_AFTER_TARGETS: u32 = 5;
+/// The longest such delay. It also applies while requests that need no admission keep the count above the
+/// lowest limit.
 const CROWDED_AFTER: Duration = Duration::from_secs(5);
 /// How long a latency measured at minimal concurrency stays valid. It expires because other nodes' load may
 /// have inflated it.
@@ -58,6 +62,8 @@ pub(super) struct ConcurrencyLimit {
     slow_since: Option<Instant>,
     /// Since when requests have missed the target at the lowest limit, but above minimal concurrency.
     crowded_since: Option<Instant>,
+    /// The lowest latency since the target was last met or raised.
+    quickest_miss: Duration,
     /// The last latency at minimal concurrency, and when it was measured.
     unloaded: Option<(Duration, Instant)>,
 }
@@ -70,6 +76,7 @@ impl Default for ConcurrencyLimit {
             latency: None,
             slow_since: None,
             crowded_since: None,
+            quickest_miss: Duration::MAX,
             unloaded: None,
         }
     }
@@ -131,13 +138,14 @@ impl ConcurrencyLimit {
         // miss it.
         let latency = average.min(sample.latency);
         if latency <= self.target {
-            self.slow_since = None;
-            self.crowded_since = None;
+            self.forget_misses();
             self.increase(sample, average.max(sample.latency));
         } else {
             let is_target_out_of_reach = self.record_miss(now, sample);
             if is_target_out_of_reach {
-                self.raise_target(latency);
+                // Slower answers have waited behind other nodes' requests. A target that covered them would
+                // exceed the targets of those nodes, which would then raise theirs in turn.
+                self.raise_target(self.quickest_miss);
             } else {
                 self.decrease(sample, latency);
             }
@@ -148,10 +156,12 @@ impl ConcurrencyLimit {
     }
 
     /// Records a sample that missed the target. Returns whether the target must rise, because it has been
-    /// missed for [`SLOW_AFTER`] at minimal concurrency, or for [`CROWDED_AFTER`] at the lowest limit.
+    /// missed for too long: see [`SLOW_AFTER_TARGETS`] and [`CROWDED_AFTER`].
     fn record_miss(&mut self, now: Instant, missed: Sample) -> bool {
+        self.quickest_miss = self.quickest_miss.min(missed.latency);
         if missed.in_flight <= MIN_LIMIT {
-            now - *self.slow_since.get_or_insert(now) >= SLOW_AFTER
+            let delay = CROWDED_AFTER.min(self.target * SLOW_AFTER_TARGETS);
+            now - *self.slow_since.get_or_insert(now) >= delay
         } else {
             missed.limit <= MIN_LIMIT && now - *self.crowded_since.get_or_insert(now) >= CROWDED_AFTER
         }
@@ -174,11 +184,16 @@ impl ConcurrencyLimit {
 
     /// Doubles the target until it reaches `at_least`, and forgets the misses of the old target.
     fn raise_target(&mut self, at_least: Duration) {
-        self.slow_since = None;
-        self.crowded_since = None;
+        self.forget_misses();
         while self.target < at_least {
             self.target *= 2;
         }
+    }
+
+    const fn forget_misses(&mut self) {
+        self.slow_since = None;
+        self.crowded_since = None;
+        self.quickest_miss = Duration::MAX;
     }
 
     /// Raises the limit. Far below the target, it becomes one more than the old limit or the requests in
