@@ -211,6 +211,13 @@ fn a_newcomer_does_not_wait_for_later_ones() {
 
 #[test]
 #[ignore = "takes long"]
+fn members_agree_on_the_plan_after_a_substitute_has_moved() {
+    const SEED: u64 = 1_798_880_212_039;
+    run(SEED..SEED + 1, scale_out);
+}
+
+#[test]
+#[ignore = "takes long"]
 fn stops_that_overlap_are_warm_and_lose_no_event() {
     run(seeds(4), scale_in);
 }

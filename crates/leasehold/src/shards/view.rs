@@ -413,6 +413,11 @@ impl View {
 
         // A move that follows the plan leaves the plan valid.
         self.are_targets_current &= is_taken && owner == shard.target && stickiness >= shard.stickiness;
+        // The move of a substitute follows only this replica's plan. The other members plan again, so this
+        // one must too. A plan by load is recomputed anyway, after `REPLAN_AFTER`.
+        if shard.is_substitute && !self.is_by_load {
+            self.are_targets_current = false;
+        }
         if self.keeps_warm {
             // The standby depends on the owner, and it is the target of a lost shard only until it has taken
             // over.
