@@ -118,16 +118,25 @@ fn a_distant_writer_is_served_beside_readers_with_any_wait() {
 #[test]
 #[ignore = "takes long"]
 fn distant_readers_are_served_beside_writers_that_never_pause() {
-    run(seeds(4), async |cluster| {
-        let fleet = Fleet::new(cluster);
-        let mut callers = vec![Repeat(Plan { pause_before: 1..2, ..Plan::write() }).within(SOON)];
-        if cluster.seed().is_multiple_of(2) {
-            callers.push(Repeat(Plan { work: 0..100, ..Plan::read() }).within(SOON));
-        }
-        fleet.add_replicas(&[NEAR, NEAR], callers).await;
-        fleet.add(FAR, vec![Repeat(Plan { pause_before: 0..3000, ..Plan::read() }).within(SOON); 2]).await;
-        fleet.check_progress(2 * TTL).await
-    });
+    run(seeds(4), distant_readers_and_busy_writers);
+}
+
+#[test]
+#[ignore = "takes long"]
+fn an_extension_is_heeded_although_one_writer_reads_it_late() {
+    const SEED: u64 = 1_798_880_212_049;
+    run(SEED..SEED + 1, distant_readers_and_busy_writers);
+}
+
+async fn distant_readers_and_busy_writers(cluster: &Cluster) -> Result<(), BoxError> {
+    let fleet = Fleet::new(cluster);
+    let mut callers = vec![Repeat(Plan { pause_before: 1..2, ..Plan::write() }).within(SOON)];
+    if cluster.seed().is_multiple_of(2) {
+        callers.push(Repeat(Plan { work: 0..100, ..Plan::read() }).within(SOON));
+    }
+    fleet.add_replicas(&[NEAR, NEAR], callers).await;
+    fleet.add(FAR, vec![Repeat(Plan { pause_before: 0..3000, ..Plan::read() }).within(SOON); 2]).await;
+    fleet.check_progress(2 * TTL).await
 }
 
 /// A renewal that loses its swaps writes nothing, so the seat of the distant sharer becomes overdue.

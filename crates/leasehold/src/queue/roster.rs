@@ -21,7 +21,8 @@ const MAX_NODES: usize = 32;
 /// For how many windows a waiter is ignored after it has missed its own.
 const IGNORED_WINDOWS: u32 = 10;
 /// How often a semaphore's waiter must be overtaken before it is ignored. Waiters ask for different places
-/// concurrently, so some overtaking happens by chance.
+/// concurrently, so some overtaking happens by chance. This also limits how often the waiter of a plain lease
+/// is excused because the winner has not heeded its extension.
 const OVERTAKES_BEFORE_IGNORING: usize = 3;
 
 /// A summary of the other nodes' waiters that are ahead of a local waiter.
@@ -80,14 +81,17 @@ impl Entry {
         if grant.is_shared && self.candidacy.id.is_shared() {
             return false;
         }
-        // With a single place, nobody is overtaken by chance.
-        if grant.places == 1 {
-            return true;
-        }
+        // Half of the window is enough, because nodes see the same events at different times.
+        let has_had_time = |window: Duration| grant.idle >= grant.max_yield_time.min(window / 2);
         match self.extension {
-            // Half of the window is enough, because nodes see the same events at different times.
-            Some(extension) => grant.idle >= grant.max_yield_time.min(extension.window / 2),
-            None => self.times_overtaken >= grant.places.min(OVERTAKES_BEFORE_IGNORING),
+            Some(extension) if grant.places > 1 => has_had_time(extension.window),
+            // The winner may not have read the extension's entry yet. If this node ignored the waiter for
+            // that, its own next grant would make the winner do the same, and the extension would be lost.
+            Some(extension) if extension.id != self.candidacy.id => {
+                has_had_time(extension.window) || self.times_overtaken >= OVERTAKES_BEFORE_IGNORING
+            }
+            // Otherwise nobody is overtaken by chance at a single place.
+            _ => self.times_overtaken >= grant.places.min(OVERTAKES_BEFORE_IGNORING),
         }
     }
 }
