@@ -402,9 +402,9 @@ impl<'a, O: Observer> Requests<'a, O> {
             (SUSPECTS, "FORGET", LOOKUP, &["idle"]),
             // `LIST` reads all checkpoints, and not the owner rows of shards.
             (CHECKPOINTS, "LIST", ONE_SORT, &["5"]),
-            (CHECKPOINTS, "OWNER", LOOKUP, &["5", "1", ""]),
-            (CHECKPOINTS, "STORE", LOOKUP, &["5", "5\n"]),
-            (CHECKPOINTS, "STORE", LOOKUP, &["5 absent", "5 absent\n"]),
+            (CHECKPOINTS, "DELETE_OWNER", LOOKUP, &["5", "1", ""]),
+            (CHECKPOINTS, "DELETE_BINDING", LOOKUP, &["5", "5\n"]),
+            (CHECKPOINTS, "DELETE_BINDING", LOOKUP, &["5 absent", "5 absent\n"]),
         ];
         for (file, name, max_reads, values) in statements {
             self.query(&format!("{name} in {file}"), max_reads, sources::constant(file, name), values).await;
