@@ -75,12 +75,21 @@ impl Entry {
         QueueId::of(self.candidacy.id)
     }
 
-    /// Returns whether the grant that has just overtaken this waiter shows that it has missed its window.
-    fn has_missed_window(&self, grant: &SeenGrant) -> bool {
-        // A sharer can still join the term that overtook it.
+    /// Returns whether a grant to a later waiter counts as overtaking this one. `has_kept_order` is false if
+    /// the winner also stood behind the local queue's waiter.
+    fn is_overtaken(&self, grant: &SeenGrant, has_kept_order: bool) -> bool {
+        // A sharer can still join a shared term.
         if grant.is_shared && self.candidacy.id.is_shared() {
             return false;
         }
+        // A winner out of order may have given nobody a window, so it counts only against a waiter that has
+        // been excused before. Otherwise, impatient callers could starve this queue behind a crashed node.
+        let was_excused = grant.places == 1 && self.times_overtaken > 0;
+        has_kept_order || was_excused
+    }
+
+    /// Returns whether the grant that has just overtaken this waiter shows that it has missed its window.
+    fn has_missed_window(&self, grant: &SeenGrant) -> bool {
         // Half of the window is enough, because nodes see the same events at different times.
         let has_had_time = |window: Duration| grant.idle >= grant.max_yield_time.min(window / 2);
         match self.extension {
@@ -295,12 +304,8 @@ impl Roster {
             self.served.insert(WaiterId::of(grant.attempt), until);
         }
 
-        let overtaken_count = match self.first_of_local_or(winner) {
-            Some(index) if self.entries[index].queue() == winner => index,
-            // A winner from behind this queue's own waiter did not keep the order, so it says nothing about
-            // the others.
-            _ => 0,
-        };
+        let Some(overtaken_count) = self.first_of_local_or(winner) else { return };
+        let has_kept_order = self.entries[overtaken_count].queue() == winner;
 
         let was_applied = self.consume_turn(grant);
         if !was_applied {
@@ -310,6 +315,9 @@ impl Roster {
         // Skip the waiters that this queue learned of during its own request, because it gave them no window.
         let last_read = if winner == self.local_queue { self.read_of_last_offer } else { self.reads };
         for entry in self.entries.range_mut(..overtaken_count).filter(|entry| entry.first_read <= last_read) {
+            if !entry.is_overtaken(grant, has_kept_order) {
+                continue;
+            }
             entry.times_overtaken += 1;
             if entry.has_missed_window(grant) {
                 entry.ignored_until.get_or_insert(until);

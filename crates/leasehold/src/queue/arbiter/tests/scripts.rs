@@ -306,6 +306,41 @@ fn a_winner_from_behind_us_does_not_make_us_ignore_those_ahead() {
     script.expect_at(100, Action::Offer(key, 0));
 }
 
+/// Node 1 has crashed. The callers of node 2 have short waits, so they never leave it its whole window.
+#[test]
+fn an_extension_survives_two_early_overtakes_but_not_three() {
+    for winners_ahead in 1..=3 {
+        let mut roster = vec![entry(1, 1), entry(2, 1), entry(2, 2), entry(2, 3), extension(1, ms(10_000))];
+        roster.insert(1 + winners_ahead, entry(ME, 1));
+        let mut script = Script::new(1, &roster);
+        let key = script.join();
+        for term in 1..=3 {
+            script.run_until(term * 1_000);
+            assert_eq!(script.offers(), [], "before term {term}, with {winners_ahead} winners ahead");
+            script.see(&held(term, &entry(2, term as usize), TTL));
+            script.see(&vacant(term));
+        }
+        assert_eq!(script.offers(), [(key, 0)], "with {winners_ahead} winners ahead");
+    }
+}
+
+#[test]
+fn an_extension_survives_winners_from_behind_us_and_terms_that_its_sharer_could_join() {
+    let behind = [entry(1, 1), entry(ME, 1), entry(2, 1), entry(2, 2), entry(2, 3)];
+    let sharers = [sharer(1, 1), sharer(2, 1), sharer(2, 2), entry(2, 3), entry(ME, 1)];
+    for waiters in [behind, sharers] {
+        let mut script = Script::new(1, &waiters);
+        script.roster.push(extension(1, ms(2_000)));
+        let key = script.join();
+        for (term, winner) in (1..).zip(waiters.iter().filter(|waiter| waiter.replica == replica(2))) {
+            let record = if winner.id.is_shared() { shared } else { held };
+            script.see(&record(term, winner, TTL));
+            script.see(&vacant(term));
+        }
+        script.expect_at(2_100, Action::Offer(key, 0));
+    }
+}
+
 #[test]
 fn a_waiter_that_we_learn_of_during_our_request_keeps_its_window() {
     let mut script = Script::new(1, &[]);
