@@ -20,6 +20,8 @@ const COMPARED_PARTS: [&str; 5] =
 const BUILD: [&str; 5] = ["build", "--profile", "measured", "-p", "leasehold-bench"];
 /// The program that they build, below the folder of cargo's products.
 const PROGRAM: &str = "measured/leasehold-bench";
+/// The header of a table whose lines are [`Row`]s.
+const USUAL_HEADER: &str = "| what | leasehold | baseline | its figure | ratio |";
 
 /// A row that the benchmarks have printed.
 #[derive(Debug, PartialEq)]
@@ -107,14 +109,11 @@ fn compare_timed_parts(release: &Release, parts: &[&str]) -> Result<()> {
     crate::servers::ready()?;
     let released = compat::released_benchmarks(release, &BUILD)?.join(PROGRAM);
     let current = build()?;
-    let mut table =
-        format!("| what | baseline | this release | {:.8} |\n|---|---|---|---|\n", release.commit);
     for part in parts {
-        let released_rows = measure(&released, part)?;
-        let current_rows = measure(&current, part)?;
-        table += &side_by_side(current_rows, released_rows);
+        let released_table = measure(&released, part)?;
+        let current_table = measure(&current, part)?;
+        println!("## {part}\n\n{}", report(&current_table, &released_table, release.commit));
     }
-    println!("{table}");
     Ok(())
 }
 
@@ -123,12 +122,22 @@ fn build() -> Result<PathBuf> {
     Ok(crate::target().join(PROGRAM))
 }
 
-fn measure(program: &Path, part: &str) -> Result<Vec<Row>> {
+/// Runs one part, and returns its table as Markdown.
+fn measure(program: &Path, part: &str) -> Result<String> {
     let mut command = Command::new(program);
     command.args(["--only", part]).stderr(Stdio::inherit());
     let output = command.output().with_context(|| format!("cannot start {}", program.display()))?;
     ensure!(output.status.success(), "{} ended with {} in the part {part}", program.display(), output.status);
-    Ok(rows(&String::from_utf8_lossy(&output.stdout)))
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Merges the two tables of a part. Those with columns of their own cannot be merged, and follow each other.
+fn report(current: &str, released: &str, commit: &str) -> String {
+    if !current.contains(USUAL_HEADER) {
+        return format!("This release:\n\n{current}\n{commit:.8}:\n\n{released}");
+    }
+    let lines = side_by_side(rows(current), rows(released));
+    format!("| what | baseline | this release | {commit:.8} |\n|---|---|---|---|\n{lines}")
 }
 
 fn rows(markdown: &str) -> Vec<Row> {
@@ -182,4 +191,13 @@ fn rows_are_paired_by_their_name_and_baseline() {
         side_by_side(rows(&format!("{header}{current}")), rows(&format!("{header}{released}"))),
         "| calls | locks | 9/s, 3.00× | 6/s, 2.00× |\n| calls | SQL | 9/s, 1.00× | 6/s, 0.75× |\n| time |  | 2 µs |  |\n"
     );
+}
+
+#[test]
+fn a_table_with_columns_of_its_own_keeps_all_figures_of_both_releases() {
+    let header = "| case | offered | leasehold | baseline | its figure |\n|---|---|---|---|---|\n";
+    let current = format!("{header}| Redis | 20/s | 9/s | `SET NX` | 19/s |\n");
+    let released = format!("{header}| Redis | 22/s | 0/s | `SET NX` | 21/s |\n");
+    let text = report(&current, &released, "b1414364");
+    assert!(text.contains(&current) && text.contains(&released), "{text}");
 }
