@@ -212,6 +212,16 @@ pub trait Writer: Sync {
     fn is_of(&self, lease: &LeaseName) -> bool {
         self.issuer().is_none_or(|issuer| issuer == lease)
     }
+
+    /// Reports that the resource of `mark` has refused this writer's token. An adapter calls this once for
+    /// each refusal, in place of [`Stale::logged`].
+    ///
+    /// A term, its grant and its permits tell their node, which counts and traces the refusal, and makes the
+    /// lease's next token high enough. The term goes on, unless the writer is an
+    /// [`Access`](crate::resource::Access). A bare token has no node, so the default only logs.
+    fn refused(&self, mark: &Mark, stale: Stale) {
+        let _ = stale.logged(&mark.resource);
+    }
 }
 
 impl Writer for Fence {
@@ -232,6 +242,10 @@ impl Writer for Permit {
     fn is_shared(&self) -> bool {
         self.is_shared_hold()
     }
+
+    fn refused(&self, mark: &Mark, stale: Stale) {
+        self.listener.report(mark, stale);
+    }
 }
 
 impl Writer for Grant {
@@ -245,6 +259,10 @@ impl Writer for Grant {
 
     fn is_shared(&self) -> bool {
         self.claim().attempt.is_shared()
+    }
+
+    fn refused(&self, mark: &Mark, stale: Stale) {
+        self.listener().report(mark, stale);
     }
 }
 
@@ -263,6 +281,10 @@ impl<W: Writer + ?Sized> Writer for &W {
 
     fn is_shared(&self) -> bool {
         (*self).is_shared()
+    }
+
+    fn refused(&self, mark: &Mark, stale: Stale) {
+        (*self).refused(mark, stale);
     }
 }
 

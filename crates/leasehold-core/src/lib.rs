@@ -14,8 +14,8 @@
 //!   [`Defeat`].
 //! * Time: [`Clock`] and [`Moment`]; [`Timing`], the checked durations of a lease; [`Stalls`] of a runtime;
 //!   [`backoff`].
-//! * [`fenced`]: fencing token checks for resources. [`handoff`]: the handoff protocol. [`schedule`]: the
-//!   times at which a job is due, and which of them have run.
+//! * [`fenced`]: fencing token checks for resources. [`resource`]: what a term can open.
+//! * [`handoff`]: the handoff protocol. [`schedule`]: the times at which a job is due, and which have run.
 
 #[doc(hidden)]
 mod compat;
@@ -31,6 +31,9 @@ mod machines;
 pub mod memory;
 mod model;
 mod notify_on_drop;
+#[doc(hidden)]
+pub mod refusals;
+pub mod resource;
 pub mod schedule;
 #[doc(hidden)]
 pub mod sync;

@@ -9,6 +9,7 @@
 pub use self::GrantWriter as Keeper;
 use crate::{
     Claim, Clock, Fence, LeaseName, Moment, ReplicaId,
+    refusals::ListenerId,
     standing::{Lost, LostCause},
 };
 use std::{
@@ -47,6 +48,8 @@ struct GrantState {
     trusted_until: AtomicU64,
     /// Why the term ended. Unset until [`GrantWriter::end`] is called, even if the deadline has passed.
     cause: OnceLock<LostCause>,
+    /// Who is told if a resource refuses the token.
+    listener: ListenerId,
 }
 
 /// The value of `trusted_until` once the term has ended.
@@ -60,6 +63,7 @@ pub struct Permit {
     // A permit is `Copy`, so it keeps a hash instead of the name of its lease.
     name_hash: u64,
     is_shared: bool,
+    pub(crate) listener: ListenerId,
 }
 
 fn hash_name(name: &LeaseName) -> u64 {
@@ -134,12 +138,25 @@ impl GrantWriter {
     /// Creates the grant of `claim`, which is trusted until the given moment of `clock`.
     #[must_use]
     pub fn new(claim: Claim, trusted_until: Moment, clock: Arc<dyn Clock>) -> Self {
+        Self::with_listener(claim, trusted_until, clock, ListenerId::default())
+    }
+
+    /// Like [`Self::new`], but the grant and its permits report refusals to `listener`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_listener(
+        claim: Claim,
+        trusted_until: Moment,
+        clock: Arc<dyn Clock>,
+        listener: ListenerId,
+    ) -> Self {
         let state = Arc::new(GrantState {
             name_hash: hash_name(&claim.name),
             claim,
             clock,
             trusted_until: AtomicU64::new(trusted_until.as_nanos()),
             cause: OnceLock::new(),
+            listener,
         });
         Self(Grant { state, all: None })
     }
@@ -183,6 +200,10 @@ impl Grant {
     #[must_use]
     pub fn limited_by(&self, all: Arc<[Self]>) -> Self {
         Self { state: self.state.clone(), all: Some(all) }
+    }
+
+    pub(crate) fn listener(&self) -> ListenerId {
+        self.state.listener
     }
 
     /// Returns the state of the grant whose trust ends first. Among ended grants, a lost one comes before a
@@ -250,6 +271,7 @@ impl Grant {
                 until,
                 name_hash: self.state.name_hash,
                 is_shared: self.claim().attempt.is_shared(),
+                listener: self.listener(),
             })
         } else {
             Err(self.to_lost())
