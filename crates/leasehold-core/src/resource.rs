@@ -8,13 +8,14 @@
 
 use crate::{BoxFuture, Fence, FencedError, Grant, LeaseName, Lost, Mark, Stale, Writer};
 use std::{fmt, sync::Arc, time::Duration};
+use tokio::time::Instant;
 
 /// Something that compares fencing tokens, and that a term can open with `Term::open`.
 ///
 /// The crate `leasehold-fence` implements this for PostgreSQL, Redis and SQLite.
 ///
-/// All methods may be cancelled and repeated. In their results, [`FencedError::Unknown`] means that a later
-/// attempt may succeed, so it includes a server that cannot be reached. They must not call
+/// All methods may be cancelled, repeated and run concurrently. In their results, [`FencedError::Unknown`]
+/// means that a later attempt may succeed, so it includes a server that cannot be reached. They must not call
 /// [`Access::request`], which waits for them.
 pub trait Resource: Send + Sync + 'static {
     /// What the user reads and writes through. It keeps the [`Access`].
@@ -38,7 +39,7 @@ pub trait Resource: Send + Sync + 'static {
     }
 
     /// Checks that this process can reach the resource, and changes nothing. Elections and groups call this
-    /// every few seconds while they get no other answer, also between their terms.
+    /// once a second while they get no other answer, also between their terms.
     ///
     /// # Errors
     /// While this returns `Unknown` or stays silent, the replica leaves its work to those that reach the
@@ -74,6 +75,9 @@ pub trait Keeping: Send + Sync {
 
     fn on_result(&self, result: Result<(), &FencedError>);
 
+    /// Records the end of a write for the trace of a handoff.
+    fn on_write(&self, sent_at: Instant, outcome: &'static str);
+
     fn on_refusal(&self, mark: &Mark, stale: Stale);
 }
 
@@ -106,10 +110,11 @@ impl Access {
     /// Later doubts do not prolong the wait.
     ///
     /// # Errors
-    /// If the term ends, or if half of the time for its stop has passed. The error is never `Unknown`.
+    /// If the term ends, or if half of the time for its stop has passed. Outside of an election or a group,
+    /// also after a minute. The error is never `Unknown`.
     pub async fn request(&self) -> Result<Request, FencedError> {
         let number = self.0.next_request().await?;
-        Ok(Request { access: self.clone(), number, is_in_doubt: false })
+        Ok(Request { access: self.clone(), number, pending_since: None })
     }
 
     /// Runs `step`, and repeats it after each [`FencedError::Unknown`], with pauses of up to 2 s. Use it for
@@ -176,7 +181,8 @@ impl fmt::Debug for Access {
 pub struct Request {
     access: Access,
     number: u64,
-    is_in_doubt: bool,
+    /// When the write was sent, as long as its outcome is not known.
+    pending_since: Option<Instant>,
 }
 
 impl Request {
@@ -199,20 +205,25 @@ impl Request {
         write: impl Future<Output = Result<T, FencedError>>,
     ) -> Result<T, FencedError> {
         self.access.0.check()?;
-        self.is_in_doubt = true;
+        let sent_at = Instant::now();
+        self.pending_since = Some(sent_at);
         let result = tokio::select! {
             biased;
             result = write => self.access.report(result),
             () = self.access.0.closed() => Err(FencedError::unknown("the term has ended before the answer came")),
         };
-        self.is_in_doubt = result.as_ref().is_err_and(FencedError::is_unknown);
+        if !result.as_ref().is_err_and(FencedError::is_unknown) {
+            self.pending_since = None;
+            self.access.0.on_write(sent_at, if result.is_ok() { "written" } else { "failed" });
+        }
         result
     }
 }
 
 impl Drop for Request {
     fn drop(&mut self) {
-        if self.is_in_doubt {
+        if let Some(sent_at) = self.pending_since {
+            self.access.0.on_write(sent_at, "unknown");
             self.access.0.clone().on_doubt(self.number);
         }
     }
