@@ -6,7 +6,9 @@
 //!
 //! The mark is stored in the resource. The type [`Mark`] is only the key that identifies it.
 
-use crate::{Fence, Grant, LeaseName, Lost, NameError, Permit, ResourceName, Stale, causes};
+use crate::{
+    Fence, Grant, LeaseName, Lost, NameError, Permit, ResourceName, Stale, causes, refusals::ListenerId,
+};
 use std::{error::Error, fmt, sync::Arc, time::Duration};
 
 /// Identifies a mark: the resource, and the lease whose fencing tokens it compares.
@@ -218,9 +220,15 @@ pub trait Writer: Sync {
     ///
     /// A term, its grant and its permits tell their node, which counts and traces the refusal, and makes the
     /// lease's next token high enough. The term goes on, unless the writer is an
-    /// [`Access`](crate::resource::Access). A bare token has no node, so the default only logs.
+    /// [`Access`](crate::resource::Access). A bare token has no node, so its refusal is only logged.
     fn refused(&self, mark: &Mark, stale: Stale) {
-        let _ = stale.logged(&mark.resource);
+        self.listener().report(mark, stale);
+    }
+
+    /// Identifies the node that has acquired the token.
+    #[doc(hidden)]
+    fn listener(&self) -> ListenerId {
+        ListenerId::default()
     }
 }
 
@@ -243,8 +251,8 @@ impl Writer for Permit {
         self.is_shared_hold()
     }
 
-    fn refused(&self, mark: &Mark, stale: Stale) {
-        self.listener.report(mark, stale);
+    fn listener(&self) -> ListenerId {
+        self.listener
     }
 }
 
@@ -261,8 +269,8 @@ impl Writer for Grant {
         self.claim().attempt.is_shared()
     }
 
-    fn refused(&self, mark: &Mark, stale: Stale) {
-        self.listener().report(mark, stale);
+    fn listener(&self) -> ListenerId {
+        self.listener_id()
     }
 }
 
@@ -285,6 +293,10 @@ impl<W: Writer + ?Sized> Writer for &W {
 
     fn refused(&self, mark: &Mark, stale: Stale) {
         (*self).refused(mark, stale);
+    }
+
+    fn listener(&self) -> ListenerId {
+        (*self).listener()
     }
 }
 

@@ -6,7 +6,9 @@
 //!
 //! A write is *in doubt* if it was dropped under way, or if its outcome is unknown.
 
-use crate::{BoxFuture, Fence, FencedError, Grant, LeaseName, Lost, Mark, Stale, Writer};
+use crate::{
+    BoxFuture, Fence, FencedError, Grant, LeaseName, Lost, Mark, Stale, Writer, refusals::ListenerId,
+};
 use std::{fmt, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
@@ -167,6 +169,10 @@ impl Writer for Access {
 
     fn refused(&self, mark: &Mark, stale: Stale) {
         self.0.on_refusal(mark, stale);
+    }
+
+    fn listener(&self) -> ListenerId {
+        self.0.grant().listener()
     }
 }
 

@@ -75,7 +75,9 @@ impl Win {
         };
         ctx.events.emit_for_claim(&claim, acquired, options.is_quiet);
 
-        let mut state = ClaimState::new(GrantWriter::new(claim, trusted_until, ctx.clock.clone()), ctx.now());
+        let grant =
+            GrantWriter::with_listener(claim, trusted_until, ctx.clock.clone(), ctx.refusal_listener());
+        let mut state = ClaimState::new(grant, ctx.now(), ctx.resource_telemetry.clone());
         state.store = Some(Arc::downgrade(ctx.store.shared()));
         state.predecessor = predecessor;
         state.inherited = inherited;

@@ -8,13 +8,25 @@ use crate::{
         floors::Floors, handle::StoreHandle, messenger::MessengerMsg, store_client::StoreClientMsg,
         watcher::WatcherMsg,
     },
-    observe::{event::Events, measurement::Meters, origins::Origins, probe::Probe, spans::Traces},
+    observe::{
+        event::{Events, Happening},
+        measurement::Meters,
+        origins::Origins,
+        probe::Probe,
+        resources::ResourceTelemetry,
+        spans::Traces,
+        telemetry,
+    },
     stop_plan::StopPlan,
     stopped::WorstOutcome,
     support::alarm::Alarm,
     term::WalkBudget,
 };
-use leasehold_core::{Claim, Clock, Moment, ReplicaId, Stale, WallClock, fenced::MAX_JUMP};
+use leasehold_core::{
+    Clock, LeaseName, Mark, Moment, ReplicaId, Stale, WallClock,
+    fenced::MAX_JUMP,
+    refusals::{Listener, ListenerId},
+};
 use ractor::{ActorCell, ActorId, ActorRef};
 use std::{
     ops::Deref,
@@ -42,6 +54,10 @@ pub(crate) struct Shared {
     /// Measures stalls of the runtimes.
     pub(crate) probe: Probe,
     pub(crate) traces: Traces,
+    pub(crate) is_metered: bool,
+    pub(crate) resource_telemetry: Arc<ResourceTelemetry>,
+    /// See [`Context::refusal_listener`].
+    pub(crate) refusals: OnceLock<Listener>,
     /// The runtime of the workers: the one on which the node was started.
     pub(crate) worker_runtime: Handle,
     /// The runtime of leasehold's own actors. This is `worker_runtime`, unless the node was built with
@@ -100,16 +116,45 @@ impl Context {
         self.store.capabilities().wake_up * 2
     }
 
-    /// Records that a resource has accepted a higher fencing token than that of `claim`, so that later terms,
-    /// in any process, get a token above it.
+    /// Records that a resource has accepted a higher fencing token than a term of `lease` has, so that later
+    /// terms, in any process, get a token above it.
     ///
     /// Ignores a token that is more than [`MAX_JUMP`] ahead. Otherwise one corrupt value at a resource could
     /// exhaust the range of tokens.
-    pub(crate) fn on_outranked(&self, claim: &Claim, stale: Stale) {
-        let jump = stale.highest.get().saturating_sub(claim.fence.get());
+    pub(crate) fn on_outranked(&self, lease: &LeaseName, stale: Stale) {
+        let jump = stale.highest.get().saturating_sub(stale.presented.get());
         if jump <= MAX_JUMP {
-            self.floors.raise(&claim.name, Some(stale.highest));
-            let _ = self.store_client.cast(StoreClientMsg::Outranked(claim.clone()));
+            self.floors.raise(lease, Some(stale.highest));
+            let _ = self
+                .store_client
+                .cast(StoreClientMsg::Outranked { lease: lease.clone(), replica: self.replica.clone() });
+        }
+    }
+
+    /// Returns where the grants of this node report that a resource has refused their token.
+    pub(crate) fn refusal_listener(&self) -> ListenerId {
+        let listen = || {
+            let shared = Arc::downgrade(&self.0);
+            Listener::new(move |mark, stale| {
+                if let Some(shared) = shared.upgrade() {
+                    Self(shared).on_refused(mark, stale);
+                }
+            })
+        };
+        self.refusals.get_or_init(listen).id()
+    }
+
+    /// Counts and traces a refusal, and makes the next token of its lease high enough. The term goes on.
+    fn on_refused(&self, mark: &Mark, stale: Stale) {
+        let Mark { resource, lease } = mark;
+        let fence = stale.presented;
+        self.traces.record_refused_write(lease, resource, &stale, &self.origins.of(lease, fence));
+        let event = Happening::StaleRefused { resource: resource.as_str().into(), stale };
+        self.events.emit_unlogged(lease, Some(fence), event);
+        telemetry::token_refused(mark, stale, self.is_metered);
+        // A term that is refused again and again must not cost the store a request each time.
+        if self.floors.get(lease) < Some(stale.highest) {
+            self.on_outranked(lease, stale);
         }
     }
 

@@ -603,7 +603,8 @@ impl ElectionState {
             Callback::new(move |()| drop(election.cast(ElectionMsg::Term(TermEvent::Started(fence)))));
         let health = self.args.health.clone();
         let add_dependency = Callback::new(move |check| health.add_dependency(check));
-        let leadership = Leadership::new(add_dependency, warmth, takeover_trace, on_started);
+        let leadership =
+            Leadership::new(add_dependency, self.args.health.monitors(), warmth, takeover_trace, on_started);
 
         let ctx = &self.args.ctx;
         let worker = ElectedWorker::new(ctx.root.get_id());

@@ -8,7 +8,6 @@
 
 mod entities;
 mod plain;
-mod stop_request;
 
 pub use crate::{
     health::{Health, Ring, Witnesses},
@@ -22,12 +21,11 @@ pub use crate::{
         loads::PublishedLoads,
         suspects::{Pause, Suspects},
     },
-    term::{Gate, Intercepted, panic_text},
+    term::{Gate, Intercepted, StopRequest, panic_text},
     unfit::Unfit,
 };
 pub use entities::{Handler, HandlerActor, Input};
 pub use plain::{Notices, Plain};
-pub use stop_request::StopRequest;
 
 use crate::{
     ElectionBuilder, Node, Stopped, Term,

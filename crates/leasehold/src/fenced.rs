@@ -4,15 +4,16 @@
 //! no token: it is the key (resource and lease name) under which that token is stored.
 
 use crate::{context::Context, error::StartError, node::Node, observe::event::Happening};
-use leasehold_core::{Admit, Fence, FencedError, Mark, Writer, fenced::compare};
+use leasehold_core::{Admit, Fence, FencedError, Mark, Writer, fenced::compare, refusals::ListenerId};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::{fmt, marker::PhantomData};
 use tokio::sync::oneshot;
 
 /// A value in an actor that remembers the highest accepted fencing token, and refuses writes with lower ones.
 ///
-/// Use it for a resource in this process, such as a file, a cache, or a connection to a server that allows
-/// one writer. Clones are cheap, and share the same resource.
+/// Use it on the receiving side of a server, for a value that lives in this process. It knows nothing of other
+/// processes, so open a connection to a device with [`Term::open_actor`](crate::Term::open_actor) instead.
+/// Clones are cheap, and share the same resource.
 ///
 /// # Examples
 /// ```
@@ -54,6 +55,8 @@ type Write<R> = Box<dyn FnOnce(Result<&mut R, FencedError>) + Send>;
 /// One write: its fencing token, and a function that receives the resource or the error.
 pub(crate) struct FencedMsg<R> {
     fence: Fence,
+    /// The node of the writer, to which the caller reports a refusal.
+    listener: ListenerId,
     write: Write<R>,
 }
 
@@ -98,10 +101,10 @@ impl<R: Send + 'static> Actor for FencedActor<R> {
     async fn handle(
         &self,
         _: ActorRef<FencedMsg<R>>,
-        FencedMsg { fence, write }: FencedMsg<R>,
+        FencedMsg { fence, listener, write }: FencedMsg<R>,
         state: &mut FencedState<R>,
     ) -> Result<(), ActorProcessingErr> {
-        match state.admit(fence).await {
+        match state.admit(fence, listener).await {
             Ok(()) => write(Ok(&mut state.resource)),
             Err(error) => write(Err(error)),
         }
@@ -111,11 +114,13 @@ impl<R: Send + 'static> Actor for FencedActor<R> {
 
 impl<R> FencedState<R> {
     /// Accepts and remembers a fencing token, unless a higher one was accepted before. A token below
-    /// `highest` is reported in a span and an event. With a durable mark, the store must accept a new token
-    /// too.
-    async fn admit(&mut self, fence: Fence) -> Result<(), FencedError> {
+    /// `highest` is reported in a span and an event, unless its writer does that on this node. With a durable
+    /// mark, the store must accept a new token too.
+    async fn admit(&mut self, fence: Fence, listener: ListenerId) -> Result<(), FencedError> {
         if let Err(error) = compare(self.highest, fence) {
-            if let FencedError::Stale(stale) = error {
+            if let FencedError::Stale(stale) = error
+                && listener != self.ctx.refusal_listener()
+            {
                 let Mark { resource, lease } = &self.mark;
                 let origin = self.ctx.origins.of(lease, fence);
                 self.ctx.traces.record_refused_write(lease, resource, &stale, &origin);
@@ -169,9 +174,16 @@ impl<R: Send + 'static> Fenced<R> {
         let (result_tx, result_rx) = oneshot::channel();
         let write_and_reply: Write<R> = Box::new(move |resource| drop(result_tx.send(resource.map(write))));
         self.actor
-            .cast(FencedMsg { fence, write: write_and_reply })
+            .cast(FencedMsg { fence, listener: writer.listener(), write: write_and_reply })
             .map_err(|_| FencedError::failed(ActorGone))?;
-        result_rx.await.map_err(|_| FencedError::unknown(ActorGone))?
+        let result = result_rx.await.map_err(|_| FencedError::unknown(ActorGone))?;
+        // A bare token would only log the refusal again.
+        if let Err(FencedError::Stale(stale)) = &result
+            && writer.listener() != ListenerId::default()
+        {
+            writer.refused(&self.mark, *stale);
+        }
+        result
     }
 }
 

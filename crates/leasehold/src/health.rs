@@ -14,6 +14,7 @@ pub use witness::{Ring, Witnesses};
 
 use crate::{
     handoff::{Progress, Requester},
+    reachability::Monitors,
     support::reply::Callback,
     unfit::{Check, Unfit},
 };
@@ -63,6 +64,8 @@ struct Checks {
     network: Option<Network>,
     /// The checks of what the workers depend on, such as a database.
     dependencies: watch::Sender<Vec<Check>>,
+    /// The sources of the checks of opened resources.
+    monitors: Arc<Monitors>,
     /// Whether another replica could take over. Only a group without another active member clears this.
     has_successor: watch::Sender<bool>,
     /// Limits the concurrent handoffs to [`MAX_HANDOFFS`].
@@ -99,7 +102,7 @@ impl Health {
     fn from_parts(network: Option<Network>, dependencies: Vec<Check>, handoffs: Arc<Semaphore>) -> Self {
         let dependencies = watch::Sender::new(dependencies);
         let has_successor = watch::Sender::new(true);
-        Self(Arc::new(Checks { network, dependencies, has_successor, handoffs }))
+        Self(Arc::new(Checks { network, dependencies, monitors: Arc::default(), has_successor, handoffs }))
     }
 
     /// Returns a copy of the network checks, for replicas that check each other's reachability through
@@ -142,6 +145,10 @@ impl Health {
             }
             is_new
         });
+    }
+
+    pub(crate) fn monitors(&self) -> Arc<Monitors> {
+        self.0.monitors.clone()
     }
 
     /// Returns why this replica is unfit, if it is.

@@ -48,7 +48,7 @@
 //! | keep one leader, which runs a future or an actor | [`ElectionBuilder`], [`Election`], [`Worker`], [`Notice`] |
 //! | ask before each round whether this replica leads | [`LeaderElector`], [`LeaderGuard`] |
 //! | check, in your work, that the lease is still held | [`Term`], [`Permit`], [`Lost`] |
-//! | refuse the writes of former holders | [`Fence`], [`Fenced`], and the crate [`leasehold-fence`] |
+//! | read and write data that former holders cannot change | [`Term::open`], [`resource`], and the crate [`leasehold-fence`] |
 //! | spread work over the replicas | [`shards`] |
 //! | call the leader, or the owner of a key, from any replica | the crate [`leasehold-service`] |
 //! | keep a durable state for each key, or a worker's checkpoint | the crate [`leasehold-entity`] |
@@ -92,6 +92,8 @@ pub mod observe;
 #[doc(hidden)]
 pub mod presence;
 mod queue;
+mod reachability;
+pub mod resource;
 pub mod schedule;
 #[cfg(feature = "postgres")]
 pub mod session_lock;

@@ -10,6 +10,7 @@ pub(crate) mod incidents;
 pub(crate) mod measurement;
 pub(crate) mod origins;
 pub(crate) mod probe;
+pub(crate) mod resources;
 pub(crate) mod sightings;
 pub(crate) mod spans;
 pub(crate) mod standing;

@@ -182,7 +182,7 @@ fn new_term(lock: &SessionLock, runtime: &Handle) -> Term {
         fence: lock.fence(),
     };
     let grant = GrantWriter::new(claim, lock.trusted_until(), clock.clone());
-    let claim_state = ClaimState::new(grant, clock.now());
+    let claim_state = ClaimState::new(grant, clock.now(), Arc::default());
     Term::new(claim_state, Arc::new(WorkState::new(clock, runtime.clone(), None)))
 }
 

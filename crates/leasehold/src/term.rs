@@ -7,7 +7,7 @@
 //!   (`liveness`), whether it is asked to stop (`quiesce`), and what only an election needs (`leadership`).
 //!
 //! `elected` ties holds to the elected worker that takes them, `forest` tracks the linked descendants of the
-//! term's actors, and `pacer` makes busy work yield.
+//! term's actors, `resources` has what it has opened, and `pacer` makes busy work yield.
 //!
 //! A *hold* is a single use of a lease, whereas an election campaigns again after each term. A lease is
 //! *trusted* until its ttl, less a safety margin, has passed since the last successful renewal was sent.
@@ -25,6 +25,8 @@ mod notice;
 mod pacer;
 mod panic;
 mod quiesce;
+mod resources;
+mod stop_request;
 mod supervised;
 mod work;
 
@@ -37,13 +39,16 @@ pub(crate) use leadership::{Leadership, WarmUpOutput, Warmth};
 pub use notice::{Notice, Pulse};
 pub(crate) use pacer::paced;
 pub use panic::panic_text;
+pub use resources::{OnFailure, OpenedActor};
+pub use stop_request::StopRequest;
 pub(crate) use supervised::{EndRecord, Supervised};
 pub(crate) use work::WorkState;
 
 use crate::{observe::event::WorkerOutcome, support::reply::Reply};
 use leasehold_core::{
     EncodeError, Fence, Grant, LeaseName, Lost, LostCause, Note, NoteTooLarge, Permit, PermitError,
-    Predecessor, ReplicaId, TraceContext, UnreadableNote, WorkEnd, Writer, sync::lock,
+    Predecessor, ReplicaId, Stale, TraceContext, UnreadableNote, WorkEnd, Writer, refusals::ListenerId,
+    sync::lock,
 };
 use serde::{Serialize, de::DeserializeOwned};
 use std::{fmt, sync::Arc, time::Duration};
@@ -54,8 +59,9 @@ const MAX_LOAD: f64 = 1e30;
 /// A handle to one term: an unbroken period in which this replica holds a lease under one fencing token. Each
 /// worker receives the term in which it runs.
 ///
-/// Call [`Term::check`] before each unit of work, and send [`Term::fence`] with every write to the protected
-/// resource. `Term` is cheap to clone, and clones share the same term.
+/// [Open](Term::open) the protected resource, and read and write through its handle. Where that is not
+/// possible, call [`Term::check`] before each unit of work, and send [`Term::fence`] with every write.
+/// `Term` is cheap to clone, and clones share the same term.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -590,7 +596,8 @@ impl Term {
         self.work.liveness.heartbeat();
     }
 
-    /// Reports that a fenced resource refused this term's fencing token as stale. The term ends now.
+    /// Reports that a fenced resource refused this term's fencing token as stale. The term ends now. An
+    /// [opened](Self::open) resource does this by itself.
     ///
     /// Releasing the lease then raises the store's token counter above the token that the resource has
     /// accepted, so the next term, in any process, can write again. This repairs a store that has lost its
@@ -598,7 +605,7 @@ impl Term {
     ///
     /// If the accepted token is implausibly high, the resource's record of it is corrupt, and you must repair
     /// that record by hand.
-    pub fn outranked(&self, stale: leasehold_core::Stale) {
+    pub fn outranked(&self, stale: Stale) {
         self.claim.report_outranked(stale);
     }
 }
@@ -622,6 +629,10 @@ impl Writer for Term {
 
     fn is_shared(&self) -> bool {
         self.grant().is_shared()
+    }
+
+    fn listener(&self) -> ListenerId {
+        self.grant().listener()
     }
 }
 

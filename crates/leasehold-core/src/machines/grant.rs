@@ -202,7 +202,7 @@ impl Grant {
         Self { state: self.state.clone(), all: Some(all) }
     }
 
-    pub(crate) fn listener(&self) -> ListenerId {
+    pub(crate) fn listener_id(&self) -> ListenerId {
         self.state.listener
     }
 
@@ -271,7 +271,7 @@ impl Grant {
                 until,
                 name_hash: self.state.name_hash,
                 is_shared: self.claim().attempt.is_shared(),
-                listener: self.listener(),
+                listener: self.listener_id(),
             })
         } else {
             Err(self.to_lost())

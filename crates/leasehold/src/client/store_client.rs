@@ -33,7 +33,7 @@ use crate::{
 };
 use in_flight::InFlight;
 use leasehold_core::{
-    AttemptId, Claim, Clock, LeaseName, LeaseRecord, StoreError, store::SharedRecord, tenure::Action,
+    AttemptId, Clock, LeaseName, LeaseRecord, ReplicaId, StoreError, store::SharedRecord, tenure::Action,
 };
 use leftovers::Leftovers;
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
@@ -74,7 +74,7 @@ pub(crate) enum StoreClientMsg {
     Release(ReleaseRequest),
     /// A resource has refused the fencing token of this claim. Raise the store's counter, in case the claim
     /// is already over and its release cannot do so.
-    Outranked(Claim),
+    Outranked { lease: LeaseName, replica: ReplicaId },
     /// Read a record. `within` is the minimum timeout; a slow server gets longer.
     Inspect { name: LeaseName, within: Duration, done: Reply<Result<LeaseRecord, StoreError>> },
     /// Read a record with its sharers, without reusing a request in flight. The read has the timeout of a
@@ -171,7 +171,7 @@ impl Actor for StoreClient {
             StoreClientMsg::Urgent => {}
             StoreClientMsg::SendRenewals => in_flight.send_renewals(),
             StoreClientMsg::Release(request) => in_flight.release(request),
-            StoreClientMsg::Outranked(claim) => in_flight.on_outranked(claim),
+            StoreClientMsg::Outranked { lease, replica } => in_flight.on_outranked(lease, replica),
             StoreClientMsg::Inspect { name, within, done } => in_flight.inspect(name, within, done),
             StoreClientMsg::InspectAnew { name, done } => in_flight.inspect_anew(name, done),
             StoreClientMsg::Inspected { name, answer } => in_flight.on_inspected(&name, &answer),

@@ -210,7 +210,7 @@ impl RenewerState {
         args.term.claim.on_outranked(move |stale| {
             // Record the higher token here and not in the renewer, because it matters even after the renewer
             // has ended.
-            ctx.on_outranked(&claim, stale);
+            ctx.on_outranked(&claim.name, Stale { presented: claim.fence, ..stale });
             renewer.call(RenewerMsg::Outranked(stale));
         });
         Self {

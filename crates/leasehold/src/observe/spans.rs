@@ -14,8 +14,8 @@ use super::{
     telemetry::TARGET,
 };
 use leasehold_core::{
-    AcquireRequest, Claim, Fence, Granted, LeaseName, Predecessor, Renew, ReplicaId, ResourceName, Stale,
-    StoreError, TraceContext,
+    AcquireRequest, Claim, Fence, FencedError, Granted, LeaseName, Mark, Predecessor, Renew, ReplicaId,
+    ResourceName, Stale, StoreError, TraceContext,
     handoff::{Ask, HandoffId, Step},
     schedule::{SlotId, SlotOutcome},
 };
@@ -123,6 +123,17 @@ impl PendingSpan {
     /// Records the outcome, and ends the span.
     pub(crate) fn end(mut self, outcome: &str, failure: Option<&Failure>) {
         self.set_outcome(outcome, failure);
+    }
+
+    /// Ends the span of a step at a resource. `success` is its outcome unless there is an error.
+    pub(crate) fn end_fenced(self, success: &'static str, error: Option<&FencedError>) {
+        let outcome = match error {
+            None => success,
+            Some(FencedError::Stale(_)) => "stale",
+            Some(FencedError::Lost(_)) => "lost",
+            Some(_) => "failed",
+        };
+        self.end(outcome, error.map(|error| Failure::new(outcome, error)).as_ref());
     }
 
     /// Records the outcome, but leaves the span open until `self` is dropped.
@@ -403,6 +414,41 @@ impl Traces {
         );
         self.link(&span, acquired_in);
         let _entered = span.enter();
+    }
+
+    /// Opens the span in which a term raises its mark at a resource.
+    pub(crate) fn fence_open(&self, mark: &Mark, fence: Fence, parent: &TraceContext) -> PendingSpan {
+        let span = fallible_span!(
+            parent: local_parent(parent), "fence.open", lease = %mark.lease, resource = %mark.resource,
+            fence = integer(fence.get()), outcome = Empty,
+        );
+        self.pending(span, parent, "the caller has stopped waiting")
+    }
+
+    /// Opens the span in which a write in doubt is settled.
+    pub(crate) fn fence_settle(&self, mark: &Mark, fence: Fence, parent: &TraceContext) -> PendingSpan {
+        let span = fallible_span!(
+            parent: None, "fence.settle", lease = %mark.lease, resource = %mark.resource,
+            fence = integer(fence.get()), outcome = Empty,
+        );
+        self.pending(span, parent, "the term has ended first")
+    }
+
+    /// Records a term's last write to a resource in the trace of its stop. Only now is it known to be the last.
+    pub(crate) fn record_last_write(
+        &self,
+        mark: &Mark,
+        outcome: &str,
+        took: Duration,
+        ago: Duration,
+        parent: &TraceContext,
+    ) {
+        let span = info_span!(
+            parent: None, "fence.last_write", lease = %mark.lease, resource = %mark.resource, outcome,
+            took_ms = integer(took.as_millis()), ago_ms = integer(ago.as_millis()),
+        );
+        // This runs in a destructor.
+        catch_subscriber_panic(|| drop(self.child(span, parent).entered()));
     }
 
     /// Opens the span of a release request.

@@ -7,7 +7,7 @@
 use super::{failure::truncate, incidents::Incidents, subscriber::catch_subscriber_panic};
 use crate::log_or_count;
 use leasehold_core::{
-    Claim, LeaseName, Message, Release, ReplicaId, Retry, Scope, StoreError, Timing,
+    Claim, LeaseName, Mark, Message, Release, ReplicaId, Retry, Scope, Stale, StoreError, Timing,
     schedule::{Definition, Slot, SlotOutcome, Timetable},
 };
 use std::{fmt, time::Duration};
@@ -299,4 +299,23 @@ pub(crate) fn message_unreadable(message: &Message, why: &dyn fmt::Display) {
 
 pub(crate) fn message_ignored(kind: &str, from: &ReplicaId) {
     debug!(kind, %from, "a message of an unknown kind was ignored");
+}
+
+pub(crate) fn resource_failed(Mark { resource, lease }: &Mark, message: &'static str, cause: &str) {
+    warn!(%lease, %resource, error = &*truncate(cause), "{message}");
+}
+
+pub(crate) fn resource_recovered(Mark { resource, lease }: &Mark) {
+    info!(%lease, %resource, "a resource answers again");
+}
+
+/// Logs the line of [`Stale::logged`], under its target. `counted` tells the layer that counts those lines
+/// whether the node's meters have seen this refusal.
+pub(crate) fn token_refused(Mark { resource, lease }: &Mark, stale: Stale, counted: bool) {
+    let Stale { presented, highest } = stale;
+    catch_subscriber_panic(|| {
+        tracing::info!(
+            target: Stale::LOG_TARGET, %resource, %presented, %highest, %lease, counted, "stale fence refused"
+        );
+    });
 }

@@ -10,7 +10,7 @@ use crate::{
 };
 use futures_util::FutureExt;
 use leasehold_core::{
-    Moment, WorkEnd,
+    LostCause, Moment, WorkEnd,
     schedule::{Definition, SlotOutcome},
 };
 use std::{
@@ -85,6 +85,12 @@ impl Job {
             },
             None => future.await,
         };
+
+        // A resource has refused a write, so the job has not done its work, whatever it returns.
+        if let Some(LostCause::Stale(stale)) = term.grant().cause() {
+            term.work_ended(WorkEnd::Failed);
+            return failed_outcome(&stale.to_string());
+        }
 
         // The task that holds the lease goes on to record the outcome and then returns normally, so the term
         // would count as finished. Mark it as failed, unless it already has another ending.

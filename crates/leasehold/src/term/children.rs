@@ -77,6 +77,9 @@ struct ChildSet {
     supervisor: Option<ActorCell>,
     /// The supervision trees below the actors. Created with the first actor.
     forest: Option<Arc<Forest>>,
+    /// The keepers of the opened resources. They are a set of their own, which ends last, because stopping
+    /// descendants may still write.
+    keepers: Option<Arc<Children>>,
     /// The node's budget for walking actor trees. `None` under a session lock, which has no node.
     walk_budget: Option<WalkBudget>,
     /// Work that depends on this term keeps a receiver, and the join waits until all receivers are dropped.
@@ -238,6 +241,51 @@ impl Children {
         Ok(actor_ref)
     }
 
+    /// Spawns the keeper of a resource, whose failure ends the term. Like a blocking call, this is possible
+    /// for as long as descendants are stopping.
+    pub(super) fn spawn_keeper<A: Actor<Arguments = ()>>(
+        &self,
+        keeper: A,
+    ) -> Result<ActorRef<A::Msg>, SpawnErr> {
+        let keepers = self.keepers().ok_or_else(|| SpawnErr::StartupFailed(Box::new(TermIsOver)))?;
+        keepers.spawn_actor(keeper, (), None)
+    }
+
+    /// Returns the set of keepers, and creates it on first use. Returns `None` once all work has ended.
+    fn keepers(&self) -> Option<Arc<Self>> {
+        let mut running = lock(&self.registry.running);
+        if running.refuses_blocking_calls {
+            return None;
+        }
+        if running.keepers.is_none() {
+            let keepers = Self {
+                renewer: self.renewer.clone(),
+                origin: self.origin.clone(),
+                ..Self::new(self.worker_runtime.clone(), self.elected_worker())
+            };
+            lock(&keepers.registry.running).walk_budget.clone_from(&running.walk_budget);
+            let registry = Arc::downgrade(&self.registry);
+            keepers.on_failure(move |error| {
+                if let Some(registry) = registry.upgrade() {
+                    registry.report_failure(error);
+                }
+            });
+            running.keepers = Some(Arc::new(keepers));
+        }
+        running.keepers.clone()
+    }
+
+    /// Ends the term as the failure of a keeper does, unless all work has ended.
+    pub(super) fn report_keeper_failure(&self, error: Arc<str>) {
+        if let Some(keepers) = self.keepers() {
+            keepers.registry.report_failure(error);
+        }
+    }
+
+    pub(super) const fn worker_runtime(&self) -> &Handle {
+        &self.worker_runtime
+    }
+
     /// Returns the [`Root`] for a new actor, which makes its linked descendants end with the term.
     pub(crate) fn root(&self, role: Role) -> Root {
         self.root_in(&mut lock(&self.registry.running), role)
@@ -313,6 +361,7 @@ impl Children {
     /// begun keep running.
     pub(crate) fn abort(&self) {
         lock(&self.registry.running).close(Kill::All);
+        self.abort_keepers();
     }
 
     /// Like [`abort`](Self::abort), but spares linked descendants that are already stopping or draining.
@@ -327,22 +376,24 @@ impl Children {
     /// until they return.
     pub(super) async fn join(&self) {
         let mut running = self.close_and_take();
-        while running.tasks.join_next().await.is_some() {}
-        for actor in running.actors.values() {
-            let _ = actor.wait(None).await;
-        }
-        if let Some(forest) = &running.forest {
-            // Boxed to keep the future of a hold small, since few holds have actors.
-            Box::pin(forest.join()).await;
-        }
+        running.join_tasks_and_actors().await;
         if let Some(mut calls) = self.take_blocking_calls() {
             while calls.join_next().await.is_some() {}
+        }
+        if let Some(keepers) = self.abort_keepers() {
+            Box::pin(async { keepers.close_and_take().join_tasks_and_actors().await }).await;
         }
         if let Some(dependents) = &running.dependents {
             dependents.closed().await;
         }
         // All of this work has ended, so the term that it depends on may now be released.
         drop(running.parent_guard);
+    }
+
+    fn abort_keepers(&self) -> Option<Arc<Self>> {
+        let keepers = lock(&self.registry.running).keepers.clone()?;
+        keepers.abort();
+        Some(keepers)
     }
 
     /// Closes the set and takes the children out of it, so that they can be awaited without the lock.
@@ -355,6 +406,8 @@ impl Children {
             refuses_blocking_calls: running.refuses_blocking_calls,
             blocking_calls: running.blocking_calls.take(),
             forest: running.forest.clone(),
+            keepers: running.keepers.take(),
+            walk_budget: running.walk_budget.take(),
             ..ChildSet::default()
         };
         std::mem::replace(&mut *running, closed_set)
@@ -396,6 +449,17 @@ impl ChildSet {
         }
         if which == Kill::All || !self.has_stopping_descendants() {
             self.refuse_blocking_calls();
+        }
+    }
+
+    async fn join_tasks_and_actors(&mut self) {
+        while self.tasks.join_next().await.is_some() {}
+        for actor in self.actors.values() {
+            let _ = actor.wait(None).await;
+        }
+        if let Some(forest) = &self.forest {
+            // Boxed to keep the future of a hold small, since few holds have actors.
+            Box::pin(forest.join()).await;
         }
     }
 

@@ -4,14 +4,14 @@
 //! of it: the fencing token, and until when it is valid. A *note* is the bytes that one term leaves for the
 //! next. A term is *outranked* when a resource has accepted a higher fencing token than its own.
 
-use crate::support::reply::Callback;
+use crate::{observe::resources::ResourceTelemetry, support::reply::Callback};
 use leasehold_core::{
     GrantWriter, LeaseName, LostCause, Moment, Note, NoteTooLarge, Predecessor, Stale, Store, TraceContext,
     sync::lock,
 };
 use std::{
     sync::{
-        Mutex, OnceLock, Weak,
+        Arc, Mutex, OnceLock, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -34,6 +34,7 @@ pub(crate) struct ClaimState {
     pub(crate) max_note: usize,
     /// The trace of the acquire, which later spans of the term link to.
     pub(crate) acquired_in: TraceContext,
+    pub(crate) resource_telemetry: Arc<ResourceTelemetry>,
     /// The note to store with the release.
     note: Mutex<Option<Note>>,
     /// Whether `Term::pass_on` was called, so that the next term inherits what this one did.
@@ -60,7 +61,7 @@ struct Latency {
 
 impl ClaimState {
     /// Creates a claim that has no store and no predecessor, and a note limit of zero bytes.
-    pub(crate) fn new(grant: GrantWriter, now: Moment) -> Self {
+    pub(crate) fn new(grant: GrantWriter, now: Moment, resource_telemetry: Arc<ResourceTelemetry>) -> Self {
         Self {
             grant,
             store: None,
@@ -69,6 +70,7 @@ impl ClaimState {
             inherited: None,
             max_note: 0,
             acquired_in: TraceContext::NONE,
+            resource_telemetry,
             note: Mutex::new(None),
             is_passed_on: AtomicBool::new(false),
             last_check_in: AtomicU64::new(now.as_nanos()),

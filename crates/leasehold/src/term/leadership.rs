@@ -5,7 +5,7 @@
 //! leaves for the next.
 
 use super::interception::Interceptor;
-use crate::{support::reply::Callback, unfit::Check};
+use crate::{reachability::Monitors, support::reply::Callback, unfit::Check};
 use leasehold_core::{LeaseName, TraceContext, WorkEnd, sync::lock};
 use std::{
     any::{Any, type_name},
@@ -50,6 +50,8 @@ pub(crate) struct WorkerStopReason {
 pub(crate) struct Leadership {
     /// Registers a health check with the election, for a dependency that its workers need.
     pub(crate) on_need: Callback<Check>,
+    /// Watches the resources that the terms of the election or group open.
+    pub(super) monitors: Arc<Monitors>,
     /// The trace of the takeover. It is empty unless the term has begun by a handoff.
     pub(super) takeover_trace: TraceContext,
     /// Tells the election that the worker can do its work from now on.
@@ -76,6 +78,7 @@ pub(crate) struct Leadership {
 impl Leadership {
     pub(crate) fn new(
         on_need: Callback<Check>,
+        monitors: Arc<Monitors>,
         warmth: Warmth,
         takeover_trace: TraceContext,
         on_started: Callback<()>,
@@ -87,6 +90,7 @@ impl Leadership {
         };
         Self {
             on_need,
+            monitors,
             takeover_trace,
             on_started,
             on_root_stopping: OnceLock::new(),

@@ -10,6 +10,7 @@ use super::{
     leadership::Leadership,
     liveness::Liveness,
     quiesce::Quiesce,
+    resources::Resources,
     supervised::EndRecord,
 };
 use leasehold_core::{Clock, WorkEnd, sync::lock};
@@ -25,6 +26,7 @@ pub(crate) struct WorkState {
     pub(crate) liveness: Liveness,
     /// The request to finish the current work and return.
     pub(crate) quiesce: Quiesce,
+    pub(crate) resources: Resources,
     leadership: Option<Box<Leadership>>,
     /// Whether the user's code has been called. If not, the term is released as unused.
     has_begun: AtomicBool,
@@ -40,6 +42,7 @@ impl WorkState {
             children: Children::new(worker_runtime, worker),
             liveness: Liveness::new(clock),
             quiesce: Quiesce::default(),
+            resources: Resources::default(),
             leadership: None,
             has_begun: AtomicBool::new(false),
             end: Mutex::default(),

@@ -25,6 +25,7 @@ mod overdue;
 mod queues;
 mod refusals;
 mod renewals;
+mod resources;
 mod round_trips;
 mod runtimes;
 mod schedules;

@@ -17,7 +17,7 @@ use crate::{
     support::reply::Reply,
 };
 use leasehold_core::{
-    Acquire, AttemptId, Claim, LeaseName, LeaseRecord, Moment, StoreError, StoreErrorKind, Verb,
+    Acquire, AttemptId, LeaseName, LeaseRecord, Moment, ReplicaId, StoreError, StoreErrorKind, Verb,
     driver::link::as_renewal, store::SharedRecord,
 };
 use ractor::ActorRef;
@@ -284,11 +284,11 @@ impl InFlight {
     }
 
     /// Raises the store's fencing counter to the highest known token, after a resource has refused the token
-    /// of `claim`.
-    pub(super) fn on_outranked(&mut self, claim: Claim) {
-        let Some(floor) = self.shared.floors.get(&claim.name) else { return };
+    /// of a term of `lease`.
+    pub(super) fn on_outranked(&mut self, lease: LeaseName, replica: ReplicaId) {
+        let Some(floor) = self.shared.floors.get(&lease) else { return };
         let store = self.shared.short_timeout_store.clone();
-        self.spawn(async move { settle::raise_counter(&store, &claim, floor).await });
+        self.spawn(async move { settle::raise_counter(&store, lease, replica, floor).await });
     }
 
     /// Reads a lease. If such a read is already in flight, shares its answer and its timeout instead.

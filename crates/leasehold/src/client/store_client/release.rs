@@ -184,7 +184,7 @@ impl<'a> ReleaseTask<'a> {
         }
         // If the claim was already over, its release has not raised the counter.
         if let Some(floor) = floor {
-            Box::pin(settle::raise_counter(store, &claim, floor)).await;
+            Box::pin(settle::raise_counter(store, claim.name.clone(), claim.replica.clone(), floor)).await;
         }
     }
 }

@@ -11,7 +11,7 @@ mod tests;
 use crate::{client::handle::StoreHandle, observe::telemetry, support::seed};
 use leasehold_core::{
     Acquire, AcquireRequest, AttemptId, Claim, Fence, LeaseName, LeaseRecord, LeaseState, NotHolder,
-    Predecessor, Release, ReleaseOptions, Retry, StoreError, TraceContext, Verb, backoff::Backoff,
+    Predecessor, Release, ReleaseOptions, ReplicaId, Retry, StoreError, TraceContext, Verb, backoff::Backoff,
 };
 use std::time::Duration;
 use tokio::{
@@ -132,11 +132,10 @@ pub(super) async fn release_unused(store: &StoreHandle, claim: &Claim) -> Search
     }
 }
 
-/// Raises the fencing counter of a vacant lease to `floor`, by acquiring and releasing it. `outranked` is a
+/// Raises the fencing counter of a vacant lease to `floor`, by acquiring and releasing it. This is for a
 /// claim whose token a resource has refused as too low, and whose own release could not raise the counter. A
 /// held lease is left alone: the resource will refuse its holder too, which then does the same.
-pub(super) async fn raise_counter(store: &StoreHandle, outranked: &Claim, floor: Fence) {
-    let Claim { name, replica, .. } = outranked.clone();
+pub(super) async fn raise_counter(store: &StoreHandle, name: LeaseName, replica: ReplicaId, floor: Fence) {
     let ttl = store.limit(Verb::Acquire).clamp(store.capabilities().min_ttl, store.capabilities().max_ttl);
     let attempt = AttemptId::random();
     let trace = TraceContext::NONE;

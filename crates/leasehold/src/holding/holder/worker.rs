@@ -9,7 +9,7 @@ use crate::{
     support::reply::Callback,
     term::{Leadership, Notice, Term, WorkerPhase},
 };
-use leasehold_core::{Moment, Note};
+use leasehold_core::{Moment, Note, TraceContext};
 use ractor::ActorCell;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::oneshot, time::Instant};
@@ -81,6 +81,9 @@ impl HeldWorker {
             self.note_rx = Some(note_rx);
             // ractor runs the handler in the span in which its message was sent.
             let span = open_span();
+            if let Some(span) = &span {
+                term.work.resources.set_stop_trace(term.claim.resource_telemetry.traces.of(span));
+            }
             let _entered = span.as_ref().map(Span::enter);
             notify.call(Notice::Quiesce { within, done: note_tx.into() });
         }
@@ -96,6 +99,7 @@ impl HeldWorker {
         self.stopping_since = None;
         self.note_rx = None;
         term.work.quiesce.halfway().send_replace(None);
+        term.work.resources.set_stop_trace(TraceContext::NONE);
         term.work.set_phase(WorkerPhase::Working);
         let State::Spawned(notify) = &self.state else { return None };
         let (resumed_tx, resumed_rx) = oneshot::channel();

@@ -1,8 +1,7 @@
-//! Lets other leasehold crates cut a wait short when a term is asked to stop.
+//! Cuts a wait short when a term is asked to stop.
 //!
-//! A *term* is one uninterrupted holding of a lease. A request to stop gives the term's worker a deadline,
-//! and may be withdrawn again. The watched value is the instant halfway to that deadline, or `None` while
-//! there is no request.
+//! A request to stop gives the worker a deadline, and may be withdrawn again. The watched value is the instant
+//! halfway to that deadline, or `None` while there is no request.
 
 use crate::Term;
 use std::future::pending;

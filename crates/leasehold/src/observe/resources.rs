@@ -1,0 +1,48 @@
+//! The warnings of opened resources.
+
+use super::{cause::error_pattern, spans::Traces, telemetry};
+use leasehold_core::{FencedError, Mark, causes, sync::lock};
+use std::{collections::BTreeMap, sync::Mutex, time::Duration};
+use tokio::time::Instant;
+
+/// An outage hits all terms of a node at once, so each warning is logged once in this time.
+const WARNING_PERIOD: Duration = Duration::from_secs(30);
+/// How many different warnings are logged in one period.
+const MAX_WARNINGS: usize = 32;
+
+/// What the resources of all terms of a node report to.
+#[derive(Debug, Default)]
+pub(crate) struct ResourceTelemetry {
+    pub(crate) traces: Traces,
+    /// When each recent warning was logged.
+    logged_at: Mutex<BTreeMap<String, Instant>>,
+}
+
+impl ResourceTelemetry {
+    pub(crate) fn new(traces: Traces) -> Self {
+        Self { traces, logged_at: Mutex::default() }
+    }
+
+    /// Logs a warning, unless a term has recently logged the same for a resource of this name.
+    pub(crate) fn warn(&self, mark: &Mark, message: &'static str, cause: &str) {
+        let key = format!("{} {message} {}", mark.resource, error_pattern(cause, mark.lease.as_str()));
+        let mut logged_at = lock(&self.logged_at);
+        logged_at.retain(|_, at| at.elapsed() < WARNING_PERIOD);
+        if logged_at.len() >= MAX_WARNINGS || logged_at.contains_key(&key) {
+            return;
+        }
+        logged_at.insert(key, Instant::now());
+        drop(logged_at);
+        telemetry::resource_failed(mark, message, cause);
+    }
+}
+
+/// Returns the text of an error without its verdict on a write, which would mislead for any other step.
+pub(crate) fn cause_of(error: &FencedError) -> String {
+    match error {
+        FencedError::Failed(cause) | FencedError::Unknown(cause) => {
+            causes("", &**cause).trim_start_matches(": ").to_owned()
+        }
+        error => error.to_string(),
+    }
+}

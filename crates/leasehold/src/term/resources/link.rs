@@ -1,0 +1,293 @@
+//! Connects the [`Access`] of one handle to its term, its keeper and the replica's health.
+
+use super::{
+    entry::{Entry, Kind},
+    keeper::{ChildSpec, KeeperMsg, LastWrite, Status},
+};
+use crate::{
+    observe::resources::{ResourceTelemetry, cause_of},
+    reachability::{Monitor, Probe},
+    term::{StopRequest, Term},
+};
+use leasehold_core::{
+    BoxFuture, FencedError, Grant, Mark, ResourceName, Stale, TraceContext, Writer,
+    driver::link::backoff,
+    resource::{Access, Keeping, Resource},
+    sync::lock,
+};
+use ractor::{ActorCell, ActorStatus};
+use std::{
+    sync::{Arc, Mutex, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep},
+};
+
+const MIN_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
+/// A caller that waits for this long causes a warning, because a silent server causes no error.
+const WARN_AFTER: Duration = Duration::from_secs(10);
+/// A request that begins late in a stop may be the last flush, so it gets some time too.
+const MIN_WAIT: Duration = Duration::from_secs(2);
+/// A hold cannot hand over. If it waited for ever, one replica that is cut off would block the lease for all.
+const MAX_WAIT_OF_HOLD: Duration = Duration::from_mins(1);
+
+/// A [`Resource`] without its types.
+pub(super) trait Adapter: Probe {
+    fn settle<'a>(&'a self, access: &'a Access, request: u64) -> BoxFuture<'a, Result<(), FencedError>>;
+}
+
+impl<R: Resource> Adapter for R {
+    fn settle<'a>(&'a self, access: &'a Access, request: u64) -> BoxFuture<'a, Result<(), FencedError>> {
+        Box::pin(Resource::settle(self, access, request))
+    }
+}
+
+pub(super) struct Link {
+    term: Term,
+    entry: Arc<Entry>,
+    /// `None` if the resource is the user's actor.
+    adapter: Option<Arc<dyn Adapter>>,
+    /// Set for an adapter in an election or a group.
+    monitor: Option<Arc<Monitor>>,
+    /// Why the last attempt has failed, for the error of a caller that gives up.
+    last_failure: Mutex<Option<String>>,
+}
+
+impl Link {
+    pub(super) fn new(
+        term: &Term,
+        name: &str,
+        kind: Kind,
+        adapter: Option<Arc<dyn Adapter>>,
+    ) -> Result<Arc<Self>, FencedError> {
+        term.check()?;
+        if term.is_shared() {
+            return Err(FencedError::Shared { lease: term.name().clone() });
+        }
+        let resource = ResourceName::new(name).map_err(FencedError::failed)?;
+        let entry = term.work.resources.entry(term, Mark { resource, lease: term.name().clone() }, kind)?;
+        let monitor = match (term.work.leadership(), &adapter) {
+            (Some(leadership), Some(adapter)) => leadership.monitors.watch(
+                &entry.mark,
+                adapter.clone(),
+                term.work.children.worker_runtime(),
+                &leadership.on_need,
+            ),
+            _ => None,
+        };
+        Ok(Arc::new(Self { term: term.clone(), entry, adapter, monitor, last_failure: Mutex::default() }))
+    }
+
+    fn telemetry(&self) -> &ResourceTelemetry {
+        &self.term.claim.resource_telemetry
+    }
+
+    fn is_elected(&self) -> bool {
+        self.term.work.leadership().is_some()
+    }
+
+    /// Runs `open` in its span. A leader's first opening belongs to the takeover, and any other to its caller.
+    pub(super) async fn trace_open<T>(
+        &self,
+        open: BoxFuture<'_, Result<T, FencedError>>,
+    ) -> Result<T, FencedError> {
+        let traces = &self.telemetry().traces;
+        let caller = traces.here();
+        let is_first = !self.entry.was_traced.swap(true, Relaxed);
+        let is_takeover = is_first && (self.is_elected() || caller.is_none());
+        let parent = if is_takeover { self.term.start_trace() } else { &caller };
+        let span = traces.fence_open(self.mark(), self.term.fence(), parent);
+        let result = open.await;
+        span.end_fenced("opened", result.as_ref().err());
+        result
+    }
+
+    /// Waits for the doubts that exist now, so that later ones cannot starve the caller.
+    pub(super) async fn wait_until_settled(&self) -> Result<(), FencedError> {
+        // A loop that retries at once on a closed resource must not keep its thread.
+        tokio::task::coop::consume_budget().await;
+        let doubts = *lock(&self.entry.doubts);
+        self.wait_for(|status| (status.settled >= doubts).then_some(())).await
+    }
+
+    pub(super) async fn start_actor(&self, spec: ChildSpec) -> Result<(), FencedError> {
+        let (done, result) = oneshot::channel();
+        let _ = self.entry.keeper.cast(KeeperMsg::Start { spec, done });
+        tokio::select! {
+            biased;
+            Ok(result) = result => result,
+            error = self.wait_limit() => Err(error),
+        }
+    }
+
+    /// Returns the user's actor, and waits for it during a restart.
+    pub(super) async fn running_actor(&self) -> Result<ActorCell, FencedError> {
+        self.wait_until_settled().await?;
+        self.wait_for(|status| {
+            status.actor.clone().filter(|actor| actor.get_status() <= ActorStatus::Running)
+        })
+        .await
+    }
+
+    /// Waits until `find` gets a value from the keeper's status, and checks that the resource is still open.
+    async fn wait_for<T>(&self, find: impl Fn(&Status) -> Option<T>) -> Result<T, FencedError> {
+        let mut status = self.entry.status.clone();
+        let found = async {
+            loop {
+                self.check()?;
+                if let Some(value) = find(&status.borrow_and_update()) {
+                    return Ok(value);
+                }
+                // If the channel is closed, the next check fails.
+                let _ = status.changed().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            result = found => result,
+            error = self.wait_limit() => Err(error),
+        }
+    }
+
+    /// Warns while a caller waits. Returns when a hold has waited long enough.
+    async fn watch_long_wait(&self) {
+        let mut waited = Duration::ZERO;
+        while self.is_elected() || waited < MAX_WAIT_OF_HOLD {
+            sleep(WARN_AFTER).await;
+            waited += WARN_AFTER;
+            self.telemetry().warn(self.mark(), "requests are waiting for a resource", &self.wait_cause());
+        }
+    }
+
+    fn wait_cause(&self) -> String {
+        lock(&self.last_failure)
+            .clone()
+            .unwrap_or_else(|| "it does not answer, or its pool is busy".to_owned())
+    }
+
+    fn closed_error(&self) -> FencedError {
+        match self.term.check() {
+            Err(lost) => lost.into(),
+            Ok(_) => FencedError::failed(format!("{} is closed, because its term is ending", self.mark())),
+        }
+    }
+
+    async fn settle(
+        self: Arc<Self>,
+        adapter: Arc<dyn Adapter>,
+        request: u64,
+        caller: TraceContext,
+    ) -> Result<(), FencedError> {
+        let span = self.telemetry().traces.fence_settle(self.mark(), self.term.fence(), &caller);
+        let access = Access::new(self);
+        let result = access.retry_without_limit(|| adapter.settle(&access, request)).await;
+        span.end_fenced("settled", result.as_ref().err());
+        result
+    }
+}
+
+impl Keeping for Link {
+    fn mark(&self) -> &Mark {
+        &self.entry.mark
+    }
+
+    fn grant(&self) -> &Grant {
+        self.term.grant()
+    }
+
+    fn check(&self) -> Result<(), FencedError> {
+        self.term.check()?;
+        if self.entry.status.has_changed().is_err() {
+            return Err(self.closed_error());
+        }
+        Ok(())
+    }
+
+    fn closed(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            let mut status = self.entry.status.clone();
+            while status.changed().await.is_ok() {}
+        })
+    }
+
+    fn wait_limit(&self) -> BoxFuture<'_, FencedError> {
+        Box::pin(async {
+            let stop = StopRequest::of(&self.term);
+            let halfway = async {
+                sleep(MIN_WAIT).await;
+                stop.halfway().await;
+            };
+            let when = tokio::select! {
+                biased;
+                () = self.closed() => return self.closed_error(),
+                () = halfway => "because the worker must stop",
+                () = self.watch_long_wait() => "after a minute",
+            };
+            FencedError::failed(format!("gave up waiting for {} {when}: {}", self.mark(), self.wait_cause()))
+        })
+    }
+
+    fn next_request(&self) -> BoxFuture<'_, Result<u64, FencedError>> {
+        Box::pin(async {
+            self.wait_until_settled().await?;
+            Ok(self.entry.last_request.fetch_add(1, Relaxed) + 1)
+        })
+    }
+
+    fn back_off(&self, failures: u32) -> BoxFuture<'_, ()> {
+        let step = MIN_BACKOFF.saturating_mul(2_u32.saturating_pow(failures));
+        Box::pin(sleep(backoff(step, MAX_BACKOFF).next_delay()))
+    }
+
+    fn on_doubt(self: Arc<Self>, request: u64) {
+        let caller = self.telemetry().traces.here();
+        // The count rises here, so that no later request overtakes the message. The lock keeps the messages in
+        // the order of the count.
+        let mut doubts = lock(&self.entry.doubts);
+        *doubts += 1;
+        if let Some(adapter) = &self.adapter {
+            let settle = self.clone().settle(adapter.clone(), request, caller);
+            let _ = self.entry.keeper.cast(KeeperMsg::Settle(Box::pin(settle)));
+        } else {
+            // The keeper may be waiting for the actor's `pre_start`, which would wait for this doubt.
+            let message = format!("{}: only a new term can settle the write of an actor", self.mark());
+            self.term.work.children.report_keeper_failure(message.into());
+        }
+    }
+
+    fn on_result(&self, result: Result<(), &FencedError>) {
+        match result {
+            Ok(()) => {
+                *lock(&self.last_failure) = None;
+                if let Some(monitor) = &self.monitor {
+                    monitor.on_answer();
+                }
+            }
+            Err(error @ FencedError::Unknown(_)) => {
+                let cause = cause_of(error);
+                self.telemetry().warn(self.mark(), "a request to a resource has failed", &cause);
+                *lock(&self.last_failure) = Some(cause);
+            }
+            Err(FencedError::Stale(stale)) => {
+                // A plain adapter that was given the access has reported this refusal already.
+                if !self.entry.was_refused.load(Relaxed) {
+                    self.on_refusal(self.mark(), *stale);
+                }
+            }
+            Err(_) => {}
+        }
+    }
+
+    fn on_write(&self, sent_at: Instant, outcome: &'static str) {
+        *lock(&self.entry.last_write) = Some(LastWrite { sent_at, ended_at: Instant::now(), outcome });
+    }
+
+    fn on_refusal(&self, mark: &Mark, stale: Stale) {
+        self.entry.was_refused.store(true, Relaxed);
+        self.term.refused(mark, stale);
+        self.term.outranked(stale);
+    }
+}
