@@ -6,13 +6,14 @@ use leasehold::store::Stale;
 use opentelemetry_sdk::trace::SdkTracer;
 use std::{any::type_name, fmt, sync::Arc};
 use tracing::{
-    Event, Subscriber,
+    Event, Metadata, Subscriber,
     field::{Field, Visit},
     level_filters::LevelFilter,
+    subscriber::Interest,
 };
 use tracing_subscriber::{
     Layer, Registry,
-    filter::{Targets, filter_fn},
+    filter::{DynFilterFn, Targets},
     layer::{Context, Identity},
     registry::LookupSpan,
 };
@@ -44,8 +45,17 @@ pub(crate) fn refusals<S>(meter: Arc<Meter>) -> impl Layer<S> + Send + Sync
 where
     S: Subscriber + for<'a> LookupSpan<'a> + Send + Sync,
 {
-    RefusalCounter { meter }
-        .with_filter(filter_fn(|metadata| metadata.is_event() && metadata.target() == Stale::LOG_TARGET))
+    // A question such as `log_enabled!`, which sqlx asks, leaves the answers of all filters behind. The next
+    // event inherits them, unless its own filters are asked each time.
+    let filter = DynFilterFn::new(|metadata: &Metadata<'_>, _: &Context<'_, S>| is_refusal(metadata))
+        .with_callsite_filter(
+            |metadata| if is_refusal(metadata) { Interest::sometimes() } else { Interest::never() },
+        );
+    RefusalCounter { meter }.with_filter(filter)
+}
+
+fn is_refusal(metadata: &Metadata<'_>) -> bool {
+    metadata.is_event() && metadata.target() == Stale::LOG_TARGET
 }
 
 /// Returns a no-op layer. It has a filter where possible, because an unfiltered layer would enable every span
@@ -72,7 +82,9 @@ impl<S: Subscriber> Layer<S> for RefusalCounter {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let mut visitor = ResourceVisitor::default();
         event.record(&mut visitor);
-        self.meter.record_refusal(visitor.resource.as_deref().unwrap_or_default());
+        if !visitor.is_counted {
+            self.meter.record_refusal(visitor.resource.as_deref().unwrap_or_default());
+        }
     }
 }
 
@@ -80,6 +92,8 @@ impl<S: Subscriber> Layer<S> for RefusalCounter {
 #[derive(Default)]
 struct ResourceVisitor {
     resource: Option<String>,
+    /// Whether a node has passed the refusal to its meters.
+    is_counted: bool,
 }
 
 impl Visit for ResourceVisitor {
@@ -87,6 +101,10 @@ impl Visit for ResourceVisitor {
         if field.name() == "resource" {
             self.resource = Some(value.to_owned());
         }
+    }
+
+    fn record_bool(&mut self, field: &Field, value: bool) {
+        self.is_counted |= field.name() == "counted" && value;
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {

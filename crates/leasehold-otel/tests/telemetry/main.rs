@@ -8,6 +8,7 @@ mod external;
 mod log;
 mod metrics;
 mod page;
+mod resources;
 mod rig;
 mod secrets;
 mod subscribers;

@@ -15,7 +15,7 @@ use tracing::{Instrument, info_span, subscriber::DefaultGuard};
 use tracing_subscriber::layer::SubscriberExt;
 
 /// Telemetry for one thread, and so for one test.
-fn traced() -> (Collector, Rig, DefaultGuard) {
+pub(crate) fn traced() -> (Collector, Rig, DefaultGuard) {
     let collector = Collector::start().unwrap();
     let rig = Rig::start(Telemetry::builder("test").otlp(collector.url()));
     // A log beside it takes all there is: ractor's spans, too, which are open as long as their actors.
@@ -24,7 +24,7 @@ fn traced() -> (Collector, Rig, DefaultGuard) {
     (collector, rig, tracing::subscriber::set_default(subscriber))
 }
 
-fn named<'a>(spans: &'a [Span], name: &str) -> Vec<&'a Span> {
+pub(crate) fn named<'a>(spans: &'a [Span], name: &str) -> Vec<&'a Span> {
     spans.iter().filter(|span| span.name == name).collect()
 }
 

@@ -35,6 +35,7 @@ mod rejections;
 mod repairs;
 mod replay;
 mod resharding;
+mod resources;
 mod rollouts;
 mod scripts;
 mod shards;
