@@ -9,6 +9,9 @@
 //!  new holder, fence 8               BEGIN ── accept(8) waits ─────┴─✓ ── UPDATE … ── COMMIT
 //!  old holder, fence 7                                                      BEGIN ── accept(7) ✗ stale, nothing is written
 //! ```
+//! Begin with [`Database`], which a term opens on your pool. It also makes sure that no earlier write lands
+//! after you have read. The other calls only check the token, and use the same marks.
+//!
 //! [`write()`] runs a whole transaction, [`accept`] adds the check to your own transaction, and
 //! [`FenceTrigger`] makes a table check every write. Other programs check a token with the SQL function
 //! `fenced`, which [`install_marks`] creates. The lease may be kept in any store.
@@ -24,16 +27,22 @@
 //!   token run concurrently. Later ones queue behind a waiting one, so a former holder cannot keep the new
 //!   one out.
 //! * That wait is [limited](#if-the-old-holder-is-in-the-way).
-//! * The server ends the transaction of a paused writer when it has been idle for as long as the writer's
-//!   lease could be trusted.
+//! * The server ends the transaction of a paused writer when it has been [idle](#idle-transactions) for too long.
 //!
 //! # What is not guaranteed
 //! * While no higher fencing token waits, statements have no time limit, because the lease is renewed while
 //!   they run.
-//! * If the work between two statements takes longer than the lease can be trusted, the server also ends the
-//!   transaction. Do such work before the transaction.
 //! * If the mark is lost with the database, or restored to an earlier state, fencing tokens that were refused
 //!   before are accepted again.
+//!
+//! # Idle transactions
+//! The server ends a transaction that waits too long for its next statement, so do slow work before it.
+//!
+//! | writer | limit | the session's own `idle_in_transaction_session_timeout` |
+//! |---|---|---|
+//! | an [`Opened`] database | the longest time for which it has seen the lease trusted, and at least 5 s | applies if it is lower |
+//! | a term | the time for which the lease is still trusted | applies if it is lower |
+//! | a permit or a bare token | 5 min | replaces the limit |
 //!
 //! # If the old holder is in the way
 //! | after | the new holder |
@@ -70,20 +79,28 @@
 //! [`leasehold_postgres_locks`] describes when the outcome of a transaction is unknown.
 
 mod column;
+mod database;
 pub(crate) mod holders;
 pub(crate) mod idle;
 pub(crate) mod install;
 mod known_fence;
 mod marks;
 pub(crate) mod once;
+mod opened;
+pub(crate) mod outage;
+mod pool;
 pub(crate) mod refused;
+pub(crate) mod statements;
 pub(crate) mod trigger;
 
 pub use column::FenceColumn;
+pub use database::Database;
 pub use install::install_marks;
 pub use marks::{Marks, accept, retire, write};
 pub use once::{OnceError, SlotTransaction, exactly_once};
+pub use opened::{Opened, Transaction};
 pub use refused::{commit, refused, sql_state};
+pub use statements::Isolation;
 #[allow(deprecated, reason = "`present` is re-exported for compatibility")]
 pub use trigger::{FenceTrigger, present};
 

@@ -1,7 +1,8 @@
 //! Fenced, exactly-once and locked transactions on PostgreSQL, through a pool of sqlx.
 //!
-//! Wrap your pool in a [`Database`] (`db` below), and call [`write`](Database::write),
-//! [`exactly_once`](Database::exactly_once) or [`exclusive`](Database::exclusive).
+//! Wrap your pool in a [`Database`] (`db` below), and let a term [open](Opened) it. For single transactions,
+//! call [`write`](Database::write), [`exactly_once`](Database::exactly_once) or
+//! [`exclusive`](Database::exclusive).
 //!
 //! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] identifies one
 //! by resource and lease. A *term* is the time for which one holder has the lease, under one token.
@@ -27,18 +28,25 @@
 //!   `ignore_startup_parameters = extra_float_digits` there.
 //! - The feature also builds tokio-postgres. Fence columns, session locks and row claims need that client.
 
+mod abandon;
 mod error;
 mod lock;
 mod once;
+mod opened;
+mod resource;
+mod step;
 mod transaction;
 
+pub use crate::postgres::Isolation;
 pub use error::{TransactionError, refused, sql_state};
 pub use leasehold_postgres_locks::{Identifier, Key, TransactionLock};
+pub use opened::{Opened, Transaction};
 
 use crate::{
     Retirement, keep,
-    postgres::{HAS_RAISED_COLUMN, SCHEMA, idle, install, retire_sql, trigger::present_sql},
+    postgres::{HAS_RAISED_COLUMN, SCHEMA, idle, install, refused::Report, retire_sql, trigger::present_sql},
 };
+use error::convert;
 use leasehold_core::{FencedError, Mark, Writer};
 use leasehold_postgres_locks::work::SAVEPOINT;
 use sqlx::{AssertSqlSafe, Executor, PgConnection, PgPool, Row};
@@ -103,7 +111,7 @@ impl Database {
             self.install_in(&mut tx).await.map_err(|error| TransactionError::Work(refused(error)));
         let result = finish(tx, install_result).await;
         guard.return_to_pool();
-        result.map_err(TransactionError::into_fenced)
+        result.map_err(|error| error.into_fenced(Report::Log))
     }
 
     /// Removes the selected marks, and returns how many. It needs the same rights as
@@ -124,7 +132,7 @@ impl Database {
 
         let result = finish(tx, removed.map_err(error::retire_refused).map_err(TransactionError::Work)).await;
         guard.return_to_pool();
-        result.map_err(TransactionError::into_fenced)
+        result.map_err(|error| error.into_fenced(Report::Log))
     }
 
     /// Creates whatever is missing or outdated, under the lock that serialises installations.
@@ -179,19 +187,19 @@ impl Database {
         }
 
         let work_result = match check_result {
-            Ok(_) => work(&mut tx).await.map_err(refused),
+            Ok(_) => work(&mut tx).await.map_err(|error| convert(error, Report::Writer(&writer))),
             Err(error) => Err(error),
         };
         let result = finish(tx, work_result.map_err(TransactionError::Work)).await;
         guard.return_to_pool();
-        result.map_err(TransactionError::into_fenced)
+        result.map_err(|error| error.into_fenced(Report::Writer(&writer)))
     }
 
     /// Checks the writer's fencing token against the mark, and raises the mark if the token is higher.
     ///
     /// Call this first in your own transaction. The transaction may then also write to tables that have a
-    /// [`FenceTrigger`](crate::postgres::FenceTrigger) for this lease. Unless the writer is a bare token, the
-    /// transaction's idle time is limited to the time for which the lease can be trusted.
+    /// [`FenceTrigger`](crate::postgres::FenceTrigger) for this lease. Its
+    /// [idle time](crate::postgres#idle-transactions) is limited.
     ///
     /// At the start of a term, also call this once outside of a transaction. Otherwise, the transaction that
     /// raises the mark blocks all others until it ends. See
@@ -223,7 +231,7 @@ impl Database {
             .bind(format!("{fence} {}", mark.lease.as_str()))
             .bind(mark.resource.as_str())
             .bind(mark.lease.as_str());
-        let row = tx.fetch_one(query).await.map_err(refused)?;
+        let row = tx.fetch_one(query).await.map_err(|error| convert(error, Report::Writer(&writer)))?;
 
         // Keep the transaction's own idle timeout if it was lower.
         let previous_timeout: String =

@@ -47,7 +47,8 @@ impl CommitError {
 }
 
 /// Classifies the error of a failed commit.
-pub(crate) fn classify_commit_error(error: Error) -> CommitError {
+#[must_use]
+pub fn classify_commit_error(error: Error) -> CommitError {
     match error.code() {
         Some(&SqlState::IN_FAILED_SQL_TRANSACTION) => CommitError::Aborted,
         Some(code) if is_gone(code) => CommitError::Ended,

@@ -4,8 +4,8 @@
 //! locks nor our fencing token. A savepoint tells the two transactions apart, and can be tested even after a
 //! statement has failed.
 
-pub use crate::commit::is_gone;
-use crate::commit::{CommitError, classify_commit_error, forget};
+use crate::commit::{CommitError, forget};
+pub use crate::commit::{classify_commit_error, is_gone};
 use std::pin::Pin;
 use tokio_postgres::Transaction;
 

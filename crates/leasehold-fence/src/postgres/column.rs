@@ -5,7 +5,10 @@ use super::{
     idle::{SET_IDLE_TIMEOUT, idle_timeout_param, restore_lower_limit},
     refused::{refused, refused_with},
 };
-use leasehold_core::{Fence, FencedError, Mark, Writer, fenced::MAX_JUMP};
+use leasehold_core::{
+    Fence, FencedError, Mark, Writer,
+    fenced::{MAX_JUMP, compare},
+};
 use leasehold_postgres_locks::{Identifier, TableName};
 use tokio_postgres::{
     GenericClient, Row,
@@ -74,8 +77,8 @@ impl FenceColumn {
     /// Call this in your own transaction, before its writes. Until the transaction ends, no other token is
     /// accepted for this row.
     ///
-    /// On success, this also limits the transaction's idle time to the time for which the writer's lease can
-    /// be trusted, unless the writer is a bare token.
+    /// On success, this also limits the transaction's [idle time](super#idle-transactions). Nothing else ends
+    /// the transaction of a paused writer, so pass the term, and not a permit or a bare token.
     ///
     /// If another transaction has locked the row, this waits for up to 30 s, or for the session's own
     /// `lock_timeout`. The timeout error lists the oldest transactions that are writing to the table.
@@ -132,7 +135,11 @@ impl FenceColumn {
                 format!("its row of {} contains {stored}, which is not a fence token", self.table),
             ));
         };
-        mark.admit(Some(highest), fence)?;
+        let comparison = compare(Some(highest), fence);
+        if let Err(FencedError::Stale(stale)) = &comparison {
+            writer.refused(mark, *stale);
+        }
+        comparison?;
         // The token is acceptable now, so the row must have changed since the UPDATE.
         Err(FencedError::failed("another transaction changed the row: repeat this transaction"))
     }

@@ -4,16 +4,20 @@
 //! The server ends the transaction when it has been idle for as long as the lease could be trusted when the
 //! fencing token was accepted. Statements may take longer, because the lease is renewed meanwhile, and a
 //! writer that waits for the server is not idle.
+//!
+//! A permit or a bare token does not say how long that is. Its limit is the session's, or else five minutes.
 
 use super::refused;
 use leasehold_core::FencedError;
 use std::time::Duration;
 use tokio_postgres::{GenericClient, Row, types::Type};
 
-/// Two select-list items: the first reads the transaction's idle timeout, and the second sets it to `$1`
-/// unless that is NULL. They must come last, where [`restore_lower_limit`] expects them.
+/// Two select-list items: the first reads the transaction's idle timeout, and the second sets it to `$1`, or
+/// to the default if that is NULL. They must come last, where [`restore_lower_limit`] expects them.
 pub(super) const SET_IDLE_TIMEOUT: &str = "pg_catalog.current_setting('idle_in_transaction_session_timeout'),
-    CASE WHEN $1 IS NOT NULL THEN pg_catalog.set_config('idle_in_transaction_session_timeout', $1, true) END";
+    CASE WHEN $1 IS NOT NULL THEN pg_catalog.set_config('idle_in_transaction_session_timeout', $1, true)
+    WHEN pg_catalog.texteq(pg_catalog.current_setting('idle_in_transaction_session_timeout'), '0')
+    THEN pg_catalog.set_config('idle_in_transaction_session_timeout', '5min', true) END";
 
 /// The statement that sets the transaction's idle timeout back to `$1`.
 pub(crate) const RESTORE: &str =

@@ -14,8 +14,8 @@ use tokio_postgres::{
 /// to date.
 ///
 /// Any number of processes may call this at once, at each start for example. The role must own the schema, or
-/// the marks must already be installed. If the role does not own the functions, those installed by releases
-/// 0.1.3 and 0.1.4 are accepted without an upgrade.
+/// the marks must already be installed. If the role does not own the functions, those installed by release
+/// 0.1.3 or later are accepted without an upgrade.
 ///
 /// # Errors
 /// [`FencedError`] with the server's message. The call can be repeated.
@@ -65,6 +65,7 @@ pub(crate) fn objects(quoted_schema: &str) -> String {
         include_str!("version.sql"),
         include_str!("marks.sql"),
         include_str!("queue.sql"),
+        include_str!("guards.sql"),
         include_str!("retire.sql"),
         include_str!("slot_mark.sql"),
         COMPAT,

@@ -10,7 +10,7 @@ use super::{
     HAS_RAISED_COLUMN, Identifier, SCHEMA,
     idle::{SET_IDLE_TIMEOUT, idle_timeout_param, restore_lower_limit},
     known_fence::KnownFence,
-    refused::{commit, not_committed, refused, refused_with, retire_advice},
+    refused::{Report, commit, convert, not_committed, refused, refused_with, retire_advice},
     retire_sql,
 };
 use crate::Retirement;
@@ -137,18 +137,20 @@ impl Marks {
         // databases, which the cache cannot tell apart.
         let can_pipeline = trusted_for.is_some() && cache_entry.is_known();
         let work_result = if can_pipeline {
-            transaction::begin(&tx, pin!(self.accept_pipelined(&tx, mark, writer, work))).await
+            transaction::begin(&tx, pin!(self.accept_pipelined(&tx, mark, &writer, work))).await
         } else {
-            if let Err(error) = self.raise_and_accept(&tx, mark, writer).await {
+            if let Err(error) = self.raise_and_accept(&tx, mark, &writer).await {
                 // The rollback is awaited, so that the client is ready again when the caller gets the error.
                 let _ = tx.rollback().await;
                 return Err(error);
             }
             cache_entry.remember();
-            work(&tx).await.map_err(refused)
+            work(&tx).await.map_err(|error| convert(error, Report::Writer(&writer)))
         };
 
-        transaction::finish(tx, work_result).await.map_err(not_committed)?
+        transaction::finish(tx, work_result)
+            .await
+            .map_err(|error| not_committed(error, Report::Writer(&writer)))?
     }
 
     /// Accepts the fencing token. If that raised the mark, it commits, and accepts the token again in a new
@@ -181,7 +183,7 @@ impl Marks {
         E: Into<Box<dyn Error + Send + Sync>>,
         F: AsyncFnOnce(&Transaction<'_>) -> Result<T, E>,
     {
-        let mut acceptance = pin!(self.accept(tx, mark, writer));
+        let mut acceptance = pin!(self.accept(tx, mark, &writer));
         let mut work_future = pin!(work(tx));
         let work_result = tokio::select! {
             biased;
@@ -196,19 +198,19 @@ impl Marks {
                 work_result
             }
         };
-        work_result.map_err(refused)
+        work_result.map_err(|error| convert(error, Report::Writer(&writer)))
     }
 
     /// Checks the writer's fencing token against the mark, and raises the mark if the token is higher. Call
     /// this in your own transaction, before its writes.
     ///
-    /// The call waits for transactions with lower tokens. Unless the writer is a bare token, it also limits
-    /// the transaction's idle time to the time for which the lease can be trusted. Earlier writes in the same
-    /// transaction are fenced too: they are rolled back if the token is refused.
+    /// The call waits for transactions with lower tokens. It also limits the transaction's
+    /// [idle time](super#idle-transactions). Earlier writes in the same transaction are fenced too: they are
+    /// rolled back if the token is refused.
     ///
     /// At the start of a term, also call this once on the client, outside of a transaction. That raises the
-    /// mark at once. Otherwise, the transaction that raises it keeps all others waiting until it ends. Above
-    /// `READ COMMITTED`, it also would not see what a former holder commits while this call waits.
+    /// mark at once. Otherwise, the transaction that raises it keeps all others waiting until it ends, and
+    /// a former holder can commit after your first read, or after your snapshot above `READ COMMITTED`.
     ///
     /// # Errors
     /// [`FencedError`]. The transaction can then only be rolled back.
@@ -254,7 +256,7 @@ impl Marks {
     }
 
     /// Accepts the fencing token, and returns whether that raised the mark ([`HAS_RAISED_SQL`]). Also limits
-    /// the transaction's idle time to the time for which the lease can be trusted.
+    /// the transaction's idle time.
     async fn check<C>(&self, tx: &C, mark: &Mark, writer: impl Writer) -> Result<bool, FencedError>
     where
         C: GenericClient + Sync,
@@ -274,7 +276,7 @@ impl Marks {
                 ],
             )
             .await
-            .map_err(refused)?;
+            .map_err(|error| convert(error, Report::Writer(&writer)))?;
         restore_lower_limit(tx, &rows, trusted_for).await?;
         rows.first().map_or(Ok(false), |row| row.try_get(HAS_RAISED_COLUMN)).map_err(refused)
     }

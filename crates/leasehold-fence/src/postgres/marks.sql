@@ -137,10 +137,11 @@ BEGIN
   RETURN NULL;
 END$$;
 
--- Makes a table check the fence token of every write. PostgreSQL fires the statement triggers only of the table that a
+-- Creates the triggers of guard_table. PostgreSQL fires the statement triggers only of the table that a
 -- statement names, so each partition, and each table that inherits, gets its own. A partition that is created later has
--- only the row triggers, which check once for each transaction.
-CREATE OR REPLACE FUNCTION @schema@.guard_table(guarded pg_catalog.regclass, resource pg_catalog.text, lease pg_catalog.text)
+-- only the row triggers, which check once for each transaction. Programs up to leasehold 0.1.10 look for this text when
+-- they start, and would put their own functions back without it.
+CREATE OR REPLACE FUNCTION @schema@.create_guards(guarded pg_catalog.regclass, resource pg_catalog.text, lease pg_catalog.text)
 RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -163,7 +164,6 @@ BEGIN
 END$$;
 
 REVOKE ALL ON TABLE @schema@.mark FROM PUBLIC;
-REVOKE ALL ON FUNCTION @schema@.fenced(pg_catalog.text, pg_catalog.text, bigint), @schema@.guard(),
-  @schema@.guard_table(pg_catalog.regclass, pg_catalog.text, pg_catalog.text) FROM PUBLIC;
--- It can do nothing that its caller cannot.
-GRANT EXECUTE ON FUNCTION @schema@.fenced(pg_catalog.varchar, pg_catalog.text, bigint) TO PUBLIC;
+REVOKE ALL ON FUNCTION @schema@.fenced(pg_catalog.text, pg_catalog.text, bigint), @schema@.guard() FROM PUBLIC;
+-- They can do nothing that their caller cannot.
+GRANT EXECUTE ON FUNCTION @schema@.fenced(pg_catalog.varchar, pg_catalog.text, bigint), @schema@.create_guards TO PUBLIC;

@@ -2,7 +2,7 @@
 //!
 //! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] is its key.
 
-use leasehold_core::{Fence, FencedError, LeaseName, Mark, ResourceName, Stale};
+use leasehold_core::{Fence, FencedError, LeaseName, Mark, ResourceName, Stale, Writer};
 use leasehold_postgres_locks::{CommitError, said as describe_error};
 use std::error::Error;
 use tokio_postgres::{Transaction, error::SqlState};
@@ -17,6 +17,27 @@ const STRAY_TOKEN: &str = "LH003";
 /// The errors with which marking a slot fails if the table is missing, or the role may not use it.
 pub(crate) const NO_MARKS: [SqlState; 3] =
     [SqlState::INVALID_SCHEMA_NAME, SqlState::UNDEFINED_TABLE, SqlState::INSUFFICIENT_PRIVILEGE];
+
+/// Who learns of a stale token when the server's error is converted. An error that is a [`FencedError`]
+/// already is not reported again.
+#[derive(Clone, Copy)]
+pub(crate) enum Report<'a> {
+    Log,
+    Writer(&'a dyn Writer),
+    /// The result goes to an `Access`, which reports it.
+    Nobody,
+}
+
+impl Report<'_> {
+    fn send(self, mark: &Mark, stale: Stale) {
+        match self {
+            Self::Writer(writer) if writer.is_of(&mark.lease) => writer.refused(mark, stale),
+            // The user's own statements may have presented the token of another lease.
+            Self::Writer(_) | Self::Log => _ = stale.logged(&mark.resource),
+            Self::Nobody => {}
+        }
+    }
+}
 
 /// A PostgreSQL error, with advice appended to its message. The wrapped error is not a `source()`, because it
 /// would repeat the same text.
@@ -45,6 +66,11 @@ pub fn sql_state(error: &FencedError) -> Option<&SqlState> {
 /// [`FencedError::Failed`], even a lost connection. So do not pass it the error of a commit, which may have
 /// succeeded: use [`commit`].
 pub fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> FencedError {
+    convert(error, Report::Log)
+}
+
+/// Like [`refused`], but reports a stale token as `report` says.
+pub(crate) fn convert(error: impl Into<Box<dyn Error + Send + Sync>>, report: Report<'_>) -> FencedError {
     let error = match error.into().downcast::<tokio_postgres::Error>() {
         Ok(error) => *error,
         Err(other) => {
@@ -53,7 +79,8 @@ pub fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> FencedError {
                 .map_or_else(FencedError::failed, |fenced_error| *fenced_error);
         }
     };
-    let refusal = error.as_db_error().and_then(|db| parse_fence_refusal(db.code().code(), db.detail()?));
+    let refusal =
+        error.as_db_error().and_then(|db| parse_fence_refusal(db.code().code(), db.detail()?, report));
     if let Some(refusal) = refusal {
         return refusal;
     }
@@ -75,21 +102,21 @@ pub(super) fn refused_with(error: tokio_postgres::Error, advice: String) -> Fenc
 /// # Errors
 /// [`FencedError::Failed`] if everything was rolled back, and otherwise [`FencedError::Unknown`].
 pub async fn commit(tx: Transaction<'_>) -> Result<(), FencedError> {
-    leasehold_postgres_locks::commit(tx).await.map_err(not_committed)
+    leasehold_postgres_locks::commit(tx).await.map_err(|error| not_committed(error, Report::Log))
 }
 
 /// Converts the error of a commit, distinguishing a definite rollback from an unknown outcome.
-pub(super) fn not_committed(error: CommitError) -> FencedError {
+pub(super) fn not_committed(error: CommitError, report: Report<'_>) -> FencedError {
     match error {
-        CommitError::Refused(error) => refused(error),
+        CommitError::Refused(error) => convert(error, report),
         error if error.is_unknown() => FencedError::unknown(error),
         error => FencedError::failed(error),
     }
 }
 
 /// Parses an error with which our SQL functions refuse a token, or returns `None` for any other error. Its
-/// detail has four lines: the resource, the lease, the writer's token and the mark. A stale token is logged.
-pub(crate) fn parse_fence_refusal(code: &str, detail: &str) -> Option<FencedError> {
+/// detail has four lines: the resource, the lease, the writer's token and the mark.
+pub(crate) fn parse_fence_refusal(code: &str, detail: &str, report: Report<'_>) -> Option<FencedError> {
     let mut lines = detail.split('\n');
     let resource = ResourceName::from_stored(lines.next()?).ok()?;
     let mark = Mark { resource, lease: LeaseName::from_stored(lines.next()?).ok()? };
@@ -102,7 +129,11 @@ pub(crate) fn parse_fence_refusal(code: &str, detail: &str) -> Option<FencedErro
     };
 
     match code {
-        STALE_TOKEN => Some(Stale { presented, highest }.logged(&mark.resource).into()),
+        STALE_TOKEN => {
+            let stale = Stale { presented, highest };
+            report.send(&mark, stale);
+            Some(stale.into())
+        }
         STRAY_TOKEN => Some(FencedError::Stray { presented, highest }),
         _ => None,
     }

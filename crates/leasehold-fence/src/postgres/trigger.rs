@@ -7,7 +7,7 @@ use super::{
     SCHEMA,
     idle::{SET_IDLE_TIMEOUT, idle_timeout_param, restore_lower_limit},
     marks::HAS_RAISED_SQL,
-    refused,
+    refused::{Report, convert, refused},
 };
 use leasehold_core::{FencedError, Mark, Writer};
 use leasehold_postgres_locks::{Identifier, TableName, is_refusal, said as describe_error};
@@ -42,6 +42,10 @@ pub(crate) fn present_sql(schema: &str) -> String {
 /// For a partition that is created later, only row changes are checked. Create the triggers again to check
 /// its TRUNCATE too. The table's owner and superusers can disable the triggers, and they do not fire in
 /// sessions with `session_replication_role = replica`.
+///
+/// The triggers admit one lease. For a table that all shards or partitions of a group write, run
+/// `SELECT leasehold.guard_table_for_group('invoice', 'invoices', 'GROUP')` in place of [`Self::install`].
+/// Each shard then presents its token with the mark of its own lease.
 ///
 /// ```
 /// use leasehold_fence::{Mark, postgres::FenceTrigger};
@@ -103,7 +107,8 @@ impl FenceTrigger {
             (&lease.as_str(), Type::TEXT),
         ];
         let sql = present_sql(&self.schema);
-        let rows = tx.query_typed(&sql, &params).await.map_err(refused)?;
+        let rows =
+            tx.query_typed(&sql, &params).await.map_err(|error| convert(error, Report::Writer(&writer)))?;
         restore_lower_limit(tx, &rows, trusted_for).await
     }
 
@@ -111,7 +116,8 @@ impl FenceTrigger {
     ///
     /// # Errors
     /// Returns a [`FencedError`] with the server's error, for example if the marks are not installed, or if
-    /// the role lacks the `TRIGGER` privilege on the tables.
+    /// the role lacks the `TRIGGER` privilege on the tables. It also fails if it would lock shards out,
+    /// because the table is guarded for a group, or for another shard of the same group.
     pub async fn install<C: GenericClient + Sync>(&self, client: &C) -> Result<(), FencedError> {
         let install_result = client.batch_execute(&self.to_string()).await;
         install_result.map_err(|error| {
@@ -133,7 +139,7 @@ impl fmt::Display for FenceTrigger {
 
 /// Quotes a string as an SQL literal. The `E'…'` form does not depend on `standard_conforming_strings`, so
 /// the statement can be copied to any server.
-fn quote_literal(text: &str) -> String {
+pub(super) fn quote_literal(text: &str) -> String {
     format!("E'{}'", text.replace('\\', r"\\").replace('\'', "''"))
 }
 

@@ -3,7 +3,10 @@
 //! A *slot* is one time at which a schedule is due. Its *mark* is a row that records that its effect is
 //! committed.
 
-use crate::postgres::refused::{advice, parse_fence_refusal, retire_advice};
+use crate::postgres::{
+    outage,
+    refused::{Report, advice, parse_fence_refusal, retire_advice},
+};
 use leasehold_core::FencedError;
 use leasehold_postgres_locks::{CommitError, Key, leaves_in_doubt};
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
@@ -79,10 +82,10 @@ impl<E> TransactionError<E> {
 
 impl TransactionError<FencedError> {
     /// Flattens the error of a fenced transaction, preserving whether its outcome is unknown.
-    pub(super) fn into_fenced(self) -> FencedError {
+    pub(super) fn into_fenced(self, report: Report<'_>) -> FencedError {
         match self {
             Self::Work(error) => error,
-            Self::Postgres(error) => refused(error),
+            Self::Postgres(error) => convert(error, report),
             Self::Unknown(_) | Self::Ended => FencedError::unknown(self),
             _ => FencedError::failed(self),
         }
@@ -110,13 +113,36 @@ pub fn sql_state(error: &FencedError) -> Option<&str> {
 /// [`postgres::refused`](crate::postgres::refused()). Do not pass it the error of a commit, which may have
 /// succeeded.
 pub fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> FencedError {
+    convert(error, Report::Log)
+}
+
+/// Like [`refused`], but reports a stale token as `report` says.
+pub(super) fn convert(error: impl Into<Box<dyn Error + Send + Sync>>, report: Report<'_>) -> FencedError {
     match error.into().downcast::<sqlx::Error>() {
         Ok(error) => {
-            let refusal = server_error(&error).and_then(|db| parse_fence_refusal(db.code(), db.detail()?));
+            let refusal =
+                server_error(&error).and_then(|db| parse_fence_refusal(db.code(), db.detail()?, report));
             let suffix = advice(code(&error).as_ref());
             refusal.unwrap_or_else(|| FencedError::failed(ErrorWithAdvice { cause: *error, advice: suffix }))
         }
-        Err(other) => crate::postgres::refused(other),
+        Err(other) => crate::postgres::refused::convert(other, report),
+    }
+}
+
+/// Converts the error of a step of an opened database that may be repeated. An outage becomes `Unknown`.
+pub(super) fn step_failed(cause: sqlx::Error) -> FencedError {
+    let is_temporary = match &cause {
+        sqlx::Error::PoolTimedOut => return outage::no_connection(),
+        sqlx::Error::Io(error) => outage::is_temporary_io(error),
+        sqlx::Error::Protocol(_) => true,
+        _ => server_error(&cause).is_some_and(|db| outage::is_temporary(db.code(), db.message())),
+    };
+    if is_temporary {
+        return FencedError::unknown(describe_error(&cause));
+    }
+    match outage::advice(code(&cause).as_ref()) {
+        Some(advice) => FencedError::failed(ErrorWithAdvice { cause, advice }),
+        None => convert(cause, Report::Nobody),
     }
 }
 

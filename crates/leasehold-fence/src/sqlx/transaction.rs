@@ -4,12 +4,12 @@
 //! `ROLLBACK` itself.
 
 use super::error::{TransactionError, code, is_refusal};
+use crate::postgres::outage::MAX_STATEMENT_WAIT;
 use leasehold_postgres_locks::work::{RELEASE, ROLLBACK_TO, SAVEPOINT, is_gone};
 use sqlx::{
     AssertSqlSafe, Connection, Executor, PgConnection, PgPool, PgTransaction, Postgres, SqlSafeStr,
     pool::PoolConnection, postgres::PgArguments, query::Query,
 };
-use std::time::Duration;
 use tokio::{runtime::Handle, time::timeout};
 use tokio_postgres::error::SqlState;
 
@@ -29,12 +29,18 @@ pub(super) struct ConnectionGuard {
     connection: Option<PoolConnection<Postgres>>,
 }
 
-/// How long a dropped guard waits for the running statement before it closes the connection.
-const MAX_STATEMENT_WAIT: Duration = Duration::from_secs(60);
-
 impl ConnectionGuard {
     pub(super) async fn acquire(pool: &PgPool) -> sqlx::Result<Self> {
         Ok(Self { connection: Some(pool.acquire().await?) })
+    }
+
+    pub(super) fn try_acquire(pool: &PgPool) -> Option<Self> {
+        Some(Self { connection: Some(pool.try_acquire()?) })
+    }
+
+    /// Closes the socket at once, and frees its place in the pool.
+    pub(super) fn close(mut self) {
+        drop(self.connection.take().map(PoolConnection::detach));
     }
 
     pub(super) fn connection(&mut self) -> &mut PgConnection {
@@ -87,14 +93,18 @@ pub(super) async fn finish<T, E>(
         },
     };
 
-    // If the savepoint is gone, the work has ended the transaction itself, and may have committed.
-    let rollback_result = tx.execute(ROLLBACK_TO).await;
-    let is_ended = rollback_result.is_err_and(|error| code(&error).is_some_and(|state| is_gone(&state)));
+    let is_ended = undo_work(&mut tx).await;
     let _ = tx.rollback().await;
     Err(if is_ended { TransactionError::Ended } else { error })
 }
 
+/// Rolls back to the savepoint, and returns whether that is gone. The work has then ended the transaction
+/// itself, and may have committed.
+pub(super) async fn undo_work(tx: &mut PgConnection) -> bool {
+    tx.execute(ROLLBACK_TO).await.is_err_and(|error| code(&error).is_some_and(|state| is_gone(&state)))
+}
+
 /// Tells a commit that the server has rejected from one whose outcome is unknown.
-fn map_commit_error<E>(error: sqlx::Error) -> TransactionError<E> {
+pub(super) fn map_commit_error<E>(error: sqlx::Error) -> TransactionError<E> {
     if is_refusal(&error) { TransactionError::Postgres(error) } else { TransactionError::Unknown(error) }
 }

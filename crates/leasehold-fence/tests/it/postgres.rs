@@ -3,7 +3,9 @@
 mod contract;
 mod fenced;
 mod once;
+mod opened;
 mod outcomes;
+mod refusals;
 #[cfg(feature = "sqlx")]
 mod sqlx;
 pub(crate) mod support;

@@ -161,7 +161,7 @@ async fn a_writer_that_pauses_holds_up_the_next_holder_no_longer_than_its_lease_
     within(write(&mut new, 8, IsolationLevel::ReadCommitted)).await.unwrap();
     assert!(paused.commit().await.is_err(), "the server has ended it");
     assert_eq!(server.sql("SELECT fence FROM invoice"), "8");
-    // It has its own limit, if that is lower, and none of ours without a term.
+    // It has its own limit, if that is lower. Without a term, any limit of its own applies.
     let mut idle = async |limit: &str, trusted_for: u64| {
         let tx = new.transaction().await.unwrap();
         tx.batch_execute(&format!("SET LOCAL idle_in_transaction_session_timeout = '{limit}'"))
@@ -175,9 +175,14 @@ async fn a_writer_that_pauses_holds_up_the_next_holder_no_longer_than_its_lease_
         let row = tx.query_one("SHOW idle_in_transaction_session_timeout", &[]).await.unwrap();
         row.get::<_, String>(0)
     };
-    for (limit, trusted_for, wanted) in
-        [("0", 60, "1min"), ("2min", 60, "1min"), ("50s", 60, "50s"), ("0", 0, "0"), ("50s", 0, "50s")]
-    {
+    for (limit, trusted_for, wanted) in [
+        ("0", 60, "1min"),
+        ("2min", 60, "1min"),
+        ("50s", 60, "50s"),
+        ("0", 0, "5min"),
+        ("1h", 0, "1h"),
+        ("50s", 0, "50s"),
+    ] {
         assert_eq!(idle(limit, trusted_for).await, wanted, "{limit} and {trusted_for} s");
     }
 }

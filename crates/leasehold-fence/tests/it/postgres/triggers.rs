@@ -6,7 +6,7 @@ use crate::postgres::{
     support::{client, server, with_marks},
 };
 use leasehold_fence::{
-    FencedError,
+    FencedError, Mark,
     postgres::{FenceTrigger, TableName, accept, present, refused},
 };
 use leasehold_testkit::postgres::PostgresServer;
@@ -39,6 +39,8 @@ async fn every_case_holds() {
         a_partition_that_is_written_by_its_own_name_is_guarded_also_one_that_is_made_later(with_marks(
             &server
         )),
+        all_shards_of_a_group_write_to_its_table_each_under_its_own_mark(with_marks(&server)),
+        a_guard_that_would_lock_shards_out_is_refused(with_marks(&server)),
         a_table_that_inherits_is_guarded_too(with_marks(&server)),
         a_statement_that_waited_for_a_former_holder_doubles_no_invoice(with_marks(&server)),
     );
@@ -116,6 +118,50 @@ async fn a_table_that_inherits_is_guarded_too(server: &PostgresServer) {
     no_name_leads_around_the_guard(server, &[("invoice", &ALL), ("special", &ALL)]).await;
 }
 
+const GUARD_FOR_GROUP: &str = "SELECT leasehold.guard_table_for_group('invoice', 'invoices', 'it''s ö')";
+
+async fn all_shards_of_a_group_write_to_its_table_each_under_its_own_mark(server: &PostgresServer) {
+    server.sql(&format!(
+        "CREATE TABLE invoice (id bigint) PARTITION BY LIST (id);
+         CREATE TABLE early PARTITION OF invoice FOR VALUES IN (1); {GUARD_FOR_GROUP}; {GUARD_FOR_GROUP};
+         CREATE TABLE later PARTITION OF invoice DEFAULT"
+    ));
+    let mut client = client(&server.url()).await;
+    for statement in ["TRUNCATE early", "INSERT INTO invoice VALUES (1)", "INSERT INTO later VALUES (2)"] {
+        assert!(
+            needs_a_fence(&write(&mut client, 9, statement).await.unwrap_err()),
+            "a token without a lease"
+        );
+        let write_as = async |issued: &str| {
+            let sql = format!("SET LOCAL leasehold.issued = $${issued}$$; {statement}");
+            client.batch_execute(&sql).await.map_err(refused)
+        };
+        for issued in ["9 it's ö/shard/0", "3 it's ö/shard/1", "2 it's ö/partition/a b", "1 it's ö"] {
+            write_as(issued).await.unwrap();
+        }
+        assert!(matches!(write_as("8 it's ö/shard/0").await, Err(FencedError::Stale(_))));
+        for issued in ["", "9 it's öl/shard/0", "9 it's ö/members", "x it's ö"] {
+            assert!(needs_a_fence(&write_as(issued).await.unwrap_err()), "{issued}");
+        }
+    }
+    assert_eq!(server.sql("SELECT count(*) FROM invoice"), "8");
+}
+
+async fn a_guard_that_would_lock_shards_out_is_refused(server: &PostgresServer) {
+    server.sql(TABLE);
+    let client = client(&server.url()).await;
+    let install = async |lease: &str| {
+        let mark = Mark::new("invoices", lease).unwrap();
+        FenceTrigger::new(TableName::new("invoice").unwrap(), mark).install(&client).await
+    };
+    for lease in ["run", "other/shard/1", "it's ö/shard/10", "it's ö/shard/10"] {
+        install(lease).await.unwrap();
+    }
+    assert!(install("it's ö/shard/1").await.unwrap_err().to_string().contains("guard_table_for_group"));
+    server.sql(GUARD_FOR_GROUP);
+    assert!(install("it's ö").await.unwrap_err().to_string().contains("guard_table_for_group"));
+}
+
 /// The statement has its snapshot before the trigger waits.
 async fn a_statement_that_waited_for_a_former_holder_doubles_no_invoice(server: &PostgresServer) {
     const ONCE: &str = "INSERT INTO invoice (fence) SELECT 1 WHERE NOT EXISTS (SELECT FROM invoice)";
@@ -133,7 +179,7 @@ async fn a_statement_that_waited_for_a_former_holder_doubles_no_invoice(server: 
     write(&mut new, 8, ONCE).await.unwrap();
     assert_eq!(server.sql("SELECT count(*) FROM invoice"), "1");
 
-    let other = leasehold_fence::Mark::new("invoices", "corrections").unwrap();
+    let other = Mark::new("invoices", "corrections").unwrap();
     let other = leasehold_testkit::fenced::term(&other, fence(9), std::time::Duration::from_secs(60));
     let tx = new.transaction().await.unwrap();
     present(&tx, other.grant()).await.unwrap();

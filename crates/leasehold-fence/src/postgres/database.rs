@@ -1,0 +1,114 @@
+//! A pool of tokio-postgres as a resource that terms open.
+
+use super::{Identifier, SCHEMA, opened::Opened, pool::Pool, statements::Statements};
+use leasehold_core::{
+    FencedError,
+    resource::{Access, Resource},
+};
+use std::{error::Error, fmt, sync::Arc};
+use tokio_postgres::Client;
+
+/// A database that terms open with `Term::open`, on any pool of tokio-postgres. Clones share the pool.
+///
+/// `C` is the pool's type of connection. The database needs the [marks](super::install_marks), and the role
+/// needs the rights of [`grants_sql`](super::grants_sql). [`Opened`] lists the guarantees.
+///
+/// # Examples
+/// ```no_run
+/// # async fn example(pool: deadpool_postgres::Pool, term: leasehold::Term) -> Result<(), leasehold::BoxError> {
+/// use leasehold_fence::postgres::Database;
+///
+/// let db = Database::new(pool, async |pool| pool.get().await, |connection| connection)
+///     .discard_with(|connection| drop(deadpool_postgres::Object::take(connection)));
+///
+/// let prices = term.open("prices", db.clone()).await?;
+/// let tx = prices.begin().await?;
+/// tx.execute("UPDATE price SET cents = 350", &[]).await?;
+/// tx.commit().await?;
+/// # Ok(())
+/// # }
+/// ```
+pub struct Database<C> {
+    pool: Pool<C>,
+    /// The quoted name of the schema.
+    schema: String,
+}
+
+impl<C: Send + 'static> Database<C> {
+    /// Wraps a pool, and uses the marks in the schema `leasehold`.
+    ///
+    /// `get` takes a connection from a clone of `pool`, and dropping the connection must give it back. A call
+    /// that takes 20 s is dropped and repeated. So is one that fails, unless a [`tokio_postgres::Error`] among
+    /// its causes shows a mistake, such as a wrong password. Give the connections a `connect_timeout` of a few
+    /// seconds, because a connect that hangs looks like a busy pool.
+    ///
+    /// `client` finds the client in a connection, and so proves that nobody shares it. `|connection| connection`
+    /// works for all wrappers that have `DerefMut`.
+    #[must_use]
+    pub fn new<P, F, E>(
+        pool: P,
+        get: impl Fn(P) -> F + Send + Sync + 'static,
+        client: fn(&mut C) -> &mut Client,
+    ) -> Self
+    where
+        P: Clone + Send + Sync + 'static,
+        F: Future<Output = Result<C, E>> + Send + 'static,
+        E: Into<Box<dyn Error + Send + Sync>>,
+    {
+        let pool = Pool::new(
+            Arc::new(move || {
+                let connection = get(pool.clone());
+                Box::pin(async { connection.await.map_err(Into::into) })
+            }),
+            client,
+        );
+        Self { pool, schema: SCHEMA.to_owned() }
+    }
+
+    /// Sets how to remove a connection from the pool, if it is silent or leads to a standby.
+    ///
+    /// Without this, a silent connection occupies its place until it answers or TCP gives up, and one to a
+    /// standby returns to the pool.
+    #[must_use]
+    pub fn discard_with(mut self, discard: impl Fn(C) + Send + Sync + 'static) -> Self {
+        self.pool.discard = Some(Arc::new(discard));
+        self
+    }
+
+    /// Uses the marks in another schema.
+    #[must_use]
+    pub fn in_schema(mut self, schema: &Identifier) -> Self {
+        self.schema = schema.to_string();
+        self
+    }
+}
+
+impl<C: Send + 'static> Resource for Database<C> {
+    type Handle = Opened<C>;
+
+    async fn open(&self, access: Access) -> Result<Opened<C>, FencedError> {
+        let statements = Statements::new(&self.schema, access);
+        self.pool.run(&statements.open()?).await?;
+        Ok(Opened::new(self.pool.clone(), statements))
+    }
+
+    async fn settle(&self, access: &Access, request: u64) -> Result<(), FencedError> {
+        self.pool.run(&Statements::new(&self.schema, access.clone()).settle(request)).await
+    }
+
+    async fn probe(&self) -> Result<(), FencedError> {
+        self.pool.probe().await
+    }
+}
+
+impl<C> Clone for Database<C> {
+    fn clone(&self) -> Self {
+        Self { pool: self.pool.clone(), schema: self.schema.clone() }
+    }
+}
+
+impl<C> fmt::Debug for Database<C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Database").field("schema", &self.schema).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,149 @@
+//! The transactions of an opened database, through tokio-postgres.
+
+use super::{
+    outage::ANSWER_TIMEOUT,
+    pool::{Borrowed, Pool},
+    refused::{Report, not_committed},
+    statements::{Isolation, Statements},
+};
+use leasehold_core::{FencedError, resource::Request};
+use leasehold_postgres_locks::{
+    CommitError,
+    work::{RELEASE, ROLLBACK_TO, classify_commit_error, is_gone},
+};
+use std::{fmt, ops::Deref, sync::Arc};
+
+/// A [`Database`](super::Database) that a term has opened. Clones are cheap, and may run transactions at once.
+///
+/// # What is guaranteed
+/// * No transaction of a former term commits any more.
+/// * If a commit of this term was dropped or had an unknown outcome, a later call of [`begin`](Self::begin)
+///   returns only once that commit has happened, or never will. So after any error, read again and go on.
+/// * Both also hold after a failover to a synchronous standby, if the sessions' `synchronous_commit` waits for
+///   it, nobody cancels that wait, and the pool no longer reaches the old primary.
+/// * A refused token ends the term.
+///
+/// # What is not guaranteed
+/// * Transactions of one term are not ordered. They need row locks against each other, as usual.
+/// * Reads directly on the pool do not wait for a commit in doubt, and writes there are not fenced.
+/// * Your statements and the commit have no time limit. Put a timeout around the whole transaction, which may
+///   be dropped at any point.
+/// * The server ends a transaction that is [idle](super#idle-transactions) for about a ttl.
+pub struct Opened<C> {
+    pool: Pool<C>,
+    statements: Arc<Statements>,
+}
+
+impl<C: Send + 'static> Opened<C> {
+    pub(super) fn new(pool: Pool<C>, statements: Statements) -> Self {
+        Self { pool, statements: Arc::new(statements) }
+    }
+
+    /// Begins a `READ COMMITTED` transaction, and presents the term's token, also to guarded tables. It waits
+    /// for commits in doubt, for a free connection, and for the end of an outage.
+    ///
+    /// # Errors
+    /// If the token is refused, the term is over, or half of the time for its stop has passed. Outside of an
+    /// election or a group, it also gives up after a minute. A missing table or right, and a wrong password or
+    /// database, fail at once. The error is never `Unknown`.
+    pub async fn begin(&self) -> Result<Transaction<C>, FencedError> {
+        self.begin_with(Isolation::ReadCommitted).await
+    }
+
+    /// Like [`Self::begin`], at another isolation level.
+    ///
+    /// # Errors
+    /// Like [`Self::begin`].
+    pub async fn begin_with(&self, isolation: Isolation) -> Result<Transaction<C>, FencedError> {
+        self.statements.access().retry(|| self.try_begin(isolation)).await
+    }
+
+    async fn try_begin(&self, isolation: Isolation) -> Result<Transaction<C>, FencedError> {
+        // Settling needs a connection, so none may be held during this wait.
+        let request = self.statements.access().request().await?;
+        let sql = self.statements.begin(request.number(), isolation)?;
+        let borrowed = self.pool.get().await?.step(&sql, ANSWER_TIMEOUT).await?;
+        Ok(Transaction { borrowed, request })
+    }
+}
+
+impl<C> Clone for Opened<C> {
+    fn clone(&self) -> Self {
+        Self { pool: self.pool.clone(), statements: self.statements.clone() }
+    }
+}
+
+impl<C> fmt::Debug for Opened<C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Opened").field(self.statements.access()).finish()
+    }
+}
+
+/// A fenced transaction. It dereferences to the pool's connection, and dropping it rolls it back.
+///
+/// Do not send `COMMIT` or `ROLLBACK` yourself: later statements would not be fenced, and nobody would settle
+/// that commit. You may use savepoints.
+#[must_use = "dropping a transaction rolls it back"]
+pub struct Transaction<C: Send + 'static> {
+    borrowed: Borrowed<C>,
+    request: Request,
+}
+
+impl<C: Send + 'static> Transaction<C> {
+    /// Commits. If this future is dropped, the next transaction sees the final outcome.
+    ///
+    /// # Errors
+    /// `Unknown` if the answer was lost, or your own statement has ended the transaction. After any other
+    /// error, it is rolled back. That includes a transaction in which a statement has failed.
+    /// [`sql_state`](super::sql_state) shows a serialization failure.
+    pub async fn commit(self) -> Result<(), FencedError> {
+        let Self { mut borrowed, request } = self;
+        let commit = async {
+            let result = borrowed.client().batch_execute(&format!("{RELEASE}; COMMIT")).await;
+            let Err(error) = result.map_err(classify_commit_error) else {
+                borrowed.give_back();
+                return Ok(());
+            };
+            if matches!(error, CommitError::Aborted) {
+                // The aborted transaction may be one that the user has begun after committing ours.
+                roll_back(borrowed).await?;
+            }
+            Err(not_committed(error, Report::Nobody))
+        };
+        request.send(commit).await
+    }
+
+    /// Rolls back, and waits for that. A lost connection is no error, because it commits nothing.
+    ///
+    /// # Errors
+    /// `Unknown` if your own statement has ended the transaction.
+    pub async fn rollback(self) -> Result<(), FencedError> {
+        roll_back(self.borrowed).await
+    }
+}
+
+async fn roll_back<C: Send + 'static>(mut borrowed: Borrowed<C>) -> Result<(), FencedError> {
+    match borrowed.client().batch_execute(&format!("{ROLLBACK_TO}; ROLLBACK")).await {
+        Ok(()) => borrowed.give_back(),
+        Err(error) if error.code().is_some_and(is_gone) => {
+            return Err(FencedError::unknown(CommitError::Ended));
+        }
+        Err(_) => {}
+    }
+    Ok(())
+}
+
+// There is no `DerefMut`, because a transaction from `Client::transaction` would commit this one.
+impl<C: Send + 'static> Deref for Transaction<C> {
+    type Target = C;
+
+    fn deref(&self) -> &C {
+        self.borrowed.connection()
+    }
+}
+
+impl<C: Send + 'static> fmt::Debug for Transaction<C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Transaction").field(&self.request).finish()
+    }
+}

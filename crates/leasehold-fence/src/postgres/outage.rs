@@ -1,0 +1,100 @@
+//! Tells an outage, which an opened database waits out, from a mistake in its setup.
+
+use super::refused::{self, Report, convert, refused_with};
+use leasehold_core::{FencedError, error::chain};
+use leasehold_postgres_locks::said as describe_error;
+use std::{io, time::Duration};
+use tokio_postgres::error::SqlState;
+
+/// How long to wait for a connection, or for the answer to a step that may be repeated.
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A probe gives up before its caller drops it, so that a silent connection is closed at once.
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// How long the statement of a dropped call may run before its connection is closed. A session that waits for
+/// a lock does not notice a closed socket, so closing it at once would use up the server's connections.
+pub(crate) const MAX_STATEMENT_WAIT: Duration = Duration::from_secs(60);
+
+/// The classes of SQLSTATE for connections, the session's state (as on a standby), conflicts, resources,
+/// locks, operators, the system, and internal errors, which some poolers send when they have no server.
+const TEMPORARY_CLASSES: [&str; 8] = ["08", "25", "40", "53", "55", "57", "58", "XX"];
+
+/// PgBouncer sends all its errors as protocol violations, so only these words show a mistake.
+const POOLER_MISTAKES: [&str; 5] = [
+    "authentication failed",
+    "no such ",
+    "does not exist",
+    "login rejected",
+    "unsupported startup parameter",
+];
+
+/// tokio-postgres shows the kind of an error only in its message.
+const CLIENT_MISTAKES: [&str; 3] =
+    ["invalid configuration", "invalid connection string", "authentication error"];
+
+pub(crate) const LOGIN_ADVICE: &str =
+    "; check the user, the password, the database and the options of the pool";
+
+pub(crate) fn no_connection() -> FencedError {
+    FencedError::unknown(
+        "the pool gave no working connection in time: PostgreSQL cannot be reached, or the pool is busy",
+    )
+}
+
+pub(crate) fn no_answer(limit: Duration) -> FencedError {
+    FencedError::unknown(format!(
+        "PostgreSQL has not answered for {limit:?}: check the network, and any synchronous standby"
+    ))
+}
+
+/// Returns whether an error of the server or of a pooler may pass by itself.
+pub(crate) fn is_temporary(code: &str, message: &str) -> bool {
+    if code == SqlState::PROTOCOL_VIOLATION.code() {
+        return !POOLER_MISTAKES.iter().any(|words| message.contains(words));
+    }
+    TEMPORARY_CLASSES.iter().any(|class| code.starts_with(class))
+}
+
+/// rustls reports a wrong certificate as invalid data.
+pub(crate) fn is_temporary_io(error: &io::Error) -> bool {
+    error.kind() != io::ErrorKind::InvalidData
+}
+
+/// Like [`is_temporary`], for any error of tokio-postgres.
+pub(super) fn is_outage(error: &tokio_postgres::Error) -> bool {
+    if let Some(db) = error.as_db_error() {
+        return is_temporary(db.code().code(), db.message());
+    }
+    let message = error.to_string();
+    !CLIENT_MISTAKES.iter().any(|kind| message.starts_with(kind))
+        && chain(error).filter_map(|cause| cause.downcast_ref()).all(is_temporary_io)
+}
+
+/// Returns whether a step has failed only because of another transaction, so that its session is still good.
+pub(crate) fn is_conflict(code: Option<&SqlState>) -> bool {
+    code == Some(&SqlState::LOCK_NOT_AVAILABLE) || code == Some(&SqlState::T_R_SERIALIZATION_FAILURE)
+}
+
+/// Returns the advice for a mistake whose meaning is clear only because none of the user's statements has run.
+pub(crate) fn advice(code: Option<&SqlState>) -> Option<&'static str> {
+    match *code? {
+        SqlState::INVALID_AUTHORIZATION_SPECIFICATION
+        | SqlState::INVALID_PASSWORD
+        | SqlState::INVALID_CATALOG_NAME
+        | SqlState::PROTOCOL_VIOLATION => Some(LOGIN_ADVICE),
+        SqlState::UNDEFINED_TABLE => Some(refused::advice(Some(&SqlState::INVALID_SCHEMA_NAME))),
+        _ => None,
+    }
+}
+
+/// Converts the error of a step that may be repeated. An outage becomes `Unknown`.
+pub(super) fn step_failed(error: tokio_postgres::Error) -> FencedError {
+    if is_outage(&error) {
+        return FencedError::unknown(describe_error(&error));
+    }
+    match advice(error.code()) {
+        Some(advice) => refused_with(error, advice.to_owned()),
+        None => convert(error, Report::Nobody),
+    }
+}

@@ -1,0 +1,164 @@
+//! Borrows connections from the user's pool, and gives each back only after its transaction has ended.
+
+use super::{
+    outage::{self, ANSWER_TIMEOUT, LOGIN_ADVICE, MAX_STATEMENT_WAIT, PROBE_TIMEOUT},
+    statements::CHECK_PRIMARY,
+};
+use leasehold_core::{BoxFuture, FencedError, error::chain};
+use leasehold_postgres_locks::said as describe_error;
+use std::{
+    error::Error,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::{Context, Waker},
+    time::Duration,
+};
+use tokio::{runtime::Handle, time::timeout};
+use tokio_postgres::Client;
+
+/// How long a probe waits before it takes the pool to be busy.
+const BUSY_AFTER: Duration = Duration::from_secs(1);
+
+type Get<C> = dyn Fn() -> BoxFuture<'static, Result<C, Box<dyn Error + Send + Sync>>> + Send + Sync;
+
+pub(super) struct Pool<C> {
+    get: Arc<Get<C>>,
+    client: fn(&mut C) -> &mut Client,
+    pub(super) discard: Option<Arc<dyn Fn(C) + Send + Sync>>,
+    /// Whether the last contact with the server has succeeded.
+    is_reached: Arc<AtomicBool>,
+}
+
+impl<C> Clone for Pool<C> {
+    fn clone(&self) -> Self {
+        Self {
+            get: self.get.clone(),
+            client: self.client,
+            discard: self.discard.clone(),
+            is_reached: self.is_reached.clone(),
+        }
+    }
+}
+
+impl<C: Send + 'static> Pool<C> {
+    pub(super) fn new(get: Arc<Get<C>>, client: fn(&mut C) -> &mut Client) -> Self {
+        Self { get, client, discard: None, is_reached: Arc::default() }
+    }
+
+    pub(super) async fn get(&self) -> Result<Borrowed<C>, FencedError> {
+        let result = timeout(ANSWER_TIMEOUT, (self.get)()).await.map_err(|_| outage::no_connection())?;
+        let connection = result.map_err(|error| self.on_pool_error(error))?;
+        Ok(Borrowed { pool: self.clone(), connection: Some(connection) })
+    }
+
+    fn on_pool_error(&self, error: Box<dyn Error + Send + Sync>) -> FencedError {
+        let cause = chain(&*error).find_map(|cause| cause.downcast_ref::<tokio_postgres::Error>());
+        let Some(cause) = cause else { return FencedError::unknown(error) };
+        self.set_reached(false);
+        if outage::is_outage(cause) {
+            FencedError::unknown(describe_error(cause))
+        } else {
+            FencedError::failed(describe_error(cause) + LOGIN_ADVICE)
+        }
+    }
+
+    /// Runs a whole transaction that may be repeated.
+    pub(super) async fn run(&self, sql: &str) -> Result<(), FencedError> {
+        self.get().await?.step(sql, ANSWER_TIMEOUT).await.map(Borrowed::give_back)
+    }
+
+    /// A pool without a free connection says nothing about the server, so the last contact then counts.
+    pub(super) async fn probe(&self) -> Result<(), FencedError> {
+        let mut get = pin!(self.get());
+        let connection = match timeout(BUSY_AFTER, &mut get).await {
+            Ok(Ok(connection)) => connection,
+            _ if self.is_reached.load(Ordering::Relaxed) => return Ok(()),
+            Ok(Err(error)) => return Err(error),
+            Err(_) => get.await?,
+        };
+        // This comes first, because the caller may drop a probe that gets no answer.
+        self.set_reached(false);
+        connection.step(CHECK_PRIMARY, PROBE_TIMEOUT).await.map(Borrowed::give_back)
+    }
+
+    fn set_reached(&self, is_reached: bool) {
+        self.is_reached.store(is_reached, Ordering::Relaxed);
+    }
+
+    /// Keeps a connection from the pool's other users until it has answered all that was sent.
+    async fn drain(self, mut connection: C) {
+        if timeout(MAX_STATEMENT_WAIT, (self.client)(&mut connection).batch_execute("")).await.is_ok() {
+            return;
+        }
+        self.set_reached(false);
+        if let Some(discard) = &self.discard {
+            discard(connection);
+        } else {
+            let _ = (self.client)(&mut connection).batch_execute("").await;
+        }
+    }
+}
+
+/// A connection that may be in a transaction. Dropping it rolls that back.
+pub(super) struct Borrowed<C: Send + 'static> {
+    pool: Pool<C>,
+    /// Always `Some` until this is consumed.
+    connection: Option<C>,
+}
+
+impl<C: Send + 'static> Borrowed<C> {
+    pub(super) const fn connection(&self) -> &C {
+        self.connection.as_ref().expect("the connection is there until it is given back")
+    }
+
+    pub(super) fn client(&mut self) -> &mut Client {
+        (self.pool.client)(self.connection.as_mut().expect("the connection is there until it is given back"))
+    }
+
+    /// Sends statements that may be repeated. The next attempt should not get the same connection if it is
+    /// silent, or leads to a standby.
+    pub(super) async fn step(mut self, sql: &str, limit: Duration) -> Result<Self, FencedError> {
+        let error = match timeout(limit, self.client().batch_execute(sql)).await {
+            Ok(Ok(())) => {
+                self.pool.set_reached(true);
+                return Ok(self);
+            }
+            Ok(Err(error)) if outage::is_conflict(error.code()) => return Err(outage::step_failed(error)),
+            Ok(Err(error)) => outage::step_failed(error),
+            Err(_) => outage::no_answer(limit),
+        };
+        if error.is_unknown() {
+            self.pool.set_reached(false);
+            if let Some(discard) = &self.pool.discard
+                && let Some(mut connection) = self.connection.take()
+            {
+                queue_rollback((self.pool.client)(&mut connection));
+                discard(connection);
+            }
+        }
+        Err(error)
+    }
+
+    /// Call this only after the transaction has ended.
+    pub(super) fn give_back(mut self) {
+        self.connection = None;
+    }
+}
+
+impl<C: Send + 'static> Drop for Borrowed<C> {
+    fn drop(&mut self) {
+        let Some(mut connection) = self.connection.take() else { return };
+        queue_rollback((self.pool.client)(&mut connection));
+        if let Ok(runtime) = Handle::try_current() {
+            runtime.spawn(self.pool.clone().drain(connection));
+        }
+    }
+}
+
+/// The first poll queues the statement, so it precedes those of the connection's next user.
+fn queue_rollback(client: &Client) {
+    let _ = pin!(client.batch_execute("ROLLBACK")).poll(&mut Context::from_waker(Waker::noop()));
+}

@@ -1,0 +1,160 @@
+//! The transactions of an opened database, through sqlx.
+
+use super::{
+    abandon::{CloseOnDrop, TransactionGuard},
+    error::{code, step_failed},
+    step,
+    transaction::{map_commit_error, undo_work},
+};
+use crate::postgres::{
+    outage::{self, ANSWER_TIMEOUT},
+    refused::Report,
+    statements::{CHECK_PRIMARY, Isolation, Statements},
+};
+use leasehold_core::{FencedError, resource::Request};
+use leasehold_postgres_locks::{CommitError, work::RELEASE};
+use sqlx::{AssertSqlSafe, Executor, PgConnection, PgPool, PgTransaction};
+use std::{
+    fmt,
+    ops::{Deref, DerefMut},
+    sync::Arc,
+};
+use tokio::time::timeout;
+use tokio_postgres::error::SqlState;
+
+/// The class of SQLSTATE for a session that cannot begin our transaction, as on a standby.
+const INVALID_STATE_CLASS: &str = "25";
+
+/// A [`Database`](super::Database) that a term has opened. Clones are cheap, and may run transactions at once.
+///
+/// It has the guarantees and limits of [`postgres::Opened`](crate::postgres::Opened).
+///
+/// # Examples
+/// ```no_run
+/// # async fn example(pool: sqlx::PgPool, term: leasehold::Term) -> Result<(), leasehold::BoxError> {
+/// let prices = term.open("prices", leasehold_fence::sqlx::Database::new(pool)).await?;
+/// let mut tx = prices.begin().await?;
+/// sqlx::query("UPDATE price SET cents = 350").execute(&mut *tx).await?;
+/// tx.commit().await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone)]
+pub struct Opened {
+    pool: PgPool,
+    statements: Arc<Statements>,
+}
+
+impl Opened {
+    pub(super) fn new(pool: PgPool, statements: Statements) -> Self {
+        Self { pool, statements: Arc::new(statements) }
+    }
+
+    /// Begins a fenced `READ COMMITTED` transaction. It waits for commits in doubt and for the end of an outage,
+    /// and outlasts the pool's `acquire_timeout`.
+    ///
+    /// # Errors
+    /// Like [`postgres::Opened::begin`](crate::postgres::Opened::begin), and if the pool is closed.
+    pub async fn begin(&self) -> Result<Transaction, FencedError> {
+        self.begin_with(Isolation::ReadCommitted).await
+    }
+
+    /// Like [`Self::begin`], at another isolation level.
+    ///
+    /// # Errors
+    /// Like [`Self::begin`].
+    pub async fn begin_with(&self, isolation: Isolation) -> Result<Transaction, FencedError> {
+        self.statements.access().retry(|| self.try_begin(isolation)).await
+    }
+
+    async fn try_begin(&self, isolation: Isolation) -> Result<Transaction, FencedError> {
+        let request = self.statements.access().request().await?;
+        let sql = AssertSqlSafe(self.statements.begin(request.number(), isolation)?);
+        let pool = self.pool.clone();
+        let mut begin = CloseOnDrop::new(async move { pool.begin_with(sql).await });
+        match timeout(ANSWER_TIMEOUT, begin.wait()).await.map_err(|_| outage::no_connection())? {
+            Ok(tx) => Ok(Transaction { guard: TransactionGuard::new(tx), request }),
+            Err(error) => {
+                if code(&error).is_some_and(|state| state.code().starts_with(INVALID_STATE_CLASS)) {
+                    // sqlx has put that session back into the pool. A step closes such a session.
+                    Box::pin(step::run(&self.pool, CHECK_PRIMARY.to_owned())).await?;
+                }
+                Err(step_failed(error))
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Opened {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Opened").field(self.statements.access()).finish()
+    }
+}
+
+/// A fenced transaction. Pass `&mut *tx` to your queries. Dropping it rolls it back.
+///
+/// Do not send `COMMIT` or `ROLLBACK` yourself: later statements would not be fenced, and nobody would settle
+/// that commit. You may nest transactions of sqlx, which are savepoints.
+#[must_use = "dropping a transaction rolls it back"]
+pub struct Transaction {
+    guard: TransactionGuard,
+    request: Request,
+}
+
+impl Transaction {
+    /// Commits. If this future is dropped, the next transaction sees the final outcome.
+    ///
+    /// # Errors
+    /// Like [`postgres::Transaction::commit`](crate::postgres::Transaction::commit), with this module's
+    /// [`sql_state`](super::sql_state).
+    pub async fn commit(self) -> Result<(), FencedError> {
+        self.request.send(commit(self.guard)).await
+    }
+
+    /// Rolls back, and waits for that. A lost connection is no error, because it commits nothing.
+    ///
+    /// # Errors
+    /// `Unknown` if your own statement has ended the transaction.
+    pub async fn rollback(self) -> Result<(), FencedError> {
+        roll_back(self.guard).await
+    }
+}
+
+async fn commit(mut guard: TransactionGuard) -> Result<(), FencedError> {
+    let convert = |error| map_commit_error(error).into_fenced(Report::Nobody);
+    // `COMMIT` alone would report success for a transaction that is aborted, or that the user has ended.
+    let Err(error) = guard.get_mut().execute(RELEASE).await else {
+        return guard.end(PgTransaction::commit).await.map_err(convert);
+    };
+    roll_back(guard).await?;
+    match code(&error) {
+        Some(SqlState::IN_FAILED_SQL_TRANSACTION) => Err(FencedError::failed(CommitError::Aborted)),
+        _ => Err(convert(error)),
+    }
+}
+
+async fn roll_back(mut guard: TransactionGuard) -> Result<(), FencedError> {
+    let is_ended = undo_work(guard.get_mut()).await;
+    let _ = guard.end(PgTransaction::rollback).await;
+    if is_ended { Err(FencedError::unknown(CommitError::Ended)) } else { Ok(()) }
+}
+
+impl Deref for Transaction {
+    type Target = PgConnection;
+
+    fn deref(&self) -> &PgConnection {
+        self.guard.get()
+    }
+}
+
+impl DerefMut for Transaction {
+    fn deref_mut(&mut self) -> &mut PgConnection {
+        self.guard.get_mut()
+    }
+}
+
+impl fmt::Debug for Transaction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Transaction").field(&self.request).finish()
+    }
+}

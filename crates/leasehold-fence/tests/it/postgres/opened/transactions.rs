@@ -1,0 +1,138 @@
+//! What a single transaction does and costs, and how mistakes are reported.
+
+use super::{
+    clients::Db,
+    stage::{RECORDS, Stage, acquire, url},
+};
+use crate::postgres::support::{Adapter, within};
+use leasehold::FencedError;
+use leasehold_fence::postgres::Isolation;
+use leasehold_testkit::{
+    postgres::{PgBouncer, PoolMode, Postgres},
+    run_cases,
+};
+
+on_each_client!(every_case_holds);
+
+async fn every_case_holds(adapter: Adapter) {
+    let server = Postgres::new().hba("host all other 127.0.0.1/32 password").start().await.unwrap();
+    let stage = async || Stage::new(&server, server.addr(), adapter).await;
+    run_cases!(
+        only_a_commit_of_an_intact_transaction_writes(stage().await),
+        a_transaction_that_its_user_has_ended_has_an_unknown_outcome(stage().await),
+        a_dropped_begin_leaves_no_transaction_in_the_pool(stage().await),
+        a_serialization_failure_is_a_certain_failure(stage().await),
+        the_idle_limit_is_about_the_ttl_unless_the_session_has_a_lower_one(stage().await),
+        a_fence_costs_at_most_one_round_trip(stage().await),
+        a_busy_pool_is_no_outage(stage().await),
+        a_mistake_in_the_setup_fails_with_its_remedy(stage().await),
+    );
+}
+
+async fn only_a_commit_of_an_intact_transaction_writes(stage: Stage<'_>) {
+    let (_guard, ledger) = stage.open(&stage.pool(1)).await;
+    drop(ledger.prepare(0).await.unwrap());
+    ledger.prepare(0).await.unwrap().rollback().await.unwrap();
+    let mut tx = ledger.prepare(0).await.unwrap();
+    #[cfg(feature = "sqlx")]
+    if let super::clients::Tx::Sqlx(tx) = &mut tx {
+        sqlx::Connection::begin(&mut ***tx).await.unwrap().commit().await.unwrap();
+    }
+    tx.sql("SELECT 1 / 0").await.unwrap_err();
+    assert!(matches!(tx.commit().await, Err(FencedError::Failed(_))));
+    ledger.append(0).await.unwrap();
+    assert_eq!(stage.server.sql(RECORDS), "1");
+    assert_eq!(stage.proxy.connections(), 1);
+}
+
+async fn a_transaction_that_its_user_has_ended_has_an_unknown_outcome(stage: Stage<'_>) {
+    let (_guard, ledger) = stage.open(&stage.pool(1)).await;
+    for own in ["COMMIT", "COMMIT AND CHAIN", "COMMIT AND CHAIN; SELECT 1 / 0"] {
+        for commits in [true, false] {
+            let mut tx = ledger.prepare(0).await.unwrap();
+            let _ = tx.sql(own).await;
+            let result = if commits { tx.commit().await } else { tx.rollback().await };
+            assert!(result.unwrap_err().is_unknown(), "{own}");
+        }
+    }
+    assert_eq!(stage.server.sql(RECORDS), "1 2 3 4 5 6");
+}
+
+async fn a_dropped_begin_leaves_no_transaction_in_the_pool(stage: Stage<'_>) {
+    const OPEN: &str = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'app' AND state <> 'idle'";
+    let (_guard, ledger) = stage.open(&stage.pool(1)).await;
+    let mut blocker = stage.server.session();
+    blocker.sql("BEGIN; LOCK leasehold.mark").await;
+    tokio::select! {
+        result = ledger.begin() => panic!("{result:?}"),
+        () = stage.server.until(OPEN, "1") => blocker.close().await,
+    }
+    stage.server.until(OPEN, "0").await;
+    ledger.append(0).await.unwrap();
+}
+
+async fn a_serialization_failure_is_a_certain_failure(stage: Stage<'_>) {
+    let (_guard, ledger) = stage.open(&stage.pool(2)).await;
+    let mut first = ledger.begin_with(Isolation::Serializable).await.unwrap();
+    let mut second = ledger.begin_with(Isolation::Serializable).await.unwrap();
+    for tx in [&mut first, &mut second] {
+        tx.sql("INSERT INTO record SELECT 0, count(*) + 1 FROM record").await.unwrap();
+    }
+    first.commit().await.unwrap();
+    let error = second.commit().await.unwrap_err();
+    assert!(!error.is_unknown() && error.to_string().contains("40001"), "{error}");
+    ledger.append(0).await.unwrap();
+    assert_eq!(stage.server.sql(RECORDS), "1 2");
+}
+
+async fn the_idle_limit_is_about_the_ttl_unless_the_session_has_a_lower_one(stage: Stage<'_>) {
+    const LIMIT: &str = "SELECT setting::int / 1000 FROM pg_settings WHERE name ~ '^idle_in_transaction'";
+    for (own, seconds) in [("0", 90..=180), ("1d", 90..=180), ("1min", 60..=60)] {
+        stage.server.sql(&format!("ALTER ROLE app SET idle_in_transaction_session_timeout = '{own}'"));
+        let (_guard, ledger) = stage.open(&stage.pool(1)).await;
+        let limit: u32 = ledger.begin().await.unwrap().sql(LIMIT).await.unwrap().parse().unwrap();
+        assert!(seconds.contains(&limit), "{own}: {limit}");
+    }
+}
+
+async fn a_fence_costs_at_most_one_round_trip(stage: Stage<'_>) {
+    let (_guard, ledger) = stage.open(&stage.pool(1)).await;
+    let tx = ledger.prepare(0).await.unwrap();
+    let before = stage.proxy.commands();
+    tx.commit().await.unwrap();
+    let _next = ledger.prepare(0).await.unwrap();
+    // Without a fence, there are BEGIN, the statement and COMMIT, and sqlx adds two pings.
+    let wanted = if matches!(stage.adapter, Adapter::Tokio) { 3 } else { 5 + 1 };
+    assert_eq!(stage.proxy.commands() - before, wanted);
+}
+
+async fn a_busy_pool_is_no_outage(stage: Stage<'_>) {
+    let db = stage.pool(1);
+    let (_guard, ledger) = stage.open(&db).await;
+    let _busy = ledger.begin().await.unwrap();
+    within(db.probe()).await.unwrap();
+}
+
+async fn a_mistake_in_the_setup_fails_with_its_remedy(stage: Stage<'_>) {
+    let assert_fails = async |url: &str, remedy: &str| {
+        let guard = acquire(&stage.node).await;
+        let error = Db::new(stage.adapter, url, 1).open(guard.term()).await.unwrap_err().to_string();
+        assert!(error.contains(remedy) && !error.contains("sesame"), "{url}: {error}");
+    };
+    let pooler = PgBouncer::new(PoolMode::Transaction).in_front_of(stage.server).await.unwrap();
+    assert_fails(&url(pooler.addr()).replace("/postgres?", "/typo?"), "check the user").await;
+    let url = url(stage.server.addr());
+    for (right, wrong) in
+        [("app", "other:sesame"), ("app", "other"), ("app", "typo"), ("/postgres?", "/typo?")]
+    {
+        assert_fails(&url.replace(right, wrong), "check the user").await;
+    }
+    for damage in [
+        "REVOKE ALL ON ALL FUNCTIONS IN SCHEMA leasehold FROM app",
+        "DROP TABLE leasehold.mark",
+        "DROP SCHEMA leasehold CASCADE",
+    ] {
+        stage.server.sql(damage);
+        assert_fails(&url, "leasehold doctor --migrate").await;
+    }
+}
