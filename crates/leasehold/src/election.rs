@@ -298,7 +298,7 @@ impl Actor for ElectionActor {
             }
             ElectionMsg::StepDown(departure) => {
                 election.has_stepped_down |= matches!(election.phase, Phase::Leading(_));
-                election.tell_holder(HolderMsg::Leave(departure));
+                election.tell_holder(HolderMsg::StepDown(departure));
             }
             ElectionMsg::Leave(departure) => {
                 election.lifecycle.leave(departure);

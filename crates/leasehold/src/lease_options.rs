@@ -160,7 +160,7 @@ macro_rules! lease_option_setters {
         /// s.
         ///
         /// The lease is never released while the worker is running. If the worker does not exit, the lease
-        /// expires instead.
+        /// expires instead. The lease of a guard is renewed until the guard is dropped.
         pub fn join_within(mut self, within: std::time::Duration) -> Self {
             self.$($options).+.join_within = within;
             self

@@ -19,7 +19,8 @@ pub enum Stopped {
     Unconfirmed,
     /// Something did not end within the given time. For a node, everything that was still running was killed.
     /// For an election, either the stop is still in progress, or its worker blocks its thread and cannot be
-    /// ended. Leases that were not released expire within their ttl.
+    /// ended. Leases that were not released expire within their ttl, unless a
+    /// [`LeaderGuard`](crate::LeaderGuard) is still held and its node lives. A warning names such a guard.
     Killed,
 }
 

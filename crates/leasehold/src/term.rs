@@ -18,6 +18,7 @@ mod children;
 mod claim;
 mod elected;
 mod forest;
+mod guards;
 mod interception;
 mod leadership;
 mod liveness;

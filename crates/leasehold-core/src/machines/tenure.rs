@@ -262,6 +262,10 @@ impl Tenure {
                     self.backoff.reset();
                     self.jeopardy = None;
                     self.on_renewed(until, remaining, actions);
+                    // A term can outlast its last call, and then needs another one in the next outage.
+                    if now < self.trusted_until.before(self.timing.grace()) {
+                        self.last_call_made = false;
+                    }
                 }
             }
             Answer::NotHolder(answer) => self.end(LostCause::NotHolder(answer), actions),

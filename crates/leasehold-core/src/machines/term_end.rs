@@ -39,7 +39,7 @@ pub use state::Phase;
 
 use crate::{
     Fence, LeaseName, Moment, Release, ReplicaId,
-    machines::handoff::{Ask, Ending, HandoffId, HandoffMessage, MessageKind, Plan, Step, Vacated},
+    machines::handoff::{Ask, Ending, HandoffId, HandoffMessage, Kept, MessageKind, Plan, Step, Vacated},
 };
 use state::{Committing, Handoff, Renewer, Start, State};
 use std::{sync::Arc, time::Duration};
@@ -50,6 +50,8 @@ use std::{sync::Arc, time::Duration};
 pub struct TermEnd {
     term: Term,
     state: State,
+    /// See [`Self::set_guarded`].
+    is_guarded: bool,
 }
 
 /// The facts about the term that no transition changes.
@@ -90,6 +92,7 @@ enum WorkerStatus {
 struct Transition<'a> {
     term: &'a Term,
     now: Moment,
+    is_guarded: bool,
     actions: Vec<Action>,
 }
 
@@ -98,7 +101,11 @@ impl TermEnd {
     /// [`Plan::new`]).
     #[must_use]
     pub fn new(me: ReplicaId, lease: LeaseName, fence: Fence, plan: Plan) -> Self {
-        Self { term: Term { me, lease, fence, plan: Plan::new(plan) }, state: State::Leading }
+        Self {
+            term: Term { me, lease, fence, plan: Plan::new(plan) },
+            state: State::Leading,
+            is_guarded: false,
+        }
     }
 
     /// Returns the progress of the end of the term.
@@ -203,6 +210,13 @@ impl TermEnd {
         }
     }
 
+    /// Sets whether the work runs under a guard, where a kill would not end it. If such work misses its
+    /// deadline, any handoff is aborted, and the term continues with an [`Action::Resume`].
+    #[doc(hidden)]
+    pub const fn set_guarded(&mut self, is_guarded: bool) {
+        self.is_guarded = is_guarded;
+    }
+
     /// Ends the search for a successor now. The worker keeps its deadline.
     #[doc(hidden)]
     pub fn expire_search(&mut self, now: Moment) -> Vec<Action> {
@@ -226,7 +240,8 @@ impl TermEnd {
         change: impl FnOnce(&mut Transition<'_>, State) -> State,
     ) -> Vec<Action> {
         let state = std::mem::replace(&mut self.state, State::Over);
-        let mut transition = Transition { term: &self.term, now, actions: Vec::new() };
+        let mut transition =
+            Transition { term: &self.term, now, is_guarded: self.is_guarded, actions: Vec::new() };
         let state = change(&mut transition, state);
         self.state = transition.handle_deadlines(state);
         transition.actions
@@ -246,10 +261,8 @@ impl Transition<'_> {
                 State::Searching(search) => self.on_search_deadline(search),
                 // It is too late to look for another successor.
                 State::Resuming { until, handoff } if self.now < until => self.quiesce(until, Some(handoff)),
-                // The worker neither finished nor resumed in time. Without this, the lease would be held
-                // forever without work.
-                State::Quiescing { handoff, .. } => self.kill(handoff),
-                State::Resuming { handoff, .. } => self.kill(Some(handoff)),
+                State::Quiescing { handoff, .. } => self.on_worker_late(handoff),
+                State::Resuming { handoff, .. } => self.on_worker_late(Some(handoff)),
                 State::Reporting { handoff, .. } => self.stop_renewer_and_release(Renewer::Running, handoff),
                 State::Joining { since, renewer, handoff, .. } => {
                     self.on_join_timeout(since, renewer, handoff)
@@ -393,6 +406,20 @@ impl Transition<'_> {
             State::Resuming { handoff, .. } => WorkerStatus::WasRunning(Some(handoff)),
             state => WorkerStatus::AlreadyStopped(state),
         }
+    }
+
+    /// Handles a worker that has neither finished nor resumed in time. It is killed, or else asked to
+    /// continue, so that the lease is not held forever without work.
+    fn on_worker_late(&mut self, handoff: Option<Box<Handoff>>) -> State {
+        if !self.is_guarded {
+            return self.kill(handoff);
+        }
+        if let Some(mut handoff) = handoff {
+            self.dismiss_successor(&mut handoff);
+            self.end_handoff(&handoff, Ending::Aborted(Kept::GuardHeld));
+        }
+        self.actions.push(Action::Resume);
+        State::Leading
     }
 
     /// Kills the worker and begins to join it. Renewals continue meanwhile.

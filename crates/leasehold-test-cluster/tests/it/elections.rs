@@ -48,6 +48,8 @@ struct Settings {
 #[derive(Default)]
 struct Record {
     hands_over: bool,
+    /// Whether the faults have begun. Before that, nothing excuses guards of two terms.
+    has_faults: bool,
     /// The highest token with which a term has worked.
     fence: u64,
     /// The replicas that have worked since this was cleared.
@@ -74,6 +76,8 @@ impl Record {
     fn add_guard(&mut self, term: &Term, settings: Settings) -> Arc<Fence> {
         assert!(term.check().is_ok() && !term.is_quiescing(), "I4: a guard is given out too late");
         self.guards.retain(|guard| guard.strong_count() > 0);
+        let is_alone = self.guards.iter().filter_map(Weak::upgrade).all(|fence| *fence == term.fence());
+        assert!(is_alone || self.has_faults, "I6: the lease was not renewed under a guard");
         if term.predecessor().has_stopped()
             && !settings.loses_data
             && let Some(ended) = term.predecessor().ended()
@@ -116,6 +120,11 @@ async fn simulate(cluster: &Cluster, keeps_warm: bool) -> Result<(), BoxError> {
     cluster
         .start(settings.replicas, async move |replica| start(&replica, settings, shared.clone()).await)
         .await;
+    if settings.has_guards {
+        record.lock().unwrap().hands_over = true;
+        sleep(BOUND).await;
+    }
+    record.lock().unwrap().has_faults = true;
     for _ in 0..ROUNDS {
         record.lock().unwrap().hands_over = true;
         let moments = MOMENTS.sample(rng, 3).copied().collect::<Vec<_>>();
@@ -213,14 +222,20 @@ async fn work(term: Term, settings: Settings, record: Arc<Mutex<Record>>, own_fe
     }
 }
 
-/// A round ignores the request to stop, and some outlast the time of a handoff.
+/// A round ignores the request to stop, and some outlast the time of a handoff and a ttl. The guard of a
+/// lost term is kept during the wait for the next one.
 async fn work_in_rounds(elector: &LeaderElector, settings: Settings, record: &Mutex<Record>) {
+    let mut lost_guard = None;
     while let Some(guard) = elector.guard().await {
+        drop(lost_guard.take());
         let _open = record.lock().unwrap().add_guard(guard.term(), settings);
-        let steps = if rand::random_bool(0.05) { 50 } else { rand::random_range(1..8) };
+        let steps = if rand::random_bool(0.05) { 100 } else { rand::random_range(1..8) };
         for _ in 0..steps {
             record.lock().unwrap().work_if_trusted(guard.term(), settings);
             sleep(200 * MS).await;
+        }
+        if guard.term().check().is_err_and(|lost| !lost.cause.is_voluntary()) {
+            lost_guard = Some(guard);
         }
     }
 }

@@ -3,12 +3,13 @@
 
 use super::{ElectError, Election, ElectionBuilder};
 use crate::{
+    node::Node,
     observe::standing::Standings,
     stopped::Stopped,
     term::{EndRecord, Term},
 };
 use leasehold_core::WorkEnd;
-use std::{fmt, ops::Deref, sync::Arc, time::Duration};
+use std::{fmt, ops::Deref, time::Duration};
 use tokio::{sync::watch, time::sleep};
 
 /// How often `guard` rechecks a term that it cannot use. A renewal that races with the lease's local deadline
@@ -40,15 +41,18 @@ const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 pub struct LeaderElector {
     election: Election,
     /// The term for which guards can be taken. `None` while this replica does not lead, or is asked to stop.
-    offer: watch::Receiver<Option<Arc<GuardedTerm>>>,
+    offer: watch::Receiver<Option<Term>>,
 }
 
 /// A guard that delays the release of the lease while the leader does one round of work. Created by a
 /// [`LeaderElector`]. Any number of guards can exist at once.
 ///
-/// The lease is never released while a guard exists, but it can still expire. **Losing the lease does not
-/// stop your code.** Call [`Term::check`] before each unit of work, and send the fencing token with each
-/// write.
+/// While a guard and its node live, the lease is renewed and never released. It can still be lost: in an
+/// outage, by a forced release, or after [`max_silence`](ElectionBuilder::max_silence). A guard keeps its
+/// node alive, unless that is shut down.
+///
+/// **Losing the lease does not stop your code.** Call [`Term::check`] before each unit of work, and send the
+/// fencing token with each write.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -66,29 +70,28 @@ pub struct LeaderElector {
 /// # }
 /// ```
 ///
-/// # When the round or the term ends
-/// * In a handoff or a stop, [`Term::quiescing`] resolves, and no further guard is given out. The release
-///   waits for the open guards. If a guard outlives the deadline of the handoff or stop, its checks fail, and
-///   the lease is left to expire.
-/// * After a loss, `quiescing` resolves too. The replica campaigns again once all guards of that term are
-///   dropped.
-/// * Dropping a guard does not record whether the work succeeded. The next term's [`Term::predecessor`]
-///   reports an unknown outcome, unless you call [`Term::work_ended`].
-/// * If your code panics while it holds a guard, this replica keeps leading. The next term sees the work as
-///   failed.
+/// # When the term ends
+/// In a handoff or a stop, [`Term::quiescing`] resolves, and no further guard is given out. The release waits
+/// for the open guards. If one is still held at the deadline, a warning is logged, and:
+///
+/// * A handoff is aborted with [`Kept::GuardHeld`](crate::handoff::Kept::GuardHeld). The term continues.
+/// * After [`step_down`](Election::step_down), the term continues until the first moment without a guard.
+///   The request is repeated after each further minute.
+/// * After a stop or a drop of the elector, checks fail, and the lease is released with the last guard. The
+///   same happens as soon as a failed task, actor or opened resource ends the term.
+/// * In a shutdown of the node, checks fail, and the lease expires once the node has ended.
+///
+/// After a loss, checks fail, and `quiescing` resolves too. The replica campaigns again even if you keep the
+/// guard, so the old round can overlap the next term of any replica.
+///
+/// # The outcome of a round
+/// The next term's [`Term::predecessor`] reports the outcome of the last round. It is unknown, unless that
+/// round calls [`Term::work_ended`]. If the round panics, it has failed, and this replica keeps leading.
 #[must_use = "leadership can be handed over as soon as it is dropped; keep it for the whole round"]
-pub struct LeaderGuard(Arc<GuardedTerm>);
-
-/// What the guards of a term share.
-#[derive(Debug)]
-struct GuardedTerm {
+pub struct LeaderGuard {
     term: Term,
-    /// Keeps the internal worker running after a request to stop, so that `Term::check` still succeeds for
-    /// open guards.
-    _delays_worker: watch::Receiver<()>,
-    /// The lease is not released before this receiver is dropped, even if the worker is killed (I6 in
-    /// `docs/invariants.md`).
-    _delays_release: watch::Receiver<()>,
+    /// The elector may be dropped first, and may have the last other handle of the node.
+    _node: Node,
 }
 
 impl ElectionBuilder {
@@ -107,7 +110,9 @@ impl ElectionBuilder {
     /// let elector = node.election("outbox").campaign().await?;
     /// while let Some(guard) = elector.guard().await {
     ///     println!("sending one batch under token {}", guard.term().fence());
-    /// #   break;
+    ///     drop(guard); // before the pause, or a handoff or a stop has to wait for that too
+    /// #   if elector.leading().is_some() { break; }
+    ///     tokio::time::sleep(std::time::Duration::from_secs(60)).await;
     /// }
     /// # Ok(())
     /// # }
@@ -129,19 +134,22 @@ impl LeaderElector {
     /// Taking a guard counts as a [heartbeat](Term::heartbeat).
     #[must_use = "keep the guard for the whole round"]
     pub fn try_guard(&self) -> Option<LeaderGuard> {
-        let guarded_term = self.offer.borrow().clone()?;
-        if guarded_term.term.check().is_err() || guarded_term.term.is_quiescing() {
+        let term = self.offer.borrow().clone()?;
+        if term.check().is_err() || term.is_quiescing() || !term.work.guards.add() {
             return None;
         }
-        guarded_term.term.heartbeat();
-        Some(LeaderGuard(guarded_term))
+        term.heartbeat();
+        // The outcome of an earlier round says nothing about this one.
+        term.work_ended(WorkEnd::Unknown);
+        Some(LeaderGuard { term, _node: self.election.node().clone() })
     }
 
     /// Waits until this replica leads, and returns a guard. Returns `None` once the election has ended, and
     /// [`Election::position`] then says whether it has failed. Cancel safe.
     ///
-    /// Drop your previous guard first, because no new term begins on this replica while a guard of the last
-    /// one lives.
+    /// Drop your previous guard first. An assignment to its variable drops it only after this wait, so no
+    /// handoff can succeed. If a failed task has ended its term, that wait never ends, and a warning says so
+    /// every minute.
     pub async fn guard(&self) -> Option<LeaderGuard> {
         // Yield now and then, so that a caller that loops without any other await does not starve the
         // election.
@@ -166,8 +174,9 @@ impl LeaderElector {
         self.election.standings()
     }
 
-    /// Ends the election like [`Election::stop`]. Open guards take the place of the worker: they must be
-    /// dropped before `within` elapses.
+    /// Ends the election like [`Election::stop`]. Open guards take the place of the worker, and their checks
+    /// fail when `within` elapses. If one is still held when this call has to return, the result is
+    /// [`Stopped::Killed`], a warning names the guard, and the lease is renewed until that is dropped.
     pub async fn stop(self, within: Duration) -> Stopped {
         self.election.stop(within).await
     }
@@ -184,16 +193,21 @@ impl Deref for LeaderElector {
 impl LeaderGuard {
     /// The leader's term. A clone of the term does not delay a handoff.
     #[must_use]
-    pub fn term(&self) -> &Term {
-        &self.0.term
+    pub const fn term(&self) -> &Term {
+        &self.term
     }
 }
 
 impl Drop for LeaderGuard {
     fn drop(&mut self) {
+        let work = &self.term.work;
         if std::thread::panicking() {
-            self.term().work_ended(WorkEnd::Failed);
+            self.term.work_ended(WorkEnd::Failed);
+        } else if work.guards.count() > 1 && work.end() == WorkEnd::Finished {
+            // Another round is still open, and may not finish.
+            self.term.work_ended(WorkEnd::Unknown);
         }
+        work.guards.remove();
     }
 }
 
@@ -205,12 +219,12 @@ impl fmt::Debug for LeaderGuard {
 
 /// Publishes the term for which guards can be taken. Dropping it withdraws the term, however the worker ends.
 struct Offer {
-    term_tx: watch::Sender<Option<Arc<GuardedTerm>>>,
+    term_tx: watch::Sender<Option<Term>>,
 }
 
 impl Offer {
-    fn publish(&self, term: GuardedTerm) {
-        self.term_tx.send_replace(Some(Arc::new(term)));
+    fn publish(&self, term: Term) {
+        self.term_tx.send_replace(Some(term));
     }
 
     /// Prevents new guards. Existing guards keep their reference to the term.
@@ -234,27 +248,18 @@ async fn offer_guards(offer: Offer, term: Term) {
     // A dropped guard does not show whether its round finished, was cancelled or returned early.
     term.work.mark_end_unknown();
 
-    // No value is ever sent. Each `GuardedTerm` has a receiver, so the channel closes once the offer is
-    // withdrawn and the last guard is dropped.
-    let guards_tx = watch::Sender::new(());
     loop {
         let quiesce_changed = term.work.quiesce.next_change();
-        if term.is_quiescing() {
+        let is_quiescing = term.is_quiescing();
+        if is_quiescing {
             offer.withdraw();
         } else {
-            // This fails only if the term is already over.
-            let Ok(dependent) = term.work.children.add_dependent() else { return };
-            let guarded_term = GuardedTerm {
-                term: term.clone(),
-                _delays_worker: guards_tx.subscribe(),
-                _delays_release: dependent,
-            };
-            offer.publish(guarded_term);
+            offer.publish(term.clone());
         }
         tokio::select! {
             biased;
             () = quiesce_changed => {}
-            () = guards_tx.closed() => return,
+            () = term.work.guards.join(), if is_quiescing || term.work.guards.is_draining() => return,
         }
     }
 }

@@ -118,6 +118,10 @@ impl Election {
         }
     }
 
+    pub(super) const fn node(&self) -> &Node {
+        &self.node
+    }
+
     pub(crate) const fn actor(&self) -> &ActorRef<ElectionMsg> {
         &self.actor
     }
@@ -192,7 +196,7 @@ impl Election {
     ///
     /// The search for a successor takes at most half of `within`. The worker is then asked to stop, and is
     /// dropped if it is still running when `within` elapses. The lease is released after the worker has
-    /// ended.
+    /// ended. A [`LeaderGuard`](crate::LeaderGuard) that is held for longer postpones the step-down.
     ///
     /// This method returns immediately. `reason` is a human-readable explanation for events and spans.
     pub fn step_down(&self, within: Duration, reason: &str) {
@@ -239,6 +243,8 @@ impl Election {
     /// * If no candidate is ready in time, this replica continues to lead.
     /// * Once the worker has been asked to stop, a failed handoff ends the term too, with one exception: the
     ///   term can continue if the successor withdraws before the worker has ended.
+    /// * If a [`LeaderGuard`](crate::LeaderGuard) is still held after `within`, the handoff is aborted with
+    ///   [`Kept::GuardHeld`](crate::handoff::Kept::GuardHeld), and this replica continues to lead.
     ///
     /// If you drop the future, the handoff continues.
     ///

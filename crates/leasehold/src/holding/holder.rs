@@ -8,6 +8,7 @@
 
 mod cold_start;
 mod handoff;
+mod late_guards;
 mod observers;
 mod proposals;
 mod report;
@@ -28,6 +29,7 @@ use crate::{
     support::{alarm::Alarm, reply::Callback, supervision::ended_child},
     worker::WorkerFactory,
 };
+use late_guards::GuardWait;
 use leasehold_core::{
     LeaseRecord, Release, ReplicaId, StoreError,
     handoff::{Ask, HandoffId, HandoffMessage},
@@ -53,6 +55,10 @@ pub(crate) enum HolderMsg {
     LeaseChanged(Option<Box<LeaseRecord>>),
     /// End the term by the departure's deadlines, with a successor if there is one.
     Leave(Box<Departure>),
+    /// Like `Leave`, but the election goes on, so a guard can postpone the end of the term.
+    StepDown(Box<Departure>),
+    /// Check the guards that have outlasted the term.
+    CheckGuards(GuardWait),
     /// A renewal is overdue during a departure, so the lease may be lost before the worker has had time to
     /// stop.
     RenewalOverdue,

@@ -183,6 +183,7 @@ impl Renewer {
                     // Boxed, because this task would otherwise reserve memory for the join during the whole
                     // term.
                     Box::pin(term.work.join()).await;
+                    Box::pin(term.work.guards.join()).await;
                     holder.call(RenewerEvent::WorkerJoined { not_started });
                 });
                 Some(notify)

@@ -20,8 +20,11 @@ use tokio::{runtime::Handle, sync::oneshot};
 /// A lease that is held, and renewed in the background. Created by [`Lease::acquire`] and
 /// [`Semaphore::acquire`](crate::Semaphore::acquire).
 ///
-/// While the guard lives, the lease can expire, but this node does not release it. **A loss does not stop
-/// your code.** Call [`Term::check`] before each unit of work, and send the fencing token with each write.
+/// While the guard and its node live, the lease is renewed and never released. It can still be lost: in an
+/// outage, by a forced release, or after [`Lease::max_silence`].
+///
+/// **A loss does not stop your code.**
+/// Call [`Term::check`] before each unit of work, and send the fencing token with each write.
 /// With [`Lease::abort_on_overrun`], a guard that is kept after a loss ends the process.
 ///
 /// The guard is `Send`, `Sync` and `'static`, and keeps its node alive.
@@ -49,7 +52,12 @@ use tokio::{runtime::Handle, sync::oneshot};
 /// the lease busy. After an ordinary drop, the next holder's [`Term::predecessor`] reports the outcome of the
 /// work as unknown. After a drop during a panic, it reports the work as failed.
 ///
-/// A guard that is leaked is renewed forever, unless [`Lease::max_silence`] is set.
+/// A guard that is leaked is renewed forever, unless [`Lease::max_silence`] is set. So is a guard whose
+/// checks fail because a task of its term has panicked, and so are its other names if one of several is lost.
+/// Therefore drop a guard before you acquire its lease again.
+///
+/// If the process exits right after a drop, as after a `?` in `main`, the lease has to expire. In a command,
+/// use [`Lease::hold_scoped`], which waits for the release.
 ///
 /// # In a shutdown
 /// [`Term::quiescing`] resolves, and the [shutdown](Node::shutdown) waits for the guard. Once the timeout for
@@ -125,8 +133,8 @@ impl LeaseGuard {
     /// # Errors
     /// Fails if the term did not end cleanly, in which case another holder may have run concurrently:
     ///
-    /// * [`HoldError::Lost`] if the lease was lost, or renewals failed until its [`grace`](Lease::grace)
-    ///   period began;
+    /// * [`HoldError::Lost`] if the lease was lost, or is released in the [`grace`](Lease::grace) period
+    ///   that follows failed renewals;
     /// * [`HoldError::Stopped`] if the node has ended, or its shutdown timed out;
     /// * [`HoldError::Panicked`] if a task or actor of the term has failed.
     pub async fn release(mut self) -> Result<(), HoldError> {

@@ -111,6 +111,8 @@ impl ScopedTerm {
     pub(super) fn begin_unwatched(&self) -> Term {
         self.work.begin();
         self.work.quiesce.set_survives_kill();
+        // Only an election refuses guards.
+        self.work.guards.add();
         self.work.liveness.begin_unwatched();
         self.term()
     }
@@ -118,6 +120,7 @@ impl ScopedTerm {
     /// Ends [unwatched](Self::begin_unwatched) work. This drops `self`, which reports the outcome.
     pub(super) fn end(mut self, outcome: WorkerOutcome) {
         self.outcome = outcome;
+        self.work.guards.remove();
     }
 
     /// Resolves when the term of any claim is over. Cancel safe.

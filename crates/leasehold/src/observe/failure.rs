@@ -61,6 +61,7 @@ impl Failure {
             Ending::Aborted(Kept::NoTime) => "no-time",
             Ending::Aborted(Kept::NobodyReady) | Ending::Released(Vacated::ToAnyone) => "nobody-ready",
             Ending::Aborted(Kept::Withdrawn) | Ending::Released(Vacated::Withdrawn) => "withdrawn",
+            Ending::Aborted(Kept::GuardHeld) | Ending::Released(Vacated::GuardHeld) => "guard-held",
             Ending::Released(Vacated::NotTaken) => "not-taken",
             Ending::Released(Vacated::TakenByAnother) => "taken-by-another",
             Ending::Released(Vacated::Lost) => "lost",

@@ -7,6 +7,7 @@
 use super::{
     children::Children,
     elected::{ElectedWorker, WorkerPhase},
+    guards::Guards,
     leadership::Leadership,
     liveness::Liveness,
     quiesce::Quiesce,
@@ -27,6 +28,7 @@ pub(crate) struct WorkState {
     /// The request to finish the current work and return.
     pub(crate) quiesce: Quiesce,
     pub(crate) resources: Resources,
+    pub(crate) guards: Guards,
     leadership: Option<Box<Leadership>>,
     /// Whether the user's code has been called. If not, the term is released as unused.
     has_begun: AtomicBool,
@@ -43,6 +45,7 @@ impl WorkState {
             liveness: Liveness::new(clock),
             quiesce: Quiesce::default(),
             resources: Resources::default(),
+            guards: Guards::default(),
             leadership: None,
             has_begun: AtomicBool::new(false),
             end: Mutex::default(),

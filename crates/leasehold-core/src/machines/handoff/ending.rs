@@ -70,6 +70,9 @@ pub enum Kept {
     /// The successor withdrew before the worker had ended, and the worker continues.
     #[error("the successor withdrew after reporting that it was ready")]
     Withdrawn,
+    /// The leader still held a guard when the time was over.
+    #[error("a guard is still held on the leader: allow more time than its round of work takes")]
+    GuardHeld,
 }
 
 /// The reason why a handoff ended the old leader's term without a confirmed takeover.
@@ -108,4 +111,8 @@ pub enum Vacated {
     /// crashed.
     #[error("the successor went silent while its worker was starting; check which replica leads now")]
     Silent,
+    /// The term has ended, but one of its guards is still held. The lease is renewed until that guard is
+    /// dropped or its node ends.
+    #[error("a guard is still held, so the lease is kept until that guard is dropped or its node ends")]
+    GuardHeld,
 }

@@ -88,7 +88,8 @@ impl ColdStart {
         match (ending, &self.successor) {
             // This replica keeps leading, or the lease was not released in an orderly way.
             (
-                Ending::Aborted(_) | Ending::Released(Vacated::Lost | Vacated::Overrun | Vacated::Unsettled),
+                Ending::Aborted(_)
+                | Ending::Released(Vacated::Lost | Vacated::Overrun | Vacated::GuardHeld | Vacated::Unsettled),
                 _,
             ) => None,
             (Ending::Done { .. }, Some(_)) => None,

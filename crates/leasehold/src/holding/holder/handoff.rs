@@ -380,7 +380,10 @@ impl HeldTerm {
 
     /// Closes the spans of the handoff, reports how it ended, and warns if the next leader may start without
     /// its warm-up. After an aborted handoff, clears its state, so that another can begin.
-    pub(super) fn on_handoff_ended(&mut self, ending: Ending) {
+    pub(super) fn on_handoff_ended(&mut self, mut ending: Ending) {
+        if ending == Ending::Released(Vacated::Overrun) && self.term.work.guards.is_held() {
+            ending = Ending::Released(Vacated::GuardHeld);
+        }
         let now = self.ctx.now();
         let worker_outcome = self.worker.traced_outcome(&self.term);
         let Some(handoff) = &mut self.observers.handoff else { return };

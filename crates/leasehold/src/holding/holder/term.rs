@@ -1,6 +1,6 @@
 //! [`HeldTerm`], the *holder*, which manages one term of a lease from its grant to its release. It passes
 //! events to the [`TermEnd`] state machine and carries out the resulting actions. The methods for handoffs
-//! are in the sibling module `handoff`.
+//! are in the sibling module `handoff`, and those for guards in `late_guards`.
 //!
 //! A term ends in this order: the worker is asked to stop (*quiesce*), is killed if it does not, and is
 //! joined with all its tasks. Then the *renewer*, which keeps the lease alive, is stopped, and the lease is
@@ -11,8 +11,8 @@
 //! in `docs/invariants.md`.
 
 use super::{
-    HolderArgs, HolderMsg, Settings, TermEvent, TermReport, observers::Observers, proposals::Proposals,
-    settings::EndKind, worker::HeldWorker,
+    HolderArgs, HolderMsg, Settings, TermEvent, TermReport, late_guards::LateGuards, observers::Observers,
+    proposals::Proposals, settings::EndKind, worker::HeldWorker,
 };
 use crate::{
     client::{messenger::MessengerMsg, store_client::ReleaseRequest, watcher::WatcherMsg},
@@ -73,6 +73,7 @@ pub(crate) struct HeldTerm {
     /// Sends commands to the renewer, for as long as it runs.
     renewer: Option<Callback<RenewerCommand>>,
     pub(super) worker: HeldWorker,
+    pub(super) late_guards: LateGuards,
     pub(super) stop_request: Option<StopRequest>,
     /// The trace of the request to end the term, which the release belongs to.
     pub(super) stop_trace: TraceContext,
@@ -132,6 +133,7 @@ impl HeldTerm {
             ticket: None,
             renewer: None,
             worker: HeldWorker::default(),
+            late_guards: LateGuards::default(),
             stop_request: None,
             stop_trace: TraceContext::NONE,
             end_cause: None,
@@ -205,6 +207,10 @@ impl HeldTerm {
         }
     }
 
+    pub(super) const fn is_renewing(&self) -> bool {
+        self.renewer.is_some()
+    }
+
     pub(super) fn claim(&self) -> &Claim {
         self.term.claim.grant.claim()
     }
@@ -238,6 +244,8 @@ impl HeldTerm {
 
     /// Handles one message.
     pub(crate) fn on(&mut self, msg: HolderMsg) {
+        self.late_guards.is_stopping |= matches!(msg, HolderMsg::Leave(_));
+        self.update_guarded();
         self.update_fallback();
         match msg {
             HolderMsg::Renewer(event) => match event {
@@ -252,6 +260,11 @@ impl HeldTerm {
             HolderMsg::Resumed => self.on_resumed(),
             HolderMsg::LeaseChanged(record) => self.on_lease_changed(record.as_deref()),
             HolderMsg::Leave(departure) => self.leave(*departure),
+            HolderMsg::StepDown(departure) => {
+                self.late_guards.step_down = Some(departure.clone());
+                self.leave(*departure);
+            }
+            HolderMsg::CheckGuards(wait) => self.check_guards(wait),
             HolderMsg::RenewalOverdue => self.on_renewal_overdue(),
             HolderMsg::HandOff { ask, requester } => self.hand_off(*ask, requester),
             HolderMsg::Message { from, message } => self.on_message(from, *message),
@@ -379,6 +392,7 @@ impl HeldTerm {
             return;
         }
         if !cause.is_voluntary() {
+            self.explain_loss_under_guard(&cause);
             self.trace_loss(&cause);
             self.emit(Happening::Lost { cause: cause.clone() });
         }
@@ -482,6 +496,8 @@ impl HeldTerm {
     /// along with `reason`.
     pub(crate) fn stop(&mut self, within: Duration, by: Arc<str>, reason: Arc<str>) {
         self.stop_request.get_or_insert(StopRequest { by, reason, cause: LostCause::Released });
+        self.late_guards.is_stopping = true;
+        self.update_guarded();
         self.step(Event::Leave { within });
     }
 
@@ -510,6 +526,10 @@ impl HeldTerm {
         if self.worker.is_winding_down() {
             return;
         }
+        // If a successor has withdrawn instead, its handoff lasts until the worker has confirmed.
+        if self.machine.phase() == Phase::Working && self.machine.handoff().is_none() {
+            self.on_kept_by_guard();
+        }
         let Some(resumed_rx) = self.worker.resume(&self.term) else {
             return self.me.call(HolderMsg::Resumed);
         };
@@ -535,7 +555,7 @@ impl HeldTerm {
 
     fn kill_worker(&mut self) {
         self.worker.stopping_since.get_or_insert_with(|| self.ctx.now());
-        if self.worker.outcome.is_none() || self.worker.is_winding_down() {
+        if self.worker.outcome.is_none() || self.worker.is_winding_down() || self.term.work.guards.is_held() {
             // End the grant before the kill, so that checks also fail in code that the kill cannot stop (I4).
             self.term.claim.grant.end(self.expected_cause());
         }
@@ -551,6 +571,15 @@ impl HeldTerm {
             // With this setting, ending the process is preferable to letting it work without its lease.
             std::process::abort();
         }
+        if self.term.work.guards.is_held() {
+            self.await_guards();
+        } else {
+            self.let_expire();
+        }
+    }
+
+    /// Stops renewing the lease of a worker that does not end.
+    pub(super) fn let_expire(&mut self) {
         self.record_end(LostCause::Overrun);
         // The lease is not released before the worker is joined (I6), and not renewed for a worker that does
         // not end, so it expires. Killing the renewer is safe, because the worker was killed already.
@@ -639,6 +668,11 @@ impl HeldTerm {
         if let Some(LostCause::NotHolder(over)) = &self.end_cause {
             // The store has already reported that the claim is over.
             return Some(Event::Released(Release::NotHolder(over.clone())));
+        }
+        if self.term.work.guards.is_held() {
+            // The guards were abandoned, because the claim has expired. A release could still tell the next
+            // term that their work has stopped (I6), so only the state machine gets this answer.
+            return Some(Event::Released(Release::Released));
         }
 
         let request = ReleaseRequest {

@@ -9,13 +9,13 @@ use leasehold_testkit::Fault;
 use std::sync::Arc;
 use tokio::time::{sleep, timeout};
 
-async fn campaign(node: &Node) -> LeaderElector {
+pub(super) async fn campaign(node: &Node) -> LeaderElector {
     let elector = node.election("l").campaign().await.unwrap();
     sleep(SECOND).await;
     elector
 }
 
-async fn guard_of(elector: &LeaderElector) -> LeaderGuard {
+pub(super) async fn guard_of(elector: &LeaderElector) -> LeaderGuard {
     timeout(3 * TTL, elector.guard()).await.expect("it leads").expect("it runs")
 }
 
@@ -65,19 +65,6 @@ async fn each_kind_of_stop_waits_for_all_open_guards() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_lease_of_a_guard_that_outlasts_a_handoff_expires() {
-    let stage = Stage::new();
-    let a = campaign(&stage.node("a").await).await;
-    let b = campaign(&stage.node("b").await).await;
-    let guard = guard_of(&a).await;
-    a.step_down(2 * SECOND, "a test");
-    guard.term().quiescing().await;
-    assert!(a.try_guard().is_none());
-    assert!(!guard_of(&b).await.term().predecessor().has_stopped(), "I6");
-    assert!(guard.term().check().is_err(), "I4");
-}
-
-#[tokio::test(start_paused = true)]
 async fn guards_are_given_out_again_if_the_successor_withdraws() {
     let stage = Stage::new();
     let a = campaign(&stage.node("a").await).await;
@@ -94,16 +81,36 @@ async fn guards_are_given_out_again_if_the_successor_withdraws() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_a_loss_the_replica_campaigns_once_its_guards_are_gone() {
+async fn the_next_leader_is_told_only_of_the_last_round() {
+    use WorkEnd::{Failed, Finished, Unknown};
+    for (rounds, told) in [
+        ([Some(Finished), None], Unknown),
+        ([Some(Failed), None], Unknown),
+        ([None, Some(Finished)], Finished),
+    ] {
+        let stage = Stage::new();
+        let a = campaign(&stage.node("a").await).await;
+        for outcome in rounds {
+            let guard = guard_of(&a).await;
+            if let Some(outcome) = outcome {
+                guard.term().work_ended(outcome);
+            }
+        }
+        drop(a);
+        let b = campaign(&stage.node("b").await).await;
+        assert_eq!(guard_of(&b).await.term().predecessor().work(), told);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_finished_round_does_not_speak_for_one_that_is_still_open() {
     let stage = Stage::new();
     let a = campaign(&stage.node("a").await).await;
-    let guard = guard_of(&a).await;
-    let fence = guard.term().fence();
-    stage.force("l").await;
-    assert!(timeout(TTL, guard.term().quiescing()).await.unwrap().is_zero());
-    assert!(guard.term().check().is_err() && timeout(3 * TTL, a.guard()).await.is_err(), "I4");
-    drop(guard);
-    assert!(guard_of(&a).await.term().fence() > fence);
+    let open = guard_of(&a).await;
+    guard_of(&a).await.term().work_ended(WorkEnd::Finished);
+    drop((open, a));
+    let b = campaign(&stage.node("b").await).await;
+    assert_eq!(guard_of(&b).await.term().predecessor().work(), WorkEnd::Unknown);
 }
 
 #[tokio::test(start_paused = true)]
@@ -141,7 +148,7 @@ async fn a_panic_in_a_round_is_told_to_the_next_leader() {
         sleep(MS).await;
         panic!("broken")
     });
-    assert!(round.await.is_err() && a.try_guard().is_some());
+    assert!(round.await.is_err() && a.leading().is_some());
     drop(a);
     assert_eq!(guard_of(&b).await.term().predecessor().work(), WorkEnd::Failed);
 }

@@ -8,19 +8,19 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{Instrument, info_span};
 
 #[derive(Debug, Clone, Copy)]
-enum Kind {
+pub(super) enum Kind {
     Exclusive,
     Shared,
     Several,
     Semaphore,
 }
 
-const KINDS: [Kind; 4] = [Kind::Exclusive, Kind::Shared, Kind::Several, Kind::Semaphore];
+pub(super) const KINDS: [Kind; 4] = [Kind::Exclusive, Kind::Shared, Kind::Several, Kind::Semaphore];
 /// The lease that each kind holds.
-const NAME: &str = "l/place/0";
+pub(super) const NAME: &str = "l/place/0";
 
 impl Kind {
-    async fn acquire(self, node: &Node, wait: Duration) -> Result<LeaseGuard, HoldError> {
+    pub(super) async fn acquire(self, node: &Node, wait: Duration) -> Result<LeaseGuard, HoldError> {
         let lease = node.lease(NAME).wait(wait);
         match self {
             Self::Exclusive => lease.acquire().await,

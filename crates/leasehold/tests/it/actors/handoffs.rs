@@ -6,7 +6,7 @@ mod course;
 mod deploys;
 mod health;
 mod holds;
-mod messages;
+pub(super) mod messages;
 mod outages;
 mod overlaps;
 mod player;

@@ -10,7 +10,7 @@ use leasehold_core::handoff::request::{self, News, Outcome, Request};
 use tokio::time::{sleep, timeout};
 
 /// Asks a replica by message, as somebody on another machine does, and reads what comes of it.
-async fn asked_by_message(stage: &Stage, replica: &str) -> Vec<News> {
+pub(crate) async fn asked_by_message(stage: &Stage, replica: &str) -> Vec<News> {
     asked_as(stage, replica, HandoffId::random()).await
 }
 
