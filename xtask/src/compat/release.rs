@@ -35,7 +35,7 @@ const CHANGES: (&str, &str) = (
 );
 
 pub(crate) const LAST: Release = Release {
-    commit: "b1414364ad2c6c2a0a1dd6df295426dc4752b3c6",
+    commit: "6c79537e0c2ad23364a0fce6b7b21819dfab8878",
     targets: "--bin=leasehold --bin=counter --bin=counter-0-1-3 --example=entities --example=messages --example=histories --example=changes",
     added: &[ENTITIES, MESSAGES, HISTORIES, CHANGES],
 };

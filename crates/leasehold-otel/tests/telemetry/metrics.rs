@@ -88,6 +88,9 @@ async fn every_metric_of_the_catalogue_comes_from_a_real_node() {
         node.shards("feeds", 1).weight(0).balance_by_load(true).lead(|_, _| async {}).await.unwrap();
     let _paused = group_with_paused_shard(&node).await;
     let _sharer = tokio::spawn(node.lease("repo").shared().hold(|_| pending::<()>()));
+    let _leader = node.lease("index").acquire().await.unwrap();
+    let standby = rig.node("c").await.election("index").keep_warm(true).warm_up(pending::<()>);
+    let _standby = standby.lead(|_| pending::<()>()).await.unwrap();
     let service = leasehold::extension::Instruments::of(&node);
     service.call_ended(&lease, None, "ok", None, TTL);
     service.record(&leasehold::observe::Measurement::Gap { lease: &lease, cause: "lagged" });

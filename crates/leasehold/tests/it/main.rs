@@ -12,3 +12,4 @@ mod on_signal;
 mod ractor_semantics;
 #[cfg(all(unix, feature = "redis"))]
 mod redis;
+mod shared_turns;
