@@ -33,6 +33,7 @@
 //! | `sharers/readers` | hundreds of short readers on three nodes, and the wait of a writer |
 //! | `status` | `status` and `prune` of many names, beside the store's own listing |
 //! | `telemetry` | what metrics and spans add to a renewal and to a fenced write |
+//! | `workers` | the usual shapes of a worker, and its log, beside the same code in a plain task |
 //! | `child` | this program, started again for a part of a measurement |
 //! | `cores` | a server on one core, its clients on the others |
 //! | `crowd` | thousands of leases, held at once by one node |
@@ -72,6 +73,7 @@ mod table;
 mod takeover;
 mod telemetry;
 mod waiters;
+mod workers;
 
 use anyhow::{Context, bail};
 use std::{fs, num::NonZero, path::Path};
@@ -147,6 +149,7 @@ fn main() -> anyhow::Result<()> {
         [role @ ("entities" | "history"), url] => entities::replica(url, *role == "history")?,
         ["schedules"] => schedules::child()?,
         ["shards", url, count] => shards::member(url, count)?,
+        ["log", side] => workers::log::child(side)?,
         ["telemetry", what] => telemetry::child(what)?,
         _ => bail!(
             "usage: leasehold-bench [--keep FILE [PART…] | --draw FILE | --only PART… | stores [KIND] | --only messages DIVISOR | --only snapshot DIVISOR | --only pairs REDIS_URL | --only status PROGRAM | --only scale STORE LEASES]"
@@ -183,6 +186,7 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "services" => services::run(&mut table)?,
             "pairs" => pairs::run(&mut table)?,
             "renewals" => renewals::run(&mut table)?,
+            "workers" => workers::run(&mut table)?,
             "waiters" => waiters::run(&mut table)?,
             "postgres" => postgres::run(&mut table)?,
             _ if part.starts_with("contention") => contention::run(&mut table, part)?,

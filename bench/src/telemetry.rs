@@ -105,7 +105,7 @@ async fn renewals(node: &Node) -> anyhow::Result<f64> {
 }
 
 /// What this process has had of the processor.
-fn processor() -> Duration {
+pub(crate) fn processor() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or(0))
 }

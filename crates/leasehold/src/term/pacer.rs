@@ -1,21 +1,12 @@
-//! Makes work with a backlog yield its thread every few milliseconds, so that renewals do not queue behind
-//! it.
+//! Delays busy work between its polls, so that renewals do not queue behind it.
 //!
-//! tokio's cooperative budget makes a task yield after a number of operations, however long they take. An
-//! actor can instead be made to yield between two messages. A future cannot be interrupted, so its budget is
-//! lowered to the number of operations that recently fitted into a time slice.
+//! An actor yields between two messages when its time slice is over. A future cannot be interrupted, so after
+//! many long polls all paced tasks of a thread *pause*, which the module `pause` decides.
 //!
-//! A nested `block_on` of another executor hangs if tokio's budget runs out inside it. So the budget is
-//! lowered only for a future that has already exhausted a full budget. All other work is only delayed between
-//! its polls.
-//!
-//! The lowered budget is the task's *limit*. After many long polls, all paced tasks of a thread also *pause*,
-//! which the module `pause` decides.
+//! A poll itself runs as in a plain task. In particular, tokio's cooperative budget must stay as it is:
+//! adapters such as `ready_chunks` end a batch when it runs out, and the `block_on` of another executor hangs.
 
-mod budget;
 mod pause;
-#[cfg(test)]
-mod tests;
 
 use leasehold_core::sync::lock;
 use std::{
@@ -33,17 +24,10 @@ use tokio::{
     time::{Instant, Sleep, sleep_until},
 };
 
-/// How long work should run before it yields.
+/// How long an actor should run before it yields.
 const TIME_SLICE: Duration = Duration::from_millis(4);
-/// A poll indicates a backlog if it takes at least this long and performs more than [`FEW_OPERATIONS`].
+/// A poll that takes at least this long counts towards its thread's pause.
 const LONG_POLL: Duration = Duration::from_millis(25);
-/// The number of operations up to which a long poll is not attributed to a backlog.
-const FEW_OPERATIONS: u32 = 8;
-/// The lowest budget. It is even, so that a loop that awaits a record and forwards it with `block_on` runs
-/// out at the `.await`, and never inside `block_on`.
-const MIN_LIMIT: u32 = 2;
-/// A limit is lifted when no slow poll has exhausted it for this long.
-const LIMIT_LIFETIME: Duration = Duration::from_secs(10);
 /// If this many polls happen within [`QUICK_BATCH_TIME`], the next batch is not timed, because reading the
 /// clock would slow down very short handlers.
 const BATCH_SIZE: u8 = 16;
@@ -58,7 +42,7 @@ pub(super) struct Pacer {
     state: Mutex<State>,
 }
 
-/// The measurements of a task's recent polls, and the limit that follows from them.
+/// The measurements of a task's recent polls.
 #[derive(Default)]
 struct State {
     batch_started_at: Option<Instant>,
@@ -66,22 +50,12 @@ struct State {
     polls: u8,
     /// How long the work has run since it was last seen to yield.
     busy_time: Duration,
-    /// Set while the current future has a backlog.
-    limit: Option<Limit>,
-    /// When the last poll that indicated a backlog ended.
+    /// When the last long poll ended.
     last_long_poll: Option<Instant>,
     /// Set once a polled future has completed. Only an actor is polled again after that, for its next hook.
     is_actor: bool,
     /// Wakes the task after a pause.
     timer: Option<Pin<Box<Sleep>>>,
-}
-
-/// A lowered budget, and when it expires.
-#[derive(Clone, Copy)]
-struct Limit {
-    /// A power of two, like tokio's own budget.
-    operations: u32,
-    until: Instant,
 }
 
 /// Wraps a task's only future in a [`Pacer`]. While `is_stopping` returns true, the task resumes first after
@@ -112,22 +86,19 @@ impl Pacer {
         }
 
         let started_at = Instant::now();
-        let poll_result = match ready!(self.poll_ready(context, started_at, is_stopping)) {
-            Some(operations) => budget::limit(operations, || poll(context)),
-            None => poll(context),
-        };
+        ready!(self.poll_ready(context, started_at, is_stopping));
+        let poll_result = poll(context);
         self.on_polled(started_at, poll_result.is_ready());
         poll_result
     }
 
-    /// Returns `Pending` if the task must yield or pause first, and otherwise the limit for the next poll, if
-    /// any. This spends none of that poll's budget.
+    /// Returns `Pending` if the task must yield or pause first. This spends none of the next poll's budget.
     fn poll_ready(
         &self,
         context: &mut Context<'_>,
         now: Instant,
         is_stopping: &dyn Fn() -> bool,
-    ) -> Poll<Option<u32>> {
+    ) -> Poll<()> {
         let mut state = lock(&self.state);
         state.timer = None;
         let is_urgent = || state.has_short_polls() || is_stopping();
@@ -136,8 +107,7 @@ impl Pacer {
         } else if state.busy_time >= TIME_SLICE {
             pin!(yield_now()).poll(context)
         } else {
-            state.limit.take_if(|limit| limit.until <= now);
-            return Poll::Ready(state.limit.map(|limit| limit.operations));
+            return Poll::Ready(());
         };
         state.busy_time = Duration::ZERO;
         // A timer that has already elapsed registers no waker, so schedule the next poll here.
@@ -147,13 +117,12 @@ impl Pacer {
         Poll::Pending
     }
 
-    /// Updates the limit and the batch after a timed poll. A backlog also counts towards the thread's pause.
+    /// Updates the time slice and the batch after a timed poll. A long one also counts towards the thread's pause.
     fn on_polled(&self, started_at: Instant, is_ready: bool) {
         let now = Instant::now();
         let poll_time = now - started_at;
         let mut state = lock(&self.state);
-        let has_backlog = poll_time >= LONG_POLL && budget::remaining() < budget::FULL - FEW_OPERATIONS;
-        if has_backlog {
+        if poll_time >= LONG_POLL {
             state.last_long_poll = Some(now);
             pause::on_long_poll(now, poll_time);
         }
@@ -161,10 +130,8 @@ impl Pacer {
         if is_ready {
             state.is_actor = true;
             state.busy_time += poll_time;
-            state.limit = None;
         } else {
             state.busy_time = Duration::ZERO;
-            state.adapt_limit(now, poll_time);
         }
 
         state.polls += 1;
@@ -176,10 +143,9 @@ impl Pacer {
 }
 
 impl State {
-    /// Returns whether the next poll is expected to be short: its budget is limited, or the task is an actor
-    /// that has never had a long poll.
+    /// Returns whether the next poll is expected to be short: the task is an actor without a long poll so far.
     const fn has_short_polls(&self) -> bool {
-        self.limit.is_some() || (self.is_actor && self.last_long_poll.is_none())
+        self.is_actor && self.last_long_poll.is_none()
     }
 
     /// Starts a batch, and returns how many of its polls are not timed: all but the last after a quick batch,
@@ -187,37 +153,7 @@ impl State {
     fn start_next_batch(&mut self, now: Instant) -> u8 {
         let was_quick = self.batch_started_at.is_some_and(|started_at| now - started_at < QUICK_BATCH_TIME);
         self.batch_started_at = Some(now);
-        if was_quick {
-            // Lift the limit, because the future to which it belongs could complete unnoticed in an untimed
-            // poll.
-            self.limit = None;
-            self.polls = BATCH_SIZE - 1;
-        } else {
-            self.polls = 0;
-        }
+        self.polls = if was_quick { BATCH_SIZE - 1 } else { 0 };
         self.polls
-    }
-
-    /// Lowers the limit after a slow poll that exhausted its budget, and raises it after a quick poll.
-    fn adapt_limit(&mut self, now: Instant, poll_time: Duration) {
-        let is_exhausted = !has_budget_remaining();
-        let max_poll_time = if self.limit.is_some() { TIME_SLICE } else { LONG_POLL };
-        if poll_time > max_poll_time && is_exhausted {
-            let operations_used = self.limit.map_or(budget::FULL, |limit| limit.operations);
-            let operations_per_slice =
-                (f64::from(operations_used) * TIME_SLICE.div_duration_f64(poll_time)) as u32;
-            // Round down to a power of two. For example, if 128 operations took 40 ms, then 12 fit into a
-            // slice of 4 ms, and the limit becomes 8.
-            let operations = 1 << operations_per_slice.max(MIN_LIMIT).ilog2();
-            self.limit = Some(Limit { operations, until: now + LIMIT_LIFETIME });
-        } else if let Some(Limit { operations, .. }) = &mut self.limit
-            && poll_time <= TIME_SLICE
-            && (is_exhausted || *operations < FEW_OPERATIONS)
-        {
-            // A small limit grows even if it was not exhausted. An operation that needs several units of
-            // budget gives them all back if it cannot get the last one, so it can stall without exhausting
-            // the limit.
-            *operations = (*operations * 2).min(budget::FULL);
-        }
     }
 }

@@ -1,6 +1,6 @@
 //! Pauses all paced tasks of a thread after long polls, so that renewals get time to run.
 //!
-//! Many shards can start on a backlog at once, and their first polls are not limited yet. Without pauses,
+//! Many shards can have a backlog at once, and each of their polls handles many records. Without pauses,
 //! these polls could delay a renewal for so long that its lease expires. Yielding is not enough, because each
 //! step of a renewal would queue behind them again.
 //!
