@@ -91,12 +91,13 @@ impl fmt::Display for Stall {
         let seconds = self.length.as_secs_f64();
         write!(
             f,
-            "this process's runtime was stalled for {seconds:.1} s: move blocking calls to `spawn_blocking`, "
+            "this process's runtime was stalled for {seconds:.1} s: give the process more processor time; \
+             in your own Rust code, move blocking calls to `spawn_blocking`"
         )?;
         if self.is_single_runtime {
-            f.write_str("use `Node::with_renewal_thread` or LEASEHOLD_RENEWAL_THREAD, ")?;
+            f.write_str(", or use `Node::with_renewal_thread`")?;
         }
-        f.write_str("or give the process more processor time")
+        Ok(())
     }
 }
 

@@ -71,7 +71,7 @@ pub(crate) fn stalls(
         ?every,
         "this runtime was blocked for {longest_stall:?}, and a lease with a ttl of {ttl:?} is lost after \
          {lost_after:?}: use a ttl of {suggested_ttl:?}, or give renewals their own thread by \
-         `Node::with_renewal_thread` or LEASEHOLD_RENEWAL_THREAD=true"
+         `Node::with_renewal_thread`"
     );
 }
 

@@ -177,5 +177,6 @@ mod real_deadline {
         let warning = &lines.with(": lost ")[0];
         assert!(warning.contains("cause=this process's runtime was stalled for "), "{warning}");
         assert!(warning.contains("with_renewal_thread"), "{warning}");
+        assert!(!warning.contains("LEASEHOLD_"), "a node reads no variable: {warning}");
     }
 }
